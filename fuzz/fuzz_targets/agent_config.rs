@@ -14,7 +14,7 @@ fuzz_target!(|texts: (&str, &str, bool)| {
     let (Ok(offered), Ok(reported)) = (files(text), files(other)) else { return };
     check(&offered);
     drift(&offered, &reported.to_wire());
-    agent_config::graph::of_revision(&offered, Some(&reported));
-    agent_config::graph::of_effective(&reported.to_wire());
+    agent_config::graph::from_revision(&offered, Some(&reported));
+    agent_config::graph::from_effective(&reported.to_wire());
     let _ = secret::render(&offered, |_| Some(other));
 });

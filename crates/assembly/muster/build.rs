@@ -10,7 +10,7 @@ use std::{env, fs};
 
 const SHARED_LIBRARIES: [&str; 7] = ["c", "m", "dl", "rt", "util", "pthread", "gcc_s"];
 const ARCHIVES: &str = "GROUP(libm.a libdl.a librt.a libutil.a libpthread.a libc.a libgcc_eh.a libgcc.a)\n";
-const PACKED_RELOCATIONS_SINCE: u32 = 36;
+const PACKED_RELOCATIONS_MIN_GLIBC_MINOR: u32 = 36;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
@@ -44,7 +44,7 @@ fn link_statically() -> Result<(), Box<dyn Error>> {
     println!("cargo::rustc-link-arg-bins=-L{}", out.display());
     println!("cargo::rustc-link-arg-bins=-static-pie");
     // Startup reads every relocation, so packing them takes 1.7 MiB off the resident memory of each process.
-    if glibc_minor(&linker).is_some_and(|minor| minor >= PACKED_RELOCATIONS_SINCE) {
+    if glibc_minor(&linker).is_some_and(|minor| minor >= PACKED_RELOCATIONS_MIN_GLIBC_MINOR) {
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     }
     Ok(())

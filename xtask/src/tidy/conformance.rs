@@ -34,13 +34,13 @@ pub(crate) fn check(tree: &Tree, tests: &TestIndex) -> (Table, Vec<Finding>) {
     findings.extend(ids.duplicates().map(|(line, id)| {
         Finding::new(LIST, line, format!("`{id}` is listed twice"), "keep one: an id is never used again")
     }));
-    findings.extend(rows_per_id(&table, &ids));
+    findings.extend(check_rows_per_id(&table, &ids));
     findings.extend(table.rows.iter().filter_map(|row| check_row(row, tests)));
-    findings.extend(tests_with_ids(&table, &ids, tests));
+    findings.extend(check_tests_with_ids(&table, &ids, tests));
     (table, findings)
 }
 
-fn rows_per_id(table: &Table, ids: &Ids) -> Vec<Finding> {
+fn check_rows_per_id(table: &Table, ids: &Ids) -> Vec<Finding> {
     let mut lines: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for row in &table.rows {
         lines.entry(&row.id).or_default().push(row.line);
@@ -79,7 +79,7 @@ fn check_row(row: &Row, tests: &TestIndex) -> Option<Finding> {
     )
 }
 
-fn tests_with_ids(table: &Table, ids: &Ids, tests: &TestIndex) -> Vec<Finding> {
+fn check_tests_with_ids(table: &Table, ids: &Ids, tests: &TestIndex) -> Vec<Finding> {
     let named: BTreeSet<(&str, &str)> = table
         .rows
         .iter()

@@ -60,8 +60,8 @@ fn header(file: &SourceFile) -> Option<(usize, Vec<&str>)> {
             block
         }
         None => {
-            let marks = line_comment_prefixes(file.kind);
-            let is_comment = |line: &str| marks.iter().any(|mark| line.trim_start().starts_with(mark));
+            let prefixes = line_comment_prefixes(file.kind);
+            let is_comment = |line: &str| prefixes.iter().any(|mark| line.trim_start().starts_with(mark));
             lines.map(|(_, line)| line).take_while(|line| is_comment(line)).collect()
         }
     };

@@ -13,7 +13,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("assembly", &["opamp", "base", "fleet", "host", "hosting", "assembly"]),
 ];
 
-/// The frozen client, which only tests may use.
+/// The API client with a frozen public API, which only tests may use.
 const FROZEN: &str = "api";
 
 pub(crate) fn check(graph: &Graph) -> Vec<Finding> {

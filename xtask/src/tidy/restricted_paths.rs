@@ -77,7 +77,7 @@ const RESTRICTED_PATHS: &[RestrictedPath] = &[
 fn may_bypass_the_simulation(file: &SourceFile) -> bool {
     const SERVER: [&str; 6] =
         ["server-base", "fleet-core", "fleet", "hosting-core", "hosting", "control-plane"];
-    // The two sources themselves, a thread's CPU time, and a test of file times.
+    // The clock and randomness sources themselves, a thread's CPU time, and a test of file times.
     const EXEMPT: [&str; 4] = ["/clock.rs", "/random.rs", "/runtime/coalescing.rs", "/blobs/backend.rs"];
     is_test(file)
         || !file.crate_name().is_some_and(|name| SERVER.contains(&name))

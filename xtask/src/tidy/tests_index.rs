@@ -41,12 +41,14 @@ fn tests_of(file: &SourceFile) -> Vec<Test> {
     let names = match file.kind {
         Kind::Rust => rust_tests(file),
         Kind::Script => file.lines().filter_map(|(line, text)| Some((line, script_test(text)?))).collect(),
-        Kind::Python => {
-            file.lines().filter_map(|(line, text)| Some((line, prefixed(text, "def test_")?))).collect()
-        }
-        Kind::Go => {
-            file.lines().filter_map(|(line, text)| Some((line, prefixed(text, "func Test")?))).collect()
-        }
+        Kind::Python => file
+            .lines()
+            .filter_map(|(line, text)| Some((line, prefixed_test_name(text, "def test_")?)))
+            .collect(),
+        Kind::Go => file
+            .lines()
+            .filter_map(|(line, text)| Some((line, prefixed_test_name(text, "func Test")?)))
+            .collect(),
         _ => Vec::new(),
     };
     let test = |(line, name): (usize, &str)| Test {
@@ -60,19 +62,19 @@ fn tests_of(file: &SourceFile) -> Vec<Test> {
 
 /// Functions below an attribute that ends in `test`.
 fn rust_tests(file: &SourceFile) -> Vec<(usize, &str)> {
-    let mut marked = false;
+    let mut is_test = false;
     let mut found = Vec::new();
     for (number, line) in file.lines() {
         let line = line.trim();
         if line.starts_with("#[") {
-            marked |= is_test_attribute(line);
+            is_test |= is_test_attribute(line);
         } else if let Some(name) = function_name(line) {
-            if marked {
+            if is_test {
                 found.push((number, name));
             }
-            marked = false;
+            is_test = false;
         } else if !line.starts_with("//") {
-            marked = marked && line.is_empty();
+            is_test = is_test && line.is_empty();
         }
     }
     found
@@ -94,7 +96,7 @@ fn script_test(line: &str) -> Option<&str> {
 }
 
 /// The function name, if the line begins with `start`: `test_…` in Python, `Test…` in Go.
-fn prefixed<'a>(line: &'a str, start: &str) -> Option<&'a str> {
+fn prefixed_test_name<'a>(line: &'a str, start: &str) -> Option<&'a str> {
     let line = line.trim_start();
     let keyword = start.split(' ').next()?;
     let name = line.strip_prefix("async ").unwrap_or(line);

@@ -139,7 +139,7 @@ impl Agent {
             _ => return Err(ResponseError::Malformed.into()),
         };
         response::check(message, &self.encoder.uid)?;
-        let hash = response::offered(message)?.map(<[u8]>::to_vec);
+        let hash = response::offered_hash(message)?.map(<[u8]>::to_vec);
         self.inbox.consume(payload.end);
         Ok(hash)
     }

@@ -132,8 +132,8 @@ impl Connection {
     }
 
     /// Waits until a deployment has succeeded.
-    pub(super) async fn until_done(&mut self, id: &str, within: Duration) -> anyhow::Result<()> {
-        let end = Instant::now() + within;
+    pub(super) async fn until_done(&mut self, id: &str, timeout: Duration) -> anyhow::Result<()> {
+        let end = Instant::now() + timeout;
         loop {
             let state = self.call("GET", &format!("/api/v1/deployments/{id}"), Value::Null).await?;
             match state["state"].as_str() {
@@ -146,9 +146,9 @@ impl Connection {
 
     /// Returns the response body. Any status other than 2xx is an error.
     pub(super) async fn request(&mut self, method: &str, path: &str, body: &str) -> anyhow::Result<Vec<u8>> {
-        let kind = if body.is_empty() { "" } else { "Content-Type: application/json\r\n" };
+        let content_type = if body.is_empty() { "" } else { "Content-Type: application/json\r\n" };
         let request = format!(
-            "{method} {path} HTTP/1.1\r\n{}{kind}Content-Length: {}\r\n\r\n{body}",
+            "{method} {path} HTTP/1.1\r\n{}{content_type}Content-Length: {}\r\n\r\n{body}",
             self.target.headers,
             body.len()
         );

@@ -18,7 +18,7 @@ use super::process::{Process, reserve_descriptors};
 use super::server::Server;
 
 /// Connections per process, with room for an uneven spread below a limit of 20,000 open files.
-const PER_PROCESS: usize = 17_000;
+const CONNECTIONS_PER_PROCESS: usize = 17_000;
 /// Nothing else binds ports on this address, so a restarted server finds its ports free.
 const IP: Ipv4Addr = Ipv4Addr::new(127, 0, 5, 1);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -49,7 +49,7 @@ struct Deployment {
 
 pub(super) fn run(args: &ClusterArgs) -> anyhow::Result<()> {
     let agents = args.agents.unwrap_or(if args.quick { 600 } else { 100_000 }) as usize;
-    let servers = args.servers.map_or((agents.div_ceil(PER_PROCESS) + 1).max(3), usize::from);
+    let servers = args.servers.map_or((agents.div_ceil(CONNECTIONS_PER_PROCESS) + 1).max(3), usize::from);
     reserve_descriptors(agents.div_ceil(servers - 1))
         .context("too many agents per server; raise --servers")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -68,17 +68,21 @@ async fn measure(agents: usize, servers: usize) -> anyhow::Result<Limits> {
 
     let start = Instant::now();
     let urls: Vec<_> = cluster.servers.iter().map(|server| server.opamp.clone()).collect();
-    for first in (0..agents).step_by(PER_PROCESS) {
-        cluster.generators.push(Generator::start(PER_PROCESS.min(agents - first), &urls, &token)?);
+    for first in (0..agents).step_by(CONNECTIONS_PER_PROCESS) {
+        cluster.generators.push(Generator::start(
+            CONNECTIONS_PER_PROCESS.min(agents - first),
+            &urls,
+            &token,
+        )?);
     }
     let sessions = cluster.until_connected("enrolling", agents).await?;
-    cluster.until_stored(&api).await?;
+    cluster.until_api_converged(&api).await?;
     limits.record("Enrolment of all agents, s", start.elapsed().as_secs_f64());
     let resident = cluster.sum(Process::resident)?;
     limits.record("Mean RSS of a server, MiB", (resident >> 20) as f64 / servers as f64);
 
     let before = until(&api, "/api/v1/cluster", |_| true).await?;
-    let leader = members(&before).find(|one| one["leader"] == true).context("no server leads")?;
+    let leader = members(&before).find(|entry| entry["leader"] == true).context("no server leads")?;
     ensure!(
         leader["address"] == cluster.addresses[0][2].to_string(),
         "the first server is not the leader: {before}"
@@ -86,14 +90,14 @@ async fn measure(agents: usize, servers: usize) -> anyhow::Result<Limits> {
     let start = Instant::now();
     drop(cluster.servers.remove(0));
     let new_leader = async {
-        let is_successor = |one: &Value| one["leader"] == true && one["epoch"] != leader["epoch"];
+        let is_successor = |entry: &Value| entry["leader"] == true && entry["epoch"] != leader["epoch"];
         until(&api, "/api/v1/cluster", |now| members(now).any(is_successor)).await?;
         until(&api, "/api/v1/assignments", |_| true).await?;
         anyhow::Ok(start.elapsed())
     };
     let (new_leader, sessions) =
         tokio::try_join!(new_leader, cluster.until_connected("leader killed", sessions + 1))?;
-    let now = cluster.until_stored(&api).await?;
+    let now = cluster.until_api_converged(&api).await?;
     limits.record_with_limit("kill -9 of the leader: until another leads, s", new_leader.as_secs_f64(), 15.0);
     limits.record_with_limit(
         "kill -9 of the leader: until all agents are connected, s",
@@ -101,12 +105,12 @@ async fn measure(agents: usize, servers: usize) -> anyhow::Result<Limits> {
         60.0,
     );
 
-    let (newest, start) = (members(&now).filter_map(|one| one["epoch"].as_u64()).max(), Instant::now());
+    let (newest, start) = (members(&now).filter_map(|entry| entry["epoch"].as_u64()).max(), Instant::now());
     cluster.restart()?;
     cluster.until_connected("all servers restarted", sessions + agents).await?;
     // The agents of a killed server count as connected until it is evicted.
-    until(&api, "/api/v1/cluster", |now| members(now).all(|one| one["epoch"].as_u64() > newest)).await?;
-    cluster.until_stored(&api).await?;
+    until(&api, "/api/v1/cluster", |now| members(now).all(|entry| entry["epoch"].as_u64() > newest)).await?;
+    cluster.until_api_converged(&api).await?;
     limits.record_with_limit(
         "kill -9 of all servers: until all agents are connected, s",
         start.elapsed().as_secs_f64(),
@@ -126,7 +130,7 @@ impl Deployment {
         while cluster.servers.len() < servers {
             let addresses = [free_address(IP)?, free_address(IP)?, free_address(IP)?];
             if (0..3).all(|index| addresses[index] != addresses[(index + 1) % 3]) {
-                cluster.servers.push(cluster.launch(addresses)?.ready()?);
+                cluster.servers.push(cluster.launch(addresses)?.wait_until_ready()?);
                 cluster.addresses.push(addresses);
             }
         }
@@ -144,7 +148,8 @@ impl Deployment {
         self.servers.iter_mut().for_each(Server::kill);
         self.servers.clear();
         let starting: Vec<_> = self.addresses.iter().map(|addresses| self.launch(*addresses)).collect();
-        self.servers = starting.into_iter().map(|server| server?.ready()).collect::<anyhow::Result<_>>()?;
+        self.servers =
+            starting.into_iter().map(|server| server?.wait_until_ready()).collect::<anyhow::Result<_>>()?;
         Ok(())
     }
 
@@ -156,21 +161,21 @@ impl Deployment {
     async fn until_connected(&mut self, phase: &str, sessions: usize) -> anyhow::Result<usize> {
         let (start, mut printed) = (Instant::now(), 0);
         loop {
-            let mut all = Status::default();
+            let mut total = Status::default();
             for generator in &mut self.generators {
-                let one = generator.status()?;
-                all.connected += one.connected;
-                all.sessions += one.sessions;
-                all.last_error = one.last_error.or(all.last_error);
+                let entry = generator.status()?;
+                total.connected += entry.connected;
+                total.sessions += entry.sessions;
+                total.last_error = entry.last_error.or(total.last_error);
             }
             let (seconds, done) =
-                (start.elapsed().as_secs(), all.connected == self.agents && all.sessions >= sessions);
+                (start.elapsed().as_secs(), total.connected == self.agents && total.sessions >= sessions);
             let state =
-                format!("{phase}: {} of {} agents connected after {seconds} s", all.connected, self.agents);
-            let error = all.last_error.map(|error| format!("; last error: {error}")).unwrap_or_default();
+                format!("{phase}: {} of {} agents connected after {seconds} s", total.connected, self.agents);
+            let error = total.last_error.map(|error| format!("; last error: {error}")).unwrap_or_default();
             if done {
                 progress(&state);
-                return Ok(all.sessions);
+                return Ok(total.sessions);
             }
             ensure!(start.elapsed() < WAIT_TIMEOUT, "{state}{error}");
             if seconds >= printed + 5 {
@@ -182,7 +187,7 @@ impl Deployment {
     }
 
     /// Waits until the API lists just the running servers, and every agent as connected. Returns the cluster's status.
-    async fn until_stored(&self, api: &Api) -> anyhow::Result<Value> {
+    async fn until_api_converged(&self, api: &Api) -> anyhow::Result<Value> {
         let status = until(api, "/api/v1/cluster", |now| members(now).count() == self.servers.len()).await?;
         until(api, "/api/v1/agents?state=connected&limit=1", |page| page["total"] == self.agents).await?;
         Ok(status)

@@ -15,7 +15,7 @@ use super::{
     measure::{Mode, RunMetrics},
     process::kill_with_parent,
     server::Server,
-    table::{self, Outcome},
+    table::{self, WorkloadResults},
 };
 
 /// Arguments of `muster bench compare`.
@@ -122,12 +122,12 @@ pub(super) fn run(args: CompareArgs) -> anyhow::Result<()> {
     );
     let program = args.program.clone().map_or_else(std::env::current_exe, Ok)?;
     let rounds = if args.quick { 1 } else { args.rounds };
-    let mut outcomes: Vec<Outcome> = Vec::new();
+    let mut outcomes: Vec<WorkloadResults> = Vec::new();
     for round in 0..rounds {
         progress(&format!("round {} of {rounds}", round + 1));
         for (mode, ours, baseline) in one_round(&args, &program, round % 2 == 1)? {
             let index = outcomes.iter().position(|outcome| outcome.mode == mode).unwrap_or_else(|| {
-                outcomes.push(Outcome { mode, ours: Vec::new(), baseline: Vec::new() });
+                outcomes.push(WorkloadResults { mode, ours: Vec::new(), baseline: Vec::new() });
                 outcomes.len() - 1
             });
             outcomes[index].ours.push(ours);
@@ -135,7 +135,7 @@ pub(super) fn run(args: CompareArgs) -> anyhow::Result<()> {
         }
     }
     write!(std::io::stdout(), "{}", table::comparison(&outcomes, rounds, args.quick, args.tls))?;
-    for (name, metrics) in outcomes.iter().flat_map(Outcome::named) {
+    for (name, metrics) in outcomes.iter().flat_map(WorkloadResults::labelled_runs) {
         ensure!(
             metrics.errors == 0,
             "{name}: {} responses were invalid or missing; first: {}",
@@ -152,9 +152,9 @@ fn one_round(
     program: &Path,
     swapped: bool,
 ) -> anyhow::Result<Vec<(Mode, RunMetrics, Option<RunMetrics>)>> {
-    let wanted = |mode: &Mode| args.only.is_empty() || args.only.contains(mode);
+    let is_selected = |mode: &Mode| args.only.is_empty() || args.only.contains(mode);
     let mut results = Vec::new();
-    let closed: Vec<Mode> = CLOSED_LOOP_MODES.into_iter().filter(wanted).collect();
+    let closed: Vec<Mode> = CLOSED_LOOP_MODES.into_iter().filter(is_selected).collect();
     if !closed.is_empty() {
         let (ours, baseline) =
             (Server::muster(program, args.tls)?, Server::baseline(&args.yardstick, args.tls, false)?);
@@ -167,7 +167,7 @@ fn one_round(
             results.push((mode, ours, Some(baseline)));
         }
     }
-    for mode in [Mode::Ramp, Mode::Push].into_iter().filter(wanted) {
+    for mode in [Mode::Ramp, Mode::Push].into_iter().filter(is_selected) {
         let (ours, baseline) = (
             Server::muster(program, args.tls)?,
             Server::baseline(&args.yardstick, args.tls, mode == Mode::Push)?,
@@ -183,7 +183,7 @@ fn one_round(
         report(mode, &ours, Some(&baseline));
         results.push((mode, ours, Some(baseline)));
     }
-    for mode in [Mode::Fleet, Mode::Mix].into_iter().filter(wanted) {
+    for mode in [Mode::Fleet, Mode::Mix].into_iter().filter(is_selected) {
         let (ours, baseline) = (
             Server::muster(program, args.tls)?,
             Server::baseline(&args.yardstick, args.tls, mode == Mode::Mix)?,
@@ -197,13 +197,13 @@ fn one_round(
         report(mode, &ours, Some(&baseline));
         results.push((mode, ours, Some(baseline)));
     }
-    if wanted(&Mode::Idle) {
+    if is_selected(&Mode::Idle) {
         let ours = Step::of(Mode::Idle, args.quick).run(&Server::muster(program, true)?)?;
         report(Mode::Idle, &ours, None);
         results.push((Mode::Idle, ours, None));
     }
     // Skipped in swapped rounds: it is not a ratio, and filling a store takes a minute.
-    if wanted(&Mode::Inventory) && !swapped {
+    if is_selected(&Mode::Inventory) && !swapped {
         let ours = Step::of(Mode::Inventory, args.quick).run(&Server::muster(program, false)?)?;
         report(Mode::Inventory, &ours, None);
         results.push((Mode::Inventory, ours, None));

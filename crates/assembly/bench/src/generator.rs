@@ -19,7 +19,7 @@ use super::message::{Kind, MessageEncoder};
 use super::process::{kill_with_parent, reserve_descriptors};
 use super::target::Target;
 
-const HEARTBEAT: Duration = Duration::from_secs(30);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const BACKOFF: backoff::Exponential = backoff::Exponential::seconds(1, 16);
 /// How long a server that refused a connection is skipped.
 const SKIP_DURATION: Duration = Duration::from_millis(500);
@@ -129,18 +129,22 @@ pub(super) fn run(args: &GeneratorArgs) -> anyhow::Result<()> {
 impl Fleet {
     async fn run_agent(self: Arc<Self>, mut random: fastrand::Rng) {
         let (mut encoder, mut retry) = (MessageEncoder::new(&mut random), 0);
-        let mut first = self.joining.acquire().await.ok();
+        let mut join_permit = self.joining.acquire().await.ok();
         loop {
             if let Some(upstream) = self.least_connected() {
                 upstream.connections.fetch_add(1, Relaxed);
                 let error = match with_timeout(Agent::reconnect(&upstream.target, &mut encoder)).await {
                     Ok(mut agent) => {
-                        drop(first.take());
+                        drop(join_permit.take());
                         retry = 0;
                         self.sessions.fetch_add(1, Relaxed);
                         self.connected.fetch_add(1, Relaxed);
-                        let Err(error) =
-                            heartbeats(&mut agent, &upstream.target, HEARTBEAT.mul_f64(random.f64())).await;
+                        let Err(error) = heartbeats(
+                            &mut agent,
+                            &upstream.target,
+                            HEARTBEAT_INTERVAL.mul_f64(random.f64()),
+                        )
+                        .await;
                         self.connected.fetch_sub(1, Relaxed);
                         encoder = agent.into_encoder();
                         error
@@ -179,6 +183,6 @@ async fn heartbeats(agent: &mut Agent, target: &Target, mut wait: Duration) -> a
             return Err(error);
         }
         with_timeout(agent.send_and_wait(&mut heartbeat)).await?;
-        wait = HEARTBEAT;
+        wait = HEARTBEAT_INTERVAL;
     }
 }

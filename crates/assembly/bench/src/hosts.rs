@@ -203,7 +203,7 @@ impl Bench {
         Ok(())
     }
 
-    /// Measures a push to every host, using a credential for the registry of its image.
+    /// Measures a push to every host, triggered by storing a credential for the registry of the deployed image.
     async fn measure_push(&self, hosts: usize, limits: &mut Limits) -> anyhow::Result<()> {
         let mut api = self.connect().await?;
         let goal = self.counters.states.load(Ordering::Relaxed) + hosts as u64;

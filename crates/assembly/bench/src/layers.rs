@@ -1,5 +1,6 @@
-//! `muster bench layers`: what layers and variables cost. Two servers push the same amount of text to all their agents,
-//! one as a plain revision, the other as a base and three layers with a value that differs for every agent.
+//! `muster bench layers`: measures the overhead of layers and variables. Two servers push the same amount of text to
+//! all their agents, one as a plain revision, the other as a base and three layers with a value that differs for every
+//! agent.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ pub(super) fn run(args: &LayersArgs) -> anyhow::Result<()> {
     Ok(writeln!(std::io::stdout(), "{text}")?)
 }
 
-/// About 500 bytes for each of `parts`.
+/// Returns a configuration file list with about 500 bytes for each of `parts`.
 fn files(parts: &[&str], round: u32, value: &str) -> Value {
     let mut body = String::from("exporters:\n");
     for part in parts {
@@ -77,18 +78,21 @@ async fn measure(agents: u32, is_layered: bool) -> anyhow::Result<Cost> {
     let target = Target::new(&server.opamp, server.token.as_deref(), None, false)?;
     let (console, password) = server.api.as_ref().context("the server has no API")?;
     let counts = Arc::new(Counts::default());
-    let _running =
-        load::apply_offers(load::bring_up_configurable(&target, agents as usize).await?, &target, &counts);
+    let _running = load::apply_offers(
+        load::connect_configurable_agents(&target, agents as usize).await?,
+        &target,
+        &counts,
+    );
     let mut api = Connection::open(Api::log_in(console, password, None).await?.target().clone()).await?;
     let groups: Vec<_> = PARTS.chunks(if is_layered { 1 } else { PARTS.len() }).collect();
     let value = if is_layered { "${attr:host.name}" } else { "host-00000" };
-    let mut goal = 0;
-    let mut delivered = async || {
-        goal += u64::from(agents);
+    let mut expected = 0;
+    let mut wait_for_delivery = async || {
+        expected += u64::from(agents);
         let end = Instant::now() + DELIVERY_TIMEOUT;
-        while counts.done() < goal {
+        while counts.done() < expected {
             ensure!(counts.errors().0 == 0, "an agent failed: {}", counts.errors().1.unwrap_or_default());
-            ensure!(Instant::now() < end, "{} offers were not answered in time", goal - counts.done());
+            ensure!(Instant::now() < end, "{} offers were not answered in time", expected - counts.done());
             sleep(Duration::from_millis(20)).await;
         }
         // Results are stored within a second.
@@ -101,7 +105,7 @@ async fn measure(agents: u32, is_layered: bool) -> anyhow::Result<Cost> {
         let config = format!("{}{}", if index == 0 { "" } else { "layer/" }, parts[0]);
         let new = json!({ "config": config, "selector": "", "batch_percent": 100 });
         api.call("POST", "/api/v1/assignments", new).await?;
-        delivered().await?;
+        wait_for_delivery().await?;
     }
     let (last, before) = (groups.last().context("no configuration")?, process.cpu()?);
     for round in 1..=ROUNDS {
@@ -109,7 +113,7 @@ async fn measure(agents: u32, is_layered: bool) -> anyhow::Result<Cost> {
         api.call("POST", &path, json!({ "files": files(last, round, value) })).await?;
         let path = format!("/api/v1/assignments/{}/revision", groups.len());
         api.call("POST", &path, json!({ "revision": round + 1, "batch_percent": 100 })).await?;
-        delivered().await?;
+        wait_for_delivery().await?;
     }
     let (cpu, resident) = (process.cpu()? - before, process.resident()?);
     let in_sync = api.call("GET", "/api/v1/overview", Value::Null).await?["config"]["in_sync"].take();

@@ -169,11 +169,11 @@ fn load(args: LoadArgs) -> anyhow::Result<()> {
 }
 
 async fn run_workload(args: &LoadArgs) -> anyhow::Result<RunMetrics> {
-    let started = match args.url {
+    let local_server = match args.url {
         Some(_) => None,
         None => Some(Server::muster(&std::env::current_exe()?, args.tls)?),
     };
-    let (target, pid, api) = match (&started, &args.url) {
+    let (target, pid, api) = match (&local_server, &args.url) {
         (Some(server), _) => {
             let target = Target::new(&server.opamp, server.token.as_deref(), server.ca.as_deref(), false)?;
             let api = match &server.api {

@@ -1,6 +1,6 @@
 //! A Markdown table of metrics and their limits, for benchmarks without a baseline.
 
-use super::table::{machine, number};
+use super::table::{describe_machine, format_number};
 
 /// A metric with an optional upper limit.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl Limits {
 
     /// Formats the table, preceded by a description of this machine.
     pub(super) fn table(&self, title: &str, quick: bool) -> String {
-        let mut text = format!("{}\n\n", machine());
+        let mut text = format!("{}\n\n", describe_machine());
         if quick {
             text.push_str("Quick run: the results are not meaningful.\n\n");
         }
@@ -40,9 +40,9 @@ impl Limits {
 
 impl Limit {
     fn line(&self) -> String {
-        let max = self.max.map_or(String::new(), |max| format!("≤ {}", number(max)));
+        let max = self.max.map_or(String::new(), |max| format!("≤ {}", format_number(max)));
         let status = self.max.map_or("", |max| if self.value <= max { "met" } else { "missed" });
-        format!("| {} | {} | {max} | {status} |\n", self.name, number(self.value))
+        format!("| {} | {} | {max} | {status} |\n", self.name, format_number(self.value))
     }
 }
 

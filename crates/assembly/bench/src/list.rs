@@ -127,12 +127,12 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
     let program = std::env::current_exe()?;
     let postgres = (database == Database::Postgresql).then(|| Postgres::start(&program)).transpose()?;
     let name = if postgres.is_some() { "PostgreSQL" } else { "SQLite" };
-    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let server = Server::launch(&program, [any; 2], |command| {
+    let ephemeral = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let server = Server::launch(&program, [ephemeral; 2], |command| {
         command.arg("--insecure-http");
-        postgres.iter().for_each(|postgres| postgres.attach(command, any));
+        postgres.iter().for_each(|postgres| postgres.attach(command, ephemeral));
     })?
-    .ready()?;
+    .wait_until_ready()?;
     let (console, password) = server.api.as_ref().context("the server has no API")?;
     let admin = Api::log_in(console, password, None).await?.target().clone();
     let mut targets = Vec::new();
@@ -142,7 +142,8 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
         json!({ "owner": "seven" }),
         json!({ "tier": "prod", "owner": "seven" }),
     ] {
-        let token = token(&admin, "tokens", json!({ "label": "bench", "agent_labels": labels })).await?;
+        let token =
+            create_token(&admin, "tokens", json!({ "label": "bench", "agent_labels": labels })).await?;
         targets.push(Target::new(&server.opamp, Some(&token), None, false)?);
     }
     let start = Instant::now();
@@ -150,7 +151,7 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
         let end = agents.min(first + PROGRESS_STEP);
         for (group, target) in targets.iter().enumerate() {
             let numbers: Vec<_> =
-                (first..end).filter(|number| token_of(Profile::of(*number)) == group).collect();
+                (first..end).filter(|number| token_index(Profile::of(*number)) == group).collect();
             enrol(target, &numbers).await?;
         }
         progress(&format!("{name}: {end} of {agents} agents stored after {} s", start.elapsed().as_secs()));
@@ -160,7 +161,7 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
     for query in QUERIES {
         let scope = (!query.scope.is_empty()).then(|| json!({ "agents": query.scope }));
         let token =
-            token(&admin, "api-tokens", json!({ "label": "bench", "role": "viewer", "scope": scope }))
+            create_token(&admin, "api-tokens", json!({ "label": "bench", "role": "viewer", "scope": scope }))
                 .await?;
         let mut api = Connection::open(Target::new(console, Some(&token), None, false)?).await?;
         let path = format!("/api/v1/agents?limit=100&{}", query.filters);
@@ -183,12 +184,12 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
 }
 
 /// The index of the enrolment token that gives an agent its labels.
-fn token_of(agent: Profile) -> usize {
+fn token_index(agent: Profile) -> usize {
     usize::from(agent.production) + 2 * usize::from(agent.team == 7)
 }
 
 /// Creates an enrolment token or an API token.
-async fn token(admin: &Target, kind: &str, body: Value) -> anyhow::Result<String> {
+async fn create_token(admin: &Target, kind: &str, body: Value) -> anyhow::Result<String> {
     let created =
         Connection::open(admin.clone()).await?.call("POST", &format!("/api/v1/{kind}"), body).await?;
     created["token"].as_str().map(str::to_owned).context("the server returned no token")

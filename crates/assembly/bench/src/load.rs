@@ -1,5 +1,5 @@
-//! The workloads: connect agents, run them for a while and count the results. `measure` measures the server; nothing
-//! here inspects its process.
+//! Workloads that connect agents, run them and count the results. Server metrics are collected in `measure`; nothing
+//! here inspects the server's process.
 
 use std::{
     future::Future,
@@ -45,7 +45,7 @@ impl Counts {
         (self.errors.load(Ordering::Relaxed), first)
     }
 
-    fn failed(&self, error: &anyhow::Error) {
+    fn record_error(&self, error: &anyhow::Error) {
         self.errors.fetch_add(1, Ordering::Relaxed);
         if let Ok(mut first) = self.first_error.lock() {
             first.get_or_insert_with(|| format!("{error:#}"));
@@ -60,7 +60,7 @@ impl Counts {
                 true
             }
             Err(error) => {
-                self.failed(&error);
+                self.record_error(&error);
                 false
             }
         }
@@ -73,29 +73,30 @@ pub(super) async fn with_timeout<T>(work: impl Future<Output = anyhow::Result<T>
 
 /// Connects `count` agents and waits for the response to each full report. Any failure ends the run, because fewer
 /// agents would skew the results.
-pub(super) async fn bring_up(
+pub(super) async fn connect_agents(
     target: &Target,
     transport: Transport,
     count: usize,
 ) -> anyhow::Result<Vec<Agent>> {
-    bring_up_as(target, transport, count, std::convert::identity).await
+    connect_agents_with(target, transport, count, std::convert::identity).await
 }
 
-async fn bring_up_as(
+async fn connect_agents_with(
     target: &Target,
     transport: Transport,
     count: usize,
-    kind: fn(Agent) -> Agent,
+    configure: fn(Agent) -> Agent,
 ) -> anyhow::Result<Vec<Agent>> {
-    let mut joining = Vec::new();
+    let mut workers = Vec::new();
     for worker in 0..CONCURRENT_CONNECTS.min(count) {
         let target = target.clone();
         let share = count / CONCURRENT_CONNECTS + usize::from(worker < count % CONCURRENT_CONNECTS);
-        joining.push(tokio::spawn(async move {
+        workers.push(tokio::spawn(async move {
             let mut random = fastrand::Rng::with_seed(getrandom::u64()?);
             let mut agents = Vec::with_capacity(share);
             for _ in 0..share {
-                let mut agent = kind(with_timeout(Agent::connect(&target, transport, &mut random)).await?);
+                let mut agent =
+                    configure(with_timeout(Agent::connect(&target, transport, &mut random)).await?);
                 with_timeout(agent.report(&target)).await?;
                 agents.push(agent);
             }
@@ -103,15 +104,15 @@ async fn bring_up_as(
         }));
     }
     let mut agents = Vec::with_capacity(count);
-    for worker in joining {
+    for worker in workers {
         agents.extend(worker.await??);
     }
     Ok(agents)
 }
 
 /// Connects agents that accept remote configuration.
-pub(super) async fn bring_up_configurable(target: &Target, count: usize) -> anyhow::Result<Vec<Agent>> {
-    bring_up_as(target, Transport::WebSocket, count, Agent::configurable).await
+pub(super) async fn connect_configurable_agents(target: &Target, count: usize) -> anyhow::Result<Vec<Agent>> {
+    connect_agents_with(target, Transport::WebSocket, count, Agent::configurable).await
 }
 
 /// Makes the agents apply their offers until the tasks are aborted. Counts each offer that was reported as applied.
@@ -128,7 +129,7 @@ pub(super) fn apply_offers(
                 match agent.apply_next_offer(&target).await {
                     Ok(true) => drop(counts.count(Ok(()))),
                     Ok(false) => {}
-                    Err(error) => return counts.failed(&error),
+                    Err(error) => return counts.record_error(&error),
                 }
             }
         });
@@ -155,11 +156,11 @@ pub(super) async fn closed_loop(
     counts: &Arc<Counts>,
     end: Instant,
 ) -> Vec<Agent> {
-    let mut working = Vec::with_capacity(agents.len());
+    let mut workers = Vec::with_capacity(agents.len());
     for mut agent in agents {
         let mut message = agent.template(target, kind);
         let counts = counts.clone();
-        working.push(tokio::spawn(async move {
+        workers.push(tokio::spawn(async move {
             while Instant::now() < end {
                 if !counts.count(with_timeout(agent.send_and_wait(&mut message)).await) {
                     return None;
@@ -169,7 +170,7 @@ pub(super) async fn closed_loop(
         }));
     }
     let mut healthy = Vec::new();
-    for worker in working {
+    for worker in workers {
         healthy.extend(worker.await.ok().flatten());
     }
     healthy
@@ -252,7 +253,7 @@ pub(super) async fn fleet(
         tasks.push(tokio::spawn(async move {
             while next < end {
                 if let Some(error) = idle_until(&mut agent, next).await {
-                    return counts.failed(&error);
+                    return counts.record_error(&error);
                 }
                 if !counts.count(with_timeout(agent.send_and_wait(&mut message)).await) {
                     return;
@@ -260,7 +261,7 @@ pub(super) async fn fleet(
                 next += interval;
             }
             if let Some(error) = idle_until(&mut agent, end).await {
-                counts.failed(&error);
+                counts.record_error(&error);
             }
         }));
     }
@@ -277,7 +278,7 @@ pub(super) async fn idle(agents: Vec<Agent>, counts: &Arc<Counts>, end: Instant)
             let counts = counts.clone();
             tokio::spawn(async move {
                 if let Some(error) = idle_until(&mut agent, end).await {
-                    counts.failed(&error);
+                    counts.record_error(&error);
                 }
             })
         })

@@ -119,7 +119,7 @@ impl RunMetrics {
     }
 
     /// Microseconds of server CPU time per message or join.
-    pub(super) fn micros_each(&self) -> Option<f64> {
+    pub(super) fn micros_per_operation(&self) -> Option<f64> {
         self.per_cpu_second().map(|rate| 1e6 / rate)
     }
 
@@ -170,7 +170,7 @@ impl Plan {
         const AGENTS: usize = 128;
         if matches!(self.mode, Mode::Idle | Mode::Fleet | Mode::Ramp) {
             self.wait_until_idle().await?;
-            for agent in load::bring_up(&self.target, Transport::WebSocket, AGENTS).await? {
+            for agent in load::connect_agents(&self.target, Transport::WebSocket, AGENTS).await? {
                 agent.close().await?;
             }
         }
@@ -193,7 +193,7 @@ impl Plan {
     }
 
     async fn idle(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
-        let agents = load::bring_up(&self.target, Transport::WebSocket, self.agents).await?;
+        let agents = load::connect_agents(&self.target, Transport::WebSocket, self.agents).await?;
         self.wait_until_idle().await?;
         let loaded = self.resident()?;
         let window = Window::open(self)?;
@@ -208,7 +208,7 @@ impl Plan {
         transport: Transport,
         kind: Kind,
     ) -> anyhow::Result<RunMetrics> {
-        let agents = load::bring_up(&self.target, transport, self.agents).await?;
+        let agents = load::connect_agents(&self.target, transport, self.agents).await?;
         self.wait_until_idle().await?;
         let window = Window::open(self)?;
         let agents =
@@ -228,7 +228,7 @@ impl Plan {
 
     async fn ramp(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
         let window = Window::open(self)?;
-        let agents = load::bring_up(&self.target, Transport::WebSocket, self.agents).await?;
+        let agents = load::connect_agents(&self.target, Transport::WebSocket, self.agents).await?;
         let metrics = window.close(self, counts).await?;
         Ok(RunMetrics {
             done: agents.len() as u64,
@@ -240,7 +240,7 @@ impl Plan {
     /// Pushes to all agents repeatedly until the window ends. A push is complete when every agent has responded and the
     /// server has stored the status.
     async fn push(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
-        let agents = load::bring_up_configurable(&self.target, self.agents).await?;
+        let agents = load::connect_configurable_agents(&self.target, self.agents).await?;
         let mut pusher = Pusher::new(self.api.clone(), self.control.clone())?;
         let tasks = load::apply_offers(agents, &self.target, counts);
         pusher.push(self.agents, counts).await?;
@@ -258,7 +258,7 @@ impl Plan {
     }
 
     async fn mix(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
-        let agents = load::bring_up_configurable(&self.target, self.agents).await?;
+        let agents = load::connect_configurable_agents(&self.target, self.agents).await?;
         self.wait_until_idle().await?;
         let window = Window::open(self)?;
         let _connected = crate::mix::run(self, agents, counts).await?;
@@ -275,15 +275,17 @@ impl Plan {
     async fn fleet(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
         /// Heartbeats run for this long before they are counted.
         const WARM_UP: Duration = Duration::from_secs(1);
-        let agents = load::bring_up(&self.target, Transport::WebSocket, self.agents).await?;
+        let agents = load::connect_agents(&self.target, Transport::WebSocket, self.agents).await?;
         self.wait_until_idle().await?;
         let loaded = self.resident()?;
         let start = Instant::now() + WARM_UP;
         let end = self.window_end(start);
-        let last = if self.api.is_some() { end + API_WINDOW } else { end + Duration::from_millis(100) };
-        let (target, counting, interval) = (self.target.clone(), counts.clone(), self.interval);
+        let load_end = if self.api.is_some() { end + API_WINDOW } else { end + Duration::from_millis(100) };
+        let (target, fleet_counts, interval) = (self.target.clone(), counts.clone(), self.interval);
         let fleet =
-            tokio::spawn(async move { load::fleet(agents, &target, &counting, interval, last).await });
+            tokio::spawn(
+                async move { load::fleet(agents, &target, &fleet_counts, interval, load_end).await },
+            );
         sleep_until(start).await;
         let window = Window::open(self)?;
         let done = counts.done();
@@ -305,7 +307,7 @@ impl Plan {
 /// A measurement window.
 struct Window {
     start: Instant,
-    client: Duration,
+    client_cpu: Duration,
     server: Option<(Duration, super::process::Ticks)>,
 }
 
@@ -315,7 +317,7 @@ impl Window {
             Some(server) => Some((server.cpu()?, server.ticks()?)),
             None => None,
         };
-        Ok(Self { start: Instant::now(), client: own_cpu(), server })
+        Ok(Self { start: Instant::now(), client_cpu: own_cpu(), server })
     }
 
     /// Closes the window: immediately for the client, and once idle for the server.
@@ -334,7 +336,7 @@ impl Window {
         let mut metrics = RunMetrics {
             done: counts.done(),
             window: self.start.elapsed().as_secs_f64(),
-            client_cpu: own_cpu().saturating_sub(self.client).as_secs_f64(),
+            client_cpu: own_cpu().saturating_sub(self.client_cpu).as_secs_f64(),
             ..RunMetrics::default()
         };
         if let (Some(server), Some((cpu, ticks))) = (&plan.server, self.server) {

@@ -115,10 +115,13 @@ impl MessageEncoder {
     pub(super) fn report_and_disconnect(&mut self, profile: Profile) -> [Vec<u8>; 2] {
         let mut description = description(&hex::encode(&self.uid[10..]), &self.uid);
         let own = [
-            text("team", format!("team-{}", profile.team)),
-            text("cloud.region", format!("region-{}", profile.region)),
-            text("deployment.environment.name", if profile.production { "production" } else { "staging" }),
-            text("host.arch", if profile.arm { "arm64" } else { "amd64" }),
+            string_attribute("team", format!("team-{}", profile.team)),
+            string_attribute("cloud.region", format!("region-{}", profile.region)),
+            string_attribute(
+                "deployment.environment.name",
+                if profile.production { "production" } else { "staging" },
+            ),
+            string_attribute("host.arch", if profile.arm { "arm64" } else { "amd64" }),
         ];
         let attributes = &mut description.non_identifying_attributes;
         attributes.retain(|common| own.iter().all(|own| own.key != common.key));
@@ -147,7 +150,12 @@ impl MessageEncoder {
         };
         let counter = find(COUNTER.as_bytes());
         let time = find(&STATUS_TIME.to_le_bytes());
-        MessageTemplate { sequence_at: start + SEQUENCE_OFFSET, counter, time, bytes }
+        MessageTemplate {
+            sequence_offset: start + SEQUENCE_OFFSET,
+            counter_offset: counter,
+            time_offset: time,
+            bytes,
+        }
     }
 
     /// The next message of the sequence, ready to be sent.
@@ -161,13 +169,13 @@ impl MessageEncoder {
     fn envelope(&self) -> AgentToServer {
         // Announce remote configuration only if the agent applies it; otherwise a server would keep repeating its
         // offer.
-        let configuring = match self.configurable {
+        let config_capabilities = match self.configurable {
             true => {
                 AgentCapabilities::AcceptsRemoteConfig as u64 | AgentCapabilities::ReportsRemoteConfig as u64
             }
             false => 0,
         };
-        let capabilities = configuring
+        let capabilities = config_capabilities
             | AgentCapabilities::ReportsStatus as u64
             | AgentCapabilities::ReportsEffectiveConfig as u64
             | AgentCapabilities::ReportsHealth as u64
@@ -185,31 +193,31 @@ impl MessageEncoder {
 #[derive(Debug)]
 pub(super) struct MessageTemplate {
     bytes: Vec<u8>,
-    sequence_at: usize,
-    counter: Option<usize>,
-    time: Option<usize>,
+    sequence_offset: usize,
+    counter_offset: Option<usize>,
+    time_offset: Option<usize>,
 }
 
 impl MessageTemplate {
     fn patch(&mut self, sequence: u64) {
         let varint =
             [(sequence & 0x7f) as u8 | 0x80, (sequence >> 7 & 0x7f) as u8 | 0x80, (sequence >> 14) as u8];
-        self.bytes[self.sequence_at..self.sequence_at + 3].copy_from_slice(&varint);
-        if let Some(at) = self.counter {
+        self.bytes[self.sequence_offset..self.sequence_offset + 3].copy_from_slice(&varint);
+        if let Some(at) = self.counter_offset {
             let mut rest = sequence;
             for digit in self.bytes[at..at + COUNTER.len()].iter_mut().rev() {
                 *digit = b'0' + (rest % 10) as u8;
                 rest /= 10;
             }
         }
-        if let Some(at) = self.time {
+        if let Some(at) = self.time_offset {
             let time = STATUS_TIME + sequence * 1_000_000;
             self.bytes[at..at + 8].copy_from_slice(&time.to_le_bytes());
         }
     }
 }
 
-fn text(key: &str, value: impl Into<String>) -> KeyValue {
+fn string_attribute(key: &str, value: impl Into<String>) -> KeyValue {
     KeyValue { key: key.into(), value: Some(AnyValue { value: Some(Value::StringValue(value.into())) }) }
 }
 
@@ -217,20 +225,20 @@ fn text(key: &str, value: impl Into<String>) -> KeyValue {
 fn description(name: &str, uid: &[u8; 16]) -> AgentDescription {
     AgentDescription {
         identifying_attributes: vec![
-            text("service.name", "otelcol-contrib"),
-            text("service.namespace", "edge"),
-            text("service.version", "0.149.0"),
-            text("service.instance.id", hex::encode(uid)),
+            string_attribute("service.name", "otelcol-contrib"),
+            string_attribute("service.namespace", "edge"),
+            string_attribute("service.version", "0.149.0"),
+            string_attribute("service.instance.id", hex::encode(uid)),
         ],
         non_identifying_attributes: vec![
-            text("host.name", format!("host-{name}")),
-            text("host.id", hex::encode(&uid[8..])),
-            text("host.arch", "amd64"),
-            text("os.type", "linux"),
-            text("os.description", "Debian 12"),
-            text("cloud.region", "eu-central-1"),
-            text("deployment.environment.name", "production"),
-            text("team", "platform"),
+            string_attribute("host.name", format!("host-{name}")),
+            string_attribute("host.id", hex::encode(&uid[8..])),
+            string_attribute("host.arch", "amd64"),
+            string_attribute("os.type", "linux"),
+            string_attribute("os.description", "Debian 12"),
+            string_attribute("cloud.region", "eu-central-1"),
+            string_attribute("deployment.environment.name", "production"),
+            string_attribute("team", "platform"),
         ],
     }
 }

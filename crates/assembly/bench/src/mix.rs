@@ -14,14 +14,15 @@ use super::push::Pusher;
 use super::target::Target;
 
 /// The share of agents that report new health in a minute, and the share that are replaced.
-const PER_MINUTE: f64 = 0.01;
+const CHURN_PER_MINUTE: f64 = 0.01;
 
 /// Runs the mix, with the rollout halfway through. It fails unless every agent ends with the configuration.
 pub(super) async fn run(plan: &Plan, agents: Vec<Agent>, counts: &Arc<Counts>) -> anyhow::Result<Vec<Agent>> {
     let (start, length) = (Instant::now(), Duration::from_secs_f64(plan.seconds));
     let mut tasks = JoinSet::new();
     for (index, agent) in agents.into_iter().enumerate() {
-        let member = Member { agent, target: plan.target.clone(), counts: counts.clone(), configured: false };
+        let member =
+            MixAgent { agent, target: plan.target.clone(), counts: counts.clone(), configured: false };
         tasks.spawn(member.run(fastrand::Rng::with_seed(index as u64), plan.interval, start..start + length));
     }
     sleep_until(start + length / 2).await;
@@ -29,22 +30,22 @@ pub(super) async fn run(plan: &Plan, agents: Vec<Agent>, counts: &Arc<Counts>) -
     tasks.join_all().await.into_iter().collect()
 }
 
-struct Member {
+struct MixAgent {
     agent: Agent,
     target: Target,
     counts: Arc<Counts>,
     configured: bool,
 }
 
-impl Member {
+impl MixAgent {
     async fn run(
         mut self,
-        mut schedule: fastrand::Rng,
+        mut rng: fastrand::Rng,
         interval: Duration,
         period: std::ops::Range<Instant>,
     ) -> anyhow::Result<Agent> {
-        let chance = PER_MINUTE * interval.as_secs_f64() / 60.0;
-        let mut next = period.start + interval.mul_f64(schedule.f64());
+        let chance = CHURN_PER_MINUTE * interval.as_secs_f64() / 60.0;
+        let mut next = period.start + interval.mul_f64(rng.f64());
         loop {
             while let Ok(offer) = timeout_at(next.min(period.end), self.agent.offer()).await {
                 self.apply(offer?).await?;
@@ -52,7 +53,7 @@ impl Member {
             if next >= period.end {
                 break;
             }
-            match schedule.f64() / chance {
+            match rng.f64() / chance {
                 ..1.0 => self.replace().await?,
                 draw => {
                     let kind = if draw < 2.0 { Kind::Status } else { Kind::Heartbeat };

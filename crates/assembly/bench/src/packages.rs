@@ -37,9 +37,9 @@ pub(super) struct PackagesArgs {
 }
 
 /// A server under test.
-struct Subject {
+struct DownloadServer {
     http: reqwest::Client,
-    /// One per agent.
+    /// One download per agent.
     files: Vec<wire::DownloadableFile>,
     processes: Vec<Process>,
 }
@@ -67,8 +67,8 @@ async fn compare(args: &PackagesArgs) -> anyhow::Result<()> {
         file.write_all(&block)?;
     }
     file.sync_all()?;
-    let muster = muster(&server, &path, args.agents).await?;
-    let (nginx, _workers) = nginx(args, server.folder())?;
+    let muster = prepare_muster(&server, &path, args.agents).await?;
+    let (nginx, _workers) = start_nginx(args, server.folder())?;
     let subjects = [("muster", muster.memory()?, muster), ("nginx", nginx.memory()?, nginx)];
     let mut runs = [Vec::new(), Vec::new()];
     for _ in 0..args.runs {
@@ -107,7 +107,7 @@ fn client(ca: &[u8]) -> anyhow::Result<reqwest::Client> {
 }
 
 /// Uploads and assigns the package, and enrols agents to get their offers.
-async fn muster(server: &Server, path: &Path, agents: u32) -> anyhow::Result<Subject> {
+async fn prepare_muster(server: &Server, path: &Path, agents: u32) -> anyhow::Result<DownloadServer> {
     let (console, password) = server.api.clone().context("no API")?;
     let port = url::Url::parse(&console)?.port().context("no port")?;
     let pin = api_base::client::presented_keys("127.0.0.1", port).await?.pop().context("no certificate")?;
@@ -138,11 +138,11 @@ async fn muster(server: &Server, path: &Path, agents: u32) -> anyhow::Result<Sub
         let file = response.packages_available.and_then(|mut offer| offer.packages.remove("bench")?.file);
         files.push(file.context("the package was not offered")?);
     }
-    Ok(Subject { http, files, processes: vec![Process::new(server.pid())?] })
+    Ok(DownloadServer { http, files, processes: vec![Process::new(server.pid())?] })
 }
 
 /// Starts one nginx process per core on a shared port. Unlike a master's workers, they end with the benchmark.
-fn nginx(args: &PackagesArgs, folder: &Path) -> anyhow::Result<(Subject, Vec<Server>)> {
+fn start_nginx(args: &PackagesArgs, folder: &Path) -> anyhow::Result<(DownloadServer, Vec<Server>)> {
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     fs::write(folder.join("nginx.pem"), identity.cert.pem() + &identity.signing_key.serialize_pem())?;
     let address = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
@@ -167,7 +167,7 @@ fn nginx(args: &PackagesArgs, folder: &Path) -> anyhow::Result<(Subject, Vec<Ser
         wire::DownloadableFile { download_url: format!("https://{address}/package"), ..Default::default() };
     let processes = workers.iter().map(|worker| Process::new(worker.pid())).collect::<anyhow::Result<_>>()?;
     Ok((
-        Subject {
+        DownloadServer {
             http: client(identity.cert.pem().as_bytes())?,
             files: vec![file; args.agents as usize],
             processes,
@@ -176,7 +176,7 @@ fn nginx(args: &PackagesArgs, folder: &Path) -> anyhow::Result<(Subject, Vec<Ser
     ))
 }
 
-impl Subject {
+impl DownloadServer {
     fn memory(&self) -> anyhow::Result<u64> {
         self.processes.iter().map(Process::resident).sum()
     }

@@ -16,7 +16,7 @@ use super::server::{Server, temporary_folder};
 /// All other settings keep their defaults, including fsync and synchronous commit.
 const SETTINGS: [&str; 3] = ["shared_buffers=1GB", "max_wal_size=4GB", "unix_socket_directories="];
 
-/// Stopped and removed on drop.
+/// A temporary PostgreSQL server, stopped and removed on drop.
 #[derive(Debug)]
 pub(super) struct Postgres {
     server: Server,
@@ -52,7 +52,9 @@ impl Postgres {
             "--locale=C",
             "--no-sync",
         ]);
-        succeed(initdb.arg("--pwfile").arg(&password_file).arg(data.0.join("data")).current_dir(&data.0))?;
+        run_checked(
+            initdb.arg("--pwfile").arg(&password_file).arg(data.0.join("data")).current_dir(&data.0),
+        )?;
 
         let address = free_address(Ipv4Addr::LOCALHOST)?;
         let mut postgres = command("postgres", user.as_ref())?;
@@ -64,7 +66,7 @@ impl Postgres {
         ]);
         postgres.args(SETTINGS.iter().flat_map(|setting| ["-c", setting]));
         let server = Server::start_until_logged(postgres, "ready to accept connections")?;
-        succeed(
+        run_checked(
             Command::new(muster).args(["admin", "generate-key"]).arg(server.folder().join("master.key")),
         )?;
         fs::create_dir(server.folder().join("blobs"))?;
@@ -80,7 +82,7 @@ impl Postgres {
 }
 
 impl Drop for Postgres {
-    /// An immediate shutdown. SIGKILL would leave shared memory behind.
+    /// Requests an immediate shutdown with SIGQUIT. SIGKILL would leave shared memory behind.
     fn drop(&mut self) {
         if let Ok(pid) = i32::try_from(self.server.pid()) {
             let _ = kill(Pid::from_raw(pid), Signal::SIGQUIT);
@@ -89,17 +91,18 @@ impl Drop for Postgres {
     }
 }
 
-/// An address whose port was free a moment ago.
+/// Returns an address with an unused port. The port is not reserved.
 pub(super) fn free_address(ip: Ipv4Addr) -> anyhow::Result<SocketAddr> {
     Ok(TcpListener::bind((ip, 0))?.local_addr()?)
 }
 
-/// PostgreSQL refuses to run as root.
+/// Returns the user `nobody` when running as root, because PostgreSQL refuses to run as root.
 fn unprivileged_user() -> anyhow::Result<Option<User>> {
     geteuid().is_root().then(|| User::from_name("nobody")?.context("there is no user nobody")).transpose()
 }
 
-/// One of PostgreSQL's programs, from Debian's newest version or from PATH. It ends with the benchmark.
+/// Builds a command for a PostgreSQL binary, from Debian's newest version or from PATH. The process exits with the
+/// benchmark.
 fn command(name: &str, user: Option<&User>) -> anyhow::Result<Command> {
     let debian = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut folders: Vec<_> = debian.map(|version| version.path().join("bin")).collect();
@@ -117,7 +120,7 @@ fn command(name: &str, user: Option<&User>) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-fn succeed(command: &mut Command) -> anyhow::Result<()> {
+fn run_checked(command: &mut Command) -> anyhow::Result<()> {
     let output =
         command.output().with_context(|| format!("cannot run {}", command.get_program().display()))?;
     ensure!(output.status.success(), "{command:?} failed: {}", String::from_utf8_lossy(&output.stderr));

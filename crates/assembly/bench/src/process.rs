@@ -73,22 +73,22 @@ impl Process {
 
     /// User and system clock ticks since the process started.
     pub(super) fn ticks(&self) -> anyhow::Result<Ticks> {
-        Ok(Ticks { user: self.field(11)?, system: self.field(12)? })
+        Ok(Ticks { user: self.stat_field(11)?, system: self.stat_field(12)? })
     }
 
     /// User and system time of reaped children, with clock tick resolution.
     pub(super) fn cpu_of_children(&self) -> anyhow::Result<Duration> {
-        let ticks = self.field(13)? + self.field(14)?;
-        let second = nix::unistd::sysconf(nix::unistd::SysconfVar::CLK_TCK)?.unwrap_or(100);
-        Ok(Duration::from_secs_f64(ticks as f64 / second as f64))
+        let ticks = self.stat_field(13)? + self.stat_field(14)?;
+        let ticks_per_second = nix::unistd::sysconf(nix::unistd::SysconfVar::CLK_TCK)?.unwrap_or(100);
+        Ok(Duration::from_secs_f64(ticks as f64 / ticks_per_second as f64))
     }
 
     /// A numeric field of `/proc/PID/stat`, indexed from after the process name.
-    fn field(&self, at: usize) -> anyhow::Result<u64> {
+    fn stat_field(&self, index: usize) -> anyhow::Result<u64> {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid))?;
         // The process name may contain spaces and parentheses; the later fields do not.
         let rest = stat.rsplit_once(')').map(|(_, rest)| rest).unwrap_or("");
-        Ok(rest.split_whitespace().nth(at).and_then(|text| text.parse().ok()).unwrap_or(0))
+        Ok(rest.split_whitespace().nth(index).and_then(|text| text.parse().ok()).unwrap_or(0))
     }
 
     /// Resident bytes.
@@ -147,14 +147,14 @@ pub(super) fn reserve_descriptors(connections: usize) -> anyhow::Result<()> {
     /// Descriptors for the runtime, logs and measurements.
     const RESERVED: u64 = 64;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    let wanted = connections as u64 + RESERVED;
+    let required = connections as u64 + RESERVED;
     anyhow::ensure!(
-        wanted <= hard,
-        "{connections} connections need {wanted} open files, but the limit is {hard} (ulimit -Hn); use at \
+        required <= hard,
+        "{connections} connections need {required} open files, but the limit is {hard} (ulimit -Hn); use at \
          most {} agents, or split them across several `muster bench` processes",
         hard.saturating_sub(RESERVED)
     );
-    if soft < wanted {
+    if soft < required {
         setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
     }
     Ok(())

@@ -64,16 +64,16 @@ impl Pusher {
 
     /// Pushes a new configuration, and waits until every agent has responded and the server has stored the status.
     pub(super) async fn push(&mut self, agents: usize, counts: &Arc<Counts>) -> anyhow::Result<()> {
-        let goal = counts.done() + agents as u64;
-        self.start(goal).await?;
+        let expected = counts.done() + agents as u64;
+        self.start(expected).await?;
         let end = Instant::now() + PUSH_TIMEOUT;
-        while counts.done() < goal {
+        while counts.done() < expected {
             let (errors, first) = counts.errors();
             ensure!(errors == 0, "an agent failed: {}", first.unwrap_or_default());
             ensure!(
                 Instant::now() < end,
                 "{} of {agents} agents answered in time",
-                counts.done() + agents as u64 - goal
+                counts.done() + agents as u64 - expected
             );
             sleep(POLL_INTERVAL).await;
         }
@@ -111,8 +111,8 @@ impl Operator {
 
 async fn create_assignment(connection: &mut Connection, files: Value) -> anyhow::Result<String> {
     connection.call("POST", "/api/v1/configs", json!({ "name": "bench", "files": files })).await?;
-    let new = json!({ "config": "bench", "selector": "", "batch_percent": 100 });
-    let created = connection.call("POST", "/api/v1/assignments", new).await?;
+    let request = json!({ "config": "bench", "selector": "", "batch_percent": 100 });
+    let created = connection.call("POST", "/api/v1/assignments", request).await?;
     created["id"].as_str().map(str::to_owned).context("an assignment without an id")
 }
 
@@ -123,8 +123,8 @@ async fn roll_out_revision(
     revision: u32,
 ) -> anyhow::Result<()> {
     connection.call("POST", "/api/v1/configs/bench/revisions", json!({ "files": files })).await?;
-    let to = json!({ "revision": revision, "batch_percent": 100 });
-    connection.call("POST", &format!("/api/v1/assignments/{id}/revision"), to).await?;
+    let request = json!({ "revision": revision, "batch_percent": 100 });
+    connection.call("POST", &format!("/api/v1/assignments/{id}/revision"), request).await?;
     Ok(())
 }
 

@@ -1,5 +1,5 @@
-//! Decodes just enough of a `ServerToAgent` for load generation: its `instance_uid` and whether it is an error. Unlike
-//! a real client, it reads only the top-level fields.
+//! Decodes only what load generation needs of a `ServerToAgent`: `instance_uid`, the flags, the error message and the
+//! offered configuration hash.
 
 /// An invalid response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,14 +36,14 @@ pub(super) fn check(mut rest: &[u8], uid: &[u8; 16]) -> Result<(), ResponseError
             (2, BYTES) => return Err(ResponseError::Refused(reason(take(&mut rest)?))),
             (6, VARINT) if varint(&mut rest)? & 1 == 1 => return Err(ResponseError::FullStateRequested),
             (6, VARINT) => {}
-            (_, kind) => skip(&mut rest, kind)?,
+            (_, wire_type) => skip(&mut rest, wire_type)?,
         }
     }
     if found { Ok(()) } else { Err(ResponseError::Uid) }
 }
 
 /// The hash of the remote configuration that a message offers.
-pub(super) fn offered(mut rest: &[u8]) -> Result<Option<&[u8]>, ResponseError> {
+pub(super) fn offered_hash(mut rest: &[u8]) -> Result<Option<&[u8]>, ResponseError> {
     while !rest.is_empty() {
         let tag = varint(&mut rest)?;
         match (tag >> 3, tag & 7) {
@@ -53,19 +53,19 @@ pub(super) fn offered(mut rest: &[u8]) -> Result<Option<&[u8]>, ResponseError> {
                     let tag = varint(&mut offer)?;
                     match (tag >> 3, tag & 7) {
                         (2, BYTES) => return take(&mut offer).map(Some),
-                        (_, kind) => skip(&mut offer, kind)?,
+                        (_, wire_type) => skip(&mut offer, wire_type)?,
                     }
                 }
                 return Err(ResponseError::Malformed);
             }
-            (_, kind) => skip(&mut rest, kind)?,
+            (_, wire_type) => skip(&mut rest, wire_type)?,
         }
     }
     Ok(None)
 }
 
-fn skip(rest: &mut &[u8], kind: u64) -> Result<(), ResponseError> {
-    let length = match kind {
+fn skip(rest: &mut &[u8], wire_type: u64) -> Result<(), ResponseError> {
+    let length = match wire_type {
         VARINT => return varint(rest).map(drop),
         BYTES => return take(rest).map(drop),
         FIXED64 => 8,
@@ -83,7 +83,7 @@ fn reason(mut rest: &[u8]) -> String {
             (2, BYTES) => {
                 return take(&mut rest).map(|text| String::from_utf8_lossy(text).into()).unwrap_or_default();
             }
-            (_, kind) if skip(&mut rest, kind).is_ok() => {}
+            (_, wire_type) if skip(&mut rest, wire_type).is_ok() => {}
             _ => break,
         }
     }
@@ -148,8 +148,8 @@ mod tests {
             remote_config: Some(config),
             ..Default::default()
         };
-        assert_eq!(offered(&offer.encode_to_vec()), Ok(Some(&b"hash"[..])));
-        assert_eq!(offered(&ServerToAgent::default().encode_to_vec()), Ok(None));
+        assert_eq!(offered_hash(&offer.encode_to_vec()), Ok(Some(&b"hash"[..])));
+        assert_eq!(offered_hash(&ServerToAgent::default().encode_to_vec()), Ok(None));
     }
 
     #[test]

@@ -40,13 +40,13 @@ pub(super) struct RolloutArgs {
 
 /// Counters shared by all agents.
 #[derive(Debug, Default)]
-struct Tally {
-    /// The hash of the first revision.
-    good: OnceLock<Vec<u8>>,
-    /// Agents that run it.
+struct RolloutCounters {
+    /// Hash of the first, good revision.
+    good_hash: OnceLock<Vec<u8>>,
+    /// Number of agents that run the good revision.
     on_good: AtomicUsize,
-    /// Offers of any other revision.
-    harmed: AtomicUsize,
+    /// Number of offers of any other revision.
+    bad_offers: AtomicUsize,
     first_failure: OnceLock<Instant>,
     all_reverted: OnceLock<Instant>,
 }
@@ -71,9 +71,9 @@ pub(super) fn run(args: &RolloutArgs) -> anyhow::Result<()> {
 async fn measure(agents: usize) -> anyhow::Result<(usize, Duration)> {
     let server = Server::muster(&std::env::current_exe()?, false)?;
     let target = Target::new(&server.opamp, server.token.as_deref(), None, false)?;
-    let (tally, mut tasks) = (Arc::new(Tally::default()), JoinSet::new());
-    for agent in load::bring_up_configurable(&target, agents).await? {
-        tasks.spawn(run_agent(agent, target.clone(), tally.clone(), agents));
+    let (counters, mut tasks) = (Arc::new(RolloutCounters::default()), JoinSet::new());
+    for agent in load::connect_configurable_agents(&target, agents).await? {
+        tasks.spawn(run_agent(agent, target.clone(), counters.clone(), agents));
     }
     let (console, password) = server.api.as_ref().context("the server has no API")?;
     let mut api = Connection::open(Api::log_in(console, password, None).await?.target().clone()).await?;
@@ -81,18 +81,27 @@ async fn measure(agents: usize) -> anyhow::Result<(usize, Duration)> {
     api.call("POST", "/api/v1/configs", json!({ "name": "bench", "files": files("good: 1\n") })).await?;
     let new = json!({ "config": "bench", "selector": "", "batch_percent": 100 });
     api.call("POST", "/api/v1/assignments", new).await?;
-    until(&mut api, &mut tasks, |one| one["state"] == "done" && one["progress"]["applied"] == agents).await?;
+    until(&mut api, &mut tasks, |assignment| {
+        assignment["state"] == "done" && assignment["progress"]["applied"] == agents
+    })
+    .await?;
 
     api.call("POST", "/api/v1/configs/bench/revisions", json!({ "files": files("bad: 2\n") })).await?;
-    let to = json!({ "revision": 2, "batch_percent": 10, "strategy": { "on_failure": "rollback" } });
-    api.call("POST", "/api/v1/assignments/1/revision", to).await?;
-    let end = until(&mut api, &mut tasks, |one| one["state"] != "rolling" && one["state"] != "rolling back")
-        .await?;
-    let (harmed, on_good) = (tally.harmed.load(Relaxed), tally.on_good.load(Relaxed));
-    ensure!(end["state"] == "rolled back", "the rollout ended as {} after {harmed} agents", end["state"]);
+    let request = json!({ "revision": 2, "batch_percent": 10, "strategy": { "on_failure": "rollback" } });
+    api.call("POST", "/api/v1/assignments/1/revision", request).await?;
+    let final_state = until(&mut api, &mut tasks, |assignment| {
+        assignment["state"] != "rolling" && assignment["state"] != "rolling back"
+    })
+    .await?;
+    let (harmed, on_good) = (counters.bad_offers.load(Relaxed), counters.on_good.load(Relaxed));
+    ensure!(
+        final_state["state"] == "rolled back",
+        "the rollout ended as {} after {harmed} agents",
+        final_state["state"]
+    );
     ensure!(harmed <= agents.div_ceil(10), "{harmed} agents got the bad revision, more than the first stage");
     ensure!(on_good == agents, "{} agents did not return to the previous revision", agents - on_good);
-    let times = tally.first_failure.get().zip(tally.all_reverted.get()).context("no agent failed")?;
+    let times = counters.first_failure.get().zip(counters.all_reverted.get()).context("no agent failed")?;
     Ok((harmed, *times.1 - *times.0))
 }
 
@@ -102,41 +111,46 @@ async fn until(
     tasks: &mut JoinSet<anyhow::Result<()>>,
     predicate: impl Fn(&Value) -> bool,
 ) -> anyhow::Result<Value> {
-    let end = Instant::now() + ROLLOUT_TIMEOUT;
+    let final_state = Instant::now() + ROLLOUT_TIMEOUT;
     loop {
         sleep(POLL_INTERVAL).await;
         if let Some(ended) = tasks.try_join_next() {
             ended?.context("an agent lost its connection")?;
         }
-        let one = api.call("GET", "/api/v1/assignments/1", Value::Null).await?;
-        if predicate(&one) {
-            return Ok(one);
+        let assignment = api.call("GET", "/api/v1/assignments/1", Value::Null).await?;
+        if predicate(&assignment) {
+            return Ok(assignment);
         }
-        ensure!(Instant::now() < end, "timed out waiting for the rollout: {one}");
+        ensure!(Instant::now() < final_state, "timed out waiting for the rollout: {assignment}");
     }
 }
 
 /// One agent: applies whatever it is offered, and is healthy only on the first revision.
-async fn run_agent(mut agent: Agent, target: Target, tally: Arc<Tally>, agents: usize) -> anyhow::Result<()> {
+async fn run_agent(
+    mut agent: Agent,
+    target: Target,
+    counters: Arc<RolloutCounters>,
+    agents: usize,
+) -> anyhow::Result<()> {
     let (mut current_hash, mut fails_at) = (Vec::new(), None);
     loop {
         tokio::select! {
             offer = agent.offer() => {
                 let Some(hash) = offer? else { continue };
-                let good = tally.good.get_or_init(|| hash.clone());
-                tally.on_good.fetch_sub(usize::from(current_hash == *good), Relaxed);
+                let good = counters.good_hash.get_or_init(|| hash.clone());
+                counters.on_good.fetch_sub(usize::from(current_hash == *good), Relaxed);
                 fails_at = (hash != *good).then(|| Instant::now() + FAILS_AFTER);
                 if fails_at.is_some() {
-                    tally.harmed.fetch_add(1, Relaxed);
-                } else if tally.on_good.fetch_add(1, Relaxed) + 1 == agents && !current_hash.is_empty() {
-                    tally.all_reverted.get_or_init(Instant::now);
+                    counters.bad_offers.fetch_add(1, Relaxed);
+                } else if counters.on_good.fetch_add(1, Relaxed) + 1 == agents && !current_hash.is_empty() {
+                    counters.all_reverted.get_or_init(Instant::now);
                 }
                 current_hash = hash;
                 agent.applied(&target, &current_hash, Some(true)).await?;
             }
             () = sleep_until(fails_at.unwrap_or_else(Instant::now)), if fails_at.is_some() => {
                 fails_at = None;
-                tally.first_failure.get_or_init(Instant::now);
+                counters.first_failure.get_or_init(Instant::now);
                 agent.applied(&target, &current_hash, Some(false)).await?;
             }
         }

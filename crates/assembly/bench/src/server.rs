@@ -33,7 +33,7 @@ pub(super) struct Server {
 
 /// What `muster server --ready-file` writes.
 #[derive(Debug, Deserialize)]
-struct Ready {
+struct ReadyFile {
     opamp: String,
     console: String,
     admin_password: Option<String>,
@@ -46,11 +46,11 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 impl Server {
     /// Starts `muster server` on loopback, on ephemeral ports.
     pub(super) fn muster(program: &Path, tls: bool) -> anyhow::Result<Self> {
-        let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let server = Self::launch(program, [any; 2], |command| {
+        let ephemeral = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let server = Self::launch(program, [ephemeral; 2], |command| {
             command.args((!tls).then_some("--insecure-http"));
         })?;
-        server.ready()
+        server.wait_until_ready()
     }
 
     /// Starts `muster server` on these OpAMP and console addresses, without waiting for it.
@@ -63,7 +63,7 @@ impl Server {
         let mut command = Command::new(program);
         command.args(["server", "--opamp-listen", &opamp.to_string(), "--listen", &console.to_string()]);
         command.arg("--data-dir").arg(folder.join("data")).arg("--ready-file").arg(folder.join("ready.json"));
-        // Simulated agents must not end up in an installation that the environment names.
+        // Unset these, so that simulated agents never enrol in a real installation configured in the environment.
         for name in ["DATABASE_URL", "BLOB_STORE", "KEY_FILE", "CLUSTER_LISTEN", "CLUSTER_ADVERTISE"] {
             command.env_remove(format!("MUSTER_{name}"));
         }
@@ -72,10 +72,10 @@ impl Server {
     }
 
     /// Waits until a launched server listens.
-    pub(super) fn ready(mut self) -> anyhow::Result<Self> {
+    pub(super) fn wait_until_ready(mut self) -> anyhow::Result<Self> {
         let file = self.folder.join("ready.json");
         let text = self.wait_for(|_| fs::read_to_string(&file).ok())?;
-        let ready: Ready = serde_json::from_str(&text).context("invalid ready file")?;
+        let ready: ReadyFile = serde_json::from_str(&text).context("invalid ready file")?;
         self.opamp = ready.opamp;
         self.console.clone_from(&ready.console);
         self.token = ready.enrolment_token;

@@ -26,10 +26,10 @@ impl Stream {
         }
     }
 
-    async fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+    async fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
-            Self::Plain(io) => io.read(into).await,
-            Self::Tls(io) => io.read(into).await,
+            Self::Plain(io) => io.read(buffer).await,
+            Self::Tls(io) => io.read(buffer).await,
         }
     }
 }

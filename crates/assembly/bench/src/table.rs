@@ -29,7 +29,7 @@ pub(super) fn summary(mode: Mode, metrics: &RunMetrics) -> String {
         ));
     }
     if let (Some(rate), Some(each), true) =
-        (metrics.per_cpu_second(), metrics.micros_each(), metrics.done > 0)
+        (metrics.per_cpu_second(), metrics.micros_per_operation(), metrics.done > 0)
     {
         lines.push(format!("per server CPU-second: {rate:.0} {noun}; {each:.1} µs each"));
     }
@@ -54,16 +54,16 @@ pub(super) fn summary(mode: Mode, metrics: &RunMetrics) -> String {
 
 /// All rounds of one workload.
 #[derive(Debug)]
-pub(super) struct Outcome {
+pub(super) struct WorkloadResults {
     pub(super) mode: Mode,
     pub(super) ours: Vec<RunMetrics>,
     /// Empty where only Muster is measured.
     pub(super) baseline: Vec<RunMetrics>,
 }
 
-impl Outcome {
+impl WorkloadResults {
     /// Each run with a label.
-    pub(super) fn named(&self) -> impl Iterator<Item = (String, &RunMetrics)> {
+    pub(super) fn labelled_runs(&self) -> impl Iterator<Item = (String, &RunMetrics)> {
         let ours = self.ours.iter().map(|metrics| (format!("{:?} on muster", self.mode), metrics));
         ours.chain(self.baseline.iter().map(|metrics| (format!("{:?} on the baseline", self.mode), metrics)))
     }
@@ -132,7 +132,7 @@ const ROWS: [Row; 11] = [
     Row {
         mode: Mode::Fleet,
         name: "µs per heartbeat at the pace of a fleet",
-        metric: RunMetrics::micros_each,
+        metric: RunMetrics::micros_per_operation,
         goal: Goal::AtMost(0.5),
     },
     Row {
@@ -167,8 +167,8 @@ fn tls_goal(row: &Row) -> Option<Goal> {
 }
 
 /// The comparison as a Markdown table, with the conditions of the run.
-pub(super) fn comparison(outcomes: &[Outcome], rounds: u16, quick: bool, tls: bool) -> String {
-    let mut text = format!("{}\n\n", machine());
+pub(super) fn comparison(outcomes: &[WorkloadResults], rounds: u16, quick: bool, tls: bool) -> String {
+    let mut text = format!("{}\n\n", describe_machine());
     text.push_str(&format!("Medians of {rounds} paired round{}.", if rounds == 1 { "" } else { "s" }));
     text.push_str(if tls { " With TLS." } else { " Without TLS." });
     if quick {
@@ -181,12 +181,13 @@ pub(super) fn comparison(outcomes: &[Outcome], rounds: u16, quick: bool, tls: bo
     for mut row in ROWS {
         row.goal = tls.then(|| tls_goal(&row)).flatten().unwrap_or(row.goal);
         if let Some(outcome) = outcomes.iter().find(|outcome| outcome.mode == row.mode) {
-            text.push_str(&line(&row, outcome));
+            text.push_str(&format_row(&row, outcome));
         }
     }
     text.push_str("\nCPU: share of one core during the load, server / load generator; a server far below 100 % in a closed loop was starved.\n");
     for outcome in outcomes {
-        let (p50, p99) = (api(outcome, |api| api.p50), api(outcome, |api| api.p99));
+        let (p50, p99) =
+            (median_api_latency(outcome, |api| api.p50), median_api_latency(outcome, |api| api.p99));
         if let (Some(p50), Some(p99)) = (p50, p99) {
             let requests: usize =
                 outcome.ours.iter().filter_map(|metrics| metrics.api).map(|api| api.requests).sum();
@@ -201,7 +202,7 @@ pub(super) fn comparison(outcomes: &[Outcome], rounds: u16, quick: bool, tls: bo
 }
 
 /// A table of API query latencies, with a target of 100 ms at p99.
-fn query_table(outcomes: &[Outcome]) -> String {
+fn query_table(outcomes: &[WorkloadResults]) -> String {
     let Some(outcome) = outcomes.iter().find(|outcome| outcome.mode == Mode::Inventory) else {
         return String::new();
     };
@@ -211,11 +212,11 @@ fn query_table(outcomes: &[Outcome]) -> String {
     );
     let names = outcome.ours.first().map(|metrics| metrics.answers.iter().map(|(name, _)| name));
     for name in names.into_iter().flatten() {
-        let of = |metric: fn(&super::api::Latency) -> f64| {
+        let median_of = |metric: fn(&super::api::Latency) -> f64| {
             let all = outcome.ours.iter().flat_map(|metrics| &metrics.answers);
             median(all.filter(|(other, _)| other == name).map(|(_, latency)| metric(latency)).collect())
         };
-        let (p50, p99) = (of(|latency| latency.p50), of(|latency| latency.p99));
+        let (p50, p99) = (median_of(|latency| latency.p50), median_of(|latency| latency.p99));
         if let (Some(p50), Some(p99)) = (p50, p99) {
             let met = if p99 <= 100.0 { "met" } else { "missed" };
             text.push_str(&format!("| {name} | {p50:.1} | {p99:.1} | {met} |\n"));
@@ -224,11 +225,11 @@ fn query_table(outcomes: &[Outcome]) -> String {
     text
 }
 
-fn api(outcome: &Outcome, metric: fn(&super::api::Latency) -> f64) -> Option<f64> {
+fn median_api_latency(outcome: &WorkloadResults, metric: fn(&super::api::Latency) -> f64) -> Option<f64> {
     median(outcome.ours.iter().filter_map(|metrics| metrics.api.as_ref()).map(metric).collect())
 }
 
-fn line(row: &Row, outcome: &Outcome) -> String {
+fn format_row(row: &Row, outcome: &WorkloadResults) -> String {
     let values = |metrics: &[RunMetrics]| -> Vec<f64> { metrics.iter().filter_map(row.metric).collect() };
     let (ours, baseline) = (values(&outcome.ours), values(&outcome.baseline));
     // Take the ratio per round, because both runs of a pair had the same conditions.
@@ -243,16 +244,16 @@ fn line(row: &Row, outcome: &Outcome) -> String {
     format!(
         "| {} | {} | {} | {} | {goal} | {met} | {} | {} |\n",
         row.name,
-        ours.map_or("".into(), number),
-        median(baseline).map_or("".into(), number),
+        ours.map_or("".into(), format_number),
+        median(baseline).map_or("".into(), format_number),
         ratio.map_or("".into(), |ratio| format!("{ratio:.2}")),
-        shares(&outcome.ours),
-        shares(&outcome.baseline),
+        format_cpu_shares(&outcome.ours),
+        format_cpu_shares(&outcome.baseline),
     )
 }
 
 /// CPU usage of the server and the load generator, as shares of one core.
-fn shares(metrics: &[RunMetrics]) -> String {
+fn format_cpu_shares(metrics: &[RunMetrics]) -> String {
     let server =
         median(metrics.iter().filter_map(|run| Some(run.server_cpu_in_window? / run.window)).collect());
     let client = median(metrics.iter().map(|run| run.client_cpu / run.window).collect());
@@ -263,7 +264,7 @@ fn shares(metrics: &[RunMetrics]) -> String {
 }
 
 /// Formats a number with thousands separators, with one decimal below 1,000 and two below 10.
-pub(super) fn number(value: f64) -> String {
+pub(super) fn format_number(value: f64) -> String {
     if value < 1_000.0 {
         return if value < 10.0 { format!("{value:.2}") } else { format!("{value:.1}") };
     }
@@ -289,7 +290,7 @@ pub(super) fn median(mut values: Vec<f64>) -> Option<f64> {
 }
 
 /// Date, CPU and kernel, which are needed to compare results.
-pub(super) fn machine() -> String {
+pub(super) fn describe_machine() -> String {
     let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = cpu
         .lines()
@@ -322,13 +323,13 @@ mod tests {
 
     #[test]
     fn a_line_shows_the_medians_and_the_ratio_of_the_pairs() {
-        let outcome = Outcome {
+        let outcome = WorkloadResults {
             mode: Mode::Status,
             ours: vec![run_metrics(2_000, 1.0), run_metrics(90_000, 1.0), run_metrics(100_000, 1.0)],
             baseline: vec![run_metrics(1_000, 1.0), run_metrics(50_000, 1.0), run_metrics(60_000, 1.0)],
         };
         assert_eq!(
-            line(&ROWS[0], &outcome),
+            format_row(&ROWS[0], &outcome),
             "| changed statuses (456 B) per CPU-second | 90,000 | 50,000 | 1.80 | ≥ 2 × | missed | 100 % / 50 % | 100 % / 50 % |\n"
         );
     }
@@ -336,9 +337,9 @@ mod tests {
     #[test]
     fn metric_without_a_baseline_is_compared_with_its_limit() {
         let run = RunMetrics { resident: Some((1_000, 1_000 + 10 * 20_000)), ..run_metrics(0, 0.1) };
-        let outcome = Outcome { mode: Mode::Idle, ours: vec![run], baseline: Vec::new() };
+        let outcome = WorkloadResults { mode: Mode::Idle, ours: vec![run], baseline: Vec::new() };
         assert_eq!(
-            line(&ROWS[9], &outcome),
+            format_row(&ROWS[9], &outcome),
             "| bytes per idle agent, TLS | 20,000 |  |  | ≤ 16384 | missed | 10 % / 50 % |  |\n"
         );
     }

@@ -32,15 +32,15 @@ impl fmt::Debug for Target {
 }
 
 impl Target {
-    /// Parses an http, https, ws or wss URL. A non-loopback address requires `permitted`.
+    /// Parses an http, https, ws or wss URL. A non-loopback address requires `allow_remote`.
     pub(super) fn new(
         url: &str,
         token: Option<&str>,
         ca: Option<&Path>,
-        permitted: bool,
+        allow_remote: bool,
     ) -> anyhow::Result<Self> {
-        let url =
-            url::Url::parse(url).with_context(|| format!("invalid URL {:?}", api_base::without_user(url)))?;
+        let url = url::Url::parse(url)
+            .with_context(|| format!("invalid URL {:?}", api_base::redact_userinfo(url)))?;
         let secure = match url.scheme() {
             "http" | "ws" => false,
             "https" | "wss" => true,
@@ -54,7 +54,7 @@ impl Target {
             .next()
             .with_context(|| format!("no address found for {host}"))?;
         ensure!(
-            permitted || address.ip().is_loopback(),
+            allow_remote || address.ip().is_loopback(),
             "{address} is not on this machine. Run this load generator only against your own server, and \
              confirm with --yes"
         );
@@ -116,7 +116,7 @@ fn connector(ca: Option<&Path>) -> anyhow::Result<tokio_rustls::TlsConnector> {
     {
         roots.add(certificate?)?;
     }
-    // What an agent on opamp-go negotiates, so that every server does the same work.
+    // Use the algorithms that an opamp-go agent negotiates, so that every server does the same work.
     let provider = Arc::new(rustls::crypto::CryptoProvider {
         cipher_suites: [aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256]
             .iter()

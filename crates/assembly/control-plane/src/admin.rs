@@ -28,7 +28,7 @@ pub enum ResetError {
         "user {0} signs in through the identity provider and has no password; name a local user with --user"
     )]
     NotLocal(String),
-    /// The database or the password failed.
+    /// A database operation or password generation failed.
     #[error(transparent)]
     Setup(#[from] SetupError),
 }
@@ -47,20 +47,20 @@ pub async fn reset_login(storage: &Storage, user: Option<&str>, version: &str) -
         return Err(ResetError::NoDatabase(storage.database()));
     }
     let (storage, version) = (storage.clone(), version.to_owned());
-    let store = blocking(move || storage.administer(&version)).await?.map_err(SetupError::from)?;
+    let store = blocking(move || storage.open_for_admin(&version)).await?.map_err(SetupError::from)?;
     let name = user.unwrap_or(ADMIN);
     let user = store.user_by_name(name).await?.ok_or_else(|| ResetError::NoUser(name.to_owned()))?;
     if !user.is_local() {
         return Err(ResetError::NotLocal(name.to_owned()));
     }
     if !store.password_login().await? {
-        let entry = AuditEntry::of_system(clock::now(), "password-login.set", "password-login");
+        let entry = AuditEntry::system(clock::now(), "password-login.set", "password-login");
         store.set_password_login(true, entry).await?;
     }
     let (password, hash) = new_password().await?;
     // The store ends the user's sessions in the same transaction. A reset also re-enables the user.
     let change = UserChange { password_hash: Some(hash), disabled: Some(false), ..UserChange::default() };
-    let entry = AuditEntry::of_system(clock::now(), "user.reset-login", format!("user/{name}"));
+    let entry = AuditEntry::system(clock::now(), "user.reset-login", format!("user/{name}"));
     store.change_user(name, change, Expected::Any, entry.clone()).await?;
     store.remove_totp(user.id, AuditEntry { action: "user.disable-totp", ..entry }).await?;
     tokio::task::spawn_blocking(move || store.close()).await.ok();

@@ -26,8 +26,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::cluster::{Dispatcher, advertised};
-use crate::config::{Config, TlsChoice};
+use crate::cluster::{Dispatcher, advertised_address};
+use crate::config::{Config, TlsMode};
 use crate::http::{Context, router};
 use crate::listen::Listeners;
 use crate::setup::{self, Prepared};
@@ -52,7 +52,7 @@ pub struct App {
     fleet: fleet::Runtime,
     cluster: Arc<Cluster>,
     blobs: server_base::blobs::files::FileBlobs,
-    /// Loaded already on SQLite. In a cluster, a server loads it when it becomes the leader.
+    /// With SQLite, loaded at build time. In a cluster, loaded when this server becomes the leader.
     hosting: Option<hosting::Runtime>,
     first_start: FirstStart,
     restored_at: Option<String>,
@@ -72,7 +72,7 @@ pub enum ServeError {
     Evicted,
 }
 
-/// Where a server can be reached.
+/// The URLs of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addresses {
     /// The OpAMP endpoint's URL.
@@ -104,11 +104,11 @@ impl App {
             trusted_proxies: config.trusted_proxies.clone(),
             write_behind: config.write_behind,
             agent_expiry: config.agent_expiry,
-            rollout_patience: config.rollout_patience,
+            rollout_absence_timeout: config.rollout_patience,
             blobs: blobs.clone(),
             server_ca: std::fs::read_to_string(config.ca_file())
                 .ok()
-                .filter(|_| config.tls == TlsChoice::BuiltInCa),
+                .filter(|_| config.tls == TlsMode::BuiltInCa),
             public_tls: certificates.is_some() || config.public_url.as_ref().is_some_and(|url| url.secure),
         };
         let fleet =
@@ -165,20 +165,20 @@ impl App {
 
     /// SHA-256 of the CA's public key; `None` without TLS or with a user-supplied certificate.
     pub fn ca_fingerprint(&self) -> Option<String> {
-        self.certificates.as_ref().and_then(|source| source.authority_fingerprint())
+        self.certificates.as_ref().and_then(|source| source.ca_fingerprint())
     }
 
     /// Path of the built-in CA's certificate, if that CA is in use.
     pub fn ca_file(&self) -> Option<std::path::PathBuf> {
-        (self.config.tls == TlsChoice::BuiltInCa).then(|| self.config.ca_file())
+        (self.config.tls == TlsMode::BuiltInCa).then(|| self.config.ca_file())
     }
 
     /// The URLs for reaching these listeners from this machine.
     pub fn local_addresses(&self, listeners: &Listeners) -> io::Result<Addresses> {
         let scheme = if self.certificates.is_some() { "https" } else { "http" };
         Ok(Addresses {
-            opamp: format!("{scheme}://{}{OPAMP_PATH}", reachable(listeners.opamp_address()?)),
-            console: format!("{scheme}://{}", reachable(listeners.console.local_addr()?)),
+            opamp: format!("{scheme}://{}{OPAMP_PATH}", connectable_address(listeners.opamp_address()?)),
+            console: format!("{scheme}://{}", connectable_address(listeners.console.local_addr()?)),
         })
     }
 
@@ -248,7 +248,8 @@ impl App {
         self.run(addresses, (Vec::new(), None), accept, shutdown).await
     }
 
-    /// `accept` starts to serve the console's router, and returns a task that ends after the stop signal.
+    /// Runs the server. `accept` starts serving the console's router, and returns a task that ends after the stop
+    /// signal.
     async fn run(
         self,
         addresses: Addresses,
@@ -315,14 +316,14 @@ impl App {
         if evicted { Err(ServeError::Evicted) } else { Ok(()) }
     }
 
-    /// Serves the other servers and announces this one. Returns the router of the console port.
+    /// Starts the cluster listener and advertises its address. Returns the router of the console port.
     async fn join(
         &self,
         context: &Context,
         listener: std::net::TcpListener,
         leader: watch::Receiver<Option<Router>>,
     ) -> io::Result<(Router, JoinHandle<()>)> {
-        let address = advertised(&self.config, listener.local_addr()?).await?;
+        let address = advertised_address(&self.config, listener.local_addr()?).await?;
         let Context { base, cluster, fleet, .. } = context.clone();
         let stopping = base.stopping.clone();
         let dispatcher = Dispatcher { base, cluster, fleet, follower: router(context.clone()), leader };
@@ -339,7 +340,7 @@ impl App {
         Ok((dispatcher.public(), peers))
     }
 
-    /// Takes over the leader's work when this server becomes the oldest member.
+    /// Starts the leader's tasks once this server is the oldest member.
     async fn take_over(&self, context: &mut Context, promote: &watch::Sender<Option<Router>>) -> Infallible {
         let epoch = self.cluster.epoch();
         while context.hosting.is_none() {
@@ -410,7 +411,7 @@ fn start_leader(context: &Context) -> Router {
 }
 
 /// Replaces an unspecified address with loopback, so that local clients can connect.
-fn reachable(address: SocketAddr) -> SocketAddr {
+fn connectable_address(address: SocketAddr) -> SocketAddr {
     match address {
         SocketAddr::V4(v4) if v4.ip().is_unspecified() => ([127, 0, 0, 1], v4.port()).into(),
         SocketAddr::V6(v6) if v6.ip().is_unspecified() => (std::net::Ipv6Addr::LOCALHOST, v6.port()).into(),

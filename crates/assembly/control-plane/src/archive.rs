@@ -14,7 +14,7 @@ pub use store::Counts;
 /// The archive's first entry.
 const MANIFEST: &str = "manifest.json";
 /// Maximum manifest size, in bytes.
-const MAX_MANIFEST: u64 = 16 * 1024 * 1024;
+const MAX_MANIFEST_BYTES: u64 = 16 * 1024 * 1024;
 /// The files of a backup other than blobs. Nothing else is ever extracted from an archive.
 const FILES: [&str; 2] = [crate::config::DATABASE, crate::config::CA_FILE];
 /// The archive format version.
@@ -35,7 +35,7 @@ struct Manifest {
     files: Vec<Entry>,
 }
 
-/// One file.
+/// A file listed in the manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
     name: String,

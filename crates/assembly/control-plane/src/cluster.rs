@@ -1,5 +1,5 @@
 //! Routes requests in a cluster. The leader serves the API, the registry and the hosts. A request about an agent's live
-//! session goes to the server that holds it. Health checks, metrics and console assets are served locally.
+//! session goes to the server that owns the session. Health checks, metrics and console assets are served locally.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -40,13 +40,13 @@ pub(crate) struct Dispatcher {
 enum Target<'p> {
     Any,
     Leader,
-    /// The server that holds this agent, or else the leader.
-    Holder(&'p str),
+    /// The server that owns this agent's session, or else the leader.
+    SessionOwner(&'p str),
 }
 
 fn target(path: &str) -> Target<'_> {
     match path.strip_prefix("/api/v1/agents/").and_then(|rest| rest.split_once('/')) {
-        Some((uid, "messages" | "custom-messages" | "pipelines" | "output")) => Target::Holder(uid),
+        Some((uid, "messages" | "custom-messages" | "pipelines" | "output")) => Target::SessionOwner(uid),
         _ if path.starts_with("/api/") || path.starts_with("/v2/") || path == "/v2" => Target::Leader,
         _ => Target::Any,
     }
@@ -62,13 +62,13 @@ impl Dispatcher {
     pub(crate) fn internal(&self) -> Router {
         let (this, cluster) = (self.clone(), self.cluster.clone());
         let has_left = async move |Json(epoch): Json<u64>| Json(cluster.watch().borrow().has_left(epoch));
-        let calls = self.fleet.peer_router().route(EVICTED_PATH, post(has_left));
+        let peer_routes = self.fleet.peer_router().route(EVICTED_PATH, post(has_left));
         Router::new().fallback(async move |request: Request| {
             if !this.cluster.is_addressed(&request) {
                 return unavailable("the server has restarted");
             }
             if !request.uri().path().starts_with(FORWARD_PREFIX) {
-                return calls.oneshot(request).await.into_response();
+                return peer_routes.oneshot(request).await.into_response();
             }
             match accept_forwarded(request) {
                 Some(request) => this.handle_locally(request).await,
@@ -100,7 +100,7 @@ impl Dispatcher {
                 self.fleet.invalidate();
             } else if self.fleet.published() != before {
                 // A token that was just created must work on whichever server the client tries next.
-                self.fleet.settle().await;
+                self.fleet.wait_for_peers().await;
             }
             response
         });
@@ -113,7 +113,7 @@ async fn dispatch(State(dispatcher): State<Dispatcher>, request: Request) -> Res
     let server = match target(head.uri.path()) {
         Target::Any => None,
         Target::Leader => dispatcher.cluster.leader(),
-        Target::Holder(uid) => {
+        Target::SessionOwner(uid) => {
             dispatcher.fleet.session_owner(uid).await.or_else(|| dispatcher.cluster.leader())
         }
     };
@@ -131,9 +131,9 @@ fn unavailable(detail: &str) -> Response {
     ApiError::unavailable(detail, RETRY_AFTER).into_response()
 }
 
-/// Where the other servers reach a cluster listener. For a wildcard address, that is the address with which this
-/// machine reaches the database.
-pub(crate) async fn advertised(config: &Config, listener: SocketAddr) -> io::Result<String> {
+/// Returns the address to advertise for a cluster listener. For a wildcard address, that is the local address of the
+/// route to the database.
+pub(crate) async fn advertised_address(config: &Config, listener: SocketAddr) -> io::Result<String> {
     if let Some(address) = &config.cluster_advertise {
         return Ok(address.clone());
     }
@@ -143,9 +143,9 @@ pub(crate) async fn advertised(config: &Config, listener: SocketAddr) -> io::Res
     let mut ip = IpAddr::from(Ipv4Addr::LOCALHOST);
     let database = config.database_url.as_ref().and_then(|url| store::database_address(url.expose()));
     if let Some((host, port)) = database {
-        let found = outbound::dns::addresses(&host).await?.into_iter().map(|ip| SocketAddr::new(ip, port));
-        let usable = found.filter(|it| it.is_ipv4() || listener.is_ipv6());
-        let local = |to: SocketAddr| {
+        let resolved = outbound::dns::addresses(&host).await?.into_iter().map(|ip| SocketAddr::new(ip, port));
+        let usable = resolved.filter(|it| it.is_ipv4() || listener.is_ipv6());
+        let source_address = |to: SocketAddr| {
             let any =
                 if to.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
             // Connecting a UDP socket sends nothing; it only looks up the route.
@@ -153,7 +153,7 @@ pub(crate) async fn advertised(config: &Config, listener: SocketAddr) -> io::Res
             socket.connect(to).and_then(|()| socket.local_addr()).ok()
         };
         let unknown = || io::Error::other("cannot determine this server's address; set --cluster-advertise");
-        ip = usable.filter_map(local).next().ok_or_else(unknown)?.ip();
+        ip = usable.filter_map(source_address).next().ok_or_else(unknown)?.ip();
     }
     if ip.is_loopback() {
         tracing::warn!("servers on other machines cannot reach this one at {ip}; set --cluster-advertise");
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn only_session_routes_go_to_the_holder_of_an_agent() {
-        assert_eq!(target("/api/v1/agents/u/custom-messages"), Target::Holder("u"));
+        assert_eq!(target("/api/v1/agents/u/custom-messages"), Target::SessionOwner("u"));
         for path in
             ["/api/v1/agents/u", "/api/v1/agents/u/labels", "/api/agent/v1/connect", "/v2", "/v2/a/tags/list"]
         {

@@ -57,18 +57,18 @@ pub struct RawConfig {
     pub agent_expiry: String,
     /// `--audit-retention`: how long audit entries are kept; 0: forever.
     pub audit_retention: String,
-    /// `--release-retention`: the same for releases.
+    /// `--release-retention`: how long releases are kept; 0: forever.
     pub release_retention: String,
-    /// `--deployment-retention`: the same for deployments.
+    /// `--deployment-retention`: how long deployments are kept; 0: forever.
     pub deployment_retention: String,
-    /// `--revision-retention`: the same for revisions.
+    /// `--revision-retention`: how long revisions are kept; 0: forever.
     pub revision_retention: String,
     /// `--rollout-patience`: how long a rollout waits for agents that disconnected before responding, such as `5m`.
     /// With 0 it waits indefinitely if no other agent of the batch remains.
     pub rollout_patience: String,
-    /// `--host-offline-after`: silence after which a host leaves routes and DNS.
+    /// `--host-offline-after`: how long a host may be unresponsive before it is removed from routes and DNS.
     pub host_offline_after: String,
-    /// `--failover-after`: time offline after which its stateless replicas start elsewhere.
+    /// `--failover-after`: how long a host may be offline before its stateless replicas are rescheduled.
     pub failover_after: String,
     /// `--public-metrics`: `/metrics` needs no token.
     pub public_metrics: bool,
@@ -98,7 +98,7 @@ pub struct Config {
     pub(crate) data_dir: PathBuf,
     pub(crate) opamp_listen: SocketAddr,
     pub(crate) listen: SocketAddr,
-    pub(crate) tls: TlsChoice,
+    pub(crate) tls: TlsMode,
     pub(crate) public_url: Option<PublicUrl>,
     pub(crate) trusted_proxies: TrustedProxies,
     pub(crate) key_file: PathBuf,
@@ -130,7 +130,7 @@ pub struct Config {
 
 /// The source of the TLS certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum TlsChoice {
+pub(crate) enum TlsMode {
     /// Issued by the built-in CA.
     BuiltInCa,
     /// Supplied by the user.
@@ -214,16 +214,16 @@ impl RawConfig {
     /// Validates each setting and their combination.
     pub fn check(self) -> Result<Config, ConfigError> {
         let retention = retention(&self)?;
-        let opamp_listen = address("--opamp-listen", &self.opamp_listen, 4320)?;
-        let listen = address("--listen", &self.listen, 5050)?;
+        let opamp_listen = parse_listen_address("--opamp-listen", &self.opamp_listen, 4320)?;
+        let listen = parse_listen_address("--listen", &self.listen, 5050)?;
         if opamp_listen == listen && listen.port() != 0 {
             return invalid(
                 "--opamp-listen",
                 format!("{listen} is also used by --listen; choose different ports"),
             );
         }
-        let tls = tls_choice(self.insecure_http, self.tls_cert, self.tls_key)?;
-        if tls == TlsChoice::Off {
+        let tls = tls_mode(self.insecure_http, self.tls_cert, self.tls_key)?;
+        if tls == TlsMode::Off {
             for (flag, address) in [("--opamp-listen", opamp_listen), ("--listen", listen)] {
                 if !address.ip().to_canonical().is_loopback() {
                     let reason = format!(
@@ -235,13 +235,13 @@ impl RawConfig {
             }
         }
         let public_url = self.public_url.map(|url| public_url(&url)).transpose()?;
-        if let Some(url) = public_url.as_ref().filter(|url| !url.secure && tls != TlsChoice::Off) {
+        if let Some(url) = public_url.as_ref().filter(|url| !url.secure && tls != TlsMode::Off) {
             let reason = format!("{} uses http, but this server serves HTTPS; use https://", url.text);
             return invalid("--public-url", reason);
         }
         let Storage { database_url, blob_store, .. } =
             Storage::new(&self.data_dir, self.database_url, self.blob_store.as_deref())?;
-        let cluster_listen = address("--cluster-listen", &self.cluster_listen, 5051)?;
+        let cluster_listen = parse_listen_address("--cluster-listen", &self.cluster_listen, 5051)?;
         if database_url.is_some() {
             if self.key_file.is_none() {
                 let reason = "is required with --database-url, and every server needs the same key; create one \
@@ -266,7 +266,7 @@ impl RawConfig {
             cluster_advertise: self
                 .cluster_advertise
                 .filter(|text| !text.is_empty())
-                .map(advertised)
+                .map(parse_advertise_address)
                 .transpose()?,
             blob_store,
             key_file: self.key_file.unwrap_or_else(|| self.data_dir.join("master.key")),
@@ -299,7 +299,7 @@ fn drain_timeout(text: Option<&str>, is_cluster: bool) -> Result<Duration, Confi
     }
 }
 
-fn advertised(text: String) -> Result<String, ConfigError> {
+fn parse_advertise_address(text: String) -> Result<String, ConfigError> {
     let is_reachable = |authority: http::uri::Authority| {
         let host = authority.host().trim_matches(['[', ']']);
         !host.is_empty()
@@ -316,20 +316,21 @@ fn advertised(text: String) -> Result<String, ConfigError> {
 }
 
 /// Parses an address range whose prefix length is at most `max_prefix`.
-fn range(flag: &'static str, text: &str, default: &str, max_prefix: u8) -> Result<Subnet, ConfigError> {
+fn parse_range(flag: &'static str, text: &str, default: &str, max_prefix: u8) -> Result<Subnet, ConfigError> {
     let text = if text.is_empty() { default } else { text };
-    let subnet: Subnet =
-        text.parse().or_else(|error: hosting_model::hosting::BadSubnet| invalid(flag, error.to_string()))?;
+    let subnet: Subnet = text
+        .parse()
+        .or_else(|error: hosting_model::hosting::InvalidSubnet| invalid(flag, error.to_string()))?;
     if subnet.prefix > max_prefix {
         return invalid(flag, format!("{text} is too small; use a /{max_prefix} or larger"));
     }
     Ok(subnet)
 }
 
-/// A mesh range inside a larger network range is accepted, because allocation skips it.
+/// Parses both address ranges. A mesh range inside a larger network range is accepted, because allocation skips it.
 fn ranges(networks: &str, mesh: &str) -> Result<Ranges, ConfigError> {
-    let networks = range("--network-range", networks, DEFAULT_NETWORK_RANGE, 16)?;
-    let mesh = range("--mesh-range", mesh, DEFAULT_MESH_RANGE, 24)?;
+    let networks = parse_range("--network-range", networks, DEFAULT_NETWORK_RANGE, 16)?;
+    let mesh = parse_range("--mesh-range", mesh, DEFAULT_MESH_RANGE, 24)?;
     if mesh.overlaps(networks) && mesh.prefix <= networks.prefix {
         return invalid(
             "--mesh-range",
@@ -371,19 +372,19 @@ impl Config {
 }
 
 /// Parses a listen address. `port` is used in the error's example.
-fn address(flag: &'static str, text: &str, port: u16) -> Result<SocketAddr, ConfigError> {
+fn parse_listen_address(flag: &'static str, text: &str, port: u16) -> Result<SocketAddr, ConfigError> {
     let text =
         text.strip_prefix("localhost:").map_or_else(|| text.to_owned(), |port| format!("127.0.0.1:{port}"));
     text.parse()
         .or_else(|_| invalid(flag, format!("invalid address {text:?}; use 0.0.0.0:{port} or [::]:{port}")))
 }
 
-fn tls_choice(off: bool, cert: Option<PathBuf>, key: Option<PathBuf>) -> Result<TlsChoice, ConfigError> {
+fn tls_mode(off: bool, cert: Option<PathBuf>, key: Option<PathBuf>) -> Result<TlsMode, ConfigError> {
     match (off, cert, key) {
-        (true, None, None) => Ok(TlsChoice::Off),
+        (true, None, None) => Ok(TlsMode::Off),
         (true, ..) => invalid("--insecure-http", "conflicts with --tls-cert and --tls-key"),
-        (false, Some(certificate), Some(key)) => Ok(TlsChoice::Files(CertificateFiles { certificate, key })),
-        (false, None, None) => Ok(TlsChoice::BuiltInCa),
+        (false, Some(certificate), Some(key)) => Ok(TlsMode::Files(CertificateFiles { certificate, key })),
+        (false, None, None) => Ok(TlsMode::BuiltInCa),
         (false, Some(_), None) => invalid("--tls-cert", "requires --tls-key"),
         (false, None, Some(_)) => invalid("--tls-key", "requires --tls-cert"),
     }
@@ -392,7 +393,7 @@ fn tls_choice(off: bool, cert: Option<PathBuf>, key: Option<PathBuf>) -> Result<
 pub(crate) fn public_url(text: &str) -> Result<PublicUrl, ConfigError> {
     let flag = "--public-url";
     let trimmed = text.trim_end_matches('/');
-    let text = &api_base::without_user(text);
+    let text = &api_base::redact_userinfo(text);
     let uri: http::Uri = trimmed.parse().or_else(|_| {
         invalid(flag, format!("invalid URL {text:?}; use one like https://muster.example.org"))
     })?;

@@ -79,8 +79,8 @@ impl Finding {
 pub fn run_checks(options: &DoctorOptions) -> Vec<Finding> {
     let data = data::run(options);
     let mut findings = data.findings;
-    findings.extend(machine::ports(options, data.server_running));
-    findings.push(machine::descriptors());
+    findings.extend(machine::check_ports(options, data.server_running));
+    findings.push(machine::check_open_file_limit());
     findings.extend(certificate::run(options));
     findings
 }

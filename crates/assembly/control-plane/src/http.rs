@@ -12,7 +12,7 @@ pub use router::openapi_document;
 pub(crate) use router::router;
 pub use scopes::has_scope_rule;
 
-/// The state of the routes that span both products.
+/// State of the routes that span fleet management and hosting.
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
     pub(crate) base: server_base::Context,

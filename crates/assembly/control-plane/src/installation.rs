@@ -1,6 +1,6 @@
-//! Finds an installation's database, and catches commands that are pointed at the wrong one. A data directory that
-//! is used with PostgreSQL says so in a marker file; without it, a forgotten `--database-url` would silently start an
-//! empty server, or back up the SQLite file that a migration left behind.
+//! Locates an installation's database, and detects commands that point at the wrong one. A data directory that is used
+//! with PostgreSQL contains a marker file; without it, a forgotten `--database-url` would silently start an empty
+//! server, or back up the SQLite file that a migration left behind.
 
 use std::fs;
 use std::io::{self, Write};
@@ -59,7 +59,7 @@ pub enum LocateError {
 }
 
 impl Storage {
-    /// Refuses SQLite in a data directory that is used with PostgreSQL.
+    /// Fails if no database URL is set but the data directory is used with PostgreSQL.
     pub(crate) fn check_marker(&self) -> Result<(), LocateError> {
         match fs::read_to_string(self.data_dir.join(POSTGRES_MARKER)) {
             Ok(location) if self.database_url.is_none() => Err(LocateError::UsesPostgres {
@@ -70,8 +70,8 @@ impl Storage {
         }
     }
 
-    /// Opens an existing database beside any running servers. Blocks.
-    pub(crate) fn administer(&self, version: &str) -> Result<Store, LocateError> {
+    /// Opens an existing database for an admin command. Servers may be running. Blocks.
+    pub(crate) fn open_for_admin(&self, version: &str) -> Result<Store, LocateError> {
         self.check_marker()?;
         // Opening would create or migrate the schema, which only a server may do.
         if let Some(url) = &self.database_url {
@@ -84,7 +84,7 @@ impl Storage {
         Ok(Store::open(self.options(OpenOptions::administer(self.database(), version)), clock::now())?)
     }
 
-    /// Adds the database URL.
+    /// Adds the database URL to `options`.
     pub(crate) fn options(&self, options: OpenOptions) -> OpenOptions {
         OpenOptions { database_url: self.database_url.as_ref().map(|url| url.expose().to_owned()), ..options }
     }
@@ -102,7 +102,7 @@ pub(crate) fn is_empty(url: &DatabaseUrl) -> Result<bool, StoreError> {
 }
 
 /// Records that a data directory is used with PostgreSQL.
-pub(crate) fn mark(data_dir: &Path, url: &DatabaseUrl) -> io::Result<()> {
+pub(crate) fn write_marker(data_dir: &Path, url: &DatabaseUrl) -> io::Result<()> {
     write_atomically(&data_dir.join(POSTGRES_MARKER), format!("{url}\n").as_bytes(), 0o644)
 }
 

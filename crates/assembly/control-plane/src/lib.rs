@@ -19,4 +19,4 @@ pub use config::{Config, ConfigError, RawConfig};
 pub use http::{has_scope_rule, openapi_document};
 pub use installation::LocateError;
 pub use listen::{ListenError, Listeners};
-pub use server_base::ca::{CaError, throwaway_certificate};
+pub use server_base::ca::{CaError, ephemeral_certificate};

@@ -26,14 +26,14 @@ pub struct Listeners {
 
 /// An error opening a socket.
 #[derive(Debug, thiserror::Error)]
-#[error("{flag}: cannot listen on {address}{}", hint(source, running.as_deref()))]
+#[error("{flag}: cannot listen on {address}{}", hint(source, locked_data_dir.as_deref()))]
 pub struct ListenError {
     /// The flag that names the address.
     pub flag: &'static str,
     pub address: SocketAddr,
     pub source: io::Error,
     /// The data directory, if a server is running on it.
-    pub running: Option<PathBuf>,
+    pub locked_data_dir: Option<PathBuf>,
 }
 
 fn hint(error: &io::Error, running: Option<&Path>) -> String {
@@ -55,16 +55,17 @@ impl Listeners {
     /// Opens the sockets, `threads` of them for agents.
     pub fn open(config: &Config, threads: usize) -> Result<Self, ListenError> {
         let running = || is_locked(&config.database()).then(|| config.data_dir.clone());
-        let failed = |flag, address| move |source| ListenError { flag, address, source, running: running() };
+        let listen_error =
+            |flag, address| move |source| ListenError { flag, address, source, locked_data_dir: running() };
         let flag = "--opamp-listen";
-        let opamp =
-            bind_shared(config.opamp_listen, threads.max(1)).map_err(failed(flag, config.opamp_listen))?;
-        let console = bind_exclusive(config.listen).map_err(failed("--listen", config.listen))?;
+        let opamp = bind_shared(config.opamp_listen, threads.max(1))
+            .map_err(listen_error(flag, config.opamp_listen))?;
+        let console = bind_exclusive(config.listen).map_err(listen_error("--listen", config.listen))?;
         let cluster = config.database_url.as_ref().map(|_| bind_exclusive(config.cluster_listen)).transpose();
         Ok(Self {
             opamp,
             console,
-            cluster: cluster.map_err(failed("--cluster-listen", config.cluster_listen))?,
+            cluster: cluster.map_err(listen_error("--cluster-listen", config.cluster_listen))?,
         })
     }
 
@@ -77,16 +78,16 @@ impl Listeners {
         })
     }
 
-    /// Where agents connect, with the port that the kernel chose.
+    /// Returns the bound OpAMP address, including a kernel-assigned port.
     pub fn opamp_address(&self) -> io::Result<SocketAddr> {
         self.opamp.first().ok_or_else(|| io::Error::other("no socket"))?.local_addr()
     }
 }
 
-fn socket(address: SocketAddr, share: bool) -> io::Result<Socket> {
+fn socket(address: SocketAddr, reuse_port: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
-    socket.set_reuse_port(share)?;
+    socket.set_reuse_port(reuse_port)?;
     if address.is_ipv6() {
         // [::] serves both families, whatever the system's default.
         socket.set_only_v6(false)?;

@@ -1,5 +1,5 @@
-//! Creates whatever a server needs and lacks: the data directory, database, master key, CA, admin user and enrolment
-//! token. Everything is durable before it is shown.
+//! Creates any missing server state: the data directory, database, master key, CA, admin user and enrolment token.
+//! Credentials are persisted before they are shown.
 
 mod postgres;
 
@@ -22,7 +22,7 @@ use store::{AuditEntry, FIRST_LOGIN, NewUser, OpenOptions, RESTORED_AT, RESTORED
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
-use crate::config::{Config, DATABASE, TlsChoice};
+use crate::config::{Config, DATABASE, TlsMode};
 use crate::installation::{self, LocateError, POSTGRES_MARKER, write_atomically};
 
 /// The user created on first start.
@@ -65,7 +65,7 @@ pub enum SetupError {
     /// The flags do not point to this installation's database.
     #[error(transparent)]
     Locate(#[from] LocateError),
-    /// The blob store is not this installation's.
+    /// The blob store belongs to another installation, or cannot be claimed.
     #[error(transparent)]
     Blobs(#[from] ClaimError),
     /// The key file cannot be used.
@@ -118,7 +118,7 @@ pub(crate) struct Prepared {
     pub(crate) restored_at: Option<String>,
 }
 
-/// Prepares everything. Servers may do this at the same time on one database. One that fails leaves the cluster again.
+/// Runs setup. Several servers may do so concurrently on one database. On failure, the server leaves the cluster again.
 pub(crate) async fn prepare(config: &Config) -> Result<Prepared, SetupError> {
     let storage = config.storage();
     storage.check_marker()?;
@@ -129,12 +129,12 @@ pub(crate) async fn prepare(config: &Config) -> Result<Prepared, SetupError> {
         None => None,
     };
     let store = open(config).await?;
-    let ready = initialize(config, store.clone(), key, backend).await;
-    if ready.is_err() && store.is_shared() {
+    let prepared = initialize(config, store.clone(), key, backend).await;
+    if prepared.is_err() && store.is_shared() {
         // If this fails too, the lease expires.
         let _ = store.leave().await;
     }
-    ready
+    prepared
 }
 
 async fn initialize(
@@ -147,13 +147,16 @@ async fn initialize(
         Some(key) => Sealer::new(&key),
         None => sealer(config, &store).await?,
     };
-    if store.is_shared() || config.blob_store.is_some() || store.setting(claim::MARKER).await?.is_some() {
+    if store.is_shared()
+        || config.blob_store.is_some()
+        || store.setting(claim::MARKER_SETTING).await?.is_some()
+    {
         claim::claim(&backend, &store).await?;
     }
     if let Some(url) = &config.database_url {
-        let failed =
+        let io_error =
             |source| SetupError::Directory { action: "write to", path: config.data_dir.clone(), source };
-        installation::mark(&config.data_dir, url).map_err(failed)?;
+        installation::write_marker(&config.data_dir, url).map_err(io_error)?;
     }
     let blobs = FileBlobs::open(backend, store.is_shared());
     let certificates = certificates(config, &store, &sealer).await?;
@@ -172,17 +175,17 @@ pub(crate) async fn blocking<T: Send + 'static>(
 /// Creates the data directory with mode 0700, as it holds keys and hashes. A shared directory, such as `/tmp` or a home
 /// directory, is rejected, because restricting it would break the machine.
 fn create_data_dir(path: &Path) -> Result<(), SetupError> {
-    let failed = |action| move |source| SetupError::Directory { action, path: path.to_owned(), source };
-    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed("make"))?;
-    let mode = fs::metadata(path).map_err(failed("read"))?.permissions().mode();
+    let io_error = |action| move |source| SetupError::Directory { action, path: path.to_owned(), source };
+    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io_error("make"))?;
+    let mode = fs::metadata(path).map_err(io_error("read"))?.permissions().mode();
     if mode & 0o077 != 0 {
-        let entries: Vec<_> = fs::read_dir(path).and_then(|all| all.collect()).map_err(failed("read"))?;
+        let entries: Vec<_> = fs::read_dir(path).and_then(|all| all.collect()).map_err(io_error("read"))?;
         // The root of a fresh ext4 volume contains `lost+found`.
         let is_used = entries.iter().any(|entry| entry.file_name() != "lost+found");
         if is_used && ![DATABASE, POSTGRES_MARKER].iter().any(|name| path.join(name).exists()) {
             return Err(SetupError::Shared { path: path.to_owned(), mode: mode & 0o7777 });
         }
-        fs::set_permissions(path, fs::Permissions::from_mode(0o700)).map_err(failed("protect"))?;
+        fs::set_permissions(path, fs::Permissions::from_mode(0o700)).map_err(io_error("protect"))?;
     }
     Ok(())
 }
@@ -213,17 +216,17 @@ async fn certificates(
     sealer: &Sealer,
 ) -> Result<Option<CertificateSource>, SetupError> {
     match &config.tls {
-        TlsChoice::Off => Ok(None),
-        TlsChoice::Files(files) => Ok(Some(CertificateSource::from_files(files.clone())?)),
-        TlsChoice::BuiltInCa => {
+        TlsMode::Off => Ok(None),
+        TlsMode::Files(files) => Ok(Some(CertificateSource::from_files(files.clone())?)),
+        TlsMode::BuiltInCa => {
             let now = server_base::clock::now_utc();
-            let authority = load_or_create_ca(store, sealer, now).await?;
+            let ca = load_or_create_ca(store, sealer, now).await?;
             let path = config.ca_file();
-            let failed = |source| SetupError::Directory { action: "write", path: path.clone(), source };
-            write_atomically(&path, authority.certificate_pem().as_bytes(), 0o644).map_err(failed)?;
+            let io_error = |source| SetupError::Directory { action: "write", path: path.clone(), source };
+            write_atomically(&path, ca.certificate_pem().as_bytes(), 0o644).map_err(io_error)?;
             let host = config.public_url.as_ref().map(|url| url.host.as_str());
             let names = server_names(host, &config.addresses());
-            Ok(Some(CertificateSource::from_ca(authority, names, now)?))
+            Ok(Some(CertificateSource::from_ca(ca, names, now)?))
         }
     }
 }
@@ -234,10 +237,10 @@ async fn load_or_create_ca(
     now: OffsetDateTime,
 ) -> Result<CertificateAuthority, SetupError> {
     if store.setting(CA_CERTIFICATE).await?.is_none() {
-        let (authority, key) = CertificateAuthority::generate(now)?;
+        let (ca, key) = CertificateAuthority::generate(now)?;
         let key = (CA_KEY, sealer.seal(CA_KEY, Zeroizing::new(key).as_bytes())?, clock::now());
         // If servers start concurrently, the first CA wins.
-        store.swap_setting(CA_CERTIFICATE, None, authority.certificate_pem().to_owned(), Some(key)).await?;
+        store.swap_setting(CA_CERTIFICATE, None, ca.certificate_pem().to_owned(), Some(key)).await?;
     }
     let certificate = store.setting(CA_CERTIFICATE).await?.ok_or(CaError::Corrupt)?;
     let key = sealer.open(CA_KEY, &store.secret(CA_KEY).await?.ok_or(CaError::Corrupt)?)?;
@@ -257,10 +260,10 @@ async fn create_admin(store: &Store) -> Result<Option<String>, SetupError> {
         password_hash,
         created_at: clock::now(),
     };
-    let entry = AuditEntry::of_system(user.created_at, "user.create", format!("user/{ADMIN}"));
+    let entry = AuditEntry::system(user.created_at, "user.create", format!("user/{ADMIN}"));
     match store.create_user(user, entry).await {
         Ok(_) => Ok(Some(password)),
-        // Another server was first.
+        // Another server created it first.
         Err(StoreError::Exists(_)) => Ok(None),
         Err(error) => Err(error.into()),
     }
@@ -283,7 +286,7 @@ async fn restore_time(store: &Store) -> Result<Option<String>, SetupError> {
 async fn first_start(store: &Store) -> Result<FirstStart, SetupError> {
     let admin_password = create_admin(store).await?;
     let is_login_lost = admin_password.is_none() && store.setting(FIRST_LOGIN).await?.is_none();
-    // In a cluster, the server that made the user also makes the token.
+    // In a cluster, the server that created the user also creates the token.
     let enrolment_token =
         if admin_password.is_some() || !store.is_shared() { create_token(store).await? } else { None };
     Ok(FirstStart { admin_password, enrolment_token, is_login_lost })
@@ -310,8 +313,7 @@ async fn create_token(store: &Store) -> Result<Option<String>, SetupError> {
         expires_at: None,
     };
     let details = serde_json::json!({ "label": credential.label, "expires_at": null });
-    let entry =
-        AuditEntry::of_system(credential.created_at, "token.create", "token").with(None, Some(details));
+    let entry = AuditEntry::system(credential.created_at, "token.create", "token").with(None, Some(details));
     store.create_credential(credential, entry).await?;
     Ok(Some(token.as_str().to_owned()))
 }

@@ -38,31 +38,31 @@ const MAX_CHECKOUTS: usize = 2;
 pub(crate) struct Sources {
     base: server_base::Context,
     store: hosting_store::Store,
-    shared: Arc<Shared>,
+    shared: Arc<SourcesState>,
 }
 
 #[derive(Debug)]
-struct Shared {
-    /// Holds the temporary directories.
+struct SourcesState {
+    /// Parent of the temporary checkout directories.
     directory: PathBuf,
-    /// A source was set or removed.
+    /// Notified when a source is set or removed.
     changed: Notify,
-    /// By name and version.
-    signals: Mutex<BTreeMap<(String, i64), Arc<Signal>>>,
+    /// Per-source state, keyed by name and version.
+    controls: Mutex<BTreeMap<(String, i64), Arc<SyncControl>>>,
     checkouts: Semaphore,
     /// Serializes changes of settings, which are checked against those of the other sources.
-    setting: tokio::sync::Mutex<()>,
+    settings_lock: tokio::sync::Mutex<()>,
 }
 
 /// State shared between the routes and a source's task.
 #[derive(Debug, Default)]
-struct Signal {
+struct SyncControl {
     wake: Notify,
-    live: Mutex<Live>,
+    activity: Mutex<SyncActivity>,
 }
 
 #[derive(Debug, Default)]
-struct Live {
+struct SyncActivity {
     /// A requested sync that has not started.
     requested: Option<Approval>,
     /// Whether a requested sync is running.
@@ -132,17 +132,17 @@ impl AsRef<server_base::Context> for Sources {
 
 impl Sources {
     pub(crate) fn new(base: server_base::Context, data_dir: &Path) -> Self {
-        let shared = Shared {
+        let shared = SourcesState {
             directory: data_dir.join("git-checkouts"),
             changed: Notify::new(),
-            signals: Mutex::default(),
+            controls: Mutex::default(),
             checkouts: Semaphore::new(MAX_CHECKOUTS),
-            setting: tokio::sync::Mutex::default(),
+            settings_lock: tokio::sync::Mutex::default(),
         };
         Self { store: base.store.clone().into(), base, shared: Arc::new(shared) }
     }
 
-    /// Starts the leader's tasks. `api` serves their calls.
+    /// Starts the leader's tasks. `api` handles their in-process API calls.
     pub(crate) fn start(&self, api: Router) {
         self.supervise("Git sources", &(self.clone(), api), |(sources, api)| sources.follow_all(api));
         let this = self.clone();
@@ -166,7 +166,7 @@ impl Sources {
             let is_current = |key: &(String, i64)| all.iter().any(|it| it.key() == *key);
             for (key, task) in running.extract_if(.., |key, _| !is_current(key)) {
                 task.abort();
-                lock(&self.shared.signals).remove(&key);
+                lock(&self.shared.controls).remove(&key);
             }
             for source in all {
                 running.entry(source.key()).or_insert_with(|| {
@@ -190,11 +190,11 @@ impl Sources {
         self.store.git_sources().await?.into_iter().map(parse).collect()
     }
 
-    fn signal(&self, source: &StoredSource) -> Arc<Signal> {
-        lock(&self.shared.signals).entry(source.key()).or_default().clone()
+    fn sync_control(&self, source: &StoredSource) -> Arc<SyncControl> {
+        lock(&self.shared.controls).entry(source.key()).or_default().clone()
     }
 
-    /// The reasons stay out of alerts: they can quote files and logs.
+    /// Returns the alert conditions. Failure reasons are omitted, because they can quote files and logs.
     async fn conditions(self) -> Result<Vec<Condition>, StoreError> {
         let condition = |StoredSource { row, settings, status }: StoredSource| {
             let (name, commit) = (row.name, short_commit(status.commit.as_deref().unwrap_or_default()));
@@ -238,7 +238,7 @@ enum SyncError {
 
 /// A commit that was fetched and is being applied.
 struct Attempt<'a> {
-    calls: &'a calls::LocalApi,
+    api: &'a calls::LocalApi,
     settings: &'a SourceSettings,
     /// For deployments and revisions: the commit and its subject.
     message: String,

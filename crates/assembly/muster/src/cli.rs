@@ -7,7 +7,8 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use cli_base::args::{
-    Connection, Global, LoginArgs, WhoamiArgs, access, alerts, cluster, contexts, count, sign_in, webhooks,
+    Connection, Global, LoginArgs, WhoamiArgs, access, alerts, cluster, contexts, parse_count, sign_in,
+    webhooks,
 };
 use fleet_cli::args::certificates;
 use hosting_cli::args::{builds, images, ingress, jobs, mesh, sources, streams, telemetry, volumes};
@@ -223,7 +224,7 @@ pub(crate) struct ServerArgs {
     #[arg(long, env = "MUSTER_DRAIN_TIMEOUT", value_name = "DURATION")]
     pub(crate) drain_timeout: Option<String>,
     /// Maximum number of agents being admitted at once; others are told to retry; 0 for no limit
-    #[arg(long, env = "MUSTER_MAX_ADMISSIONS", default_value_t = control_plane::config::DEFAULT_MAX_ADMISSIONS, value_name = "COUNT", value_parser = count)]
+    #[arg(long, env = "MUSTER_MAX_ADMISSIONS", default_value_t = control_plane::config::DEFAULT_MAX_ADMISSIONS, value_name = "COUNT", value_parser = parse_count)]
     pub(crate) max_admissions: u64,
 }
 
@@ -237,7 +238,7 @@ pub(crate) struct CommonArgs {
     #[arg(long, env = "MUSTER_MAX_MESSAGE", default_value = "16MiB", value_name = "SIZE")]
     pub(crate) max_message: String,
     /// Maximum number of registered agents; 0 for no limit
-    #[arg(long, env = "MUSTER_MAX_AGENTS", default_value_t = 0, value_name = "COUNT", value_parser = count)]
+    #[arg(long, env = "MUSTER_MAX_AGENTS", default_value_t = 0, value_name = "COUNT", value_parser = parse_count)]
     pub(crate) max_agents: u64,
     /// Retention period for disconnected agents (90s, 15m, 12h, 30d); 0 keeps them forever
     #[arg(long, env = "MUSTER_AGENT_EXPIRY", default_value = "30d", value_name = "DURATION")]

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 
 use crate::cli::DevArgs;
 use crate::logging;
-use crate::server::{Started, config_failure, runtime, with_common};
+use crate::server::{BoundServer, config_failure, runtime, with_common};
 
 /// The context name that `muster dev` writes, and the fallback if that name belongs to another server.
 const CONTEXT_NAMES: [&str; 2] = ["dev", "muster-dev"];
@@ -37,9 +37,9 @@ pub(crate) fn run(args: DevArgs, debug: bool) -> Result<(), Failure> {
 
 async fn dev(args: DevArgs) -> Result<(), Failure> {
     let config = config(&args)?;
-    let started = Started::new(config, &args.common).await?;
+    let started = BoundServer::new(config, &args.common).await?;
     let token = demo_token(&args.data_dir, &started)?;
-    let login = started.app.first_start().admin_password.clone();
+    let admin_password = started.app.first_start().admin_password.clone();
     let stop = stop_signal()?;
     let (opamp, console) = (started.addresses.opamp.clone(), started.addresses.console.clone());
     let host = match args.no_demo_host {
@@ -48,15 +48,15 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
     };
     let banner_text = banner(&started, &args.data_dir, &host);
     let server = started.listeners.console.local_addr().map_err(|error| Failure::of(&error))?;
-    let (ready, is_ready) = tokio::sync::oneshot::channel();
+    let (ready_tx, ready_rx) = tokio::sync::oneshot::channel();
     let (stopping, stopped) = tokio::sync::watch::channel(false);
     let demo = {
         let (data_dir, with_agent) = (args.data_dir.clone(), !args.no_demo_agent);
         tokio::spawn(async move {
-            if is_ready.await.is_err() {
+            if ready_rx.await.is_err() {
                 return;
             }
-            let context = log_in_cli(&console, login).await;
+            let context = log_in_cli(&console, admin_password).await;
             let next = context.as_ref().map_or("Next: open the console.", |cli| cli.next.as_str());
             let stop_hint = if host.is_ok() {
                 "Ctrl-C stops the server; deployed containers keep running."
@@ -91,7 +91,7 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
     };
     let served = started
         .serve(&args.common, stop, move || {
-            let _ = ready.send(());
+            let _ = ready_tx.send(());
         })
         .await;
     demo.abort();
@@ -137,9 +137,9 @@ fn available_address(flag: &str, text: &str) -> Result<String, Failure> {
     }
 }
 
-/// The enrolment token of the first start, kept for later starts of the demo agent. This is a trial on loopback;
-/// a real server stores only the token's hash.
-fn demo_token(data_dir: &Path, started: &Started) -> Result<Option<String>, Failure> {
+/// Returns the enrolment token from the first start, which is saved to a file for later runs of the demo agent. This is
+/// acceptable only for a loopback trial; a real server stores only the token's hash.
+fn demo_token(data_dir: &Path, started: &BoundServer) -> Result<Option<String>, Failure> {
     let path = data_dir.join("demo-token");
     match &started.app.first_start().enrolment_token {
         Some(token) => {
@@ -218,8 +218,8 @@ fn is_loopback(url: &str) -> bool {
     ["http://127.", "http://localhost:", "http://[::1]"].iter().any(|start| url.starts_with(start))
 }
 
-fn banner(started: &Started, data_dir: &Path, host: &Result<host::Options, String>) -> String {
-    let first = started.app.first_start();
+fn banner(started: &BoundServer, data_dir: &Path, host: &Result<host::Options, String>) -> String {
+    let first_start = started.app.first_start();
     let mut lines = vec![
         format!("Muster {} in development mode, on this machine only", env!("CARGO_PKG_VERSION")),
         format!("console   {}", started.addresses.console),
@@ -232,7 +232,7 @@ fn banner(started: &Started, data_dir: &Path, host: &Result<host::Options, Strin
         Ok(options) => format!("host      this machine, with the engine at {}", options.docker.display()),
         Err(reason) => format!("host      none: {reason}"),
     });
-    match &first.admin_password {
+    match &first_start.admin_password {
         Some(password) => {
             lines.push(format!("login     admin / {password}   (shown once)"));
         }
@@ -242,7 +242,7 @@ fn banner(started: &Started, data_dir: &Path, host: &Result<host::Options, Strin
             data_dir.display()
         )),
     }
-    if let Some(token) = &first.enrolment_token {
+    if let Some(token) = &first_start.enrolment_token {
         lines.push(format!("token     {token}   (shown once; agents connect with it)"));
     }
     lines.push(String::new());
@@ -264,7 +264,7 @@ fn program() -> String {
 /// The binary's name if `PATH` resolves to it, otherwise its path.
 fn invocation(program: &Path, cwd: &Path, mut path: impl Iterator<Item = PathBuf>) -> String {
     // A shell runs the first match.
-    let first = path.find_map(|folder| folder.join("muster").canonicalize().ok());
+    let first = path.find_map(|dir| dir.join("muster").canonicalize().ok());
     match first {
         Some(first) if first == program => "muster".to_owned(),
         _ => program.strip_prefix(cwd).unwrap_or(program).display().to_string(),
@@ -277,8 +277,8 @@ mod tests {
 
     #[test]
     fn binary_name_is_used_only_if_path_resolves_to_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let cwd = folder.path().canonicalize().unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let cwd = dir.path().canonicalize().unwrap();
         let (built, path) = (cwd.join("target/quick/muster"), cwd.join("bin"));
         std::fs::create_dir_all(&path).unwrap();
         let command_for = |program: &Path, cwd: &Path| invocation(program, cwd, [path.clone()].into_iter());

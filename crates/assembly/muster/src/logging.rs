@@ -40,7 +40,7 @@ pub(crate) fn start(format: LogFormat, debug: bool) {
 fn without_bodies(filter: EnvFilter) -> EnvFilter {
     ["bollard=info", "bollard::docker=info", "bollard::read=info"]
         .iter()
-        .filter_map(|quiet| quiet.parse().ok())
+        .filter_map(|directive| directive.parse().ok())
         .fold(filter, EnvFilter::add_directive)
 }
 

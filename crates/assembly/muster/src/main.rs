@@ -23,7 +23,7 @@ fn main() -> ExitCode {
     // Several dependencies could supply a crypto provider, so choose one explicitly.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     completion::handle_request();
-    let cli = cli::supervisor::parse_alone().unwrap_or_else(Cli::read);
+    let cli = cli::supervisor::parse_supervisor_only().unwrap_or_else(Cli::read);
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

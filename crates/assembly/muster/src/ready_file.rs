@@ -23,15 +23,15 @@ struct Ready<'a> {
 pub(crate) fn write(
     path: &Path,
     addresses: &Addresses,
-    first: &FirstStart,
+    first_start: &FirstStart,
     ca_file: Option<&Path>,
 ) -> io::Result<()> {
     let ca_file = ca_file.map(std::path::absolute).transpose()?;
     let ready = Ready {
         opamp: &addresses.opamp,
         console: &addresses.console,
-        admin_password: first.admin_password.as_deref(),
-        enrolment_token: first.enrolment_token.as_deref(),
+        admin_password: first_start.admin_password.as_deref(),
+        enrolment_token: first_start.enrolment_token.as_deref(),
         ca_file: ca_file.as_deref(),
         pid: std::process::id(),
     };

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use crate::cli::{CommonArgs, ServerArgs};
 use crate::{logging, ready_file};
 
-/// Threads for console, API and background tasks; agents have threads of their own.
+/// Worker threads for the console, API and background tasks. Agent connections use separate threads.
 const WORKERS: usize = 2;
 const REJOIN_RETRY: Duration = Duration::from_secs(2);
 
@@ -23,15 +23,15 @@ const REJOIN_RETRY: Duration = Duration::from_secs(2);
 pub(crate) fn run(args: ServerArgs, debug: bool) -> Result<(), Failure> {
     let (common, data_dir) = (args.common.clone(), args.data_dir.clone());
     logging::start(common.log_format, debug);
-    let config = raw(args).check().map_err(config_failure)?;
+    let config = raw_config(args).check().map_err(config_failure)?;
     runtime()?.block_on(async {
-        let server = Started::new(config, &common).await?;
+        let server = BoundServer::new(config, &common).await?;
         server.print_banner(&data_dir)?;
         server.serve(&common, stop_signal()?, || {}).await
     })
 }
 
-fn raw(args: ServerArgs) -> RawConfig {
+fn raw_config(args: ServerArgs) -> RawConfig {
     let ServerArgs {
         data_dir,
         opamp_listen,
@@ -66,7 +66,7 @@ fn raw(args: ServerArgs) -> RawConfig {
     }
 }
 
-/// The settings that `server` and `dev` share.
+/// Applies the settings that `server` and `dev` share.
 pub(crate) fn with_common(raw: RawConfig, common: &CommonArgs) -> RawConfig {
     RawConfig {
         key_file: common.key_file.clone(),
@@ -91,7 +91,7 @@ pub(crate) fn config_failure(error: ConfigError) -> Failure {
     Failure::usage(error)
 }
 
-/// The runtime of console, API and background tasks.
+/// Builds the runtime for the console, API and background tasks.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(WORKERS)
@@ -102,13 +102,13 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
 }
 
 /// A server whose sockets are open.
-pub(crate) struct Started {
+pub(crate) struct BoundServer {
     pub(crate) app: App,
     pub(crate) listeners: Listeners,
     pub(crate) addresses: Addresses,
 }
 
-impl Started {
+impl BoundServer {
     /// Builds the server and opens its sockets.
     pub(crate) async fn new(config: Config, common: &CommonArgs) -> Result<Self, Failure> {
         let threads = common.agent_threads.map_or_else(cores, usize::from);
@@ -122,7 +122,7 @@ impl Started {
         Ok(Self { app, listeners, addresses })
     }
 
-    /// Prints the server's addresses and, on first start, how to begin.
+    /// Prints the server's addresses and, on first start, setup instructions.
     fn print_banner(&self, data_dir: &Path) -> Result<(), Failure> {
         let public = self.app.public_addresses(&self.listeners).map_err(|error| Failure::of(&error))?;
         let mut lines =
@@ -134,15 +134,15 @@ impl Started {
         if let Some(file) = self.app.ca_file() {
             lines.push(format!("CA file   {}", std::path::absolute(&file).unwrap_or(file).display()));
         }
-        lines.extend(self.first_steps(&public.opamp, data_dir));
+        lines.extend(self.setup_instructions(&public.opamp, data_dir));
         output::line(&lines.join("\n"))
     }
 
-    /// The credentials created at first start, which are shown only once.
-    fn first_steps(&self, opamp: &str, data_dir: &Path) -> Vec<String> {
-        let first = self.app.first_start();
+    /// Returns setup instructions with the credentials created at first start, which are shown only once.
+    fn setup_instructions(&self, opamp: &str, data_dir: &Path) -> Vec<String> {
+        let first_start = self.app.first_start();
         let mut lines = Vec::new();
-        if first.is_login_lost {
+        if first_start.is_login_lost {
             lines.push(String::new());
             lines.push("Nobody has logged in yet. If you lost the initial password, reset it:".to_owned());
             lines.push(match self.app.config().database_url {
@@ -150,12 +150,12 @@ impl Started {
                 None => format!("  muster admin reset-login --data-dir {}", data_dir.display()),
             });
         }
-        if let Some(password) = &first.admin_password {
+        if let Some(password) = &first_start.admin_password {
             lines.push(String::new());
             lines.push("First start. These are shown once:".to_owned());
             lines.push(format!("login     admin / {password}"));
         }
-        if let Some(token) = &first.enrolment_token {
+        if let Some(token) = &first_start.enrolment_token {
             lines.push(format!("token     {token}"));
             lines.push(String::new());
             lines.push(
@@ -173,23 +173,23 @@ impl Started {
         self,
         common: &CommonArgs,
         stop: impl Future<Output = ()>,
-        listening: impl FnOnce(),
+        on_listening: impl FnOnce(),
     ) -> Result<(), Failure> {
         let Self { app, listeners, addresses } = self;
-        let (first, ca_file) = (app.first_start().clone(), app.ca_file());
+        let (first_start, ca_file) = (app.first_start().clone(), app.ca_file());
         let failed = Arc::new(Notify::new());
         let mut failure = None;
         let ready = || {
             let written = common
                 .ready_file
                 .as_deref()
-                .map_or(Ok(()), |path| ready_file::write(path, &addresses, &first, ca_file.as_deref()));
+                .map_or(Ok(()), |path| ready_file::write(path, &addresses, &first_start, ca_file.as_deref()));
             if let Err(error) = written {
                 failure =
                     Some(Failure::new(Kind::Failed, format!("--ready-file: cannot write the file: {error}")));
                 failed.notify_one();
             }
-            listening();
+            on_listening();
         };
         let stop = async {
             tokio::select! {
@@ -240,7 +240,7 @@ async fn serve_and_rejoin(
     }
 }
 
-/// Whether the database or the blob store may only be unreachable. Both worked before the eviction.
+/// Whether the error may be a temporary outage of the database or blob store. Both worked before the eviction.
 fn is_outage(error: &BuildError) -> bool {
     match error {
         BuildError::Store(error) => error.is_retryable(),

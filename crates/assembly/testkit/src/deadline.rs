@@ -48,18 +48,18 @@ pub async fn until_some<T>(description: &str, poll: impl AsyncFnMut() -> Option<
 
 /// Polls until `poll` returns `Some`. Has no deadline, so wrap it in `within`.
 pub async fn poll_until_some<T>(mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    let started = Instant::now();
+    let started_at = Instant::now();
     loop {
         if let Some(value) = poll().await {
             return value;
         }
-        pause(started).await;
+        pause(started_at).await;
     }
 }
 
-/// Sleeps between two polls of a wait that began at `started`.
-pub(crate) async fn pause(started: Instant) {
-    tokio::time::sleep((started.elapsed() / 8).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
+/// Sleeps between two polls. The interval grows with the time since `started_at`.
+pub(crate) async fn pause(started_at: Instant) {
+    tokio::time::sleep((started_at.elapsed() / 8).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
 }
 
 /// Awaits `step` with a custom timeout.

@@ -79,7 +79,7 @@ impl FakeServer {
     }
 
     /// Whether a connection is waiting to be accepted.
-    pub async fn has_waiting(&self) -> bool {
+    pub async fn has_pending_connection(&self) -> bool {
         let accepted = std::pin::pin!(self.listener.accept());
         matches!(
             futures_util::future::select(accepted, std::future::ready(())).await,

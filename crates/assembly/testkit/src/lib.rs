@@ -23,7 +23,7 @@ pub mod sim_agent;
 pub mod sim_host;
 pub mod websocket;
 
-pub use certificates::Authority;
+pub use certificates::TestCa;
 pub use deadline::{DEADLINE, poll_until_some, until, until_async, until_some, with_deadline, within};
 pub use fake_server::FakeServer;
 pub use operator::Operator;

@@ -51,8 +51,8 @@ impl Operator {
         }
         let mut connection = Connection::to(self.console).await;
         let response = connection.request(&format!("{method} /api/v1{path}"), &headers, &body).await;
-        let tag = response.headers.get("etag").cloned().unwrap_or_default();
-        (response.status, tag, serde_json::from_slice(&response.body).unwrap_or(Value::Null))
+        let etag = response.headers.get("etag").cloned().unwrap_or_default();
+        (response.status, etag, serde_json::from_slice(&response.body).unwrap_or(Value::Null))
     }
 
     /// Calls the API and returns the JSON body.
@@ -72,7 +72,7 @@ impl Operator {
         path: &str,
         predicate: impl Fn(&Value) -> bool,
     ) -> Value {
-        let (mut last, started) = (Value::Null, tokio::time::Instant::now());
+        let (mut last, started_at) = (Value::Null, tokio::time::Instant::now());
         let poll = async {
             loop {
                 let (status, json) = self.call("GET", path, Value::Null).await;
@@ -80,7 +80,7 @@ impl Operator {
                     return json;
                 }
                 last = json;
-                crate::deadline::pause(started).await;
+                crate::deadline::pause(started_at).await;
             }
         };
         match tokio::time::timeout(DEADLINE, poll).await {

@@ -134,9 +134,9 @@ impl Peer {
         with_deadline("the end of the connection", self.fill(self.buffer.len() + 1)).await.is_err()
     }
 
-    /// Whether the client sends nothing for `time`.
-    pub async fn is_quiet(&mut self, time: Duration) -> bool {
-        debug_assert!(time < DEADLINE);
-        tokio::time::timeout(time, self.fill(self.buffer.len() + 1)).await.is_err()
+    /// Whether the client sends nothing for `duration`.
+    pub async fn is_quiet(&mut self, duration: Duration) -> bool {
+        debug_assert!(duration < DEADLINE);
+        tokio::time::timeout(duration, self.fill(self.buffer.len() + 1)).await.is_err()
     }
 }

@@ -119,11 +119,11 @@ impl Postgres {
             .stdin(Stdio::piped())
             .spawn();
         self.pooler = Some(pooler.unwrap());
-        let listens = |_| {
+        let is_listening = |_| {
             std::thread::sleep(std::time::Duration::from_millis(20));
             std::net::TcpStream::connect((host.as_str(), pooler_port)).is_ok()
         };
-        assert!((0..1500).any(listens), "PgBouncer did not start; run `tools/bootstrap test`");
+        assert!((0..1500).any(is_listening), "PgBouncer did not start; run `tools/bootstrap test`");
         format!("postgres://muster@{host}:{pooler_port}")
     }
 

@@ -157,7 +157,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// If the peer closes first or the response is not HTTP.
     pub async fn response(&mut self) -> Response {
         let end = loop {
-            if let Some(end) = self.buffer.windows(4).position(|four| four == b"\r\n\r\n") {
+            if let Some(end) = self.buffer.windows(4).position(|window| window == b"\r\n\r\n") {
                 break end + 4;
             }
             assert!(self.read_more().await, "the connection ended before a response: {:?}", self.buffer);
@@ -247,7 +247,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return false;
         }
         loop {
-            if let Some(end) = self.buffer.windows(4).position(|four| four == b"\r\n\r\n") {
+            if let Some(end) = self.buffer.windows(4).position(|window| window == b"\r\n\r\n") {
                 let head: Vec<u8> = self.buffer.drain(..end + 4).collect();
                 return head.starts_with(b"HTTP/1.1 101");
             }
@@ -259,19 +259,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Whether the peer sends nothing within a time. For tests that prove that nothing is sent.
-    pub async fn is_quiet_for(&mut self, time: Duration) -> bool {
+    /// Whether the peer sends nothing for `duration`. Used to assert that nothing is sent.
+    pub async fn is_quiet_for(&mut self, duration: Duration) -> bool {
         if !self.buffer.is_empty() {
             return false;
         }
         let mut byte = [0];
-        tokio::time::timeout(time, self.stream.read(&mut byte)).await.is_err()
+        tokio::time::timeout(duration, self.stream.read(&mut byte)).await.is_err()
     }
 }
 
 /// A masked frame. The mask is zero, which is allowed and easy to read in a trace.
-pub fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
-    let mut out = vec![first];
+pub fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
+    let mut out = vec![first_byte];
     match payload.len() {
         short @ 0..126 => out.push(0x80 | short as u8),
         medium @ 126..=0xffff => {

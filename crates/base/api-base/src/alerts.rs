@@ -12,7 +12,7 @@ use crate::webhooks::WebhookDelivery;
 pub struct Alert {
     /// Alert ID.
     pub id: i64,
-    /// Its rule.
+    /// Name of the rule that raised the alert.
     #[schema(value_type = states::AlertRuleName)]
     pub rule: String,
     /// The rule's severity.
@@ -27,10 +27,10 @@ pub struct Alert {
     pub summary: String,
     /// Number of affected agents; 1 for other alerts.
     pub count: u64,
-    /// The project that it belongs to.
+    /// Project that the alert belongs to.
     #[schema(required)]
     pub project: Option<String>,
-    /// The host that it belongs to.
+    /// Host that the alert belongs to.
     #[schema(required)]
     pub host: Option<String>,
     /// When its condition began.
@@ -44,7 +44,7 @@ pub struct Alert {
     /// When it resolved.
     #[schema(required)]
     pub resolved_at: Option<String>,
-    /// The end of the silences that match it.
+    /// When the silences that match the alert end.
     #[schema(required)]
     pub silenced_until: Option<String>,
     /// ID of the host alert that inhibits it and is sent instead.
@@ -62,10 +62,10 @@ pub struct AlertList {
 /// A built-in rule and its settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRule {
-    /// Its name.
+    /// Rule name.
     #[schema(value_type = states::AlertRuleName)]
     pub name: String,
-    /// What it detects.
+    /// Condition that the rule detects.
     pub description: String,
     /// The severity of its alerts.
     #[schema(value_type = states::AlertSeverity)]
@@ -91,9 +91,9 @@ pub struct AlertRuleList {
 pub struct AlertRuleChange {
     /// Whether it raises alerts.
     pub enabled: Option<bool>,
-    /// At most 30 days.
+    /// How long a condition must last for its alert to fire; at most 30 days.
     pub delay_seconds: Option<u64>,
-    /// At most 30 days.
+    /// How long a condition must be absent for its alert to resolve; at most 30 days.
     pub resolve_after_seconds: Option<u64>,
 }
 
@@ -111,16 +111,16 @@ pub struct Silence {
     /// Only alerts with this subject.
     #[schema(required)]
     pub subject: Option<String>,
-    /// Only alerts in this scope, which is its author's.
+    /// Only alerts in this scope, which is the scope of the silence's creator.
     #[schema(required)]
     pub scope: Option<Scope>,
     /// Reason for the silence.
     pub comment: String,
-    /// Its author.
+    /// User who created the silence.
     pub created_by: String,
-    /// When it began.
+    /// Start time.
     pub created_at: String,
-    /// When it ends.
+    /// End time.
     pub until: String,
 }
 
@@ -152,12 +152,12 @@ pub struct NewSilence {
 /// A notification channel for alerts. Its credentials are never shown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertChannel {
-    /// Its name.
+    /// Channel name.
     pub name: String,
-    /// Its kind.
+    /// Channel kind.
     #[schema(value_type = states::AlertChannelKind)]
     pub kind: String,
-    /// Scheme, host and port of its URL, and the recipients of mail.
+    /// Scheme, host and port of the channel's URL, and any email recipients.
     pub destination: String,
     /// The lowest severity that it receives.
     #[schema(value_type = states::AlertSeverity)]
@@ -165,7 +165,7 @@ pub struct AlertChannel {
     /// It receives only alerts in this scope; `null`: all.
     #[schema(required)]
     pub scope: Option<Scope>,
-    /// Who created it.
+    /// User who created the channel.
     pub created_by: String,
     /// Creation time.
     pub created_at: String,
@@ -190,13 +190,13 @@ pub struct ChannelDestination {
     /// For mail: `smtp://HOST[:587]` (STARTTLS), `smtps://HOST[:465]` or `smtp+insecure://HOST[:25]`. For ntfy: the
     /// topic's URL. For PagerDuty: empty, or another region's endpoint. Otherwise the webhook's URL.
     pub url: String,
-    /// The user of a mail or ntfy server.
+    /// Username for the SMTP or ntfy server.
     pub username: Option<String>,
     /// That user's password, an ntfy access token, or PagerDuty's integration key.
     pub secret: Option<String>,
-    /// The sender of mail.
+    /// Email sender address.
     pub from: Option<String>,
-    /// The recipients of mail.
+    /// Email recipient addresses.
     pub to: Vec<String>,
     /// CA certificates in PEM to verify a mail server with, instead of the system's.
     pub ca_pem: Option<String>,
@@ -214,10 +214,10 @@ impl std::fmt::Debug for ChannelDestination {
 pub struct NewAlertChannel {
     /// Up to 63 letters, digits, `-` and `_`.
     pub name: String,
-    /// Its kind.
+    /// Channel kind.
     #[schema(value_type = states::AlertChannelKind)]
     pub kind: String,
-    /// Its address and credentials.
+    /// Address and credentials of the channel.
     pub destination: ChannelDestination,
     /// Which alerts it receives; omitted: all.
     #[serde(default)]
@@ -239,7 +239,7 @@ pub struct AlertRoute {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AlertChannelChange {
-    /// Its address and credentials.
+    /// Address and credentials of the channel.
     pub destination: Option<ChannelDestination>,
     /// Which alerts it receives.
     pub route: Option<AlertRoute>,

@@ -9,7 +9,7 @@ use crate::states;
 /// An API token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ApiToken {
-    /// Its id, shown in lists and used to revoke it.
+    /// Token ID, shown in lists and used to revoke the token.
     pub id: String,
     /// Label chosen by its creator.
     pub label: String,
@@ -18,7 +18,7 @@ pub struct ApiToken {
     pub role: String,
     /// The owner.
     pub created_by: String,
-    /// RFC 3339.
+    /// Creation time (RFC 3339).
     pub created_at: String,
     /// Expiry time; `null` if it never expires.
     #[schema(required)]
@@ -29,7 +29,7 @@ pub struct ApiToken {
     /// When it was last used, to the minute.
     #[schema(required)]
     pub last_used_at: Option<String>,
-    /// Its own scope; omitted: none. The owner's current scope limits it as well.
+    /// The token's scope; omitted if it has none. The owner's current scope also applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
 }

@@ -34,7 +34,7 @@ impl AuditFilter {
         let all =
             [("actor", actor), ("action", action), ("object", object), ("since", since), ("until", until)];
         let pairs = all.into_iter().filter_map(|(name, value)| {
-            value.as_ref().map(|value| format!("{name}={}", crate::client::path_part(value)))
+            value.as_ref().map(|value| format!("{name}={}", crate::client::percent_encode(value)))
         });
         pairs.collect::<Vec<_>>().join("&")
     }

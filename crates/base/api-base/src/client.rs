@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use mask::masked;
-pub use path::{path_part, with_query};
+pub use path::{percent_encode, with_query};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{Method, RequestBuilder};
 use serde::Serialize;
@@ -41,9 +41,9 @@ pub struct Client {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credential {
     /// A description, such as `the token in MUSTER_TOKEN`.
-    pub name: String,
+    pub description: String,
     /// What to do when the server rejects it.
-    pub advice: String,
+    pub hint: String,
 }
 
 /// An error from an API call.
@@ -109,11 +109,11 @@ impl ClientError {
 
 /// A response body with its status and ETag.
 #[derive(Debug, Clone)]
-pub struct Answer<T> {
+pub struct TaggedResponse<T> {
     /// The HTTP status.
     pub status: u16,
     /// The ETag, to pass as `if_match` in a later change.
-    pub tag: Option<String>,
+    pub etag: Option<String>,
     /// The body.
     pub value: T,
 }
@@ -134,9 +134,9 @@ impl Resolve for DnsResolver {
 
 /// A stream of change notifications. On each one, the caller should reload its data.
 #[derive(Debug)]
-pub struct Hints(reqwest::Response);
+pub struct ChangeStream(reqwest::Response);
 
-impl Hints {
+impl ChangeStream {
     /// Waits for a change, skipping keep-alives. Returns `false` if the stream ended.
     pub async fn changed(&mut self) -> bool {
         while let Ok(Some(chunk)) = self.0.chunk().await {
@@ -157,7 +157,7 @@ impl fmt::Debug for Client {
 impl Client {
     /// A client for the server at `base` (scheme, host, port). `token` is sent as a bearer token.
     pub fn new(base: &str, trust: &Trust, token: Option<String>) -> Result<Self, ClientError> {
-        let invalid_url = || ClientError::Url(crate::without_user(base));
+        let invalid_url = || ClientError::Url(crate::redact_userinfo(base));
         let url = reqwest::Url::parse(base).map_err(|_| invalid_url())?;
         let has_user = !url.username().is_empty() || url.password().is_some();
         if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none() || has_user {
@@ -196,7 +196,7 @@ impl Client {
         self
     }
 
-    /// Names the token, so that an error can say which one was refused.
+    /// Sets the token's source, so that an error can identify which token was rejected.
     #[must_use]
     pub fn with_credential(mut self, credential: Option<Credential>) -> Self {
         self.credential = credential;
@@ -224,7 +224,7 @@ impl Client {
     }
 
     /// Returns the server's time, to the second, from the `Date` header of `GET /healthz`.
-    pub async fn clock(&self) -> Result<std::time::SystemTime, ClientError> {
+    pub async fn server_time(&self) -> Result<std::time::SystemTime, ClientError> {
         self.emit_trace(|| format!("> GET {}/healthz", self.base));
         let request = self.http.get(format!("{}/healthz", self.base)).timeout(Duration::from_secs(10));
         let response = request.send().await.map_err(|error| unreachable(&self.base, &error))?;
@@ -241,9 +241,9 @@ impl Client {
     }
 
     /// `GET /events`: change notifications.
-    pub async fn events(&self) -> Result<Hints, ClientError> {
+    pub async fn events(&self) -> Result<ChangeStream, ClientError> {
         let request = self.request(Method::GET, "/events").header("accept", "text/event-stream");
-        self.execute("/events", request).await.map(Hints)
+        self.execute("/events", request).await.map(ChangeStream)
     }
 
     pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
@@ -293,10 +293,10 @@ impl Client {
         (method, path): (Method, &str),
         if_match: Option<&str>,
         body: Option<&B>,
-    ) -> Result<Answer<T>, ClientError> {
+    ) -> Result<TaggedResponse<T>, ClientError> {
         let mut request = self.request(method, path).timeout(Duration::from_secs(60));
-        if let Some(tag) = if_match {
-            request = request.header("if-match", tag);
+        if let Some(etag) = if_match {
+            request = request.header("if-match", etag);
         }
         if let Some(body) = body {
             self.emit_trace(|| format!("> {}", masked(&serde_json::to_string(body).unwrap_or_default())));
@@ -304,11 +304,11 @@ impl Client {
         }
         let response = self.execute(path, request).await?;
         let status = response.status().as_u16();
-        let tag = response.headers().get("etag").and_then(|tag| tag.to_str().ok()).map(str::to_owned);
+        let etag = response.headers().get("etag").and_then(|etag| etag.to_str().ok()).map(str::to_owned);
         let body = self.body(response).await?;
         let text: &[u8] = if body.is_empty() { b"null" } else { &body };
         let value = serde_json::from_slice(text).map_err(|e| self.unexpected(path, e.to_string()))?;
-        Ok(Answer { status, tag, value })
+        Ok(TaggedResponse { status, etag, value })
     }
 
     pub async fn delete(&self, path: &str) -> Result<(), ClientError> {
@@ -344,7 +344,7 @@ impl Client {
         }
         let body = self.body(response).await?;
         match (serde_json::from_slice::<Problem>(&body), &self.credential) {
-            (Ok(_), Some(Credential { name, advice })) if status.as_u16() == 401 => {
+            (Ok(_), Some(Credential { description: name, hint: advice })) if status.as_u16() == 401 => {
                 let (name, advice) = (name.clone(), advice.clone());
                 Err(ClientError::Credential { url: self.base.clone(), name, advice })
             }
@@ -379,14 +379,14 @@ fn plain_text_body(body: &[u8]) -> Option<&str> {
 
 pub fn unreachable(url: &str, error: &(dyn std::error::Error + 'static)) -> ClientError {
     let mut reason = String::new();
-    match innermost(error, &mut reason) {
+    match find_root_cause(error, &mut reason) {
         Some(cause) => ClientError::Untrusted { url: url.to_owned(), reason: cause },
         None => ClientError::Unreachable { url: url.to_owned(), reason },
     }
 }
 
 /// Stores the innermost cause in `reason`. Returns the TLS error if the chain contains a rejected certificate.
-fn innermost(error: &(dyn std::error::Error + 'static), reason: &mut String) -> Option<String> {
+fn find_root_cause(error: &(dyn std::error::Error + 'static), reason: &mut String) -> Option<String> {
     if let Some(rustls::Error::InvalidCertificate(cause)) = error.downcast_ref::<rustls::Error>() {
         return Some(cause.to_string());
     }
@@ -394,7 +394,7 @@ fn innermost(error: &(dyn std::error::Error + 'static), reason: &mut String) -> 
     // `io::Error::source` skips the error that it wraps, so unwrap it explicitly.
     let wrapped = error.downcast_ref::<std::io::Error>().and_then(|io| io.get_ref());
     match wrapped {
-        Some(inner) => innermost(inner, reason),
-        None => innermost(error.source()?, reason),
+        Some(inner) => find_root_cause(inner, reason),
+        None => find_root_cause(error.source()?, reason),
     }
 }

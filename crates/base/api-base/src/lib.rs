@@ -18,6 +18,6 @@ pub mod states;
 pub mod users;
 pub mod webhooks;
 
-pub use client::{Answer, Client, ClientError, Hints, Trust};
+pub use client::{ChangeStream, Client, ClientError, TaggedResponse, Trust};
 pub use problem::Problem;
-pub use shown::without_user;
+pub use shown::redact_userinfo;

@@ -1,4 +1,4 @@
-//! The request that sets a secret in either product.
+//! Request body for setting a project secret or a configuration secret.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

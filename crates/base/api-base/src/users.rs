@@ -14,7 +14,7 @@ pub struct Account {
     /// `viewer`, `operator` or `admin`.
     #[schema(value_type = states::Role)]
     pub role: String,
-    /// RFC 3339.
+    /// Creation time (RFC 3339).
     pub created_at: String,
     /// Whether the account and its API tokens are disabled.
     pub disabled: bool,
@@ -29,7 +29,7 @@ pub struct Account {
 /// Response of `GET /users`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AccountList {
-    /// Every user by name.
+    /// All users, sorted by name.
     pub items: Vec<Account>,
 }
 
@@ -43,7 +43,7 @@ pub struct CreatedAccessList {
 /// A resource created by a user that grants access and remains after the user is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedAccess {
-    /// `token` (an enrolment token), `host`, `user`, `approval-rule`, `backup-target` or `webhook`.
+    /// `token` (an enrolment token), `host`, `user`, `approval-rule`, `backup-target`, `webhook` or `alert-channel`.
     pub kind: String,
     /// Its name or ID.
     pub name: String,

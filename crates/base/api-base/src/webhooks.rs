@@ -14,7 +14,7 @@ pub struct Webhook {
     pub origin: String,
     /// The event types that it receives; empty means all.
     pub events: Vec<String>,
-    /// Who created it.
+    /// User who created the webhook.
     pub created_by: String,
     /// Creation time (RFC 3339).
     pub created_at: String,
@@ -66,7 +66,7 @@ impl std::fmt::Debug for CreatedWebhook {
     }
 }
 
-/// One event for one webhook.
+/// The delivery of one event to one webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WebhookDelivery {
     /// The `webhook-id` header, the same for every attempt.

@@ -9,7 +9,7 @@ pub mod webhooks;
 
 use clap::{Args, ValueEnum};
 
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// Global flags, accepted by every subcommand.
 #[derive(Debug, Clone, Args)]
@@ -18,12 +18,12 @@ pub struct Global {
     #[arg(long, global = true, env = "MUSTER_DEBUG")]
     pub debug: bool,
     /// Context to use instead of the current one; see muster context
-    #[arg(long, global = true, env = "MUSTER_CONTEXT", value_name = "NAME", add = names(Noun::Context))]
+    #[arg(long, global = true, env = "MUSTER_CONTEXT", value_name = "NAME", add = names(ResourceKind::Context))]
     pub context: Option<String>,
 }
 
 /// Parses a non-negative integer.
-pub fn count(text: &str) -> Result<u64, String> {
+pub fn parse_count(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| "it must be a whole number, 0 or more".to_owned())
 }
 
@@ -74,7 +74,7 @@ pub struct WhoamiArgs {
 
 /// Confirmation and dry-run flags.
 #[derive(Debug, Clone, Copy, Args)]
-pub struct Consent {
+pub struct ConfirmFlags {
     /// Skip the confirmation prompt
     #[arg(long, short)]
     pub yes: bool,

@@ -1,4 +1,4 @@
-//! The commands that belong to neither product.
+//! Commands shared by fleet management and hosting.
 
 pub mod alerts;
 pub mod api_tokens;

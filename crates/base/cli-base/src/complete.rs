@@ -18,7 +18,7 @@ pub const MAX_CANDIDATES: u32 = 200;
 
 /// The kind of resource that an argument names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Noun {
+pub enum ResourceKind {
     ApiToken,
     Context,
     User,
@@ -28,15 +28,15 @@ pub enum Noun {
 pub type Candidate = (String, String);
 
 /// Completes the names of resources of this kind.
-pub fn names(noun: Noun) -> ArgValueCompleter {
-    match noun {
-        Noun::ApiToken => from_server(async |client: Client, _: &str| {
-            Ok(named(client.api_tokens().await?.items, |it| (it.id, it.label)))
+pub fn names(kind: ResourceKind) -> ArgValueCompleter {
+    match kind {
+        ResourceKind::ApiToken => from_server(async |client: Client, _: &str| {
+            Ok(candidates(client.api_tokens().await?.items, |it| (it.id, it.label)))
         }),
-        Noun::User => from_server(async |client: Client, _: &str| {
-            Ok(named(client.users().await?.items, |it| (it.name, it.role)))
+        ResourceKind::User => from_server(async |client: Client, _: &str| {
+            Ok(candidates(client.users().await?.items, |it| (it.name, it.role)))
         }),
-        Noun::Context => completer(|_| {
+        ResourceKind::Context => completer(|_| {
             Some(
                 Contexts::load()
                     .ok()?
@@ -49,8 +49,8 @@ pub fn names(noun: Noun) -> ArgValueCompleter {
     }
 }
 
-pub fn named<T>(items: Vec<T>, name: impl Fn(T) -> Candidate) -> Vec<Candidate> {
-    items.into_iter().map(name).collect()
+pub fn candidates<T>(items: Vec<T>, to_candidate: impl Fn(T) -> Candidate) -> Vec<Candidate> {
+    items.into_iter().map(to_candidate).collect()
 }
 
 /// Completes with the candidates that `fetch` gets from the server for the typed text.
@@ -83,11 +83,11 @@ fn completer(find: impl Fn(&str) -> Option<Vec<Candidate>> + Send + Sync + 'stat
 fn connection_flags() -> (Connection, Global) {
     let words: Vec<String> = std::env::args().skip_while(|word| word != "--").collect();
     let value = |flag: &str, variable: &str| {
-        let given = words.iter().enumerate().find_map(|(at, word)| match word.strip_prefix(flag)? {
+        let from_flag = words.iter().enumerate().find_map(|(at, word)| match word.strip_prefix(flag)? {
             "" => words.get(at + 1).cloned(),
             rest => rest.strip_prefix('=').map(str::to_owned),
         });
-        given.or_else(|| std::env::var(variable).ok()).filter(|value| !value.is_empty())
+        from_flag.or_else(|| std::env::var(variable).ok()).filter(|value| !value.is_empty())
     };
     let connection = Connection {
         url: value("--url", "MUSTER_URL"),

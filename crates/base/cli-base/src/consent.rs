@@ -4,12 +4,12 @@ use std::io::{self, BufRead, IsTerminal, Write};
 
 use serde::Serialize;
 
-use crate::args::{Consent, Format};
+use crate::args::{ConfirmFlags, Format};
 use crate::failure::{Failure, Kind};
 use crate::output;
 
 /// Shows a plan and asks for confirmation. Returns `false` for a dry run.
-pub fn confirm_changes(consent: Consent, plan: &str) -> Result<bool, Failure> {
+pub fn confirm_changes(consent: ConfirmFlags, plan: &str) -> Result<bool, Failure> {
     if consent.dry_run {
         output::line(plan)?;
         output::line("Nothing was changed (--dry-run).")?;
@@ -31,7 +31,7 @@ pub fn confirm_changes(consent: Consent, plan: &str) -> Result<bool, Failure> {
 
 /// Like `confirm_changes`, but a dry run with JSON or YAML output prints `value` instead of the plan text.
 pub fn confirm_changes_as<T: Serialize>(
-    consent: Consent,
+    consent: ConfirmFlags,
     format: Format,
     value: &T,
     plan: &str,

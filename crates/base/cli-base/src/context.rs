@@ -48,7 +48,7 @@ impl Contexts {
         dir("MUSTER_CONFIG_DIR")
             .or_else(|| dir("XDG_CONFIG_HOME").map(|config| config.join("muster")))
             .or_else(|| dir("HOME").map(|home| home.join(".config/muster")))
-            .map(|folder| folder.join("contexts.json"))
+            .map(|dir| dir.join("contexts.json"))
             .ok_or_else(|| {
                 Failure::new(Kind::Failed, "cannot store logins: HOME is not set")
                     .hint("Set MUSTER_CONFIG_DIR.")
@@ -58,14 +58,14 @@ impl Contexts {
     /// Reads the file. A missing file counts as empty.
     pub fn load() -> Result<Self, Failure> {
         let path = Self::path()?;
-        let broken = |reason: String| {
+        let read_error = |reason: String| {
             Failure::new(Kind::Failed, format!("cannot read {}: {reason}", path.display()))
                 .hint("Move the file aside and run muster login again.")
         };
         match fs::read_to_string(&path) {
-            Ok(text) => serde_json::from_str(&text).map_err(|error| broken(error.to_string())),
+            Ok(text) => serde_json::from_str(&text).map_err(|error| read_error(error.to_string())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(broken(error.to_string())),
+            Err(error) => Err(read_error(error.to_string())),
         }
     }
 
@@ -110,8 +110,8 @@ impl Contexts {
 }
 
 fn write(path: &Path, contexts: &Contexts) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    if let Some(dir) = path.parent() {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
     let temporary = path.with_extension(format!("json.{}", std::process::id()));
     let _ = fs::remove_file(&temporary);
@@ -139,8 +139,8 @@ pub fn client(connection: &Connection, global: &Global) -> Result<Client, Failur
     let credential = match (explicit_token, &stored_token, stored) {
         (Some(token), _, _) => Some(explicit_credential(token, stored)),
         (None, Some(_), Some((name, context))) => Some(Credential {
-            name: format!("the login of context {name:?}"),
-            advice: format!("Log in again: muster login {} --context {name}", context.url),
+            description: format!("the login of context {name:?}"),
+            hint: format!("Log in again: muster login {} --context {name}", context.url),
         }),
         _ => None,
     };
@@ -189,13 +189,13 @@ fn explicit_credential(token: &str, stored: Option<(&str, &Context)>) -> Credent
         true => ("MUSTER_TOKEN", "unset it"),
         false => ("--token", "omit it"),
     };
-    let otherwise = stored.map_or_else(
+    let alternative = stored.map_or_else(
         || format!("{remedy} and run: muster login <url>"),
         |(context, _)| format!("{remedy} to use the login of context {context:?}"),
     );
     Credential {
-        name: format!("the token in {name}"),
-        advice: format!("Set {name} to another API token (see muster api-tokens create), or {otherwise}."),
+        description: format!("the token in {name}"),
+        hint: format!("Set {name} to another API token (see muster api-tokens create), or {alternative}."),
     }
 }
 
@@ -237,13 +237,15 @@ mod tests {
     fn explicit_url_never_uses_another_servers_context() {
         let mut contexts = Contexts::default();
         contexts.put("prod", context("http://a"), MakeCurrent::Always);
-        let at = |url: &str| Connection { url: Some(url.to_owned()), token: None, fingerprint: None };
+        let connection_to =
+            |url: &str| Connection { url: Some(url.to_owned()), token: None, fingerprint: None };
         let named = |name: Option<&str>| Global { debug: false, context: name.map(str::to_owned) };
-        let found =
-            |url: &str, name| stored(&contexts, &at(url), &named(name)).unwrap().map(|(name, _)| name);
+        let found = |url: &str, name| {
+            stored(&contexts, &connection_to(url), &named(name)).unwrap().map(|(name, _)| name)
+        };
         assert_eq!(found("http://a/", None), Some("prod"));
         assert_eq!(found("http://a", Some("prod")), Some("prod"));
         assert_eq!((found("http://b", None), found("http://b", Some("prod"))), (None, None));
-        assert!(stored(&contexts, &at("http://a"), &named(Some("nope"))).is_err());
+        assert!(stored(&contexts, &connection_to("http://a"), &named(Some("nope"))).is_err());
     }
 }

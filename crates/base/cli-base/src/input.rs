@@ -12,7 +12,7 @@ const MAX_SECRET_BYTES: u64 = 512 << 10;
 /// The server's limit for the total size of a configuration's files.
 const MAX_BYTES: u64 = 1 << 20;
 
-pub fn standard_input() -> Result<String, Failure> {
+pub fn read_stdin() -> Result<String, Failure> {
     text(std::io::stdin().lock(), "standard input")
 }
 
@@ -24,7 +24,7 @@ pub fn secret_text(source: impl Read, description: &str) -> Result<String, Failu
 pub fn text(source: impl Read, description: &str) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let read = source.take(MAX_BYTES + 1).read_to_end(&mut bytes);
-    read.map_err(|error| unreadable(description, &error))?;
+    read.map_err(|error| read_failure(description, &error))?;
     if bytes.len() as u64 > MAX_BYTES {
         return Err(Failure::new(Kind::Content, format!("{description} exceeds 1 MiB")));
     }
@@ -43,7 +43,7 @@ fn utf16(units: &[[u8; 2]], decode: fn([u8; 2]) -> u16) -> Option<String> {
     char::decode_utf16(units.iter().copied().map(decode)).map(Result::ok).collect()
 }
 
-pub fn unreadable(description: &str, error: &std::io::Error) -> Failure {
+pub fn read_failure(description: &str, error: &std::io::Error) -> Failure {
     let kind = match error.kind() {
         std::io::ErrorKind::NotFound => Kind::NotFound,
         _ => Kind::Failed,

@@ -19,7 +19,7 @@ pub struct LabelEdits {
 }
 
 /// Parses `KEY=VALUE` and `KEY-`.
-pub fn change(arguments: &[String]) -> Result<LabelEdits, Failure> {
+pub fn parse_label_edits(arguments: &[String]) -> Result<LabelEdits, Failure> {
     let mut change = LabelEdits::default();
     for argument in arguments {
         match (argument.split_once('='), argument.strip_suffix('-')) {

@@ -64,13 +64,13 @@ pub fn value<T: Serialize>(
 }
 
 /// Formats a borderless table that fits the terminal.
-pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::NOTHING);
     if io::stdout().is_terminal() {
         table.set_content_arrangement(ContentArrangement::Dynamic);
     }
-    table.set_header(head.iter().map(|title| title.to_uppercase()).collect::<Vec<_>>());
+    table.set_header(header.iter().map(|title| title.to_uppercase()).collect::<Vec<_>>());
     for row in rows {
         table.add_row(row);
     }
@@ -83,12 +83,12 @@ pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Stri
 pub fn problem(problem: &ConfigProblem) -> String {
     let ConfigProblem { file, line, column, severity, message } = problem;
     let file = if file.is_empty() { "(unnamed)".to_owned() } else { sanitize(file) };
-    let place = match (line, column) {
+    let location = match (line, column) {
         (0, _) => file,
         (line, 0) => format!("{file}:{line}"),
         (line, column) => format!("{file}:{line}:{column}"),
     };
-    format!("{place}: {severity}: {}", sanitize(message))
+    format!("{location}: {severity}: {}", sanitize(message))
 }
 
 /// Makes untrusted text safe to print as one terminal line, by replacing control and bidirectional override characters.
@@ -143,8 +143,8 @@ fn key(name: &str) -> String {
 
 /// Formats a byte count with a binary unit.
 pub fn bytes(count: u64) -> String {
-    const STEPS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-    match STEPS.iter().find(|(_, size)| count >= *size) {
+    const UNITS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
+    match UNITS.iter().find(|(_, size)| count >= *size) {
         Some((unit, size)) => {
             let tenths = count.saturating_mul(10) / size;
             format!("{}.{} {unit}", tenths / 10, tenths % 10)

@@ -13,7 +13,7 @@ use crate::scope::Scope;
 use crate::{Labels, UnixMillis};
 
 stored_states! {
-    /// What an alert is about.
+    /// The condition that an alert detects.
     pub enum Rule {
         ServiceDown = "service_down",
         ServiceDegraded = "service_degraded",
@@ -36,7 +36,7 @@ stored_states! {
         Critical = "critical",
     }
 
-    /// Where notifications go.
+    /// The kind of a notification channel.
     pub enum ChannelKind {
         Mail = "mail",
         Slack = "slack",
@@ -51,7 +51,7 @@ stored_states! {
 states! {
     /// The state of an alert.
     pub enum State {
-        /// Its condition is younger than the rule's delay.
+        /// The condition has not lasted for the rule's delay yet.
         Pending = "pending",
         Firing = "firing",
         Resolved = "resolved",
@@ -94,7 +94,7 @@ impl Rule {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RuleSettings {
-    /// Whether it raises no alerts.
+    /// Whether the rule is disabled.
     pub disabled: bool,
     /// See [`Rules::delay`].
     pub delay_seconds: Option<u64>,
@@ -102,7 +102,7 @@ pub struct RuleSettings {
     pub resolve_after_seconds: Option<u64>,
 }
 
-/// The rules that an operator has changed.
+/// Operator overrides of rule settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rules(pub BTreeMap<Rule, RuleSettings>);
 
@@ -114,18 +114,18 @@ impl Rules {
 
     /// How old a condition must be for its alert to fire.
     pub fn delay(&self, rule: Rule) -> Duration {
-        let set = self.0.get(&rule).and_then(|it| it.delay_seconds);
-        Duration::from_secs(set.unwrap_or(rule.definition().1 * 60))
+        let configured = self.0.get(&rule).and_then(|it| it.delay_seconds);
+        Duration::from_secs(configured.unwrap_or(rule.definition().1 * 60))
     }
 
     /// How long a condition must be absent for its alert to end. Shorter gaps, as in a crash loop, do not count.
     pub fn resolve_after(&self, rule: Rule) -> Duration {
-        let set = self.0.get(&rule).and_then(|it| it.resolve_after_seconds);
-        Duration::from_secs(set.unwrap_or(rule.definition().2 * 60))
+        let configured = self.0.get(&rule).and_then(|it| it.resolve_after_seconds);
+        Duration::from_secs(configured.unwrap_or(rule.definition().2 * 60))
     }
 }
 
-/// What an alert belongs to, which decides who sees it and where it is sent.
+/// The resource that an alert belongs to. Determines who can see the alert and where it is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Owner {
@@ -135,7 +135,7 @@ pub enum Owner {
     Host(String, Labels),
     /// Agents that have these operator labels.
     Agents(Labels),
-    /// No scope includes it.
+    /// The server itself, which no scope includes.
     Server,
 }
 
@@ -177,7 +177,8 @@ pub struct Condition {
     pub since: Option<UnixMillis>,
     /// The rule and subject of an alert that explains this one and inhibits its notifications.
     pub cause: Option<(Rule, String)>,
-    /// The source cannot tell whether it holds. This neither raises nor resolves an alert.
+    /// Whether the source cannot determine if the condition holds. Such a condition neither raises nor resolves an
+    /// alert.
     #[serde(skip)]
     pub is_unknown: bool,
 }
@@ -215,7 +216,7 @@ pub struct Alert {
     pub started_at: UnixMillis,
     /// When it fired.
     pub fired_at: Option<UnixMillis>,
-    /// Since when the condition has been absent.
+    /// When the condition cleared.
     pub clear_since: Option<UnixMillis>,
     /// When it resolved.
     pub resolved_at: Option<UnixMillis>,

@@ -76,7 +76,7 @@ impl AttributeValue {
     }
 
     /// Whether the `Display` form equals `text`. Does not allocate for strings.
-    pub fn text_is(&self, text: &str) -> bool {
+    pub fn text_equals(&self, text: &str) -> bool {
         match self {
             Self::String(own) => own == text,
             Self::Empty => text.is_empty(),
@@ -235,9 +235,9 @@ fn write_base64(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
     for chunk in bytes.chunks(3) {
         let group =
             chunk.iter().fold(0u32, |group, byte| group << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        for place in 0..4 {
-            if place <= chunk.len() {
-                f.write_char(char::from(ALPHABET[(group >> (18 - 6 * place) & 0x3f) as usize]))?;
+        for index in 0..4 {
+            if index <= chunk.len() {
+                f.write_char(char::from(ALPHABET[(group >> (18 - 6 * index) & 0x3f) as usize]))?;
             } else {
                 f.write_char('=')?;
             }

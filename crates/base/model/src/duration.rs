@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// In nanoseconds. `ms` comes before `m`, which is its prefix.
+/// Unit suffixes and their lengths in nanoseconds. `ms` must precede its prefix `m`.
 const UNITS: [(&str, u128); 9] = [
     ("ns", 1),
     ("us", 1_000),

@@ -5,8 +5,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ServerEpoch(pub u64);
 
-/// One session of one agent: the server's epoch, then the session's number on that server.
-/// Ordered in that order.
+/// One session of one agent. Ordered by the server's epoch, then by the session's number on that server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SessionEpoch {
     pub server: ServerEpoch,

@@ -1,4 +1,4 @@
-//! IDs of fleet objects that the shared audit log, scopes and events also name.
+//! IDs of fleet objects that the shared audit log, scopes and events also refer to.
 
 use std::fmt;
 

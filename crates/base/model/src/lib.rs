@@ -1,5 +1,5 @@
-//! The domain model that both products share. The crate does no I/O; the time and random bytes are passed as arguments.
-//! `fleet-model` and `hosting-model` build on it.
+//! The domain model shared by fleet management and hosting. The crate does no I/O; the time and random bytes are passed
+//! as arguments. `fleet-model` and `hosting-model` build on it.
 
 #[macro_use]
 pub mod states;

@@ -1,6 +1,6 @@
-//! Scopes: the part of an installation to which a user's or an API token's role applies. Where there is no scope
-//! (`None`), the role applies everywhere. Hosts and agents are chosen by the labels that operators and enrolment
-//! tokens give them, never by what they report.
+//! Scopes: the part of an installation to which a user's or an API token's role applies. Without a scope (`None`), the
+//! role applies everywhere. Hosts and agents are matched by the labels that operators and enrolment tokens assign,
+//! never by the attributes that they report.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,7 +26,7 @@ pub struct Scope {
     pub agents: BTreeSet<LabelSet>,
     /// Names of configurations.
     pub configs: BTreeSet<Pattern>,
-    /// Where replicas may run, if an intersection made that differ from `hosts`.
+    /// Hosts on which replicas may run, if an intersection made them differ from `hosts`.
     #[serde(skip)]
     placement: Option<BTreeSet<LabelSet>>,
 }
@@ -91,8 +91,8 @@ impl Scope {
         self.projects.iter().any(|pattern| pattern.matches(name)) && !is_project_id(name)
     }
 
-    /// Whether a repository of the built-in registry is in the scope: its first part names a project, with `-` for `_`
-    /// as in the names of built images.
+    /// Whether a repository of the built-in registry is in the scope. Its first path segment must be a project name, in
+    /// which `-` may replace `_` as in the names of built images.
     pub fn allows_repository(&self, repository: &str) -> bool {
         let first = repository.split('/').next().unwrap_or_default();
         self.projects.iter().any(|it| it.matches(first) || Pattern(it.0.replace('_', "-")).matches(first))
@@ -132,16 +132,16 @@ impl Scope {
         self.allows_agent(&required_labels(selector, false))
     }
 
-    /// Narrows a selector to the scope, by requiring one of its label sets. `None` if the selector names none of
-    /// several, or contradicts them.
-    pub fn confine(&self, selector: &Selector) -> Option<Selector> {
+    /// Narrows a selector to the scope by requiring one of the scope's label sets. Returns `None` if the selector
+    /// contradicts them, or if there are several and it specifies none.
+    pub fn restrict_selector(&self, selector: &Selector) -> Option<Selector> {
         if self.allows_selector(selector) {
             return Some(selector.clone());
         }
-        let named = required_labels(selector, true);
+        let required = required_labels(selector, true);
         let only = self.agents.first().filter(|_| self.agents.len() == 1);
-        let set = self.agents.iter().find(|set| set.matches(&named)).or(only)?;
-        set.and(&LabelSet(named))?;
+        let set = self.agents.iter().find(|set| set.matches(&required)).or(only)?;
+        set.intersect(&LabelSet(required))?;
         let is_implied = |it: &Requirement| {
             let key = it.key().strip_prefix(LABEL_PREFIX).unwrap_or(it.key());
             matches!(it.predicate(), Predicate::Is(value) if set.0.get(key) == Some(value))
@@ -150,7 +150,7 @@ impl Scope {
         Selector::try_new(set.requirements().chain(rest).collect()).ok()
     }
 
-    /// Whether `other` allows nothing that this does not.
+    /// Whether `other` is a subset of this scope.
     pub fn contains(&self, other: &Self) -> bool {
         other.projects.iter().all(|it| self.allows_project(&it.0))
             && other.configs.iter().all(|it| self.allows_config(&it.0))
@@ -158,7 +158,8 @@ impl Scope {
             && other.agents.iter().all(|it| self.allows_agent(&it.0))
     }
 
-    /// Everything that either allows. Join only scopes that have the same role: the result has one role.
+    /// Returns the union of two scopes. Use it only for scopes with the same role, because the result has a single
+    /// role.
     #[must_use]
     pub fn union(mut self, other: &Self) -> Self {
         self.projects.extend(other.projects.iter().cloned());
@@ -168,7 +169,7 @@ impl Scope {
         self
     }
 
-    /// What both allow, where `None` is everywhere.
+    /// Returns the intersection of two scopes, where `None` is unrestricted.
     pub fn intersection(one: Option<&Self>, other: Option<&Self>) -> Option<Self> {
         fn pairs<T: Ord>(
             one: &BTreeSet<T>,
@@ -178,15 +179,15 @@ impl Scope {
             one.iter().flat_map(|a| other.iter().filter_map(move |b| and(a, b))).collect()
         }
         let (Some(one), Some(other)) = (one, other) else { return one.or(other).cloned() };
-        let placement = pairs(&one.placement(), &other.placement(), LabelSet::and);
+        let placement = pairs(&one.placement(), &other.placement(), LabelSet::intersect);
         let mut both = if other.contains(one) {
             one.clone()
         } else {
             Self {
-                projects: pairs(&one.projects, &other.projects, Pattern::and),
-                hosts: pairs(&one.hosts, &other.hosts, LabelSet::and),
-                agents: pairs(&one.agents, &other.agents, LabelSet::and),
-                configs: pairs(&one.configs, &other.configs, Pattern::and),
+                projects: pairs(&one.projects, &other.projects, Pattern::intersect),
+                hosts: pairs(&one.hosts, &other.hosts, LabelSet::intersect),
+                agents: pairs(&one.agents, &other.agents, LabelSet::intersect),
+                configs: pairs(&one.configs, &other.configs, Pattern::intersect),
                 placement: None,
             }
         };
@@ -217,7 +218,7 @@ fn is_project_id(name: &str) -> bool {
 }
 
 impl Pattern {
-    /// Whether a name matches. Given another pattern's text: whether all of its names do.
+    /// Whether a name matches. If `name` is another pattern, whether every name that it matches also matches this one.
     pub fn matches(&self, name: &str) -> bool {
         self.0.strip_suffix('*').map_or(self.0 == name, |prefix| name.starts_with(prefix))
     }
@@ -227,7 +228,7 @@ impl Pattern {
         &self.0
     }
 
-    fn and(&self, other: &Self) -> Option<Self> {
+    fn intersect(&self, other: &Self) -> Option<Self> {
         if self.matches(&other.0) {
             Some(other.clone())
         } else {
@@ -237,7 +238,7 @@ impl Pattern {
 }
 
 impl LabelSet {
-    /// Whether all of the set is among these labels.
+    /// Whether `labels` contains every label of the set.
     pub fn matches(&self, labels: &Labels) -> bool {
         self.0.iter().all(|(key, value)| labels.get(key) == Some(value))
     }
@@ -253,7 +254,7 @@ impl LabelSet {
         })
     }
 
-    fn and(&self, other: &Self) -> Option<Self> {
+    fn intersect(&self, other: &Self) -> Option<Self> {
         let mut both = self.0.clone();
         both.extend(other.0.clone());
         self.matches(&both).then_some(Self(both))
@@ -282,8 +283,8 @@ impl TryFrom<String> for LabelSet {
         }
         let parsed = Selector::parse(&text).ok().and_then(|selector| {
             let labels = required_labels(&selector, true);
-            let is_whole = !labels.is_empty() && labels.len() == selector.requirements().len();
-            (is_whole && LabelChange::replacing(labels.clone()).is_ok()).then_some(Self(labels))
+            let is_equalities_only = !labels.is_empty() && labels.len() == selector.requirements().len();
+            (is_equalities_only && LabelChange::replacing(labels.clone()).is_ok()).then_some(Self(labels))
         });
         parsed.ok_or_else(|| InvalidScope::Selector(text.chars().take(64).collect()))
     }
@@ -303,9 +304,9 @@ impl From<LabelSet> for String {
 
 impl fmt::Display for LabelSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let one =
+        let to_requirement =
             |(key, value): (&String, &String)| Requirement::try_new(key, Predicate::Is(value.clone())).ok();
-        let parts: Vec<_> = self.0.iter().filter_map(one).map(|it| it.to_string()).collect();
+        let parts: Vec<_> = self.0.iter().filter_map(to_requirement).map(|it| it.to_string()).collect();
         if parts.is_empty() { f.write_str("*") } else { f.write_str(&parts.join(",")) }
     }
 }
@@ -371,15 +372,15 @@ mod tests {
 
     #[test]
     fn a_confined_selector_requires_labels() {
-        let confined = |agents: &[&str], text: &str| {
-            let found = scope(json!({ "agents": agents })).confine(&text.parse().unwrap());
+        let restricted = |agents: &[&str], text: &str| {
+            let found = scope(json!({ "agents": agents })).restrict_selector(&text.parse().unwrap());
             found.map(|it| it.to_string())
         };
-        assert_eq!(confined(&["team=a"], "os=linux").unwrap(), "label:team=a,os=linux");
-        assert_eq!(confined(&["team=a", "team=b"], "team=b").unwrap(), "label:team=b");
-        assert_eq!(confined(&["*"], "os=linux").unwrap(), "os=linux");
-        assert_eq!(confined(&["team=a", "team=b"], "os=linux"), None);
-        assert_eq!(confined(&["team=a"], "team=b"), None);
-        assert_eq!(confined(&[], ""), None);
+        assert_eq!(restricted(&["team=a"], "os=linux").unwrap(), "label:team=a,os=linux");
+        assert_eq!(restricted(&["team=a", "team=b"], "team=b").unwrap(), "label:team=b");
+        assert_eq!(restricted(&["*"], "os=linux").unwrap(), "os=linux");
+        assert_eq!(restricted(&["team=a", "team=b"], "os=linux"), None);
+        assert_eq!(restricted(&["team=a"], "team=b"), None);
+        assert_eq!(restricted(&[], ""), None);
     }
 }

@@ -21,7 +21,7 @@ pub const MAX_REQUIREMENTS: usize = 32;
 /// Maximum number of values in a list.
 pub const MAX_VALUES: usize = 100;
 
-/// Before a key, restricts a requirement to labels: `label:team=shop` ignores an attribute named `team`.
+/// Key prefix that restricts a requirement to labels: `label:team=shop` ignores an attribute named `team`.
 pub const LABEL_PREFIX: &str = "label:";
 
 /// A conjunction of requirements. An empty selector matches every agent.
@@ -153,7 +153,7 @@ impl Requirement {
             .map(|attribute| &attribute.value);
         let mut has_one_of = |texts: &[String]| {
             label.is_some_and(|label| texts.iter().any(|text| text == label))
-                || values.any(|value| texts.iter().any(|text| value.text_is(text)))
+                || values.any(|value| texts.iter().any(|text| value.text_equals(text)))
         };
         match &self.predicate {
             Predicate::Is(text) => has_one_of(std::slice::from_ref(text)),

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-/// The longest soak time.
+/// Maximum soak time.
 pub const MAX_SOAK: Duration = Duration::from_secs(7 * 86_400);
 /// Maximum number of stages.
 pub const MAX_STAGES: usize = 20;
 
 stored_states! {
-    /// After which stages an operator must approve.
+    /// The stages that require operator approval to continue.
     #[derive(Default)]
     pub enum Approval {
-        /// After none.
+        /// No stage.
         #[default]
         None = "none",
-        /// After the first.
+        /// The first stage.
         First = "first",
-        /// After each but the last.
+        /// Every stage except the last.
         Every = "every",
     }
 }

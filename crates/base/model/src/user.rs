@@ -64,7 +64,7 @@ pub struct User {
 }
 
 impl User {
-    /// Whether the user has a password here. Users of the identity provider have none.
+    /// Whether the user has a local password. Users from the identity provider have none.
     pub const fn is_local(&self) -> bool {
         !self.password_hash.is_empty()
     }

@@ -36,10 +36,10 @@ pub async fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
     if found.is_empty() { Err(failed(&"no address found")) } else { Ok(found) }
 }
 
-/// The host names in a zone's NS records.
+/// Returns the host names in a zone's NS records.
 ///
 /// # Errors
-/// When it has none, or no server answers.
+/// Fails if the zone has no NS records or no server responds.
 pub async fn name_servers(zone: &str) -> io::Result<Vec<String>> {
     let failed = |reason| io::Error::other(format!("cannot find the name servers of {zone}: {reason}"));
     let found = resolver().map_err(failed)?.ns_lookup(format!("{zone}.")).await.map_err(failed)?;
@@ -90,7 +90,7 @@ impl tower_service::Service<Name> for Resolver {
 }
 
 fn resolver() -> Result<TokioResolver, hickory_resolver::net::NetError> {
-    // Without a configuration there are no servers, and /etc/hosts alone.
+    // Without a system configuration, use no name servers, only `/etc/hosts`.
     let mut builder = TokioResolver::builder_tokio().unwrap_or_else(|_| {
         let empty = ResolverConfig::from_parts(None, Vec::new(), Vec::new());
         TokioResolver::builder_with_config(empty, TokioRuntimeProvider::default())

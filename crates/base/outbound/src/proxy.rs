@@ -8,7 +8,7 @@ use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tower_service::Service as _;
 
-/// The variables that are read. Upper case takes precedence.
+/// The proxy environment variables. Upper case takes precedence.
 pub const VARIABLES: [[&str; 2]; 2] = [["HTTPS_PROXY", "https_proxy"], ["NO_PROXY", "no_proxy"]];
 
 /// Longest response head accepted from a proxy, in bytes.
@@ -24,42 +24,45 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// The proxy that the environment names for a TLS server. Loopback servers are never proxied.
+    /// Returns the proxy that the environment configures for a TLS server. Loopback servers are never proxied.
     ///
     /// # Errors
-    /// When `HTTPS_PROXY` applies and is not an `http://` URL. The message omits the value, which may hold a password.
+    /// Fails if `HTTPS_PROXY` applies and is not an `http://` URL. The message omits the value, which may contain a
+    /// password.
     pub fn from_env(host: &str, port: u16) -> Result<Option<Self>, String> {
         let read = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let [proxy, exempt] = VARIABLES.map(|names| names.into_iter().find_map(read).unwrap_or_default());
-        Self::select(&proxy, &exempt, host, port)
+        let [proxy, no_proxy] = VARIABLES.map(|names| names.into_iter().find_map(read).unwrap_or_default());
+        Self::select(&proxy, &no_proxy, host, port)
     }
 
-    fn select(proxy: &str, exempt: &str, host: &str, port: u16) -> Result<Option<Self>, String> {
+    fn select(proxy: &str, no_proxy: &str, host: &str, port: u16) -> Result<Option<Self>, String> {
         let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         let target = authority(host, port);
-        // The matcher knows no ports, and applies `*` to names only.
-        let is_listed = exempt.split(',').any(|entry| ["*", target.as_str()].contains(&entry.trim()));
+        // The matcher does not support ports, and applies `*` only to host names.
+        let is_listed = no_proxy.split(',').any(|entry| ["*", target.as_str()].contains(&entry.trim()));
         if proxy.is_empty() || is_loopback || is_listed {
             return Ok(None);
         }
         let uri = format!("https://{target}").parse().map_err(|_| format!("invalid server name {host:?}"))?;
-        let through = |proxy: &str| Matcher::builder().https(proxy).no(exempt).build().intercept(&uri);
-        match through(proxy) {
+        let intercept_with =
+            |proxy: &str| Matcher::builder().https(proxy).no(no_proxy).build().intercept(&uri);
+        match intercept_with(proxy) {
             Some(intercept) if intercept.uri().scheme_str() == Some("http") => {
                 Ok(Some(Self { intercept, target, headers: HeaderMap::new(), from_env: true }))
             }
             // The matcher returns `None` for an exempt server and for an invalid URL; a valid URL tells them apart.
-            None if through("http://proxy.invalid").is_none() => Ok(None),
+            None if intercept_with("http://proxy.invalid").is_none() => Ok(None),
             _ => Err(format!(
                 "unsupported HTTPS_PROXY: use http://[USER:PASSWORD@]HOST:PORT, or add {host} to NO_PROXY"
             )),
         }
     }
 
-    /// An explicit proxy, with extra headers for CONNECT. Name the server with [`Self::with_target`].
+    /// Creates an explicit proxy, with extra headers for CONNECT. Set the target server with `with_target`.
     ///
     /// # Errors
-    /// When the URL is invalid or its scheme unsupported. The message omits the URL, which may hold a password.
+    /// Fails if the URL is invalid or its scheme is unsupported. The message omits the URL, which may contain a
+    /// password.
     pub fn from_url(url: &str, headers: HeaderMap) -> Result<Self, String> {
         let intercept = Matcher::builder()
             .all(url)
@@ -70,7 +73,7 @@ impl Proxy {
         Ok(Self { intercept, target: String::new(), headers, from_env: false })
     }
 
-    /// The same proxy, for this server.
+    /// Returns a copy of this proxy with the given target server.
     #[must_use]
     pub fn with_target(&self, host: &str, port: u16) -> Self {
         Self { target: authority(host, port), ..self.clone() }
@@ -139,7 +142,7 @@ impl Proxy {
         }
         let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).await.map_err(|error| failed(error.to_string()))?;
-        // Byte by byte, because what follows the head belongs to TLS.
+        // Read byte by byte, because the bytes after the response head belong to the TLS handshake.
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") && head.len() < MAX_HEAD {
             head.push(stream.read_u8().await.map_err(|error| failed(error.to_string()))?);
@@ -165,7 +168,7 @@ mod tests {
 
     #[test]
     fn no_proxy_and_loopback_bypass_the_proxy() {
-        for (exempt, host, proxied) in [
+        for (no_proxy, host, proxied) in [
             ("", "cp.example", true),
             ("other.example,cp.example:1", "cp.example", true),
             ("", "2001:db8::1", true),
@@ -176,8 +179,8 @@ mod tests {
             ("", "localhost", false),
             ("", "::1", false),
         ] {
-            let proxy = Proxy::select("proxy.example:3128", exempt, host, 5050).unwrap();
-            assert_eq!(proxy.is_some(), proxied, "{host} with NO_PROXY={exempt}");
+            let proxy = Proxy::select("proxy.example:3128", no_proxy, host, 5050).unwrap();
+            assert_eq!(proxy.is_some(), proxied, "{host} with NO_PROXY={no_proxy}");
         }
     }
 

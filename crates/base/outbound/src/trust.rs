@@ -108,10 +108,10 @@ pub fn client(policy: impl TrustPolicy) -> Result<ConfigBuilder<ClientConfig, Wa
     client_with_suites(policy, None)
 }
 
-/// Like [`client`], limited to these cipher suites and thereby to their TLS versions.
+/// Like `client`, but limited to these cipher suites and therefore to their TLS versions.
 ///
 /// # Errors
-/// When no suite is usable.
+/// Fails if no suite is usable.
 pub fn client_with_suites(
     policy: impl TrustPolicy,
     suites: Option<&[rustls::CipherSuite]>,

@@ -35,7 +35,7 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
     }
     let (anchors, aliases) = find(text);
     let mut masked: HashSet<usize> = marks.spans.iter().map(|span| span.start).collect();
-    let (mut done, mut budget) = (HashSet::new(), 16 * text.len() + (1 << 20));
+    let (mut visited, mut budget) = (HashSet::new(), 16 * text.len() + (1 << 20));
     // Aliases refer backwards, so this order also follows those inside an anchored value.
     for alias in aliases.iter().rev() {
         let key = match alias.key {
@@ -44,10 +44,10 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
             key if names::holds_key(key) => "api",
             _ => continue,
         };
-        if !done.insert((alias.anchor, key)) {
+        if !visited.insert((alias.anchor, key)) {
             continue;
         }
-        let value = extent(text, &anchors[alias.anchor]);
+        let value = value_span(text, &anchors[alias.anchor]);
         let cost = flow::line_end(text, value.end) - value.start;
         let Some(remaining) = budget.checked_sub(cost) else {
             // No real configuration has so many nested anchors.
@@ -102,16 +102,16 @@ fn find(text: &str) -> (Vec<Anchor>, Vec<Alias<'_>>) {
             let name = line[at + 1..].split(|c: char| c.is_whitespace() || ",:[]{}".contains(c)).next();
             let Some(name) = name.filter(|name| !name.is_empty()) else { continue };
             if mark == "&" {
-                let owner = if has_key { column } else { column.saturating_sub(1) };
+                let owner_column = if has_key { column } else { column.saturating_sub(1) };
                 by_name.entry(name).or_default().push(anchors.len());
                 anchors.push(Anchor {
                     start: start + at + 1 + name.len(),
-                    column: owner,
+                    column: owner_column,
                     in_flow: depth > 0,
                 });
-            } else if let Some(same) = by_name.get(name) {
-                // Not only the latest, which can be in a comment or a string.
-                let latest = same.iter().rev().take(4);
+            } else if let Some(candidates) = by_name.get(name) {
+                // Use several recent anchors, because the latest may be in a comment or a string.
+                let latest = candidates.iter().rev().take(4);
                 aliases.extend(latest.map(|anchor| Alias { start: start + at, anchor: *anchor, key }));
             }
         }
@@ -120,7 +120,7 @@ fn find(text: &str) -> (Vec<Anchor>, Vec<Alias<'_>>) {
 }
 
 /// Returns the span of an anchored value.
-fn extent(text: &str, anchor: &Anchor) -> Range<usize> {
+fn value_span(text: &str, anchor: &Anchor) -> Range<usize> {
     let mut end = flow::line_end(text, anchor.start);
     let start = end - text[anchor.start..end].trim_ascii_start().len();
     let start = lines::skip_properties(text, start, end);

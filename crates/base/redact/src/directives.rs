@@ -9,24 +9,26 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
     let mut at = 0;
     while at < text.len() {
         let end = line_end(text, at);
-        line(text, at, end, marks);
+        scan_line(text, at, end, marks);
         at = end + 1;
     }
 }
 
-fn line(text: &str, start: usize, end: usize, marks: &mut Marks<'_>) {
+fn scan_line(text: &str, start: usize, end: usize, marks: &mut Marks<'_>) {
     // Scan commented-out directives, but not prose in comments.
     let content = text[start..end].trim_ascii_start();
     let content = content.trim_start_matches(['#', ';', '!']);
     let mut rest = content;
-    let Some(first) = word(&mut rest) else { return };
+    let Some(first) = take_word(&mut rest) else { return };
     let is_value_secret = match first {
         name if is_secret(name) => true,
         name if names::holds_headers(name) || name.to_ascii_lowercase().ends_with("header") => {
-            word(&mut rest).is_some_and(|header| !names::is_harmless_header(header))
+            take_word(&mut rest).is_some_and(|header| !names::is_harmless_header(header))
         }
         // `set password x`, `env API_KEY x;`
-        "set" | "env" | "export" | "setenv" | "SetEnv" | "define" => word(&mut rest).is_some_and(is_secret),
+        "set" | "env" | "export" | "setenv" | "SetEnv" | "define" => {
+            take_word(&mut rest).is_some_and(is_secret)
+        }
         _ => false,
     };
     let value = rest.trim_ascii_end().trim_end_matches(['{', ';', '>']).trim_ascii_end();
@@ -37,7 +39,7 @@ fn line(text: &str, start: usize, end: usize, marks: &mut Marks<'_>) {
 }
 
 /// Takes the next word, leaving the remainder in `rest`.
-fn word<'t>(rest: &mut &'t str) -> Option<&'t str> {
+fn take_word<'t>(rest: &mut &'t str) -> Option<&'t str> {
     let end = rest.find([' ', '\t'])?;
     let (word, after) = rest.split_at(end);
     *rest = after.trim_ascii_start();

@@ -240,9 +240,9 @@ impl Flow<'_, '_, '_> {
     fn end_entry(&mut self) {
         let Some(frame) = self.frames.last_mut() else { return };
         let last = std::mem::take(&mut frame.last);
-        let lone = frame.is_map && frame.key.take().is_none() && frame.sink == Sink::Mask;
+        let is_keyless_secret = frame.is_map && frame.key.take().is_none() && frame.sink == Sink::Mask;
         frame.key = None;
-        if lone && !last.is_empty() {
+        if is_keyless_secret && !last.is_empty() {
             self.marks.add(last);
         }
     }

@@ -36,13 +36,13 @@ pub struct Redacted {
 
 /// Masks the secrets in a YAML, JSON, XML or `key = value` configuration, and in any surrounding text.
 pub fn redact(text: &str) -> Redacted {
-    marks(text, false).apply()
+    find_marks(text, false).apply()
 }
 
 /// Masks the secrets in a file. Unless its content type is YAML or JSON, it is also scanned line by line, with the
 /// first word as a possible key.
 pub fn redact_file(content_type: &str, text: &str) -> Redacted {
-    let mut marks = marks(text, false);
+    let mut marks = find_marks(text, false);
     let content_type = content_type.to_ascii_lowercase();
     if !content_type.is_empty() && !content_type.contains("yaml") && !content_type.contains("json") {
         marks.include(&normalize(text), directives::scan);
@@ -56,7 +56,7 @@ pub fn redact_message(text: &str) -> String {
     if text.is_empty() {
         return String::new();
     }
-    let mut marks = marks(text, true);
+    let mut marks = find_marks(text, true);
     message::scan(text, &mut marks);
     marks.apply().text
 }
@@ -68,23 +68,23 @@ pub fn abbreviate(text: &str, limit: usize) -> String {
     if text.len() <= limit {
         return text.to_owned();
     }
-    let room = limit.saturating_sub(GAP.len());
-    let head = text.floor_char_boundary(room / 3);
-    [&text[..head], GAP, &text[text.ceil_char_boundary(text.len() - (room - head))..]].concat()
+    let available = limit.saturating_sub(GAP.len());
+    let head = text.floor_char_boundary(available / 3);
+    [&text[..head], GAP, &text[text.ceil_char_boundary(text.len() - (available - head))..]].concat()
 }
 
-fn marks(text: &str, is_message: bool) -> Marks<'_> {
+fn find_marks(text: &str, is_message: bool) -> Marks<'_> {
     let scan = |text: &str, marks: &mut Marks<'_>| {
         lines::scan(text, is_message, marks);
         aliases::scan(text, marks);
         xml::scan(text, marks);
         patterns::scan(text, marks);
     };
-    let (mut marks, normal) = (Marks::new(text), normalize(text));
-    marks.include(&normal, scan);
-    // These end a line in YAML 1.1, which Go reads, and not in YAML 1.2.
-    if normal.contains(['\u{85}', '\u{2028}', '\u{2029}']) {
-        marks.include(&normal.replace('\u{85}', " \n").replace(['\u{2028}', '\u{2029}'], "  \n"), scan);
+    let (mut marks, normalized) = (Marks::new(text), normalize(text));
+    marks.include(&normalized, scan);
+    // These characters end a line in YAML 1.1, which go-yaml implements, but not in YAML 1.2.
+    if normalized.contains(['\u{85}', '\u{2028}', '\u{2029}']) {
+        marks.include(&normalized.replace('\u{85}', " \n").replace(['\u{2028}', '\u{2029}'], "  \n"), scan);
     }
     marks
 }
@@ -106,7 +106,7 @@ impl AliasedSecrets {
             lines::scan(&text, false, &mut marks);
             let direct = marks.spans.len();
             aliases::scan(&text, &mut marks);
-            // A value is shown shortened, and with other escapes than in its file.
+            // The output may truncate a value and escape it differently, so match only a short prefix.
             let parts = marks.spans[direct..].iter().filter_map(|span| {
                 text[span.clone()].split(['\\', '"', '\'', '\t']).find(|part| !part.is_empty())
             });
@@ -162,18 +162,18 @@ impl<'t> Marks<'t> {
 
     fn apply(mut self) -> Redacted {
         self.spans.sort_unstable_by_key(|span| (span.start, span.end));
-        let (mut text, mut done, mut masked) = (String::with_capacity(self.text.len()), 0, 0);
+        let (mut text, mut copied_until, mut masked) = (String::with_capacity(self.text.len()), 0, 0);
         let mut spans = self.spans.into_iter().peekable();
         while let Some(mut span) = spans.next() {
             while let Some(next) = spans.next_if(|next| next.start <= span.end) {
                 span.end = span.end.max(next.end);
             }
-            text.push_str(&self.text[done..span.start]);
+            text.push_str(&self.text[copied_until..span.start]);
             text.push_str(MASK);
-            done = span.end;
+            copied_until = span.end;
             masked += 1;
         }
-        text.push_str(&self.text[done..]);
+        text.push_str(&self.text[copied_until..]);
         Redacted { text, masked }
     }
 }

@@ -127,7 +127,7 @@ impl Lines<'_, '_, '_> {
             }
         }
         self.leave_from(column + 1);
-        let ended = match self.explicit_value(at, end, column) {
+        let content_end = match self.explicit_value(at, end, column) {
             Some((key, value)) => {
                 let name = explicit_name(&self.text[key]);
                 self.leave_from(column);
@@ -135,7 +135,7 @@ impl Lines<'_, '_, '_> {
             }
             None => self.content(at, end, column, is_item),
         };
-        ended.max(end.min(self.text.len())) + 1
+        content_end.max(end.min(self.text.len())) + 1
     }
 
     /// For a line that starts with a colon (`: value` below `? key`), returns the key and the start of the value.
@@ -202,7 +202,7 @@ impl Lines<'_, '_, '_> {
         }
         let item = self.mappings.last().and_then(|mapping| mapping.item.as_ref());
         let is_unknown = pairs && !names::is_harmless_header(name);
-        let own = match (sink, names::secrecy(name)) {
+        let value_sink = match (sink, names::secrecy(name)) {
             (Sink::Mask, _) | (_, Secrecy::All) => Sink::Mask,
             (_, Secrecy::Scalar) if scalar => Sink::Mask,
             _ if self.holds_key() && name.eq_ignore_ascii_case("key") => Sink::Mask,
@@ -218,14 +218,14 @@ impl Lines<'_, '_, '_> {
             column,
             pairs,
             holds_key: names::holds_key(name),
-            sink: own,
+            sink: value_sink,
             text: block || plain,
             names,
         });
         if block || content.is_empty() {
             return value.end;
         }
-        self.value(at, value.end, own, Role::of_key(name))
+        self.value(at, value.end, value_sink, Role::of_key(name))
     }
 
     /// Opens a mapping at this column, unless one is already open.

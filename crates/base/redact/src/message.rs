@@ -5,7 +5,7 @@ use super::patterns::{name_before, value_after};
 use super::{Marks, names};
 
 pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
-    let (mut parent, mut done, mut flow_end) = ("", 0, 0);
+    let (mut parent, mut scanned_until, mut flow_end) = ("", 0, 0);
     for (at, mark) in text.match_indices([':', '{']) {
         if mark == "{" {
             if at >= flow_end {
@@ -18,14 +18,14 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
         let is_secret = names::secrecy_under(parent, name) != names::Secrecy::None;
         let is_pair = !text[..at].ends_with("${secret") && !value.starts_with([':', '/']);
         let is_sentence = text[at + 1..].starts_with(' ') && starts_sentence(value);
-        if at >= done && is_secret && is_pair && !is_sentence {
-            done = value_after(text, at + 1, marks);
+        if at >= scanned_until && is_secret && is_pair && !is_sentence {
+            scanned_until = value_after(text, at + 1, marks);
         }
         // `Authorization: Splunk x`
         if name.to_ascii_lowercase().ends_with("authorization") && value.starts_with(char::is_uppercase) {
             let scheme = value.bytes().take_while(|byte| byte.is_ascii_alphabetic() || *byte == b'-').count();
             if value[scheme..].starts_with(' ') {
-                done = value_after(text, text.len() - value.len() + scheme, marks);
+                scanned_until = value_after(text, text.len() - value.len() + scheme, marks);
             }
         }
         parent = name;

@@ -53,7 +53,7 @@ const SECRET_NAMES: &[&str] = &[
 const LAST_WORDS: &[&str] =
     &["pass", "pwd", "pw", "psk", "dsn", "community", "jwt", "sas", "signature", "salt"];
 
-/// Words before `key` that make it a lookup key. Any other `…_key` is taken for a credential.
+/// Words before `key` that make it a lookup key. Any other `…_key` is treated as a credential.
 const LOOKUP_KEYS: &[&str] = &[
     "attribute",
     "attr",
@@ -224,10 +224,10 @@ pub enum Secrecy {
 /// Classifies a key by its name. The Collector reads `a::b::c` as nested keys.
 pub fn secrecy(name: &str) -> Secrecy {
     let dotted = || name.rsplit_once('.').filter(|(parent, _)| parent.ends_with("headers"));
-    let Some((above, last)) = name.rsplit_once("::").or_else(dotted) else { return secrecy_of_key(name) };
-    if above.split("::").any(|key| secrecy_of_key(key) == Secrecy::All)
-        || (holds_headers(above) && !is_harmless_header(last))
-        || (holds_key(above) && last.eq_ignore_ascii_case("key"))
+    let Some((parents, last)) = name.rsplit_once("::").or_else(dotted) else { return secrecy_of_key(name) };
+    if parents.split("::").any(|key| secrecy_of_key(key) == Secrecy::All)
+        || (holds_headers(parents) && !is_harmless_header(last))
+        || (holds_key(parents) && last.eq_ignore_ascii_case("key"))
     {
         return Secrecy::All;
     }
@@ -242,7 +242,7 @@ fn secrecy_of_key(name: &str) -> Secrecy {
     if name.strip_prefix('*').is_some_and(|alias| alias.starts_with(char::is_alphanumeric)) {
         return Secrecy::Scalar;
     }
-    let plain = plain(name);
+    let plain = normalize_name(name);
     let is_otel_headers = plain.starts_with("otel") && plain.ends_with("headers");
     if SECRET_NAMES.contains(&plain.as_str()) || is_otel_headers || plain.ends_with("webhookurl") {
         return Secrecy::Scalar;
@@ -286,20 +286,20 @@ fn words(name: &str) -> String {
 }
 
 /// Lower-cases a name and removes its separators.
-fn plain(name: &str) -> String {
+fn normalize_name(name: &str) -> String {
     name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
 /// Whether this key contains headers or environment variables.
 pub fn holds_headers(key: &str) -> bool {
     let key = &key[key.ceil_char_boundary(key.len().saturating_sub(64))..];
-    let plain = plain(key.rsplit_once("::").map_or(key, |(_, last)| last));
+    let plain = normalize_name(key.rsplit_once("::").map_or(key, |(_, last)| last));
     plain.ends_with("headers") || HEADER_CONTAINERS.contains(&plain.as_str())
 }
 
 /// Whether a header or variable with this name is known not to be secret.
 pub fn is_harmless_header(name: &str) -> bool {
-    name.len() <= 64 && HARMLESS_HEADERS.contains(&plain(name).as_str())
+    name.len() <= 64 && HARMLESS_HEADERS.contains(&normalize_name(name).as_str())
 }
 
 /// Returns the span of the value in a header or variable written as one string: `NAME=value`, `"X-Name: value"`.

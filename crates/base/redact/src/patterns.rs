@@ -7,25 +7,25 @@ use super::flow::{line_end, quoted};
 use super::{Marks, names};
 
 pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
-    pairs(text, marks);
-    urls(text, marks);
-    dsns(text, marks);
-    flags(text, marks);
-    tokens(text, marks);
-    bearers(text, marks);
-    private_keys(text, marks);
+    scan_pairs(text, marks);
+    scan_urls(text, marks);
+    scan_dsns(text, marks);
+    scan_flags(text, marks);
+    scan_tokens(text, marks);
+    scan_auth_schemes(text, marks);
+    scan_private_keys(text, marks);
 }
 
 /// Scans for `key=value`, with optional spaces and quotes, as in TOML, connection strings and queries. Also scans for a
 /// quoted key and a colon, as in embedded JSON.
-fn pairs(text: &str, marks: &mut Marks<'_>) {
+fn scan_pairs(text: &str, marks: &mut Marks<'_>) {
     let bytes = text.as_bytes();
-    let mut done = 0;
+    let mut scanned_until = 0;
     for (at, byte) in bytes.iter().enumerate().filter(|(_, byte)| matches!(byte, b'=' | b':')) {
-        let Some((name, is_quoted)) = name_before(text, at).filter(|_| at >= done) else { continue };
-        let follows = bytes.get(at + 1).copied().unwrap_or(b' ');
+        let Some((name, is_quoted)) = name_before(text, at).filter(|_| at >= scanned_until) else { continue };
+        let next_byte = bytes.get(at + 1).copied().unwrap_or(b' ');
         let is_pair = match byte {
-            b'=' => follows != b'=' && follows != b'~',
+            b'=' => next_byte != b'=' && next_byte != b'~',
             _ => is_quoted,
         };
         let is_query = matches!(name, "key" | "code" | "p") && text[..at - name.len()].ends_with(['?', '&']);
@@ -36,7 +36,7 @@ fn pairs(text: &str, marks: &mut Marks<'_>) {
             path.contains("::") && names::is_secret(path)
         };
         if let Some(span) = header_list(text, name, at + 1) {
-            done = span.end;
+            scanned_until = span.end;
             marks.add(span);
         } else if is_pair && (is_query || is_secret_path || names::is_secret(name)) {
             value_after(text, at + 1, marks);
@@ -44,7 +44,8 @@ fn pairs(text: &str, marks: &mut Marks<'_>) {
     }
 }
 
-/// The list in `OTEL_EXPORTER_OTLP_HEADERS=a=x,b=Basic y`. Values may contain spaces, so it ends with its line or string.
+/// Returns the span of the list in `OTEL_EXPORTER_OTLP_HEADERS=a=x,b=Basic y`. Values may contain spaces, so the list
+/// extends to the end of its line or string.
 fn header_list(text: &str, name: &str, start: usize) -> Option<Range<usize>> {
     let list = text[start..].trim_start_matches([' ', '"', '\'', '\\']);
     let first = list.bytes().take_while(is_name_byte).count();
@@ -59,8 +60,8 @@ fn is_name_byte(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || b"_-.".contains(byte)
 }
 
-/// `--password x`, and `"--password", "x"` in a list of arguments.
-fn flags(text: &str, marks: &mut Marks<'_>) {
+/// Scans for `--password x`, and for `"--password", "x"` in a list of arguments.
+fn scan_flags(text: &str, marks: &mut Marks<'_>) {
     for (at, _) in text.match_indices("--") {
         let end = at + text[at..].bytes().take(64).take_while(is_name_byte).count();
         let rest = text[end..].trim_start_matches(['"', '\'']);
@@ -71,8 +72,9 @@ fn flags(text: &str, marks: &mut Marks<'_>) {
     }
 }
 
-/// DSNs without a scheme: `user:password@tcp(db)/name`, `user:password@account/name`, `user/password@db:1521/name`.
-fn dsns(text: &str, marks: &mut Marks<'_>) {
+/// Scans for DSNs without a scheme: `user:password@tcp(db)/name`, `user:password@account/name`,
+/// `user/password@db:1521/name`.
+fn scan_dsns(text: &str, marks: &mut Marks<'_>) {
     let mut next = 0;
     for word in text.split([' ', '\t', '\n', '"', '\'', '`']) {
         let start = next;
@@ -92,7 +94,7 @@ fn dsns(text: &str, marks: &mut Marks<'_>) {
 }
 
 /// Scans for tokens identified by a vendor prefix or by the preceding URL path.
-fn tokens(text: &str, marks: &mut Marks<'_>) {
+fn scan_tokens(text: &str, marks: &mut Marks<'_>) {
     const PREFIXES: &[&str] = &[
         "eyJ",
         "ghp_",
@@ -111,16 +113,16 @@ fn tokens(text: &str, marks: &mut Marks<'_>) {
         "/v1/input/",
     ];
     for prefix in PREFIXES {
-        let mut done = 0;
+        let mut scanned_until = 0;
         for (at, _) in text.match_indices(prefix) {
             let is_path = prefix.ends_with('/');
-            if at < done || (!is_path && text[..at].ends_with(char::is_alphanumeric)) {
+            if at < scanned_until || (!is_path && text[..at].ends_with(char::is_alphanumeric)) {
                 continue;
             }
             let start = if is_path { at + prefix.len() } else { at };
-            done = start + text[start..].bytes().take_while(is_token_byte).count();
-            if is_path || done - start >= 20 {
-                marks.add(start..done);
+            scanned_until = start + text[start..].bytes().take_while(is_token_byte).count();
+            if is_path || scanned_until - start >= 20 {
+                marks.add(start..scanned_until);
             }
         }
     }
@@ -182,8 +184,8 @@ pub(super) fn value_after(text: &str, start: usize, marks: &mut Marks<'_>) -> us
     span.end
 }
 
-/// `scheme://user:password@host` and `scheme://token@host`.
-fn urls(text: &str, marks: &mut Marks<'_>) {
+/// Scans for `scheme://user:password@host` and `scheme://token@host`.
+fn scan_urls(text: &str, marks: &mut Marks<'_>) {
     for (at, separator) in text.match_indices("://") {
         let start = at + separator.len();
         // Stop at the next URL, so that a list without spaces is scanned one URL at a time.
@@ -217,8 +219,8 @@ fn urls(text: &str, marks: &mut Marks<'_>) {
     }
 }
 
-/// `Bearer abc…` and `Basic dXNl…`, in any case.
-fn bearers(text: &str, marks: &mut Marks<'_>) {
+/// Scans for `Bearer abc…` and `Basic dXNl…`, ignoring case.
+fn scan_auth_schemes(text: &str, marks: &mut Marks<'_>) {
     let lower = text.to_ascii_lowercase();
     for (at, scheme) in lower.match_indices("bearer ").chain(lower.match_indices("basic ")) {
         let start = at + scheme.len();
@@ -231,16 +233,16 @@ fn bearers(text: &str, marks: &mut Marks<'_>) {
     }
 }
 
-/// The lines between `-----BEGIN … PRIVATE KEY-----` and its end.
-fn private_keys(text: &str, marks: &mut Marks<'_>) {
+/// Masks the lines between `-----BEGIN … PRIVATE KEY-----` and the end marker.
+fn scan_private_keys(text: &str, marks: &mut Marks<'_>) {
     const BEGIN: &str = "-----BEGIN ";
     const KIND: &str = "PRIVATE KEY-----";
-    let mut done = 0;
+    let mut scanned_until = 0;
     for (at, _) in text.match_indices(BEGIN).filter(|(at, _)| text[*at..].len() > BEGIN.len() + KIND.len()) {
         let head = &text[at..text.floor_char_boundary(at + 64)];
-        let Some(kind) = head.find(KIND).filter(|_| at >= done) else { continue };
+        let Some(kind) = head.find(KIND).filter(|_| at >= scanned_until) else { continue };
         let start = at + kind + KIND.len();
-        done = text[start..].find("-----END ").map_or(text.len(), |length| start + length);
-        marks.add(start..done);
+        scanned_until = text[start..].find("-----END ").map_or(text.len(), |length| start + length);
+        marks.add(start..scanned_until);
     }
 }

@@ -1,6 +1,6 @@
 //! The syntax of `${secret:NAME}` references, which are never masked.
 
-/// How a reference starts.
+/// Prefix of a secret reference.
 pub const PREFIX: &str = "${secret:";
 
 /// Maximum length of a secret name, in bytes.

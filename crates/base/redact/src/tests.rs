@@ -370,14 +370,16 @@ fn node() -> impl Strategy<Value = Node> {
 }
 
 /// Inserts a unique secret under every key that should be masked.
-fn plant(node: Node, secret_here: bool, count: &mut usize) -> Node {
+fn insert_secrets(node: Node, is_secret: bool, count: &mut usize) -> Node {
     match node {
-        Node::Text(_) if secret_here => {
+        Node::Text(_) if is_secret => {
             *count += 1;
             Node::Text(format!("hidden{count}"))
         }
         Node::Text(text) => Node::Text(text),
-        Node::List(list) => Node::List(list.into_iter().map(|one| plant(one, secret_here, count)).collect()),
+        Node::List(list) => {
+            Node::List(list.into_iter().map(|one| insert_secrets(one, is_secret, count)).collect())
+        }
         Node::Map(pairs) => {
             let named = pairs.iter().any(|(key, value)| {
                 matches!(value, Node::Text(text) if names::is_name_key(key) && names::is_secret(text))
@@ -388,7 +390,7 @@ fn plant(node: Node, secret_here: bool, count: &mut usize) -> Node {
                     names::Secrecy::Scalar => matches!(value, Node::Text(_)),
                     names::Secrecy::None => named && names::is_value_key(&key),
                 };
-                (key, plant(value, secret_here || own, count))
+                (key, insert_secrets(value, is_secret || own, count))
             };
             Node::Map(pairs.into_iter().map(plant_pair).collect())
         }
@@ -460,7 +462,7 @@ fn s18_named_mapping_value_is_masked_recursively() {
 proptest! {
     #[test]
     fn s18_no_planted_secret_survives_in_json_or_yaml(node in node(), style: u8) {
-        let node = plant(node, false, &mut 0);
+        let node = insert_secrets(node, false, &mut 0);
         let mut block = String::new();
         yaml(&node, 0, style, &mut block);
         for text in [json(&node), block] {

@@ -26,8 +26,8 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
         let is_secret = from < secret_until;
         if let Some(inside) = cdata(text, open) {
             if is_secret {
-                content(text, from..open, marks);
-                content(text, inside.clone(), marks);
+                mask_content(text, from..open, marks);
+                mask_content(text, inside.clone(), marks);
             }
             (from, at) = (inside.end, inside.end);
             continue;
@@ -38,7 +38,7 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
             continue;
         };
         if is_secret {
-            content(text, from..open, marks);
+            mask_content(text, from..open, marks);
         }
         (from, at) = (tag.end, tag.end);
         if tag.is_secret && !tag.is_empty {
@@ -77,11 +77,11 @@ fn name(text: &str, at: usize) -> &str {
 }
 
 /// Strips the namespace prefix from a name.
-fn local(name: &str) -> &str {
+fn local_name(name: &str) -> &str {
     name.rsplit(':').next().unwrap_or(name)
 }
 
-fn content(text: &str, span: Range<usize>, marks: &mut Marks<'_>) {
+fn mask_content(text: &str, span: Range<usize>, marks: &mut Marks<'_>) {
     let end = span.start + text[span.clone()].trim_ascii_end().trim_end_matches("]]>").len();
     if !names::is_harmless_value(text[span.start..end].trim()) {
         marks.add(span.start..end);
@@ -111,7 +111,7 @@ impl<'t> Tag<'t> {
         }
         let bytes = text.as_bytes();
         let (mut at, mut deferred, mut is_secret) =
-            (open + 1 + tag.len(), Vec::new(), names::is_secret(local(tag)));
+            (open + 1 + tag.len(), Vec::new(), names::is_secret(local_name(tag)));
         let mut is_named = false;
         let is_empty = loop {
             if at > open + MAX_TAG {
@@ -127,7 +127,7 @@ impl<'t> Tag<'t> {
                     at += key.len();
                     let Some(value) = value(text, &mut at) else { continue };
                     let content = text[value.clone()].trim();
-                    let key = local(key);
+                    let key = local_name(key);
                     if names::is_name_key(key) {
                         is_named |= names::is_secret(content);
                     } else if names::is_secret(key) && !names::is_harmless_value(content) {
@@ -141,7 +141,7 @@ impl<'t> Tag<'t> {
         };
         is_secret |= is_named;
         if is_secret {
-            deferred.into_iter().for_each(|span| content(text, span, marks));
+            deferred.into_iter().for_each(|span| mask_content(text, span, marks));
         }
         Some(Self { name: tag, is_secret, is_empty, end: at + 1 + usize::from(is_empty) })
     }

@@ -19,8 +19,8 @@ use crate::http::context::Context;
 use crate::{clock, error_chain};
 
 /// Minimum interval between evaluations of a source, and the polling interval for rule settings.
-const MIN_PERIOD: Duration = Duration::from_secs(1);
-const MAX_PERIOD: Duration = Duration::from_secs(30);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// A source pauses this many seconds for each second of evaluation time beyond the first, which bounds its load.
 const COOLDOWN_FACTOR: u32 = 20;
 
@@ -30,69 +30,76 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 
 /// Evaluates a source until the server stops. Call it on the leader, once for each set of rules.
 ///
-/// `evaluate` returns every condition of `own` that holds now, and [`Condition::unknown`] for a subject that it cannot
-/// judge. An alert whose condition is absent resolves; after an error, none does.
-pub fn watch<F, E>(context: &Context, own: &'static [Rule], evaluate: impl Fn() -> F + Send + Sync + 'static)
-where
+/// `evaluate` returns every current condition of `source_rules`, and `Condition::unknown` for a subject whose state it
+/// cannot determine. An alert whose condition is absent resolves; after an error, none does.
+pub fn watch<F, E>(
+    context: &Context,
+    source_rules: &'static [Rule],
+    evaluate: impl Fn() -> F + Send + Sync + 'static,
+) where
     F: Future<Output = Result<Vec<Condition>, E>> + Send + 'static,
     E: Into<Box<dyn std::error::Error + Send + Sync>> + 'static,
 {
-    let name = format!("alert rules {}", own.iter().map(|rule| rule.as_str()).collect::<Vec<_>>().join(", "));
+    let name = format!(
+        "alert rules {}",
+        source_rules.iter().map(|rule| rule.as_str()).collect::<Vec<_>>().join(", ")
+    );
     context.supervise(name, &(context.clone(), Arc::new(evaluate)), move |(context, evaluate)| async move {
         let mut watched_since = None;
-        let mut last = (Instant::now(), Duration::ZERO);
+        let mut last_run = (Instant::now(), Duration::ZERO);
         loop {
-            tokio::time::sleep(MIN_PERIOD).await;
+            tokio::time::sleep(MIN_INTERVAL).await;
             let Ok(rules) = context.store.alert_rules().await else {
                 watched_since = None;
                 continue;
             };
-            if last.0.elapsed()
-                < period(&rules, own).max(last.1.saturating_mul(COOLDOWN_FACTOR).min(MAX_PERIOD * 10))
+            if last_run.0.elapsed()
+                < evaluation_interval(&rules, source_rules)
+                    .max(last_run.1.saturating_mul(COOLDOWN_FACTOR).min(MAX_INTERVAL * 10))
             {
                 continue;
             }
-            let started = Instant::now();
-            let is_enabled = own.iter().any(|rule| rules.is_enabled(*rule));
+            let started_at = Instant::now();
+            let is_enabled = source_rules.iter().any(|rule| rules.is_enabled(*rule));
             let conditions = if is_enabled {
                 evaluate().await.map_err(|error| error_chain(&*error.into()))
             } else {
                 Ok(Vec::new())
             };
-            last = (Instant::now(), started.elapsed().saturating_sub(MIN_PERIOD));
+            last_run = (Instant::now(), started_at.elapsed().saturating_sub(MIN_INTERVAL));
             let since = *watched_since.get_or_insert_with(clock::now);
             let applied = match conditions {
-                Ok(conditions) => apply(&context, own, (&conditions[..], &rules), since)
+                Ok(conditions) => apply(&context, source_rules, (&conditions[..], &rules), since)
                     .await
                     .map_err(|error| error_chain(&error)),
                 Err(error) => Err(error),
             };
             if let Err(error) = applied {
                 watched_since = None;
-                let names: Vec<_> = own.iter().map(|rule| rule.as_str()).collect();
+                let names: Vec<_> = source_rules.iter().map(|rule| rule.as_str()).collect();
                 tracing::warn!(error, "cannot evaluate {}; their alerts stay as they are", names.join(", "));
             }
         }
     });
 }
 
-/// Several evaluations fit into each delay and resolve time.
-fn period(rules: &Rules, own: &[Rule]) -> Duration {
+/// Returns the evaluation interval, chosen so that several evaluations fit into each delay and resolve time.
+fn evaluation_interval(rules: &Rules, source_rules: &[Rule]) -> Duration {
     let shortest = |rule: &Rule| match (rules.delay(*rule), rules.resolve_after(*rule)) {
         (Duration::ZERO, resolve_after) => resolve_after,
         (delay, resolve_after) => delay.min(resolve_after),
     };
-    own.iter().map(|rule| shortest(rule) / 6).fold(MAX_PERIOD, Duration::min)
+    source_rules.iter().map(|rule| shortest(rule) / 6).fold(MAX_INTERVAL, Duration::min)
 }
 
 async fn apply(
     context: &Context,
-    own: &[Rule],
+    source_rules: &[Rule],
     (conditions, rules): (&[Condition], &Rules),
     watched_since: UnixMillis,
 ) -> Result<(), StoreError> {
     let mut open = context.store.current_alerts().await?;
-    open.retain(|it| it.resolved_at.is_none() && own.contains(&it.condition.rule));
+    open.retain(|it| it.resolved_at.is_none() && source_rules.contains(&it.condition.rule));
     let now = clock::now();
     let changes = machine::step(&open, Evaluation { conditions, rules, watched_since, now });
     if changes != Changes::default() {

@@ -18,13 +18,14 @@ use crate::http::context::Context;
 use crate::http::problem::ApiError;
 use crate::http::request::Parameters;
 
-const FILTER: [&str; 6] = ["q", "actor", "action", "object", "since", "until"];
+const FILTER_PARAMETERS: [&str; 6] = ["q", "actor", "action", "object", "since", "until"];
 /// Maximum length of a filter value, in bytes.
 const MAX_TEXT: usize = 256;
 const MAX_WORDS: usize = 12;
 const MAX_SEARCH: usize = 4096;
-/// The keys that [`mask`] changes.
-const MASKED: &[&str] = &["hash", "message", "description", "command", "dump_command", "restore_command"];
+/// The keys whose values `mask` redacts.
+const MASKED_KEYS: &[&str] =
+    &["hash", "message", "description", "command", "dump_command", "restore_command"];
 /// Number of entries read per query during an export.
 const EXPORT_BATCH_SIZE: u32 = 500;
 
@@ -41,9 +42,9 @@ pub(super) async fn list(
     caller: Caller,
     parameters: Parameters,
 ) -> Result<Json<AuditPage>, ApiError> {
-    let parameters = parameters.only(&[&FILTER[..], &["limit", "cursor"]].concat())?;
-    let masked = if caller.role() < Role::Operator { MASKED } else { &[] };
-    let query = AuditQuery { scope: caller.scope().cloned(), masked, ..query(&parameters)? };
+    let parameters = parameters.only(&[&FILTER_PARAMETERS[..], &["limit", "cursor"]].concat())?;
+    let masked = if caller.role() < Role::Operator { MASKED_KEYS } else { &[] };
+    let query = AuditQuery { scope: caller.scope().cloned(), masked, ..parse_query(&parameters)? };
     let limit = parameters
         .parse("limit", "a number from 1 to 500", |text| {
             text.parse::<u32>().ok().filter(|limit| (1..=500).contains(limit))
@@ -61,10 +62,10 @@ pub(super) async fn list(
         let states = records.iter_mut().flat_map(|it| it.before.iter_mut().chain(&mut it.after));
         states.for_each(|state| mask(&context, &caller, state));
     }
-    Ok(Json(AuditPage { items: records.into_iter().map(item).collect(), next_cursor, total }))
+    Ok(Json(AuditPage { items: records.into_iter().map(record_to_api).collect(), next_cursor, total }))
 }
 
-/// Masks what viewers cannot read on the resource's own route either.
+/// Masks the values that viewers also cannot read through the resource's own route.
 fn mask(context: &Context, caller: &Caller, state: &mut Value) {
     for (key, value) in state.as_object_mut().into_iter().flatten() {
         match (key.as_str(), value) {
@@ -92,16 +93,17 @@ pub(super) async fn export(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Admin)?;
-    let parameters = parameters.only(&[&FILTER[..], &["format"]].concat())?;
-    let query = query(&parameters)?;
+    let parameters = parameters.only(&[&FILTER_PARAMETERS[..], &["format"]].concat())?;
+    let query = parse_query(&parameters)?;
     let format = parameters.parse("format", "csv or ndjson", Format::parse)?.unwrap_or(Format::Ndjson);
-    let (media, name) = match format {
+    let (content_type, name) = match format {
         Format::Csv => ("text/csv; charset=utf-8; header=present", "audit.csv"),
         Format::Ndjson => ("application/x-ndjson", "audit.ndjson"),
     };
     let disposition = format!("attachment; filename=\"{name}\"");
     let chunks = export_stream(context.store.clone(), query, format);
-    let headers = [(header::CONTENT_TYPE, media.to_owned()), (header::CONTENT_DISPOSITION, disposition)];
+    let headers =
+        [(header::CONTENT_TYPE, content_type.to_owned()), (header::CONTENT_DISPOSITION, disposition)];
     Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
@@ -144,13 +146,13 @@ fn export_stream(
                 .last()
                 .map(|record| record.id)
                 .filter(|_| records.len() == EXPORT_BATCH_SIZE as usize);
-            records.into_iter().for_each(|record| text.push_str(&line(item(record), format)));
+            records.into_iter().for_each(|record| text.push_str(&format_line(record_to_api(record), format)));
             Some((Ok(Bytes::from(text)), (next, String::new())))
         }
     })
 }
 
-fn line(item: AuditItem, format: Format) -> String {
+fn format_line(item: AuditItem, format: Format) -> String {
     match format {
         Format::Ndjson => serde_json::to_string(&item).unwrap_or_default() + "\n",
         Format::Csv => {
@@ -158,19 +160,19 @@ fn line(item: AuditItem, format: Format) -> String {
             let json =
                 |value: Option<serde_json::Value>| value.map_or(String::new(), |value| value.to_string());
             let fields = [id, at, actor.kind, actor.name, address, action, object, json(before), json(after)];
-            fields.map(|field| csv(&field)).join(",") + "\r\n"
+            fields.map(|field| csv_field(&field)).join(",") + "\r\n"
         }
     }
 }
 
 /// Escapes a field according to RFC 4180. Prefixes an apostrophe if a spreadsheet would read it as a formula.
-fn csv(field: &str) -> String {
+fn csv_field(field: &str) -> String {
     let guard = if field.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
     let text = format!("{guard}{field}");
     if text.contains([',', '"', '\r', '\n']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
 }
 
-fn query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
+fn parse_query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
     let text = |name: &str| match parameters.get(name) {
         Some(text) if text.len() > MAX_TEXT => {
             Err(ApiError::parameter(name, format!("{name} is longer than {MAX_TEXT} bytes")))
@@ -198,7 +200,7 @@ fn query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
     })
 }
 
-fn item(record: AuditRecord) -> AuditItem {
+fn record_to_api(record: AuditRecord) -> AuditItem {
     let AuditRecord { id, at, actor_kind, actor, address, action, object, before, after } = record;
     AuditItem {
         id: id.to_string(),
@@ -218,9 +220,9 @@ mod tests {
 
     #[test]
     fn csv_fields_are_quoted_and_formulas_escaped() {
-        assert_eq!(csv("user/admin"), "user/admin");
-        assert_eq!(csv("a,\"b\"\n"), "\"a,\"\"b\"\"\n\"");
-        assert_eq!(csv("=1+1"), "'=1+1");
-        assert_eq!(csv("@SUM(1,2)"), "\"'@SUM(1,2)\"");
+        assert_eq!(csv_field("user/admin"), "user/admin");
+        assert_eq!(csv_field("a,\"b\"\n"), "\"a,\"\"b\"\"\n\"");
+        assert_eq!(csv_field("=1+1"), "'=1+1");
+        assert_eq!(csv_field("@SUM(1,2)"), "\"'@SUM(1,2)\"");
     }
 }

@@ -21,7 +21,7 @@ use store::Store;
 use crate::http::caller::Caller;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
-use crate::http::request::{Body, PathPart};
+use crate::http::request::{Body, PathParam};
 use crate::{clock, error_chain};
 
 /// Lists which of the given blobs the server does not have. Requires the operator role.
@@ -46,7 +46,7 @@ pub(super) async fn missing(
 pub(super) async fn put(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(sha256): PathPart,
+    PathParam(sha256): PathParam,
     request: Request,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;

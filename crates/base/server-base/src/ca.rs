@@ -24,11 +24,11 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 ///
 /// # Errors
 /// Fails if the system RNG fails or rustls rejects the key.
-pub fn throwaway_certificate(address: IpAddr) -> Result<(String, CertifiedKey), CaError> {
+pub fn ephemeral_certificate(address: IpAddr) -> Result<(String, CertifiedKey), CaError> {
     let now = crate::clock::now_utc();
-    let (authority, _) = CertificateAuthority::generate(now)?;
-    let (key, _) = authority.issue(&[rcgen::SanType::IpAddress(address)], now)?;
-    Ok((authority.certificate_pem().to_owned(), key))
+    let (ca, _) = CertificateAuthority::generate(now)?;
+    let (key, _) = ca.issue(&[rcgen::SanType::IpAddress(address)], now)?;
+    Ok((ca.certificate_pem().to_owned(), key))
 }
 
 /// Returns the hex SHA-256 of a certificate's public key (SPKI), which clients pin.

@@ -1,5 +1,6 @@
-//! Six hours of time series for the console's charts. The leader samples and serves them in memory. It stores the new
-//! points of all series as one row every ten minutes and when it stops, so the number of writes does not grow with them.
+//! Six hours of time series for the console's charts. The leader samples them and serves them from memory. It stores
+//! the new points of all series as one row every ten minutes and at shutdown, so the number of writes does not grow
+//! with the number of series.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
@@ -13,10 +14,10 @@ use crate::{clock, error_chain, lock};
 
 /// The time between samples.
 pub const INTERVAL: Duration = Duration::from_secs(30);
-/// The name of the series that sums up everything.
+/// Name of the series that holds the total.
 pub const TOTAL: &str = "all";
 const RETENTION: Duration = Duration::from_hours(6);
-const SAVE_SECONDS: i64 = 600;
+const SAVE_INTERVAL_SECONDS: i64 = 600;
 
 /// Points by series: Unix time in seconds, and the values.
 type Series<V> = BTreeMap<String, VecDeque<(i64, V)>>;
@@ -32,7 +33,7 @@ pub struct Chart<V> {
 struct State<V> {
     series: Series<V>,
     /// The time of the oldest point that is not stored.
-    unsaved: Option<i64>,
+    unsaved_since: Option<i64>,
 }
 
 impl<V> State<V> {
@@ -47,20 +48,20 @@ impl<V> State<V> {
     fn sample(&mut self, at: i64, values: impl IntoIterator<Item = (String, V)>) -> bool {
         for (id, value) in values {
             self.push(id, at, value);
-            self.unsaved = Some(self.unsaved.unwrap_or(at).min(at));
+            self.unsaved_since = Some(self.unsaved_since.unwrap_or(at).min(at));
         }
         self.series.retain(|_, points| {
             while points.pop_front_if(|it| it.0 <= at - RETENTION.as_secs().cast_signed()).is_some() {}
             !points.is_empty()
         });
-        self.unsaved.is_some_and(|since| at - since >= SAVE_SECONDS)
+        self.unsaved_since.is_some_and(|since| at - since >= SAVE_INTERVAL_SECONDS)
     }
 }
 
 impl<V: Copy + Send + Serialize + DeserializeOwned> Chart<V> {
     /// An empty chart that is stored under `name`.
     pub const fn new(name: &'static str) -> Self {
-        Self { name, state: Mutex::new(State { series: BTreeMap::new(), unsaved: None }) }
+        Self { name, state: Mutex::new(State { series: BTreeMap::new(), unsaved_since: None }) }
     }
 
     /// Loads the stored points, retrying until the store responds. Call it before the first sample.
@@ -96,7 +97,7 @@ impl<V: Copy + Send + Serialize + DeserializeOwned> Chart<V> {
     pub async fn save(&self, store: &Store) {
         let batch = {
             let state = lock(&self.state);
-            let Some(since) = state.unsaved else { return };
+            let Some(since) = state.unsaved_since else { return };
             let new = state
                 .series
                 .iter()
@@ -105,7 +106,7 @@ impl<V: Copy + Send + Serialize + DeserializeOwned> Chart<V> {
         };
         let now = clock::now();
         match store.add_chart_batch(self.name, now.before(RETENTION)..now, batch).await {
-            Ok(()) => lock(&self.state).unsaved = None,
+            Ok(()) => lock(&self.state).unsaved_since = None,
             Err(error) => {
                 tracing::warn!(error = %error_chain(&error), chart = self.name, "failed to save chart history")
             }
@@ -124,7 +125,7 @@ mod tests {
 
     #[test]
     fn points_stay_ordered_and_expire_and_are_due_after_ten_minutes() {
-        let mut state = State { series: Series::new(), unsaved: None };
+        let mut state = State { series: Series::new(), unsaved_since: None };
         assert!(!state.sample(0, []) && !state.sample(900, []));
         let due = [1000, 1090, 1030, 1600].map(|at| state.sample(at, [("a".to_owned(), ())]));
         assert_eq!(due, [false, false, false, true]);

@@ -25,7 +25,7 @@ use crate::secrets::Sealer;
 use crate::tasks::Supervisor;
 use crate::{clock, lock};
 
-/// Names the epoch that a request is meant for. A restarted server has the same address and another epoch.
+/// Header with the epoch of a request's target server. A restarted server has the same address but a new epoch.
 const EPOCH_HEADER: &str = "muster-epoch";
 
 /// A live server.
@@ -39,23 +39,23 @@ pub struct Member {
     pub started_at: UnixMillis,
 }
 
-/// The cluster as this server last saw it.
+/// This server's latest view of the cluster membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
     /// Oldest first. Empty before the first lease renewal and after eviction.
     pub members: Vec<Member>,
     /// Whether this server was evicted.
     pub evicted: bool,
-    /// How often the database has come back after an outage.
+    /// Number of times that the database has recovered from an outage.
     pub recoveries: u64,
     /// The highest epoch seen so far.
-    newest: u64,
+    newest_epoch: u64,
 }
 
 impl View {
     /// Whether a server has certainly left, as opposed to not having been seen yet.
     pub fn has_left(&self, epoch: u64) -> bool {
-        !self.evicted && epoch <= self.newest && self.members.iter().all(|member| member.epoch != epoch)
+        !self.evicted && epoch <= self.newest_epoch && self.members.iter().all(|member| member.epoch != epoch)
     }
 }
 
@@ -172,7 +172,7 @@ impl Cluster {
         request.headers().get(EPOCH_HEADER) == Some(&HeaderValue::from(self.epoch))
     }
 
-    /// Resolves once a server has left. A frozen one would otherwise hold its requests forever.
+    /// Resolves once a server has left the cluster. Requests to a stalled server would otherwise hang forever.
     fn departure(&self, epoch: u64) -> impl Future<Output = ()> + Send + 'static {
         let mut view = self.watch();
         async move {
@@ -183,48 +183,51 @@ impl Cluster {
     /// Sends a request to another server's cluster listener.
     pub async fn send(
         &self,
-        to: &Member,
+        peer: &Member,
         path: &str,
         mut request: Request<Body>,
     ) -> Result<Response<Body>, PeerError> {
-        let transport = self.transport.as_ref().filter(|_| !to.address.is_empty());
-        let transport = transport.ok_or_else(|| PeerError::new(to, "it is still starting"))?;
+        let transport = self.transport.as_ref().filter(|_| !peer.address.is_empty());
+        let transport = transport.ok_or_else(|| PeerError::new(peer, "it is still starting"))?;
         *request.uri_mut() =
-            format!("https://{}{path}", to.address).parse().map_err(|error| PeerError::new(to, error))?;
+            format!("https://{}{path}", peer.address).parse().map_err(|error| PeerError::new(peer, error))?;
         *request.version_mut() = axum::http::Version::HTTP_11;
-        request.headers_mut().insert(EPOCH_HEADER, to.epoch.into());
+        request.headers_mut().insert(EPOCH_HEADER, peer.epoch.into());
         tokio::select! {
             response = transport.client.request(request) => match response {
                 Ok(response) => Ok(response.map(Body::new)),
-                Err(error) => Err(PeerError::caused_by(to, &error)),
+                Err(error) => Err(PeerError::caused_by(peer, &error)),
             },
-            () = self.departure(to.epoch) => Err(PeerError::new(to, "it has left the cluster")),
+            () = self.departure(peer.epoch) => Err(PeerError::new(peer, "it has left the cluster")),
         }
     }
 
     /// Calls a JSON route of another server.
     pub async fn call<R: DeserializeOwned>(
         &self,
-        to: &Member,
+        peer: &Member,
         path: &str,
         argument: &(impl Serialize + Sync),
         timeout: Duration,
     ) -> Result<R, PeerError> {
-        let body = serde_json::to_vec(argument).map_err(|error| PeerError::new(to, error))?;
+        let body = serde_json::to_vec(argument).map_err(|error| PeerError::new(peer, error))?;
         let request = Request::post("/").header(header::CONTENT_TYPE, "application/json").body(body.into());
         let exchange = async {
-            let response = self.send(to, path, request.map_err(|error| PeerError::new(to, error))?).await?;
+            let response =
+                self.send(peer, path, request.map_err(|error| PeerError::new(peer, error))?).await?;
             let status = response.status();
             let body =
-                response.into_body().collect().await.map_err(|error| PeerError::caused_by(to, &error))?;
+                response.into_body().collect().await.map_err(|error| PeerError::caused_by(peer, &error))?;
             match status {
                 StatusCode::OK => {
-                    serde_json::from_slice(&body.to_bytes()).map_err(|error| PeerError::new(to, error))
+                    serde_json::from_slice(&body.to_bytes()).map_err(|error| PeerError::new(peer, error))
                 }
-                _ => Err(PeerError::new(to, format!("it answered {status}"))),
+                _ => Err(PeerError::new(peer, format!("it answered {status}"))),
             }
         };
-        tokio::time::timeout(timeout, exchange).await.unwrap_or_else(|_| Err(PeerError::new(to, "timed out")))
+        tokio::time::timeout(timeout, exchange)
+            .await
+            .unwrap_or_else(|_| Err(PeerError::new(peer, "timed out")))
     }
 
     /// Calls a route on all other servers concurrently.
@@ -242,7 +245,8 @@ impl Cluster {
     }
 }
 
-/// A change of membership moves only the keys of the server that joined or left.
+/// Returns the owner of a key by rendezvous hashing, so a membership change moves only the keys of the server that
+/// joined or left.
 fn owner<'m>(members: &'m [Member], key: &[u8]) -> Option<&'m Member> {
     // FNV-1a and the SplitMix64 finalizer: every version must compute the same owner.
     let hash = key.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {

@@ -1,5 +1,5 @@
-//! What the fleet and hosting products share on the server: authentication, the audit log, the CA, sealed secrets,
-//! events, webhooks, the blob store and HTTP middleware. Each feature keeps its logic, routes and background task together.
+//! Server code shared by the fleet and hosting products: authentication, the audit log, the CA, sealed secrets, events,
+//! webhooks, the blob store and HTTP middleware. Each feature keeps its logic, routes and background task together.
 
 pub mod alerts;
 mod audit;

@@ -26,12 +26,13 @@ pub fn number(below: u64) -> u64 {
 }
 
 /// Excludes easily confused characters: i, l, o, 0 and 1.
-const LETTERS: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyz23456789A";
+const PASSWORD_ALPHABET: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyz23456789A";
 
 /// Generates a typeable password: four groups of five characters, 100 bits.
 pub fn password() -> io::Result<String> {
     let random = bytes::<20>()?;
-    let letters: Vec<char> = random.iter().map(|byte| char::from(LETTERS[usize::from(byte % 32)])).collect();
+    let letters: Vec<char> =
+        random.iter().map(|byte| char::from(PASSWORD_ALPHABET[usize::from(byte % 32)])).collect();
     Ok(letters.chunks(5).map(|group| group.iter().collect::<String>()).collect::<Vec<_>>().join("-"))
 }
 

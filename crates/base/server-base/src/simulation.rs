@@ -19,16 +19,16 @@ static RUNTIMES: Mutex<Vec<(Id, Arc<Simulation>)>> = Mutex::new(Vec::new());
 
 #[derive(Debug)]
 pub struct Simulation {
-    origin: Instant,
+    installed_at: Instant,
     start: OffsetDateTime,
     seed: u64,
-    blocks: AtomicU64,
+    block_counter: AtomicU64,
 }
 
 impl Simulation {
     /// Makes the current runtime's wall clock run from `start`, and derives its random bytes from `seed`.
     pub fn install(start: OffsetDateTime, seed: u64) {
-        let simulation = Self { origin: Instant::now(), start, seed, blocks: AtomicU64::new(0) };
+        let simulation = Self { installed_at: Instant::now(), start, seed, block_counter: AtomicU64::new(0) };
         lock(&RUNTIMES).push((Handle::current().id(), Arc::new(simulation)));
         IN_USE.store(true, Ordering::Release);
     }
@@ -43,12 +43,12 @@ impl Simulation {
     }
 
     pub(crate) fn now(&self) -> OffsetDateTime {
-        self.start + self.origin.elapsed()
+        self.start + self.installed_at.elapsed()
     }
 
     pub(crate) fn fill(&self, bytes: &mut [u8]) {
         for chunk in bytes.chunks_mut(32) {
-            let counter = self.blocks.fetch_add(1, Ordering::Relaxed);
+            let counter = self.block_counter.fetch_add(1, Ordering::Relaxed);
             let block = sha256(&[self.seed.to_le_bytes(), counter.to_le_bytes()].concat());
             chunk.copy_from_slice(&block[..chunk.len()]);
         }

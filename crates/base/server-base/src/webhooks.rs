@@ -20,19 +20,19 @@ use crate::{clock, error_chain, random};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Seconds to wait after each failed attempt: about a day in all.
 const BACKOFF: [u64; 8] = [2, 10, 60, 300, 1_800, 7_200, 21_600, 57_600];
-/// Alerts are retried indefinitely, with the delay capped at that of this attempt.
-const ALERT_ATTEMPTS: u32 = 4;
+/// Alerts are retried indefinitely, with the delay capped at this step of `BACKOFF`.
+const ALERT_BACKOFF_STEPS: u32 = 4;
 
-/// Delivers what is due, one request at a time per webhook, so that a slow receiver delays only itself.
+/// Sends due deliveries, one request at a time per webhook, so that a slow receiver delays only itself.
 pub(crate) async fn run(context: Context) {
-    let (mut requests, mut busy) = (JoinSet::new(), HashMap::new());
+    let (mut requests, mut in_flight) = (JoinSet::new(), HashMap::new());
     loop {
         match context.store.due_deliveries(clock::now()).await {
             Ok(due) => {
                 for delivery in due {
-                    if !busy.values().any(|it| *it == delivery.webhook) {
+                    if !in_flight.values().any(|it| *it == delivery.webhook) {
                         let name = delivery.webhook.clone();
-                        busy.insert(requests.spawn(deliver(context.clone(), delivery)).id(), name);
+                        in_flight.insert(requests.spawn(deliver(context.clone(), delivery)).id(), name);
                     }
                 }
             }
@@ -40,7 +40,7 @@ pub(crate) async fn run(context: Context) {
         }
         tokio::select! {
             Some(ended) = requests.join_next_with_id() => {
-                busy.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
+                in_flight.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
             }
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
@@ -65,13 +65,14 @@ async fn deliver(context: Context, delivery: Delivery) {
     }
 }
 
-/// An alert is dropped only if the receiver keeps rejecting its content, since it blocks those behind it.
+/// Returns the delay before the next attempt, or `None` to give up. An alert is dropped only if the receiver keeps
+/// rejecting its content, because it blocks the alerts queued behind it.
 fn next_attempt(failed: &Delivery, jitter: u64) -> Option<Duration> {
     if !failed.is_alert() {
         return retry_delay(failed.attempts, jitter);
     }
-    let is_rejected = matches!(failed.status, Some(400 | 413 | 422)) && failed.attempts > ALERT_ATTEMPTS;
-    retry_delay(failed.attempts.min(ALERT_ATTEMPTS), jitter).filter(|_| !is_rejected)
+    let is_rejected = matches!(failed.status, Some(400 | 413 | 422)) && failed.attempts > ALERT_BACKOFF_STEPS;
+    retry_delay(failed.attempts.min(ALERT_BACKOFF_STEPS), jitter).filter(|_| !is_rejected)
 }
 
 /// The delay after this many failed attempts, plus `jitter` thousandths; `None` after the last.

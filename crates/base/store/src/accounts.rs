@@ -19,7 +19,7 @@ pub struct NewUser {
     /// Unique login name.
     pub name: String,
     pub role: Role,
-    /// `None` means everywhere. With a scope, the role is at most operator.
+    /// `None` means unrestricted. With a scope, the role is at most operator.
     pub scope: Option<Scope>,
     /// The password's hash in PHC form.
     pub password_hash: String,
@@ -30,7 +30,7 @@ pub struct NewUser {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct UserChange {
     pub role: Option<Role>,
-    /// `Some(None)` means everywhere. With a scope, the role is at most operator.
+    /// `Some(None)` means unrestricted. With a scope, the role is at most operator.
     pub scope: Option<Option<Scope>>,
     /// Disabling a user ends their sessions.
     pub disabled: Option<bool>,
@@ -47,8 +47,8 @@ const BY_USER: &str =
     "IN (SELECT CAST(?1 AS TEXT) UNION SELECT label || '#' || id FROM api_token WHERE created_by = ?1)";
 
 impl Store {
-    /// Lists what a user created that grants access and outlives the user, as `kind/name` with a label. Works after the
-    /// user is deleted.
+    /// Lists the objects created by a user that grant access and outlive the user, as `kind/name` with a label. Also
+    /// works after the user is deleted.
     pub async fn access_created_by(&self, name: String) -> Result<Vec<(String, String)>, StoreError> {
         self.read_snapshot(move |reader| {
             let audited = format!("SELECT object FROM audit a WHERE actor {BY_USER} AND");
@@ -100,7 +100,7 @@ impl Store {
                          VALUES (?1, ?2, ?3, ?4, ?5) ON CONFLICT DO NOTHING RETURNING {COLUMNS}"
                     ),
                     (&new.name, role.as_str(), &new.password_hash, new.created_at.0, scope),
-                    |row| Ok(user(row)),
+                    |row| Ok(user_from_row(row)),
                 )
                 .optional()?
                 .ok_or(StoreError::Exists("a user with this name"))??;
@@ -120,7 +120,7 @@ impl Store {
         self.read(move |reader| {
             let sql = format!("SELECT {COLUMNS} FROM account ORDER BY name");
             let mut statement = reader.conn.prepare_cached(&sql)?;
-            let rows = statement.query_map([], |row| Ok(user(row)))?;
+            let rows = statement.query_map([], |row| Ok(user_from_row(row)))?;
             rows.collect::<Result<Vec<_>, _>>()?.into_iter().collect()
         })
         .await
@@ -166,9 +166,9 @@ impl Store {
         self.write(Durability::Durable, 1, move |db| {
             let before = get(db.conn, &name)?.ok_or(StoreError::Missing("the user"))?;
             expected.check(before.version, "the user")?;
-            api_tokens::revoke_all_of(db, &name, entry.at)?;
+            api_tokens::revoke_all_for_owner(db, &name, entry.at)?;
             revoke_join_tokens(db, &name, &entry)?;
-            idempotency::forget_user(db.conn, before.id)?;
+            idempotency::delete_for_user(db.conn, before.id)?;
             db.conn.execute("DELETE FROM session WHERE account_id = ?1", [before.id.0])?;
             db.conn.execute("DELETE FROM account WHERE id = ?1", [before.id.0])?;
             ensure_admin_remains(db.conn)?;
@@ -260,25 +260,25 @@ pub(crate) fn scope_text(scope: Option<&Scope>) -> Option<String> {
 }
 
 /// Parses a `scope` column. An invalid value is an error, because no scope means unrestricted access.
-pub(crate) fn scope(text: Option<String>) -> Result<Option<Scope>, StoreError> {
+pub(crate) fn parse_scope(text: Option<String>) -> Result<Option<Scope>, StoreError> {
     text.map(|text| serde_json::from_str(&text).map_err(|_| StoreError::Corrupt("scope"))).transpose()
 }
 
-pub(crate) fn role(text: &str) -> Result<Role, StoreError> {
+pub(crate) fn parse_role(text: &str) -> Result<Role, StoreError> {
     text.parse().map_err(|_| StoreError::Corrupt("role"))
 }
 
 fn get(conn: &Connection, name: &str) -> Result<Option<User>, StoreError> {
     let mut statement = conn.prepare_cached(&format!("SELECT {COLUMNS} FROM account WHERE name = ?1"))?;
-    statement.query_row([name], |row| Ok(user(row))).optional()?.transpose()
+    statement.query_row([name], |row| Ok(user_from_row(row))).optional()?.transpose()
 }
 
-fn user(row: &Row<'_>) -> Result<User, StoreError> {
+fn user_from_row(row: &Row<'_>) -> Result<User, StoreError> {
     Ok(User {
         id: UserId(row.get(0)?),
         name: row.get(1)?,
-        role: role(&row.get::<_, String>(2)?)?,
-        scope: scope(row.get(7)?)?,
+        role: parse_role(&row.get::<_, String>(2)?)?,
+        scope: parse_scope(row.get(7)?)?,
         password_hash: row.get(3)?,
         created_at: value::millis(row, 4)?,
         disabled_at: value::optional_millis(row, 5)?,

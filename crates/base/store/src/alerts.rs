@@ -18,7 +18,7 @@ use crate::store::Store;
 use crate::writer::Durability;
 
 /// How long resolved alerts are kept.
-const HISTORY: Duration = Duration::from_hours(30 * 24);
+const HISTORY_RETENTION: Duration = Duration::from_hours(30 * 24);
 
 impl Store {
     /// Returns the unresolved alerts, and resolved ones whose resolution a channel has not been sent yet. Oldest first.
@@ -55,7 +55,7 @@ impl Store {
             }
             let sql =
                 "DELETE FROM alert WHERE resolved_at < $1 AND id NOT IN (SELECT alert_id FROM alert_sent)";
-            Ok(db.conn.execute(sql, [now.before(HISTORY).0]).map(drop)?)
+            Ok(db.conn.execute(sql, [now.before(HISTORY_RETENTION).0]).map(drop)?)
         })
         .await
     }

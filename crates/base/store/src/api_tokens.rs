@@ -3,7 +3,7 @@
 use model::{ApiToken, ApiTokenId, Role, Scope, TokenHash, UnixMillis};
 use serde_json::{Value, json};
 
-use crate::accounts::{role, scope, scope_text};
+use crate::accounts::{parse_role, parse_scope, scope_text};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::sql::{Connection, OptionalExtension, Row};
@@ -32,7 +32,7 @@ pub struct ApiAccess {
     pub token: ApiToken,
     /// The lesser of its role and its owner's.
     pub role: Role,
-    /// The intersection of its scope and its owner's; `None` means everywhere.
+    /// The intersection of the token's scope and its owner's; `None` means unrestricted.
     pub scope: Option<Scope>,
 }
 
@@ -91,8 +91,8 @@ impl Store {
                 .query_row((hash.0, now.0), |row| Ok((from_row(row), row.get::<_, String>(9)?, row.get(10)?)))
                 .optional()?;
             let Some((token, owner, owner_scope)) = found else { return Ok(None) };
-            let (token, owner) = (token?, role(&owner)?);
-            let scope = Scope::intersection(token.scope.as_ref(), scope(owner_scope)?.as_ref());
+            let (token, owner) = (token?, parse_role(&owner)?);
+            let scope = Scope::intersection(token.scope.as_ref(), parse_scope(owner_scope)?.as_ref());
             Ok(Some(ApiAccess { role: token.role.min(owner), scope, token }))
         })
         .await
@@ -154,7 +154,7 @@ impl Store {
 }
 
 /// Revokes all active tokens of a user who is being deleted.
-pub(crate) fn revoke_all_of(db: &Db<'_>, owner: &str, now: UnixMillis) -> Result<usize, StoreError> {
+pub(crate) fn revoke_all_for_owner(db: &Db<'_>, owner: &str, now: UnixMillis) -> Result<usize, StoreError> {
     Ok(db.conn.execute(
         "UPDATE api_token SET revoked_at = ?2 WHERE created_by = ?1 AND revoked_at IS NULL",
         (owner, now.0),
@@ -177,8 +177,8 @@ fn from_row(row: &Row<'_>) -> Result<ApiToken, StoreError> {
     Ok(ApiToken {
         id: ApiTokenId(row.get(0)?),
         label: row.get(1)?,
-        role: role(&row.get::<_, String>(2)?)?,
-        scope: scope(row.get(8)?)?,
+        role: parse_role(&row.get::<_, String>(2)?)?,
+        scope: parse_scope(row.get(8)?)?,
         owner: row.get(3)?,
         created_at: value::millis(row, 4)?,
         expires_at: value::optional_millis(row, 5)?,

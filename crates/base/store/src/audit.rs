@@ -41,7 +41,7 @@ pub struct AuditEntry {
 
 impl AuditEntry {
     /// Creates an entry with the server as its actor.
-    pub fn of_system(at: UnixMillis, action: &'static str, object: impl Into<String>) -> Self {
+    pub fn system(at: UnixMillis, action: &'static str, object: impl Into<String>) -> Self {
         let actor = Actor { kind: ActorKind::System, name: "muster".to_owned() };
         Self {
             at,
@@ -126,7 +126,7 @@ pub fn record(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> {
     let json = |value: &Option<Value>| value.as_ref().map(Value::to_string);
     let kind = actor.kind.as_str();
     statement.submit((at.0, kind, &actor.name, address, action, object, json(before), json(after)))?;
-    event.iter().try_for_each(|event| webhooks::raise(db, event, *at))
+    event.iter().try_for_each(|event| webhooks::enqueue_event(db, event, *at))
 }
 
 impl Store {
@@ -135,7 +135,7 @@ impl Store {
         self.write(crate::writer::Durability::Durable, 1, move |db| record(db, &entry)).await
     }
 
-    /// Up to `limit` entries.
+    /// Returns up to `limit` matching entries.
     pub async fn audit(
         &self,
         query: AuditQuery,

@@ -10,12 +10,12 @@ use crate::sql::OptionalExtension;
 use crate::store::Store;
 use crate::writer::Durability;
 
-pub fn sealed(row: &crate::sql::Row<'_>) -> crate::sql::Result<SealedSecret> {
+pub fn sealed_from_row(row: &crate::sql::Row<'_>) -> crate::sql::Result<SealedSecret> {
     Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? })
 }
 
 impl Store {
-    /// The SHA-256 of every file in the blob store that something refers to.
+    /// Returns the SHA-256 of every referenced file in the blob store.
     pub async fn file_blobs(&self) -> Result<BTreeSet<String>, StoreError> {
         self.read(|reader| crate::copy::file_blobs(&reader.conn, u32::MAX)).await
     }
@@ -55,12 +55,12 @@ impl Store {
     pub async fn content(&self, sha256: String) -> Result<Option<SealedSecret>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT key_id, ciphertext FROM content_blob WHERE sha256 = $1";
-            Ok(reader.conn.query_row(sql, [&sha256], sealed).optional()?)
+            Ok(reader.conn.query_row(sql, [&sha256], sealed_from_row).optional()?)
         })
         .await
     }
 
-    /// Deletes a few unreferenced blobs that were stored before a time, and returns how many.
+    /// Deletes up to 16 unreferenced blobs that were stored before `before`, and returns the count.
     pub async fn expire_content(&self, before: UnixMillis) -> Result<usize, StoreError> {
         self.write(Durability::WriteBehind, 1, move |db| {
             let sql = "DELETE FROM content_blob WHERE sha256 IN (

@@ -11,14 +11,14 @@ pub use notices::Notices;
 pub(crate) use notices::listen;
 
 use crate::error::StoreError;
-use crate::postgres::{self, Role};
+use crate::postgres::{self, SessionRole};
 use crate::sql::{Connection, OptionalExtension};
 use crate::store::Store;
 use crate::value::{self, signed, unsigned};
 use crate::writer::{Db, Durability};
 
 /// The live epochs as a subquery.
-pub const LIVE: &str = "(SELECT epoch FROM server_lease)";
+pub const LIVE_EPOCHS_SQL: &str = "(SELECT epoch FROM server_lease)";
 
 /// A server that has not been evicted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,11 +34,11 @@ pub struct Member {
     pub lease_age: Duration,
 }
 
-/// The live epochs. Displays as a SQL list, which a scan tests faster than [`LIVE`].
+/// The live epochs. Displays as a SQL list, which is faster in a scan than the `LIVE_EPOCHS_SQL` subquery.
 #[derive(Debug, Clone, Default)]
-pub struct Live(std::sync::Arc<[u64]>);
+pub struct LiveEpochs(std::sync::Arc<[u64]>);
 
-impl Live {
+impl LiveEpochs {
     pub fn load(conn: &Connection) -> Result<Self, StoreError> {
         let mut select = conn.prepare_cached("SELECT epoch FROM server_lease ORDER BY epoch")?;
         Ok(Self(select.query_map([], |row| row.get(0).map(unsigned))?.collect::<Result<_, _>>()?))
@@ -49,7 +49,7 @@ impl Live {
     }
 }
 
-impl fmt::Display for Live {
+impl fmt::Display for LiveEpochs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let epochs: Vec<_> = self.0.iter().map(u64::to_string).collect();
         if epochs.is_empty() { f.write_str("(-1)") } else { write!(f, "({})", epochs.join(", ")) }
@@ -57,13 +57,15 @@ impl fmt::Display for Live {
 }
 
 impl Store {
-    /// Renews this server's lease and returns the members. Fails with [`StoreError::Evicted`] once it is evicted. On
-    /// PostgreSQL it waits neither for the write lock nor for other calls' queues.
+    /// Renews this server's lease and returns the members. Fails with `StoreError::Evicted` after eviction. On
+    /// PostgreSQL it bypasses the write lock and the regular queues.
     pub async fn renew_lease(&self, address: &str) -> Result<Vec<Member>, StoreError> {
         let (epoch, address) = (signed(self.server_epoch().0), address.to_owned());
         let renew = move |conn: &Connection| {
-            let sql =
-                format!("UPDATE server_lease SET address = ?2, renewed_at = {} WHERE epoch = ?1", now(conn));
+            let sql = format!(
+                "UPDATE server_lease SET address = ?2, renewed_at = {} WHERE epoch = ?1",
+                now_sql(conn)
+            );
             if conn.execute(&sql, (epoch, &address))? == 0 { Err(StoreError::Evicted) } else { members(conn) }
         };
         match self.is_shared() {
@@ -95,7 +97,8 @@ impl Store {
     }
 }
 
-/// Takes the next epoch, within a write transaction. SQLite has one server, so there it evicts all earlier ones.
+/// Allocates the next epoch within a write transaction. SQLite supports only one server, so on SQLite this also evicts
+/// all earlier epochs.
 pub(crate) fn join(conn: &Connection, started_at: UnixMillis) -> Result<u64, StoreError> {
     let epoch: i64 = conn.query_row(
         "INSERT INTO server_start (epoch, started_at, alive_at)
@@ -106,19 +109,20 @@ pub(crate) fn join(conn: &Connection, started_at: UnixMillis) -> Result<u64, Sto
     if !conn.is_postgres() {
         conn.execute("DELETE FROM server_lease", [])?;
     }
-    let sql = format!("INSERT INTO server_lease (epoch, address, renewed_at) VALUES (?1, '', {})", now(conn));
+    let sql =
+        format!("INSERT INTO server_lease (epoch, address, renewed_at) VALUES (?1, '', {})", now_sql(conn));
     conn.execute(&sql, [epoch])?;
     Ok(unsigned(epoch))
 }
 
-fn now(conn: &Connection) -> &'static str {
+fn now_sql(conn: &Connection) -> &'static str {
     conn.dialect("CAST(unixepoch('subsec') * 1000 AS INTEGER)", postgres::NOW)
 }
 
 /// [`Member::lease_age`] in milliseconds, for a row of `server_lease`.
 fn lease_age(conn: &Connection) -> String {
     let started = conn.dialect("0", "CAST(extract(epoch FROM pg_postmaster_start_time()) * 1000 AS BIGINT)");
-    format!("max({} - max(renewed_at, {started}), 0)", now(conn))
+    format!("max({} - max(renewed_at, {started}), 0)", now_sql(conn))
 }
 
 fn members(conn: &Connection) -> Result<Vec<Member>, StoreError> {
@@ -143,10 +147,10 @@ fn evict(db: &mut Db<'_>, epoch: u64, age: i64) -> Result<bool, StoreError> {
     let sql = format!("DELETE FROM server_lease WHERE epoch = ?1 AND {lease_age} >= ?2 RETURNING renewed_at");
     let renewed = db.conn.query_row(&sql, (signed(epoch), age), |row| row.get::<_, i64>(0)).optional()?;
     let Some(renewed) = renewed else { return Ok(false) };
-    // Its agents count as disconnected since then.
+    // The evicted server's agents count as disconnected since its last renewal.
     let sql = "UPDATE server_start SET alive_at = max(alive_at, ?2) WHERE epoch = ?1";
     db.conn.execute(sql, (signed(epoch), renewed))?;
-    db.live = Live::load(db.conn)?;
+    db.live = LiveEpochs::load(db.conn)?;
     Ok(true)
 }
 
@@ -160,6 +164,6 @@ fn terminate_writer(conn: &Connection, epoch: u64, age: i64) -> Result<(), Store
              AND EXISTS (SELECT 1 FROM server_lease WHERE epoch = ?1 AND {} >= ?2)",
         lease_age(conn)
     );
-    conn.execute(&sql, (signed(epoch), age, Role::writer_name(epoch)))?;
+    conn.execute(&sql, (signed(epoch), age, SessionRole::writer_name(epoch)))?;
     Ok(())
 }

@@ -54,7 +54,8 @@ impl DatabaseCopy {
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         let mut copy = Self { path: path.to_owned(), schema: 0 };
         let conn = copy.open_read_only()?;
-        let schema = migrate::check_application_id(&conn, path).and_then(|()| migrate::schema(&conn, path));
+        let schema =
+            migrate::check_application_id(&conn, path).and_then(|()| migrate::schema_version(&conn, path));
         copy.schema = schema.map_err(|error| error.with_path(path))?;
         Ok(copy)
     }
@@ -79,8 +80,8 @@ impl DatabaseCopy {
                 return Ok(0);
             }
             // Packages and connection profiles share the table of configurations.
-            let only = if table == "config" { "WHERE name NOT LIKE '%/%'" } else { "" };
-            let count = format!("SELECT count(*) FROM {table} {only}");
+            let filter = if table == "config" { "WHERE name NOT LIKE '%/%'" } else { "" };
+            let count = format!("SELECT count(*) FROM {table} {filter}");
             Ok(u64::try_from(conn.query_row(&count, [], |row| row.get::<_, i64>(0))?).unwrap_or(0))
         };
         let count_all = || -> Result<Counts, StoreError> {
@@ -144,10 +145,10 @@ impl DatabaseCopy {
 
     /// Opens a read-only connection. Without a WAL file, it creates no files and takes no lock.
     pub(crate) fn open_read_only(&self) -> Result<Connection, StoreError> {
-        let mut log = self.path.as_os_str().to_owned();
-        log.push("-wal");
+        let mut wal_path = self.path.as_os_str().to_owned();
+        wal_path.push("-wal");
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        if Path::new(&log).exists() {
+        if Path::new(&wal_path).exists() {
             let conn = Connection::open_with_flags(&self.path, flags)?;
             conn.busy_timeout(Duration::from_secs(5))?;
             return Ok(conn);

@@ -15,7 +15,7 @@ const MAX_KEYS: i64 = 1000;
 /// A request and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyedRequest {
-    /// The caller; see `actor_of`.
+    /// The caller; see `actor_key`.
     pub actor: String,
     pub key: String,
     /// SHA-256 fingerprint of the request.
@@ -37,7 +37,7 @@ pub enum Claim {
 
 /// Returns the actor of a user's or API token's requests. It includes the role, so that a response is not replayed
 /// after a role change.
-pub fn actor_of(user: UserId, token: Option<model::ApiTokenId>, role: model::Role) -> String {
+pub fn actor_key(user: UserId, token: Option<model::ApiTokenId>, role: model::Role) -> String {
     match token {
         None => format!("user/{}/{role}", user.0),
         Some(token) => format!("token/{token}/{role}"),
@@ -114,7 +114,7 @@ fn claim(
         })
         .optional()?;
     // While a request is in progress, the `answer` column holds the epoch of its server.
-    let worker = signed(db.epoch).to_be_bytes();
+    let epoch_bytes = signed(db.epoch).to_be_bytes();
     match found {
         Some((.., at)) if at <= expired_before.0 => {}
         Some((hash, ..)) if hash != request.hash => return Ok(Claim::Mismatch),
@@ -128,7 +128,7 @@ fn claim(
     db.conn.execute(
         "INSERT INTO idempotency (actor, key, request, status, answer, created_at) VALUES (?1, ?2, ?3, 0, ?4, ?5)
          ON CONFLICT (actor, key) DO UPDATE SET request = ?3, status = 0, answer = ?4, created_at = ?5",
-        (&request.actor, &request.key, request.hash, worker, now.0),
+        (&request.actor, &request.key, request.hash, epoch_bytes, now.0),
     )?;
     Ok(Claim::Acquired)
 }
@@ -143,7 +143,7 @@ fn evict_oldest(conn: &Connection, actor: &str) -> Result<(), StoreError> {
 }
 
 /// Deletes a user's stored responses, because the user ID may be reused.
-pub(crate) fn forget_user(conn: &Connection, user: UserId) -> Result<(), StoreError> {
+pub(crate) fn delete_for_user(conn: &Connection, user: UserId) -> Result<(), StoreError> {
     // '0' follows '/'.
     let (from, to) = (format!("user/{}/", user.0), format!("user/{}0", user.0));
     conn.execute("DELETE FROM idempotency WHERE actor >= ?1 AND actor < ?2", (from, to))?;
@@ -151,6 +151,6 @@ pub(crate) fn forget_user(conn: &Connection, user: UserId) -> Result<(), StoreEr
 }
 
 /// Whether the server that claimed a request still runs.
-fn is_live(db: &Db<'_>, worker: &[u8]) -> bool {
-    worker.try_into().is_ok_and(|epoch| db.live.contains(u64::from_be_bytes(epoch)))
+fn is_live(db: &Db<'_>, owner: &[u8]) -> bool {
+    owner.try_into().is_ok_and(|epoch| db.live.contains(u64::from_be_bytes(epoch)))
 }

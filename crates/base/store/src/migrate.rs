@@ -50,10 +50,11 @@ pub(crate) const MIGRATIONS: &[&str] = &[
 const APPLICATION_ID: i32 = 0x6d73_7472;
 
 /// Selects the input of `check_supported`.
-pub(crate) const NEWEST: &str = "SELECT version, build, backup FROM migration ORDER BY version DESC LIMIT 1";
+pub(crate) const SELECT_NEWEST: &str =
+    "SELECT version, build, backup FROM migration ORDER BY version DESC LIMIT 1";
 
 /// The newest schema of this build.
-pub(crate) fn supported() -> u32 {
+pub(crate) fn supported_version() -> u32 {
     u32::try_from(MIGRATIONS.len()).unwrap_or(u32::MAX)
 }
 
@@ -77,8 +78,8 @@ pub(crate) fn check_application_id(conn: &Connection, path: &Path) -> Result<(),
 }
 
 pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: UnixMillis) -> Result<(), StoreError> {
-    let found = schema(conn, &options.path)?;
-    if found == supported() {
+    let found = schema_version(conn, &options.path)?;
+    if found == supported_version() {
         return Ok(());
     }
     let backup = match found {
@@ -95,14 +96,14 @@ pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: UnixMillis) -> 
 }
 
 /// Returns the file's schema version; 0 if it has none, and an error if it is newer than this build.
-pub(crate) fn schema(conn: &Connection, path: &Path) -> Result<u32, StoreError> {
+pub(crate) fn schema_version(conn: &Connection, path: &Path) -> Result<u32, StoreError> {
     let exists = conn
         .query_row("SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = 'migration'", [], |_| Ok(()))
         .optional()?;
     if exists.is_none() {
         return Ok(0);
     }
-    let newest = conn.query_row(NEWEST, [], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)));
+    let newest = conn.query_row(SELECT_NEWEST, [], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)));
     check_supported(newest.optional()?, path)
 }
 
@@ -111,10 +112,10 @@ pub(crate) fn check_supported(newest: Option<(u32, String, String)>, path: &Path
         None => {
             Err(StoreError::InvalidDatabase { path: path.to_owned(), reason: "it has no schema".to_owned() })
         }
-        Some((found, written_by, backup)) if found > supported() => Err(StoreError::NewerSchema {
+        Some((found, written_by, backup)) if found > supported_version() => Err(StoreError::NewerSchema {
             path: path.to_owned(),
             found,
-            supported: supported(),
+            supported: supported_version(),
             written_by,
             backup: if backup.is_empty() { "none available".to_owned() } else { backup },
         }),
@@ -130,7 +131,7 @@ pub(crate) fn upgrade(
     backup: &str,
 ) -> Result<(), StoreError> {
     // Read again inside the transaction: another process may have migrated it.
-    let found = schema(conn, path)?;
+    let found = schema_version(conn, path)?;
     for (version, sql) in (1u32..).zip(MIGRATIONS).skip(found as usize) {
         conn.execute_batch(sql)?;
         conn.execute(

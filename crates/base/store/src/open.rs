@@ -10,19 +10,19 @@ use rusqlite::config::DbConfig;
 
 use crate::error::StoreError;
 use crate::options::{OpenOptions, Purpose};
-use crate::postgres::{Role, Session, Target, schema};
+use crate::postgres::{Session, SessionRole, Target, schema};
 use crate::sql::Connection;
 use crate::value::unsigned;
 use crate::{cluster, migrate, reader};
 
-pub(crate) struct Opened {
+pub(crate) struct OpenedDatabase {
     pub(crate) epoch: u64,
     pub(crate) writer: Connection,
     pub(crate) readers: Vec<Connection>,
     pub(crate) lock: Option<File>,
 }
 
-pub(crate) fn sqlite(options: &OpenOptions, now: UnixMillis) -> Result<Opened, StoreError> {
+pub(crate) fn sqlite(options: &OpenOptions, now: UnixMillis) -> Result<OpenedDatabase, StoreError> {
     let lock = (options.purpose == Purpose::Serve).then(|| lock(&options.path)).transpose()?;
     let conn = open_writer(options)?;
     migrate::run(&conn, options, now)?;
@@ -38,7 +38,7 @@ pub(crate) fn sqlite(options: &OpenOptions, now: UnixMillis) -> Result<Opened, S
         Purpose::Administer => last_epoch(&writer)?,
     };
     let readers = (0..options.readers.max(1)).map(|_| reader::open(&options.path, options.busy_timeout));
-    Ok(Opened { epoch, writer, readers: readers.collect::<Result<_, _>>()?, lock })
+    Ok(OpenedDatabase { epoch, writer, readers: readers.collect::<Result<_, _>>()?, lock })
 }
 
 /// One transaction under the write lock, so that servers can start concurrently.
@@ -46,19 +46,19 @@ pub(crate) fn postgres(
     target: &Arc<Target>,
     options: &OpenOptions,
     now: UnixMillis,
-) -> Result<Opened, StoreError> {
-    let conn = Session::connection(target, Role::Maintenance)?;
+) -> Result<OpenedDatabase, StoreError> {
+    let conn = Session::connection(target, SessionRole::Maintenance)?;
     conn.begin_write()?;
     conn.execute_batch("SET LOCAL idle_in_transaction_session_timeout = '4s'")?;
     schema::upgrade(&conn, &target.location, &options.build, now)?;
     let (epoch, role) = match options.purpose {
-        Purpose::Serve => cluster::join(&conn, now).map(|epoch| (epoch, Role::Write(epoch)))?,
-        Purpose::Administer => (last_epoch(&conn)?, Role::Write(0)),
+        Purpose::Serve => cluster::join(&conn, now).map(|epoch| (epoch, SessionRole::Write(epoch)))?,
+        Purpose::Administer => (last_epoch(&conn)?, SessionRole::Write(0)),
     };
     conn.commit()?;
-    let readers = (0..options.readers.max(1)).map(|_| Session::connection(target, Role::Read));
+    let readers = (0..options.readers.max(1)).map(|_| Session::connection(target, SessionRole::Read));
     let writer = Session::connection(target, role)?;
-    Ok(Opened { epoch, writer, readers: readers.collect::<Result<_, _>>()?, lock: None })
+    Ok(OpenedDatabase { epoch, writer, readers: readers.collect::<Result<_, _>>()?, lock: None })
 }
 
 fn last_epoch(conn: &Connection) -> Result<u64, StoreError> {
@@ -70,12 +70,13 @@ pub(crate) fn lock(path: &Path) -> Result<File, StoreError> {
     let mut name = path.as_os_str().to_owned();
     name.push(".lock");
     let lock_path = PathBuf::from(name);
-    let failed = |source| StoreError::File { action: "lock", path: lock_path.clone(), source };
-    let file = File::options().create(true).truncate(false).write(true).open(&lock_path).map_err(failed)?;
+    let lock_error = |source| StoreError::File { action: "lock", path: lock_path.clone(), source };
+    let file =
+        File::options().create(true).truncate(false).write(true).open(&lock_path).map_err(lock_error)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(std::fs::TryLockError::WouldBlock) => Err(StoreError::InUse { path: path.to_owned() }),
-        Err(std::fs::TryLockError::Error(source)) => Err(failed(source)),
+        Err(std::fs::TryLockError::Error(source)) => Err(lock_error(source)),
     }
 }
 

@@ -29,7 +29,7 @@ pub struct OpenOptions {
 /// What a database is opened for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Purpose {
-    /// To serve agents: takes the next server epoch and, on SQLite, the lock that only one server can have.
+    /// Serving agents. Allocates the next server epoch and, on SQLite, takes the exclusive server lock.
     Serve,
     /// To read or change a few rows while a server may be running.
     Administer,

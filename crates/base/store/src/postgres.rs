@@ -1,4 +1,4 @@
-//! What is specific to PostgreSQL: connecting, translating, and copying to and from SQLite.
+//! PostgreSQL support: connections, SQL translation, and transfer to and from SQLite.
 //!
 //! Each store thread drives its own connection on its own single-threaded runtime.
 
@@ -17,7 +17,7 @@ pub(crate) mod transfer;
 mod url;
 mod value;
 
-pub(crate) use connect::Role;
+pub(crate) use connect::SessionRole;
 pub(crate) use error::ErrorKind;
 pub use error::PostgresError;
 pub use health::{DatabaseHealth, inspect};

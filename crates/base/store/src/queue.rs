@@ -18,7 +18,7 @@ struct State<T> {
 }
 
 /// The result of a timed wait.
-pub(crate) enum Next<T> {
+pub(crate) enum PopResult<T> {
     Item(T),
     TimedOut,
     Closed,
@@ -60,7 +60,7 @@ impl<T> Queue<T> {
     }
 
     /// Like `pop`, with a timeout.
-    pub(crate) fn pop_within(&self, timeout: Duration) -> Next<T> {
+    pub(crate) fn pop_timeout(&self, timeout: Duration) -> PopResult<T> {
         let mut state = self.lock();
         state.waiting += 1;
         let (mut state, _) = self
@@ -69,9 +69,9 @@ impl<T> Queue<T> {
             .unwrap_or_else(PoisonError::into_inner);
         state.waiting -= 1;
         match state.items.pop_front() {
-            Some(item) => Next::Item(item),
-            None if state.closed => Next::Closed,
-            None => Next::TimedOut,
+            Some(item) => PopResult::Item(item),
+            None if state.closed => PopResult::Closed,
+            None => PopResult::TimedOut,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Deletes history that is older than its retention period, and never what is in use or needed for a rollback.
+//! Deletes history that is older than its retention period, except rows that are in use or needed for a rollback.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::writer::Durability;
 pub struct Retention {
     /// Audit entries.
     pub audit: Option<Duration>,
-    /// Releases of services, from their last use.
+    /// Service releases, measured from their last use.
     pub releases: Option<Duration>,
-    /// Deployments, from their end.
+    /// Deployments, measured from when they finished.
     pub deployments: Option<Duration>,
     /// Revisions of configurations and connection profiles, from their last use.
     pub revisions: Option<Duration>,
@@ -23,18 +23,19 @@ pub struct Retention {
 
 // Each statement deletes one batch older than `?1`, so that other writes do not wait long.
 
-/// Spares the entries that [`Store::access_created_by`] reads, and those of [`ASSIGNED`].
-const AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
+/// Deletes old audit entries, except those that `Store::access_created_by` reads and those covered by
+/// `PRUNE_ASSIGNMENT_AUDIT`.
+const PRUNE_AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
     AND action NOT LIKE 'user.%' AND action NOT LIKE 'token.%' AND action NOT LIKE 'webhook.%'
     AND action NOT LIKE 'approval-rule.%' AND action NOT LIKE 'backup-target.%' AND action NOT LIKE 'alert-channel.%'
     AND action NOT IN ('assignment.set-revision', 'assignment.done') LIMIT 2000)";
 
-/// The audit entries from which `REVISIONS` learns when a revision was last assigned.
-const ASSIGNED: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
+/// Deletes the audit entries that `PRUNE_REVISIONS` uses to find when a revision was last assigned.
+const PRUNE_ASSIGNMENT_AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
     AND action IN ('assignment.set-revision', 'assignment.done') LIMIT 2000)";
 
-/// The newest release stays, so numbers are never reused. The last condition is the target of a plain rollback.
-const RELEASES: &str = "DELETE FROM service_release WHERE id IN (SELECT l.id FROM service_release l
+/// Keeps the newest release, so that numbers are never reused. The last condition keeps the default rollback target.
+const PRUNE_RELEASES: &str = "DELETE FROM service_release WHERE id IN (SELECT l.id FROM service_release l
     WHERE EXISTS (SELECT 1 FROM service_release n
         WHERE n.service_id = l.service_id AND n.number > l.number AND n.created_at < ?1)
     AND l.id NOT IN (
@@ -57,9 +58,9 @@ const RELEASES: &str = "DELETE FROM service_release WHERE id IN (SELECT l.id FRO
         GROUP BY g.service_id)
     LIMIT 500)";
 
-/// A release's first successful deployment marks it as one to roll back to, and stays as long as the release.
-/// So do the deployments that hold a project's current source.
-const DEPLOYMENTS: &str =
+/// Keeps each release's first successful deployment, which marks it as a rollback target, for as long as the release
+/// exists. Also keeps the deployments that hold a project's current source.
+const PRUNE_DEPLOYMENTS: &str =
     "DELETE FROM deployment WHERE id IN (SELECT id FROM deployment WHERE finished_at < ?1
     AND id NOT IN (
         SELECT max(id) FROM deployment GROUP BY project_id
@@ -69,8 +70,9 @@ const DEPLOYMENTS: &str =
             JOIN service_release l ON l.id = i.to_release WHERE d.state = 'done' GROUP BY l.id)
     LIMIT 500)";
 
-/// A plain rollback goes to the revision before the assigned one. Package versions are removed only by hand.
-const REVISIONS: &str = "DELETE FROM config_revision WHERE id IN (
+/// Keeps the revision before the assigned one, which is the default rollback target. Package versions are only removed
+/// manually.
+const PRUNE_REVISIONS: &str = "DELETE FROM config_revision WHERE id IN (
     SELECT r.id FROM config_revision r JOIN config c ON c.id = r.config_id WHERE c.kind <> 'package'
     AND EXISTS (SELECT 1 FROM config_revision n WHERE n.config_id = r.config_id AND n.number > r.number AND n.created_at < ?1)
     AND r.id NOT IN (
@@ -90,16 +92,16 @@ const REVISIONS: &str = "DELETE FROM config_revision WHERE id IN (
     LIMIT 100)";
 
 impl Store {
-    /// Deletes the history that has outlived its period.
+    /// Deletes history that is older than its retention period.
     pub async fn prune_history(&self, retention: Retention, now: UnixMillis) -> Result<(), StoreError> {
         let Retention { audit, releases, deployments, revisions } = retention;
-        let assigned = audit.and(audit.max(revisions));
+        let assignment_audit = audit.and(audit.max(revisions));
         let all = [
-            (RELEASES, releases),
-            (DEPLOYMENTS, deployments),
-            (REVISIONS, revisions),
-            (AUDIT, audit),
-            (ASSIGNED, assigned),
+            (PRUNE_RELEASES, releases),
+            (PRUNE_DEPLOYMENTS, deployments),
+            (PRUNE_REVISIONS, revisions),
+            (PRUNE_AUDIT, audit),
+            (PRUNE_ASSIGNMENT_AUDIT, assignment_audit),
         ];
         for (sql, period) in all {
             let Some(before) = period.map(|it| now.before(it).0) else { continue };

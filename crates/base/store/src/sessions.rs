@@ -2,7 +2,7 @@
 
 use model::{Session, TokenHash, UnixMillis, UserId};
 
-use crate::accounts::{role, scope};
+use crate::accounts::{parse_role, parse_scope};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::sql::{OptionalExtension, Row};
@@ -55,7 +55,10 @@ impl Store {
                  WHERE s.sha256 = ?1 AND s.expires_at > ?2 AND a.disabled_at IS NULL
                  AND (a.access_until IS NULL OR a.access_until > ?2)",
             )?;
-            statement.query_row((hash.0, now.0), |row| Ok(session(hash, row))).optional()?.transpose()
+            statement
+                .query_row((hash.0, now.0), |row| Ok(session_from_row(hash, row)))
+                .optional()?
+                .transpose()
         })
         .await
     }
@@ -81,13 +84,13 @@ impl Store {
     }
 }
 
-fn session(hash: TokenHash, row: &Row<'_>) -> Result<Session, StoreError> {
+fn session_from_row(hash: TokenHash, row: &Row<'_>) -> Result<Session, StoreError> {
     Ok(Session {
         hash,
         user: UserId(row.get(0)?),
         user_name: row.get(1)?,
-        role: role(&row.get::<_, String>(2)?)?,
-        scope: scope(row.get(6)?)?,
+        role: parse_role(&row.get::<_, String>(2)?)?,
+        scope: parse_scope(row.get(6)?)?,
         csrf_hash: value::hash(row, 3)?,
         created_at: value::millis(row, 4)?,
         expires_at: value::millis(row, 5)?,

@@ -14,9 +14,9 @@ use model::{ServerEpoch, UnixMillis};
 use tokio::sync::{Notify, oneshot};
 
 use crate::error::StoreError;
-use crate::open::{self, Opened};
+use crate::open::{self, OpenedDatabase};
 use crate::options::{OpenOptions, Purpose};
-use crate::postgres::{self, Role, Session, Target};
+use crate::postgres::{self, Session, SessionRole, Target};
 use crate::queue::Queue;
 use crate::reader::{self, ReadQueue, Reader};
 use crate::sql::Connection;
@@ -33,13 +33,13 @@ pub struct Store {
 struct Inner {
     writes: WriteQueue,
     reads: ReadQueue,
-    /// Leases and notices. On SQLite this is `reads`.
+    /// Queue for lease and notice calls. On SQLite this is the same queue as `reads`.
     urgent: ReadQueue,
     /// `None` on SQLite.
     target: Option<Arc<Target>>,
     notifications: Arc<Notify>,
     stop_listening: Arc<Notify>,
-    running: Mutex<Running>,
+    running: Mutex<OpenResources>,
     epoch: ServerEpoch,
     path: PathBuf,
     busy_timeout: Duration,
@@ -50,7 +50,7 @@ struct Inner {
 }
 
 /// The resources that keep the database open until the store is closed.
-struct Running {
+struct OpenResources {
     threads: Vec<JoinHandle<()>>,
     /// Held until the threads have ended, so that no second server opens the file.
     lock: Option<File>,
@@ -87,12 +87,12 @@ impl Store {
 
     fn start(
         options: &OpenOptions,
-        opened: Opened,
+        opened: OpenedDatabase,
         target: Option<Arc<Target>>,
         extension: Box<dyn Extension>,
     ) -> Result<Self, StoreError> {
-        let Opened { epoch, writer, readers, lock } = opened;
-        let serves = options.purpose == Purpose::Serve;
+        let OpenedDatabase { epoch, writer, readers, lock } = opened;
+        let is_server = options.purpose == Purpose::Serve;
         let reads: ReadQueue = Arc::new(Queue::new());
         let inner = Inner {
             writes: Arc::new(Queue::new()),
@@ -101,12 +101,12 @@ impl Store {
             target,
             notifications: Arc::default(),
             stop_listening: Arc::default(),
-            running: Mutex::new(Running { threads: Vec::new(), lock }),
+            running: Mutex::new(OpenResources { threads: Vec::new(), lock }),
             epoch: ServerEpoch(epoch),
             path: options.path.clone(),
             busy_timeout: options.busy_timeout,
             // Assume a stale index until the writer has checked.
-            index_stale: Arc::new(AtomicBool::new(serves)),
+            index_stale: Arc::new(AtomicBool::new(is_server)),
             vault: Vault::default(),
             blocks_caller: options.blocks_caller,
         };
@@ -117,14 +117,14 @@ impl Store {
         let (queue, index_stale) = (Arc::clone(&inner.writes), Arc::clone(&inner.index_stale));
         inner.spawn("store-write".to_owned(), move || {
             let _abandon = AbandonOnDrop(&queue);
-            writer::run(&writer, epoch, &queue, extension, serves.then_some(&index_stale));
+            writer::run(&writer, epoch, &queue, extension, is_server.then_some(&index_stale));
         })?;
         if let Some(target) = &inner.target {
-            let (conn, queue) = (Session::connection(target, Role::Lease)?, Arc::clone(&inner.urgent));
+            let (conn, queue) = (Session::connection(target, SessionRole::Lease)?, Arc::clone(&inner.urgent));
             inner.spawn("store-lease".to_owned(), move || reader::run(&Reader { conn }, &queue))?;
         }
-        if let Some(target) = inner.target.as_ref().filter(|_| serves) {
-            let session = Session::new(target, Role::Listen(Arc::clone(&inner.notifications)))?;
+        if let Some(target) = inner.target.as_ref().filter(|_| is_server) {
+            let session = Session::new(target, SessionRole::Listen(Arc::clone(&inner.notifications)))?;
             let stop = Arc::clone(&inner.stop_listening);
             inner.spawn("store-listen".to_owned(), move || crate::cluster::listen(&session, &stop))?;
         }
@@ -185,7 +185,9 @@ impl Store {
         T: Send + 'static,
         F: FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
     {
-        typed(self.call(durability, weight, Kind::Other, Box::new(move |db, _| erased(body(db)))).await)
+        downcast_result(
+            self.call(durability, weight, Kind::Other, Box::new(move |db, _| erase_type(body(db)))).await,
+        )
     }
 
     /// Like [`Store::write`], and also passes the writer's [`Extension`].
@@ -196,8 +198,8 @@ impl Store {
         kind: Kind,
         mut body: impl FnMut(Db<'_>, &mut dyn Any) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let body: Body = Box::new(move |db, extension| erased(body(db.clone(), extension)));
-        typed(self.call(durability, weight, kind, body).await)
+        let body: Body = Box::new(move |db, extension| erase_type(body(db.clone(), extension)));
+        downcast_result(self.call(durability, weight, kind, body).await)
     }
 
     async fn call(&self, durability: Durability, weight: usize, kind: Kind, body: Body) -> Outcome {
@@ -212,7 +214,7 @@ impl Store {
         T: Send + 'static,
         F: FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
     {
-        typed(self.read_indexed(Box::new(move |reader| erased(body(reader)))).await)
+        downcast_result(self.read_indexed(Box::new(move |reader| erase_type(body(reader)))).await)
     }
 
     async fn read_indexed(&self, body: ReadBody) -> Outcome {
@@ -223,13 +225,16 @@ impl Store {
         self.run_on(&self.inner.reads, body).await
     }
 
-    /// Runs `body` outside any transaction. On PostgreSQL it uses a connection that lists and writes cannot block.
+    /// Runs `body` outside any transaction. On PostgreSQL it uses a dedicated connection, so that slow reads and writes
+    /// cannot delay it.
     pub async fn run_urgent<T, F>(&self, body: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: FnOnce(&Connection) -> Result<T, StoreError> + Send + 'static,
     {
-        typed(self.run_on(&self.inner.urgent, Box::new(move |reader| erased(body(&reader.conn)))).await)
+        downcast_result(
+            self.run_on(&self.inner.urgent, Box::new(move |reader| erase_type(body(&reader.conn)))).await,
+        )
     }
 
     async fn run_on(&self, queue: &ReadQueue, body: ReadBody) -> Outcome {
@@ -305,12 +310,12 @@ fn block_on<F: Future>(reply: F) -> F::Output {
 
 type ReadBody = Box<dyn FnOnce(&Reader) -> Outcome + Send>;
 
-fn erased<T: Send + 'static>(result: Result<T, StoreError>) -> Outcome {
+fn erase_type<T: Send + 'static>(result: Result<T, StoreError>) -> Outcome {
     Ok(Box::new(result?))
 }
 
-/// The inverse of [`erased`].
-fn typed<T: 'static>(outcome: Outcome) -> Result<T, StoreError> {
+/// The inverse of `erase_type`.
+fn downcast_result<T: 'static>(outcome: Outcome) -> Result<T, StoreError> {
     match outcome?.downcast() {
         Ok(value) => Ok(*value),
         Err(_) => unreachable!("a call is answered with the result of its own body"),

@@ -1,4 +1,4 @@
-//! Webhooks and their outbox. [`raise`] queues an event in the transaction of the change that caused it.
+//! Webhooks and their outbox. `enqueue_event` queues an event in the transaction of the change that caused it.
 
 use model::UnixMillis;
 use serde_json::Value;
@@ -17,7 +17,7 @@ const MAX_HISTORY: i64 = 100;
 const MAX_BACKLOG: i64 = 10_000;
 /// Longer summaries are truncated.
 const MAX_SUMMARY: usize = 2_000;
-pub(crate) const DELIVERY: &str =
+pub(crate) const SELECT_DELIVERY: &str =
     "SELECT webhook, number, event, summary, data, created_at, due_at, attempts, attempted_at, status, error";
 
 /// What a webhook can subscribe to.
@@ -94,7 +94,7 @@ pub struct Webhook {
 
 impl Webhook {
     /// The name of the secret that holds a webhook's URL and signing key.
-    pub fn sealed_as(name: &str) -> String {
+    pub fn secret_name(name: &str) -> String {
         format!("webhook/{name}")
     }
 }
@@ -114,15 +114,15 @@ pub struct Delivery {
     pub data: Value,
     /// When the event happened.
     pub created_at: UnixMillis,
-    /// The next attempt; `None` once delivered or given up.
+    /// Time of the next attempt; `None` once delivered or abandoned.
     pub due_at: Option<UnixMillis>,
     /// Attempts so far.
     pub attempts: u32,
-    /// The last attempt.
+    /// Time of the last attempt.
     pub attempted_at: Option<UnixMillis>,
-    /// Its HTTP status.
+    /// HTTP status of the last attempt.
     pub status: Option<u16>,
-    /// Why it failed.
+    /// Error of the last attempt.
     pub error: Option<String>,
 }
 
@@ -134,7 +134,7 @@ impl Delivery {
 }
 
 /// Queues an event for every webhook that subscribes to it.
-pub fn raise(db: &Db<'_>, event: &Event, now: UnixMillis) -> Result<(), StoreError> {
+pub fn enqueue_event(db: &Db<'_>, event: &Event, now: UnixMillis) -> Result<(), StoreError> {
     let kind = event.kind.as_str();
     for webhook in webhooks(db.conn)? {
         if webhook.events.is_empty() || webhook.events.iter().any(|it| it == kind) {
@@ -156,7 +156,7 @@ pub fn raise(db: &Db<'_>, event: &Event, now: UnixMillis) -> Result<(), StoreErr
 impl Store {
     /// Queues an event for every webhook that subscribes to it. Durable.
     pub async fn raise_event(&self, event: Event, now: UnixMillis) -> Result<(), StoreError> {
-        self.write(Durability::Durable, 1, move |db| raise(db, &event, now)).await
+        self.write(Durability::Durable, 1, move |db| enqueue_event(db, &event, now)).await
     }
 
     /// All webhooks, by name.
@@ -180,7 +180,8 @@ impl Store {
                 return Ok(false);
             }
             let sql = "INSERT INTO secret (name, key_id, ciphertext, updated_at) VALUES ($1, $2, $3, $4)";
-            db.conn.execute(sql, (Webhook::sealed_as(&new.name), &sealed.key_id, &sealed.ciphertext, at))?;
+            db.conn
+                .execute(sql, (Webhook::secret_name(&new.name), &sealed.key_id, &sealed.ciphertext, at))?;
             audit::record(db, &entry).map(|()| true)
         })
         .await
@@ -192,7 +193,7 @@ impl Store {
             if db.conn.execute("DELETE FROM webhook WHERE name = $1", [&name])? == 0 {
                 return Ok(false);
             }
-            db.conn.execute("DELETE FROM secret WHERE name = $1", [Webhook::sealed_as(&name)])?;
+            db.conn.execute("DELETE FROM secret WHERE name = $1", [Webhook::secret_name(&name)])?;
             audit::record(db, &entry).map(|()| true)
         })
         .await
@@ -210,10 +211,11 @@ impl Store {
     /// A webhook's latest deliveries, newest first.
     pub async fn deliveries(&self, webhook: String, limit: u32) -> Result<Vec<Delivery>, StoreError> {
         self.read(move |reader| {
-            let sql =
-                format!("{DELIVERY} FROM webhook_delivery WHERE webhook = $1 ORDER BY number DESC LIMIT $2");
+            let sql = format!(
+                "{SELECT_DELIVERY} FROM webhook_delivery WHERE webhook = $1 ORDER BY number DESC LIMIT $2"
+            );
             let mut statement = reader.conn.prepare_cached(&sql)?;
-            Ok(statement.query_map((webhook, limit), delivery)?.collect::<Result<_, _>>()?)
+            Ok(statement.query_map((webhook, limit), delivery_from_row)?.collect::<Result<_, _>>()?)
         })
         .await
     }
@@ -222,24 +224,33 @@ impl Store {
     pub async fn due_deliveries(&self, now: UnixMillis) -> Result<Vec<Delivery>, StoreError> {
         self.read(move |reader| {
             let sql = format!(
-                "{DELIVERY} FROM webhook_delivery WHERE due_at <= $1 AND (webhook, number) IN
+                "{SELECT_DELIVERY} FROM webhook_delivery WHERE due_at <= $1 AND (webhook, number) IN
                  (SELECT webhook, min(number) FROM webhook_delivery
                   WHERE due_at IS NOT NULL AND (due_at <= $1 OR event LIKE 'alert.%') GROUP BY webhook)"
             );
             let mut statement = reader.conn.prepare_cached(&sql)?;
-            Ok(statement.query_map([now.0], delivery)?.collect::<Result<_, _>>()?)
+            Ok(statement.query_map([now.0], delivery_from_row)?.collect::<Result<_, _>>()?)
         })
         .await
     }
 
     /// Stores the result of an attempt. If a crash loses it, the delivery is repeated.
-    pub async fn record_attempt(&self, it: Delivery) -> Result<(), StoreError> {
+    pub async fn record_attempt(&self, attempted: Delivery) -> Result<(), StoreError> {
         self.write(Durability::WriteBehind, 1, move |db| {
             let sql =
                 "UPDATE webhook_delivery SET due_at = $1, attempts = $2, attempted_at = $3, status = $4,
                        error = $5 WHERE webhook = $6 AND number = $7 AND created_at = $8";
-            let (due, at) = (it.due_at.map(|at| at.0), it.attempted_at.map(|at| at.0));
-            let row = (due, it.attempts, at, it.status, &it.error, &it.webhook, it.number, it.created_at.0);
+            let (due, at) = (attempted.due_at.map(|at| at.0), attempted.attempted_at.map(|at| at.0));
+            let row = (
+                due,
+                attempted.attempts,
+                at,
+                attempted.status,
+                &attempted.error,
+                &attempted.webhook,
+                attempted.number,
+                attempted.created_at.0,
+            );
             Ok(db.conn.prepare_cached(sql)?.execute(row).map(drop)?)
         })
         .await
@@ -274,7 +285,7 @@ pub(crate) fn insert(db: &Db<'_>, new: &Delivery) -> Result<i64, StoreError> {
     Ok(number)
 }
 
-pub(crate) fn delivery(row: &Row<'_>) -> sql::Result<Delivery> {
+pub(crate) fn delivery_from_row(row: &Row<'_>) -> sql::Result<Delivery> {
     Ok(Delivery {
         webhook: row.get(0)?,
         number: row.get(1)?,

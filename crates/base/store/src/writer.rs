@@ -10,9 +10,9 @@ use std::time::Duration;
 use opamp_proto::InstanceUid;
 use tokio::sync::oneshot;
 
-use crate::cluster::Live;
+use crate::cluster::LiveEpochs;
 use crate::error::StoreError;
-use crate::queue::{Next, Queue};
+use crate::queue::{PopResult, Queue};
 use crate::sql::Connection;
 
 /// Whether a write must survive a machine crash. Both kinds survive a process crash.
@@ -32,12 +32,12 @@ pub struct Db<'c> {
     pub defer_index: bool,
     pub epoch: u64,
     /// The live epochs, which only this transaction can change.
-    pub live: Live,
+    pub live: LiveEpochs,
 }
 
 /// State that a product keeps on the writer thread, with the index updates that its calls defer.
 pub trait Extension: Any + Send {
-    /// Loads the work that an earlier run, or a transaction that was rolled back, left undone.
+    /// Loads deferred work left by an earlier run or a rolled-back transaction.
     fn load(&mut self, _: &Connection) -> Result<(), StoreError> {
         Ok(())
     }
@@ -45,7 +45,7 @@ pub trait Extension: Any + Send {
     /// Called before each transaction.
     fn begin(&mut self) {}
 
-    /// Reads ahead for consecutive admissions, on PostgreSQL.
+    /// Prefetches the rows for consecutive admissions, on PostgreSQL.
     fn prefetch(&mut self, _: Db<'_>, _: &[InstanceUid]) -> Result<(), StoreError> {
         Ok(())
     }
@@ -59,7 +59,7 @@ pub trait Extension: Any + Send {
     fn roll_back(&mut self) {}
 
     /// Whether work is deferred to a later transaction.
-    fn is_behind(&self) -> bool {
+    fn has_deferred_work(&self) -> bool {
         false
     }
 
@@ -80,7 +80,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    const fn applicant(self) -> Option<InstanceUid> {
+    const fn enrolling_uid(self) -> Option<InstanceUid> {
         match self {
             Self::Enrolment(uid) => uid,
             Self::Other => None,
@@ -144,28 +144,28 @@ pub(crate) fn run(
     extension: Box<dyn Extension>,
     index_stale: Option<&AtomicBool>,
 ) {
-    let db = Db { conn, defer_index: false, epoch, live: Live::default() };
+    let db = Db { conn, defer_index: false, epoch, live: LiveEpochs::default() };
     let mut writer = Writer { db, extension, synchronous: Durability::WriteBehind, index_stale };
     writer.load_pending();
     writer.publish_index_state();
-    let mut delays = false;
+    let mut should_delay = false;
     loop {
-        let first = match writer.extension.is_behind() {
-            true => queue.pop_within(IDLE_FLUSH_DELAY),
-            false => queue.pop().map_or(Next::Closed, Next::Item),
+        let first = match writer.extension.has_deferred_work() {
+            true => queue.pop_timeout(IDLE_FLUSH_DELAY),
+            false => queue.pop().map_or(PopResult::Closed, PopResult::Item),
         };
         match first {
-            Next::Item(first) => {
-                if delays && first.kind.applicant().is_some() {
+            PopResult::Item(first) => {
+                if should_delay && first.kind.enrolling_uid().is_some() {
                     std::thread::sleep(COMMIT_DELAY);
                 }
-                let group = gather(first, queue);
-                let admissions = group.iter().filter(|job| job.kind.applicant().is_some()).count();
-                delays = (2..LARGE_GROUP).contains(&admissions);
+                let group = collect_group(first, queue);
+                let admissions = group.iter().filter(|job| job.kind.enrolling_uid().is_some()).count();
+                should_delay = (2..LARGE_GROUP).contains(&admissions);
                 writer.commit_group(group);
             }
-            Next::TimedOut => writer.catch_up(),
-            Next::Closed => break,
+            PopResult::TimedOut => writer.catch_up(),
+            PopResult::Closed => break,
         }
         if writer.extension.is_due() {
             writer.catch_up();
@@ -176,7 +176,7 @@ pub(crate) fn run(
 }
 
 /// Collects queued jobs, up to the weight limit.
-fn gather(first: Job, queue: &WriteQueue) -> Vec<Job> {
+fn collect_group(first: Job, queue: &WriteQueue) -> Vec<Job> {
     let mut weight = first.weight;
     let mut group = vec![first];
     while weight < MAX_GROUP_WEIGHT
@@ -224,7 +224,7 @@ impl Writer<'_> {
     fn transaction(&mut self, group: &mut [Job]) -> Result<(), StoreError> {
         let durability = group.iter().map(|job| job.durability).max().unwrap_or(Durability::WriteBehind);
         self.set_synchronous(durability)?;
-        // Other servers could not bring this one's deferred index up to date.
+        // Never defer on a shared database: other servers could not flush this server's deferred index updates.
         let is_shared = self.db.conn.is_postgres();
         self.db.defer_index =
             !is_shared && !group.is_empty() && group.iter().all(|job| matches!(job.kind, Kind::Enrolment(_)));
@@ -242,9 +242,9 @@ impl Writer<'_> {
         outcome
     }
 
-    /// Fails if this server was evicted. An administrator has no epoch of its own.
+    /// Fails if this server was evicted. An administrative process has no epoch, so it always passes.
     fn check_fence(&mut self) -> Result<(), StoreError> {
-        self.db.live = Live::load(self.db.conn)?;
+        self.db.live = LiveEpochs::load(self.db.conn)?;
         if self.index_stale.is_none() || self.db.live.contains(self.db.epoch) {
             Ok(())
         } else {
@@ -254,11 +254,11 @@ impl Writer<'_> {
 
     /// Consecutive admissions share their lookups.
     fn run_jobs(&mut self, group: &mut [Job]) -> Result<(), StoreError> {
-        for jobs in
-            group.chunk_by_mut(|one, next| one.kind.applicant().is_some() && next.kind.applicant().is_some())
-        {
+        for jobs in group.chunk_by_mut(|one, next| {
+            one.kind.enrolling_uid().is_some() && next.kind.enrolling_uid().is_some()
+        }) {
             if jobs.len() > 1 && self.db.conn.is_postgres() {
-                let uids: Vec<_> = jobs.iter().filter_map(|job| job.kind.applicant()).collect();
+                let uids: Vec<_> = jobs.iter().filter_map(|job| job.kind.enrolling_uid()).collect();
                 self.extension.prefetch(self.db.clone(), &uids)?;
             }
             jobs.iter_mut().try_for_each(|job| job.run(&mut self.db, &mut *self.extension))?;
@@ -274,7 +274,7 @@ impl Writer<'_> {
 
     /// Brings the index up to date in a transaction of its own.
     fn catch_up(&mut self) {
-        if self.extension.is_behind()
+        if self.extension.has_deferred_work()
             && let Err(error) = self.transaction(&mut [])
         {
             tracing::warn!(
@@ -286,7 +286,7 @@ impl Writer<'_> {
 
     fn publish_index_state(&self) {
         if let Some(index_stale) = self.index_stale {
-            index_stale.store(self.extension.is_behind(), Ordering::Release);
+            index_stale.store(self.extension.has_deferred_work(), Ordering::Release);
         }
     }
 

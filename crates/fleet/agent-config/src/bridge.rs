@@ -20,9 +20,9 @@ use crate::{ConfigFiles, yaml};
 /// The files of an offer or of an effective configuration, by name.
 pub type Files = BTreeMap<String, AgentConfigFile>;
 
-const MODE: &str = "opentelemetry.io/opamp.bridge.mode";
+const MODE_ATTRIBUTE: &str = "opentelemetry.io/opamp.bridge.mode";
 /// The `service.name` of a Bridge. Older versions report no mode.
-const SERVICE: &str = "io.opentelemetry.operator-opamp-bridge";
+const SERVICE_NAME: &str = "io.opentelemetry.operator-opamp-bridge";
 const REPORTING_LABEL: &str = "opentelemetry.io/opamp-reporting";
 /// Metadata that the API server sets. It refuses to create a resource that has a `resourceVersion`.
 const SERVER_METADATA: [&str; 5] =
@@ -30,13 +30,15 @@ const SERVER_METADATA: [&str; 5] =
 
 /// Whether an agent is a Bridge in operator mode. In standalone mode it takes plain Collector files.
 pub fn is_bridge(attributes: &Attributes) -> bool {
-    let is = |key, text| attributes.get(key).is_some_and(|value| value.text_is(text));
-    is(MODE, "operator") || (is("service.name", SERVICE) && attributes.get(MODE).is_none())
+    let attribute_is = |key, text| attributes.get(key).is_some_and(|value| value.text_equals(text));
+    attribute_is(MODE_ATTRIBUTE, "operator")
+        || (attribute_is("service.name", SERVICE_NAME) && attributes.get(MODE_ATTRIBUTE).is_none())
 }
 
 /// Returns selectors equivalent to `is_bridge`: a Bridge matches at least one.
 pub fn selectors() -> Vec<Selector> {
-    let texts = [format!("{MODE}=operator"), format!("service.name={SERVICE},!{MODE}")];
+    let texts =
+        [format!("{MODE_ATTRIBUTE}=operator"), format!("service.name={SERVICE_NAME},!{MODE_ATTRIBUTE}")];
     texts.iter().filter_map(|text| Selector::parse(text).ok()).collect()
 }
 
@@ -96,7 +98,7 @@ impl Contents {
     }
 
     /// Returns why the revision must not be offered to an agent.
-    pub fn refusal(&self, is_bridge: bool) -> Option<String> {
+    pub fn rejection_reason(&self, is_bridge: bool) -> Option<String> {
         match &self.plain_file {
             Some(name) if is_bridge => Some(format!(
                 "an OpAMP Bridge takes only OpenTelemetryCollector resources in files named NAMESPACE/NAME, and \
@@ -111,7 +113,7 @@ impl Contents {
 }
 
 /// The resources that a Bridge lists in its health, which it refreshes with every heartbeat.
-pub fn listed(health: ComponentHealth) -> BTreeSet<String> {
+pub fn listed_resources(health: ComponentHealth) -> BTreeSet<String> {
     health.component_health_map.into_keys().filter(|name| is_resource_key(name)).collect()
 }
 

@@ -40,17 +40,18 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
     let files: Vec<_> = files.in_merge_order().collect();
     let mut found: Vec<(Position, Severity, String)> = Vec::new();
     let (mut roots, mut diagnostics, mut budget) = (Vec::new(), Vec::new(), Budget::default());
-    let warning = |(place, message)| (place, Severity::Warning, message);
-    for (number, file) in files.iter().enumerate() {
-        found.extend(typos::references(&files, number).into_iter().map(warning));
-        match read(file, number, &mut budget) {
+    let warning = |(position, message)| (position, Severity::Warning, message);
+    for (file_index, file) in files.iter().enumerate() {
+        found.extend(typos::reference_warnings(&files, file_index).into_iter().map(warning));
+        match read(file, file_index, &mut budget) {
             Ok(document) => {
-                if let Some(place) = document.second {
+                if let Some(position) = document.second_document {
                     let message = "a second YAML document starts here; agents read only the first";
-                    found.push((place, Severity::Warning, message.to_owned()));
+                    found.push((position, Severity::Warning, message.to_owned()));
                 }
-                if let Some((place, message)) = non_map_warning(file, number, document.root.as_deref()) {
-                    found.push((place, Severity::Warning, message.to_owned()));
+                if let Some((position, message)) = non_map_warning(file, file_index, document.root.as_deref())
+                {
+                    found.push((position, Severity::Warning, message.to_owned()));
                 }
                 match document.root {
                     // Each resource is a Collector of its own.
@@ -61,9 +62,11 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
                     root => roots.extend(root),
                 }
             }
-            Err(ParseError { position: place, reason }) => {
-                found.push((place, Severity::Error, syntax_hint(file, place).map_or(reason, str::to_owned)))
-            }
+            Err(ParseError { position, reason }) => found.push((
+                position,
+                Severity::Error,
+                syntax_hint(file, position).map_or(reason, str::to_owned),
+            )),
         }
     }
     // A broken file's definitions are unknown, so skip the checks for missing components.
@@ -71,29 +74,31 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
         let (root, overwrites) = merge(roots);
         // Other agents may read each file on its own.
         if root.as_deref().is_some_and(collector::has_sections) {
-            found.extend(overwrites.iter().map(|it| (it.winner, Severity::Warning, overwritten(&files, it))));
+            found.extend(
+                overwrites.iter().map(|it| (it.winner, Severity::Warning, overwrite_message(&files, it))),
+            );
         }
         match root {
             Some(root) if collector::is_collector(&root) => {
                 diagnostics.extend(collector::diagnostics(&root, false))
             }
-            root => found.extend(root.iter().flat_map(|root| typos::sections(root)).map(warning)),
+            root => found.extend(root.iter().flat_map(|root| typos::misspelt_sections(root)).map(warning)),
         }
     }
     for diagnostic in diagnostics {
         let severity = if diagnostic.is_error { Severity::Error } else { Severity::Warning };
-        found.push((diagnostic.place, severity, diagnostic.message));
+        found.push((diagnostic.position, severity, diagnostic.message));
     }
     // Warnings must not push an error off the list.
-    found.sort_by_key(|(place, severity, _)| (*severity == Severity::Warning, *place));
+    found.sort_by_key(|(position, severity, _)| (*severity == Severity::Warning, *position));
     found.truncate(MAX_PROBLEMS);
-    found.sort_by_key(|(place, severity, _)| (*place, *severity == Severity::Warning));
+    found.sort_by_key(|(position, severity, _)| (*position, *severity == Severity::Warning));
     found.into_iter().map(|found| problem(&files, found)).collect()
 }
 
 /// The cause of a syntax error, for common mistakes that the parser's message does not name.
-fn syntax_hint(file: &ConfigFile, place: Position) -> Option<&'static str> {
-    let line = file.body.lines().nth(place.line.checked_sub(1)? as usize).unwrap_or_default().trim_start();
+fn syntax_hint(file: &ConfigFile, position: Position) -> Option<&'static str> {
+    let line = file.body.lines().nth(position.line.checked_sub(1)? as usize).unwrap_or_default().trim_start();
     match file.format() {
         _ if line.starts_with("```") => Some("this line is a Markdown code fence; remove it"),
         Format::Json if line.starts_with(['/', '#']) => Some("JSON does not allow comments; remove this one"),
@@ -105,12 +110,13 @@ fn syntax_hint(file: &ConfigFile, place: Position) -> Option<&'static str> {
     }
 }
 
-/// Names the winner and the merge order. It shows neither value: they may be secrets.
-fn overwritten(files: &[&ConfigFile], Overwrite { path, loser, winner }: &Overwrite) -> String {
+/// Describes an overwritten value: the winning file and the merge order. It shows neither value, because they may be
+/// secrets.
+fn overwrite_message(files: &[&ConfigFile], Overwrite { path, loser, winner }: &Overwrite) -> String {
     fn name(file: &ConfigFile) -> &str {
         if file.name.is_empty() { "the unnamed file" } else { &file.name }
     }
-    let at = |place: &Position| files.get(usize::from(place.file)).map_or("", |file| name(file));
+    let at = |position: &Position| files.get(usize::from(position.file)).map_or("", |file| name(file));
     let order: Vec<_> =
         files.iter().filter(|file| file.format() != Format::Other).map(|file| name(file)).collect();
     format!(
@@ -125,36 +131,37 @@ fn overwritten(files: &[&ConfigFile], Overwrite { path, loser, winner }: &Overwr
 /// may read it.
 fn non_map_warning(
     file: &ConfigFile,
-    number: usize,
+    file_index: usize,
     root: Option<&Node>,
 ) -> Option<(Position, &'static str)> {
-    let whole = Position { file: u16::try_from(number).unwrap_or(u16::MAX), line: 0, column: 0 };
-    let (place, value) = match (file.format(), root) {
+    let whole_file = Position { file: u16::try_from(file_index).unwrap_or(u16::MAX), line: 0, column: 0 };
+    let (position, value) = match (file.format(), root) {
         (Format::Other, _) => return None,
-        (_, None) => return Some((whole, "the file is empty")),
+        (_, None) => return Some((whole_file, "the file is empty")),
         (_, Some(root)) => (root.position, &root.value),
     };
     match value {
         Value::Map(_) => None,
-        _ if root.is_some_and(Node::is_null_or_empty) => Some((whole, "the file is empty")),
+        _ if root.is_some_and(Node::is_null_or_empty) => Some((whole_file, "the file is empty")),
         Value::List(_) => {
-            Some((place, "this is a list; a Collector reads a map with sections such as receivers"))
+            Some((position, "this is a list; a Collector reads a map with sections such as receivers"))
         }
-        Value::Scalar(_) => {
-            Some((place, "this is a single value; a Collector reads a map with sections such as receivers"))
-        }
+        Value::Scalar(_) => Some((
+            position,
+            "this is a single value; a Collector reads a map with sections such as receivers",
+        )),
     }
 }
 
-fn read(file: &ConfigFile, number: usize, budget: &mut Budget) -> Result<document::Document, ParseError> {
+fn read(file: &ConfigFile, file_index: usize, budget: &mut Budget) -> Result<document::Document, ParseError> {
     let is_untyped_resource = file.format() == Format::Other && resource::looks_like_resource(file);
     let format = if is_untyped_resource { Format::Yaml } else { file.format() };
-    document::read(format, &file.body, u16::try_from(number).unwrap_or(u16::MAX), budget)
+    document::read(format, &file.body, u16::try_from(file_index).unwrap_or(u16::MAX), budget)
 }
 
-fn problem(files: &[&ConfigFile], (place, severity, message): (Position, Severity, String)) -> Problem {
-    let file = files.get(usize::from(place.file)).map(|file| file.name.clone()).unwrap_or_default();
-    Problem { file, line: place.line, column: place.column, severity, message }
+fn problem(files: &[&ConfigFile], (position, severity, message): (Position, Severity, String)) -> Problem {
+    let file = files.get(usize::from(position.file)).map(|file| file.name.clone()).unwrap_or_default();
+    Problem { file, line: position.line, column: position.column, severity, message }
 }
 
 #[cfg(test)]

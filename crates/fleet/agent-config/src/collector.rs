@@ -11,7 +11,7 @@ use crate::check::typos::misspelling;
 /// A problem found in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnostic {
-    pub place: Position,
+    pub position: Position,
     /// Whether a Collector would not start with it.
     pub is_error: bool,
     pub message: String,
@@ -67,10 +67,10 @@ pub(super) fn is_template(text: &str) -> bool {
     text.contains("${")
 }
 
-/// Validates a Collector configuration. `is_whole` means that the agent has no local files that could complete it.
-pub fn diagnostics(root: &Node, is_whole: bool) -> Vec<Diagnostic> {
+/// Validates a Collector configuration. `is_complete` means that the agent has no local files that could add to it.
+pub fn diagnostics(root: &Node, is_complete: bool) -> Vec<Diagnostic> {
     let Some(pipelines) = pipelines(root) else { return Vec::new() };
-    let mut validator = Validator { root, is_whole, used: BTreeMap::new(), diagnostics: Vec::new() };
+    let mut validator = Validator { root, is_complete, used: BTreeMap::new(), diagnostics: Vec::new() };
     validator.top_level();
     for pipeline in pipelines {
         validator.pipeline(pipeline);
@@ -82,24 +82,24 @@ pub fn diagnostics(root: &Node, is_whole: bool) -> Vec<Diagnostic> {
 
 struct Validator<'a> {
     root: &'a Node,
-    is_whole: bool,
+    is_complete: bool,
     /// The IDs in use, by the name of the pipeline list, or under `extensions`.
     used: BTreeMap<&'static str, BTreeSet<&'a str>>,
     diagnostics: Vec<Diagnostic>,
 }
 
 impl<'a> Validator<'a> {
-    fn error(&mut self, place: Position, message: String) {
-        self.diagnostics.push(Diagnostic { place, is_error: true, message });
+    fn error(&mut self, position: Position, message: String) {
+        self.diagnostics.push(Diagnostic { position, is_error: true, message });
     }
 
-    fn warning(&mut self, place: Position, message: String) {
-        self.diagnostics.push(Diagnostic { place, is_error: false, message });
+    fn warning(&mut self, position: Position, message: String) {
+        self.diagnostics.push(Diagnostic { position, is_error: false, message });
     }
 
     /// Reports a missing item. It is only a warning if the agent's local files could supply it.
-    fn missing(&mut self, place: Position, message: String) {
-        self.diagnostics.push(Diagnostic { place, is_error: self.is_whole, message });
+    fn missing(&mut self, position: Position, message: String) {
+        self.diagnostics.push(Diagnostic { position, is_error: self.is_complete, message });
     }
 
     fn top_level(&mut self) {
@@ -107,13 +107,13 @@ impl<'a> Validator<'a> {
         for entry in self.root.entries().iter().filter(|entry| !is_section(&entry.key)) {
             let hint = misspelling(&entry.key, &sections).map(|word| format!("; did you mean {word}?"));
             let message =
-                format!("unknown Collector section {}{}", name(&entry.key), hint.unwrap_or_default());
+                format!("unknown Collector section {}{}", display_name(&entry.key), hint.unwrap_or_default());
             self.warning(entry.position, message);
         }
     }
 
     fn pipeline(&mut self, pipeline: &'a Entry) {
-        let title = format!("the pipeline {}", name(&pipeline.key));
+        let title = format!("the pipeline {}", display_name(&pipeline.key));
         let signal = pipeline.key.split('/').next().unwrap_or_default().trim();
         if !["traces", "metrics", "logs", "profiles"].contains(&signal) {
             let message = format!("{title} has an unknown signal; use traces, metrics, logs or profiles");
@@ -123,7 +123,7 @@ impl<'a> Validator<'a> {
             if let Some(word) = misspelling(&entry.key, &["receivers", "processors", "exporters"]) {
                 self.warning(
                     entry.position,
-                    format!("unknown key {} in {title}; did you mean {word}?", name(&entry.key)),
+                    format!("unknown key {} in {title}; did you mean {word}?", display_name(&entry.key)),
                 );
             }
         }
@@ -133,7 +133,7 @@ impl<'a> Validator<'a> {
             let is_empty = list.is_none_or(|list| list.is_null_or_empty());
             if is_empty && area != Area::Processor && !pipeline.value.text().is_some_and(is_template) {
                 // An absent list can come from the agent's local files; an empty one replaces theirs.
-                if list.is_none() && !self.is_whole && matches!(pipeline.value.value, Value::Map(_)) {
+                if list.is_none() && !self.is_complete && matches!(pipeline.value.value, Value::Map(_)) {
                     let message =
                         format!("{title} has no {section}; the agent's local files must supply them");
                     self.warning(pipeline.position, message);
@@ -149,12 +149,15 @@ impl<'a> Validator<'a> {
     fn check_list(&mut self, title: &str, area: Area, list: Option<&'a Arc<Node>>) {
         let section = area.section().unwrap_or_default();
         let mut listed = BTreeSet::new();
-        for (id, place) in ids(list) {
+        for (id, position) in ids(list) {
             if !listed.insert(id) {
-                self.warning(place, format!("{title} lists {} twice", name(id)));
+                self.warning(position, format!("{title} lists {} twice", display_name(id)));
             }
             if !self.is_defined(area, id) {
-                self.missing(place, format!("{title} uses the {area} {}, which is not defined", name(id)));
+                self.missing(
+                    position,
+                    format!("{title} uses the {area} {}, which is not defined", display_name(id)),
+                );
             }
         }
         self.used.entry(section).or_default().extend(listed);
@@ -177,10 +180,10 @@ impl<'a> Validator<'a> {
 
     fn extensions(&mut self) {
         let list = self.root.at(&["service"]).and_then(|service| service.get("extensions"));
-        for (id, place) in ids(list) {
+        for (id, position) in ids(list) {
             // A supervisor adds its own extensions, so this may be valid.
             if !self.is_defined(Area::Extension, id) {
-                self.missing(place, format!("the extension {} is not defined", name(id)));
+                self.missing(position, format!("the extension {} is not defined", display_name(id)));
             }
             self.used.entry("extensions").or_default().insert(id);
         }
@@ -202,22 +205,24 @@ impl<'a> Validator<'a> {
         match area {
             Area::Connector => match (is_used("receivers"), is_used("exporters")) {
                 (true, true) => None,
-                (false, false) => Some(format!("no pipeline uses the connector {}", name(id))),
-                (false, true) => Some(format!("no pipeline receives from the connector {}", name(id))),
-                (true, false) => Some(format!("no pipeline exports to the connector {}", name(id))),
+                (false, false) => Some(format!("no pipeline uses the connector {}", display_name(id))),
+                (false, true) => {
+                    Some(format!("no pipeline receives from the connector {}", display_name(id)))
+                }
+                (true, false) => Some(format!("no pipeline exports to the connector {}", display_name(id))),
             },
             Area::Extension if is_used("extensions") => None,
             Area::Extension => {
-                Some(format!("the extension {} is not listed in service.extensions", name(id)))
+                Some(format!("the extension {} is not listed in service.extensions", display_name(id)))
             }
             area if area.section().is_some_and(is_used) => None,
-            area => Some(format!("no pipeline uses the {area} {}", name(id))),
+            area => Some(format!("no pipeline uses the {area} {}", display_name(id))),
         }
     }
 }
 
 /// Formats a name for a message: truncated, and quoted if it could be misread.
-fn name(text: &str) -> String {
+fn display_name(text: &str) -> String {
     let short: String = text.chars().take(64).collect();
     let is_plain = !short.is_empty() && short.chars().all(|c| c.is_alphanumeric() || "/_-.".contains(c));
     if is_plain { short } else { format!("{short:?}") }

@@ -10,9 +10,9 @@ use crate::{ConfigFiles, document};
 
 /// Pairs of section and type, such as `receivers` and `otlp`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Required(BTreeSet<(&'static str, String)>);
+pub struct RequiredComponents(BTreeSet<(&'static str, String)>);
 
-impl Required {
+impl RequiredComponents {
     /// Every declared type counts: the Collector refuses an unknown one even if no pipeline uses it.
     pub fn of(files: &ConfigFiles) -> Self {
         let mut budget = Budget::default();

@@ -15,21 +15,22 @@ pub struct Document {
     /// Its tree, or `None` if it is empty or in an unsupported format.
     pub root: Option<Arc<Node>>,
     /// Where a second document begins, which most agents ignore.
-    pub second: Option<Position>,
+    pub second_document: Option<Position>,
 }
 
 /// Parses a file. `number` is the file index recorded in positions.
 pub fn read(format: Format, body: &str, number: u16, budget: &mut Budget) -> Result<Document, ParseError> {
     match format {
         Format::Yaml => {
-            let (yaml::Yaml { root, second, tags: _ }, remaining) = go_yaml::parse(body, |text| {
-                let mut remaining = budget.clone();
-                Ok((yaml::parse(text, number, &mut remaining)?, remaining))
-            })?;
+            let (yaml::Yaml { root, second_document: second, tags: _ }, remaining) =
+                go_yaml::parse(body, |text| {
+                    let mut remaining = budget.clone();
+                    Ok((yaml::parse(text, number, &mut remaining)?, remaining))
+                })?;
             *budget = remaining;
-            Ok(Document { root, second })
+            Ok(Document { root, second_document: second })
         }
-        Format::Json => Ok(Document { root: Some(json::parse(body, number)?), second: None }),
+        Format::Json => Ok(Document { root: Some(json::parse(body, number)?), second_document: None }),
         Format::Other => Ok(Document::default()),
     }
 }

@@ -14,7 +14,7 @@ use redact::{AliasedSecrets, MASK};
 use super::bridge::Contents;
 use super::collector::{has_sections, is_template};
 use super::files::{ConfigFile, ConfigFiles, Format};
-use super::show::{MAX_SHOWN, masked, path_text};
+use super::show::{MAX_DISPLAY_CHARS, masked, path_text};
 use crate::document;
 
 mod report;
@@ -61,15 +61,18 @@ pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Dr
         return None;
     }
     let contents = offered.iter().all(|file| file.name.contains('/')).then(|| Contents::of(offered));
-    if let Some(contents) = contents.filter(|it| it.refusal(true).is_none() && it.refusal(false).is_some()) {
-        return resources(offered, &contents, effective).map(|drifts| sanitize(drifts, offered, effective));
+    if let Some(contents) =
+        contents.filter(|it| it.rejection_reason(true).is_none() && it.rejection_reason(false).is_some())
+    {
+        return resource_drift(offered, &contents, effective)
+            .map(|drifts| sanitize(drifts, offered, effective));
     }
     let mut drifts = Vec::new();
     // With `reports_raw_config` a Collector adds its configuration as written, which shows more.
     let is_raw = effective.keys().eq(["", "raw"]) && offered.iter().all(|file| file.name != "raw");
     let mut compared = effective.clone();
     compared.retain(|name, _| !is_raw || name == "raw");
-    for (expected, actual) in pairs(offered, &compared)? {
+    for (expected, actual) in document_pairs(offered, &compared)? {
         match (expected.as_deref(), actual.as_deref()) {
             (Some(expected), Some(actual)) if expected.is_equivalent(actual) => {}
             (Some(expected), actual) if has_sections(expected) => {
@@ -77,11 +80,11 @@ pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Dr
             }
             (expected, actual) => {
                 Comparison { drifts: &mut drifts, path: Vec::new(), has_defaults: false }
-                    .documents(expected, actual);
+                    .compare_documents(expected, actual);
             }
         }
     }
-    drifts.extend(plain_files(offered, effective));
+    drifts.extend(plain_file_drift(offered, effective));
     Some(sanitize(drifts, offered, effective))
 }
 
@@ -102,7 +105,7 @@ fn sanitize(
 }
 
 /// The drift of an OpAMP Bridge. Only `spec` counts, since the Bridge keeps the metadata of an existing resource.
-fn resources(
+fn resource_drift(
     offered: &ConfigFiles,
     contents: &Contents,
     effective: &BTreeMap<String, AgentConfigFile>,
@@ -120,13 +123,16 @@ fn resources(
             (spec(file.body.as_bytes())?, actual.map_or(Some(None), |actual| spec(&actual.body))?);
         let path = vec![file.name.as_str(), "spec"];
         Comparison { drifts: &mut drifts, path, has_defaults: true }
-            .documents(expected.as_deref(), actual.as_deref());
+            .compare_documents(expected.as_deref(), actual.as_deref());
     }
     Some(drifts)
 }
 
 /// Pairs the offered and effective documents of the structured files.
-fn pairs(offered: &ConfigFiles, effective: &BTreeMap<String, AgentConfigFile>) -> Option<Vec<(Root, Root)>> {
+fn document_pairs(
+    offered: &ConfigFiles,
+    effective: &BTreeMap<String, AgentConfigFile>,
+) -> Option<Vec<(Root, Root)>> {
     let structured: Vec<_> = offered.in_merge_order().filter(|file| file.format() != Format::Other).collect();
     let (mut expected, mut actual) = (Budget::default(), Budget::default());
     if structured.iter().all(|file| effective.contains_key(&file.name)) {
@@ -170,7 +176,7 @@ fn is_other(name: &str, file: &AgentConfigFile) -> bool {
 }
 
 /// Compares files in other formats byte for byte. A missing file is drift only if the agent reports files by name.
-fn plain_files<'a>(
+fn plain_file_drift<'a>(
     offered: &'a ConfigFiles,
     effective: &'a BTreeMap<String, AgentConfigFile>,
 ) -> impl Iterator<Item = Drift> + 'a {
@@ -181,7 +187,7 @@ fn plain_files<'a>(
             None if !reports_by_name => return None,
             actual => actual.map(|actual| format!("{} bytes", actual.body.len())),
         };
-        let path = file.name.chars().take(MAX_SHOWN).collect();
+        let path = file.name.chars().take(MAX_DISPLAY_CHARS).collect();
         Some(Drift { path, offered: format!("{} bytes", file.body.len()), effective: actual })
     })
 }
@@ -194,15 +200,15 @@ struct Comparison<'a, 'd> {
 }
 
 impl<'a> Comparison<'a, '_> {
-    fn documents(&mut self, offered: Option<&'a Node>, effective: Option<&'a Node>) {
+    fn compare_documents(&mut self, offered: Option<&'a Node>, effective: Option<&'a Node>) {
         match (offered, effective) {
-            (Some(offered), Some(effective)) => self.nodes(offered, effective),
+            (Some(offered), Some(effective)) => self.compare_nodes(offered, effective),
             (Some(offered), None) => self.record(offered, None),
             (None, _) => {}
         }
     }
 
-    fn nodes(&mut self, offered: &'a Node, effective: &'a Node) {
+    fn compare_nodes(&mut self, offered: &'a Node, effective: &'a Node) {
         let is_default = self.has_defaults && offered.is_null_or_empty();
         if self.drifts.len() >= MAX_DRIFTS || is_default || nodes_match(&self.path, offered, effective) {
             return;
@@ -214,7 +220,7 @@ impl<'a> Comparison<'a, '_> {
         for entry in expected {
             self.path.push(&entry.key);
             match actual.get(entry.key.as_str()) {
-                Some(found) => self.nodes(&entry.value, &found.value),
+                Some(found) => self.compare_nodes(&entry.value, &found.value),
                 None if self.is_omitted(&entry.value) => {}
                 None => self.record(&entry.value, None),
             }

@@ -9,7 +9,7 @@ pub const MAX_FILES: usize = 64;
 /// Maximum total size of all names and bodies, in bytes.
 pub const MAX_BYTES: usize = 1 << 20;
 /// Maximum length of a file name, in bytes.
-pub const MAX_NAME: usize = 255;
+pub const MAX_NAME_LEN: usize = 255;
 /// Maximum length of a content type, in bytes.
 pub const MAX_CONTENT_TYPE: usize = 127;
 
@@ -195,7 +195,7 @@ impl<'a> IntoIterator for &'a ConfigFiles {
 
 /// Agents write these files under their own directory, so no name may escape it on any platform.
 fn check_name(name: &str) -> Result<(), InvalidFiles> {
-    let rule = if name.len() > MAX_NAME {
+    let rule = if name.len() > MAX_NAME_LEN {
         "it is longer than 255 bytes"
     } else if name.chars().any(char::is_control) {
         "it has a control character"

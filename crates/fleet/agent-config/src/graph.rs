@@ -1,4 +1,4 @@
-//! A Collector's pipelines as a graph, and what one configuration changes in it compared with another.
+//! A Collector's pipelines as a graph, annotated with the changes between two configurations.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::{ConfigFiles, document, drift};
 /// Maximum number of pipelines in a graph, and of components in one pipeline list.
 pub const MAX_ITEMS: usize = 200;
 /// Longer names are truncated.
-const MAX_NAME: usize = 256;
+const MAX_NAME_LEN: usize = 256;
 
 /// A component in a pipeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct Component {
     pub id: String,
     pub area: Area,
     /// How the revision changes it.
-    pub mark: Option<ChangeKind>,
+    pub change: Option<ChangeKind>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,16 +34,19 @@ pub struct Pipeline {
     /// The Kubernetes resource that contains it, as `NAMESPACE/NAME`.
     pub resource: Option<String>,
     /// How the revision changes it.
-    pub mark: Option<ChangeKind>,
+    pub change: Option<ChangeKind>,
     /// Its receivers, processors and exporters.
     pub lists: [Vec<Component>; 3],
 }
 
-/// The graph of a revision, marked with its changes if `before` is given.
-pub fn of_revision(files: &ConfigFiles, before: Option<&ConfigFiles>) -> Vec<Pipeline> {
-    let resources = resource::of_revision(files);
+/// Returns the graph of a revision, annotated with its changes if `before` is given.
+pub fn from_revision(files: &ConfigFiles, before: Option<&ConfigFiles>) -> Vec<Pipeline> {
+    let resources = resource::from_revision(files);
     if !resources.is_empty() {
-        return of_resources(&resources, before.map(resource::of_revision).as_ref().unwrap_or(&resources));
+        return from_resources(
+            &resources,
+            before.map(resource::from_revision).as_ref().unwrap_or(&resources),
+        );
     }
     let tree = |files: &ConfigFiles| {
         let mut budget = Budget::default();
@@ -58,10 +61,10 @@ pub fn of_revision(files: &ConfigFiles, before: Option<&ConfigFiles>) -> Vec<Pip
 }
 
 /// The graph of an agent's effective configuration.
-pub fn of_effective(config: &AgentConfigMap) -> Vec<Pipeline> {
-    let resources = resource::of_effective(&config.config_map);
+pub fn from_effective(config: &AgentConfigMap) -> Vec<Pipeline> {
+    let resources = resource::from_effective(&config.config_map);
     if !resources.is_empty() {
-        return of_resources(&resources, &resources);
+        return from_resources(&resources, &resources);
     }
     let mut budget = Budget::default();
     let files = config.config_map.iter().filter(|(name, _)| *name != "raw" || config.config_map.len() == 1);
@@ -73,14 +76,14 @@ pub fn of_effective(config: &AgentConfigMap) -> Vec<Pipeline> {
 
 /// Returns the graphs of a Bridge's resources. A resource that the new revision omits is kept, so it is not marked as
 /// removed.
-fn of_resources(new: &BTreeMap<&str, Arc<Node>>, old: &BTreeMap<&str, Arc<Node>>) -> Vec<Pipeline> {
-    let one = |name: &&str| {
+fn from_resources(new: &BTreeMap<&str, Arc<Node>>, old: &BTreeMap<&str, Arc<Node>>) -> Vec<Pipeline> {
+    let resource_graph = |name: &&str| {
         let [current, before] = [new, old].map(|side| resource::config(side.get(name)?));
-        let resource = Some(name.chars().take(MAX_NAME).collect::<String>());
+        let resource = Some(name.chars().take(MAX_NAME_LEN).collect::<String>());
         let pipelines = graph(&Side::of(current.as_deref()), &Side::of(before.as_deref()));
         pipelines.into_iter().map(move |pipeline| Pipeline { resource: resource.clone(), ..pipeline })
     };
-    new.keys().flat_map(one).take(MAX_ITEMS).collect()
+    new.keys().flat_map(resource_graph).take(MAX_ITEMS).collect()
 }
 
 /// One side of a comparison.
@@ -130,13 +133,18 @@ fn graph(new: &Side<'_>, old: &Side<'_>) -> Vec<Pipeline> {
                 .chain(dropped.map(|id| component(id, old.area(list, id), Some(ChangeKind::Removed))))
                 .collect::<Vec<_>>()
         });
-        let mark = match sides {
+        let change = match sides {
             [None, _] => Some(ChangeKind::Removed),
             [_, None] => Some(ChangeKind::Added),
-            _ => (reordered || lists.iter().flatten().any(|one| one.mark.is_some()))
+            _ => (reordered || lists.iter().flatten().any(|one| one.change.is_some()))
                 .then_some(ChangeKind::Changed),
         };
-        Pipeline { name: entry.key.trim().chars().take(MAX_NAME).collect(), resource: None, mark, lists }
+        Pipeline {
+            name: entry.key.trim().chars().take(MAX_NAME_LEN).collect(),
+            resource: None,
+            change,
+            lists,
+        }
     };
     new.pipelines.iter().chain(removed).take(MAX_ITEMS).map(pipeline).collect()
 }
@@ -146,8 +154,8 @@ fn ids(pipeline: Option<&Entry>, list: Area) -> Vec<&str> {
     collector::ids(list).map(|(id, _)| id).take(MAX_ITEMS).collect()
 }
 
-fn component(id: &str, area: Area, mark: Option<ChangeKind>) -> Component {
-    Component { id: id.chars().take(MAX_NAME).collect(), area, mark }
+fn component(id: &str, area: Area, change: Option<ChangeKind>) -> Component {
+    Component { id: id.chars().take(MAX_NAME_LEN).collect(), area, change }
 }
 
 #[cfg(test)]
@@ -171,11 +179,11 @@ service:
         let mark =
             |mark: Option<ChangeKind>| mark.map_or_else(String::new, |mark| format!("({})", mark.as_str()));
         let line = |pipeline: &Pipeline| {
-            let node = |one: &Component| format!(" {}:{}{}", one.area, one.id, mark(one.mark));
+            let node = |one: &Component| format!(" {}:{}{}", one.area, one.id, mark(one.change));
             let nodes: String = pipeline.lists.iter().flatten().map(node).collect();
-            format!("{}{}{nodes}", pipeline.name, mark(pipeline.mark))
+            format!("{}{}{nodes}", pipeline.name, mark(pipeline.change))
         };
-        of_revision(&files(after), before.map(files).as_ref()).iter().map(line).collect()
+        from_revision(&files(after), before.map(files).as_ref()).iter().map(line).collect()
     }
 
     #[test]

@@ -37,14 +37,14 @@ pub struct Conflict {
     pub winner: usize,
 }
 
-/// The parts as one configuration.
+/// The result of composing the parts into one configuration.
 #[derive(Debug, Clone, Default)]
 pub struct Composed {
-    /// `None` if they only set values.
+    /// The composed files; `None` if the parts only set values.
     pub files: Option<ConfigFiles>,
-    /// The values that they set.
+    /// The values that the parts set.
     pub values: Values,
-    /// What later parts override.
+    /// Settings and files that a later part overrides.
     pub conflicts: Vec<Conflict>,
 }
 
@@ -63,7 +63,7 @@ impl Values {
         let root = yaml::parse(file.body.as_bytes()).map_err(|message| problem(0, &message))?;
         for section in root.iter().flat_map(|root| root.entries()) {
             let is_map = section.value.is_null_or_empty() || !section.value.entries().is_empty();
-            let (to, is_secret) = match section.key.as_str() {
+            let (target, is_secret) = match section.key.as_str() {
                 "variables" if is_map => (&mut values.variables, false),
                 "secrets" if is_map => (&mut values.secrets, true),
                 _ => {
@@ -73,14 +73,16 @@ impl Values {
                     ));
                 }
             };
-            for Entry { key, position: place, value } in section.value.entries() {
+            for Entry { key, position, value } in section.value.entries() {
                 let value = match value.text() {
                     Some(name) if is_secret && is_name(key) && is_name(name) => name,
-                    _ if is_secret => return Err(problem(place.line, "expected two secret names: OLD: NEW")),
+                    _ if is_secret => {
+                        return Err(problem(position.line, "expected two secret names: OLD: NEW"));
+                    }
                     Some(text) if template::is_key(key) && !text.contains("${") => text,
-                    _ => return Err(problem(place.line, "expected KEY: VALUE, without references")),
+                    _ => return Err(problem(position.line, "expected KEY: VALUE, without references")),
                 };
-                to.insert(key.clone(), value.to_owned());
+                target.insert(key.clone(), value.to_owned());
             }
         }
         Ok(values)
@@ -159,7 +161,7 @@ fn set<T: PartialEq>(
 
 fn merge_roots(roots: impl Iterator<Item = Arc<Node>>, conflicts: &mut Vec<Conflict>) -> Option<Arc<Node>> {
     roots.filter_map(|root| document::merge([root])).reduce(|earlier, later| {
-        let later = without_blanks(&later, &earlier);
+        let later = without_null_keys(&later, &earlier);
         let (root, overwrites) = merge([earlier.clone(), later]);
         for overwrite in overwrites.into_iter().filter(|it| it.loser.file != it.winner.file) {
             let (loser, winner) = (overwrite.loser.file.into(), overwrite.winner.file.into());
@@ -170,11 +172,11 @@ fn merge_roots(roots: impl Iterator<Item = Arc<Node>>, conflicts: &mut Vec<Confl
 }
 
 /// Drops null keys that `earlier` also has. A bare `processors:` must not remove another team's processors.
-fn without_blanks(later: &Arc<Node>, earlier: &Node) -> Arc<Node> {
+fn without_null_keys(later: &Arc<Node>, earlier: &Node) -> Arc<Node> {
     let Value::Map(entries) = &later.value else { return later.clone() };
     let kept = entries.iter().filter_map(|entry| match (earlier.get(&entry.key), &entry.value.value) {
         (Some(_), Value::Scalar(scalar)) if scalar.resolve() == ResolvedScalar::Null => None,
-        (Some(old), _) => Some(Entry { value: without_blanks(&entry.value, old), ..entry.clone() }),
+        (Some(old), _) => Some(Entry { value: without_null_keys(&entry.value, old), ..entry.clone() }),
         (None, _) => Some(entry.clone()),
     });
     Arc::new(Node::new(later.position, Value::Map(kept.collect())))

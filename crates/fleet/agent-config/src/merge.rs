@@ -26,11 +26,11 @@ pub(super) fn merge(roots: impl IntoIterator<Item = Arc<Node>>) -> (Option<Arc<N
     let mut overwrites = Vec::new();
     let is_null = |root: &Node| root.text().is_some() && root.is_null_or_empty();
     let roots = roots.into_iter().filter(|root| !is_null(root)).map(expand_paths);
-    let root = roots.reduce(|earlier, later| join(&mut Vec::new(), &earlier, &later, &mut overwrites));
+    let root = roots.reduce(|earlier, later| merge_nodes(&mut Vec::new(), &earlier, &later, &mut overwrites));
     (root, overwrites)
 }
 
-fn join<'a>(
+fn merge_nodes<'a>(
     path: &mut Vec<&'a str>,
     earlier: &'a Arc<Node>,
     later: &Arc<Node>,
@@ -49,9 +49,10 @@ fn join<'a>(
             for entry in old {
                 path.push(&entry.key);
                 entries.push(match added.remove(entry.key.as_str()) {
-                    Some(new) => {
-                        Entry { value: join(path, &entry.value, &new.value, overwrites), ..new.clone() }
-                    }
+                    Some(new) => Entry {
+                        value: merge_nodes(path, &entry.value, &new.value, overwrites),
+                        ..new.clone()
+                    },
                     None => entry.clone(),
                 });
                 path.pop();
@@ -91,7 +92,7 @@ fn keyed(map: &Node) -> impl Iterator<Item = Keyed<'_>> {
 }
 
 /// Groups entries by the first segment of their keys. `None`: the result would be too deep or too large.
-fn nest(place: Position, entries: Vec<Keyed<'_>>, depth: usize, budget: &mut usize) -> Option<Arc<Node>> {
+fn nest(position: Position, entries: Vec<Keyed<'_>>, depth: usize, budget: &mut usize) -> Option<Arc<Node>> {
     if depth > MAX_DEPTH {
         return None;
     }
@@ -117,5 +118,5 @@ fn nest(place: Position, entries: Vec<Keyed<'_>>, depth: usize, budget: &mut usi
         };
         nested.push(Entry { key: head.to_owned(), position: first.position, value });
     }
-    Some(Arc::new(Node::new(place, Value::Map(nested))))
+    Some(Arc::new(Node::new(position, Value::Map(nested))))
 }

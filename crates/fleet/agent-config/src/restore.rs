@@ -12,7 +12,7 @@ use crate::bridge::Files;
 use crate::collector::{has_defaults, pipelines};
 use crate::{ConfigFile, ConfigFiles, yaml};
 
-/// One file that adds nothing, so that a supervisor runs its local files alone.
+/// Returns one empty file, so that a supervisor runs only its local files.
 pub fn local_only() -> Option<ConfigFiles> {
     ConfigFiles::try_new([ConfigFile::new("", None, "{}\n")]).ok()
 }

@@ -21,7 +21,7 @@ use crate::files::MAX_BYTES;
 use crate::{ConfigFile, ConfigFiles, Format, Problem, document};
 
 /// Maximum size of a secret value, in bytes.
-pub const MAX_VALUE: usize = 64 << 10;
+pub const MAX_VALUE_BYTES: usize = 64 << 10;
 
 /// The names of the secrets that `files` reference, up to the first malformed reference.
 pub fn references(files: &ConfigFiles) -> BTreeSet<String> {
@@ -48,7 +48,7 @@ pub fn render<'v>(
 }
 
 /// A byte offset and an error message.
-type Located = (usize, String);
+type OffsetError = (usize, String);
 
 struct Renderer<'l, 'v> {
     lookup: &'l mut dyn FnMut(&str) -> Option<&'v str>,
@@ -64,18 +64,18 @@ fn invalid_reference() -> String {
 
 impl Renderer<'_, '_> {
     /// The offsets in `text` at which a reference may start.
-    fn starts<'t>(&self, text: &'t str) -> impl Iterator<Item = usize> + use<'t> {
+    fn reference_offsets<'t>(&self, text: &'t str) -> impl Iterator<Item = usize> + use<'t> {
         let with_variables = self.placeholders.is_some();
         let is_start =
-            move |rest: &str| rest.starts_with(PREFIX) || (with_variables && Reference::starts(rest));
+            move |rest: &str| rest.starts_with(PREFIX) || (with_variables && Reference::starts_at(rest));
         text.match_indices("${").map(|(at, _)| at).filter(move |at| is_start(&text[*at..]))
     }
 
     fn render_file(&mut self, file: &ConfigFile) -> Result<String, Problem> {
-        if self.starts(&file.body).next().is_none() {
+        if self.reference_offsets(&file.body).next().is_none() {
             return Ok(file.body.clone());
         }
-        self.file(file).map_err(|(offset, message)| {
+        self.render_body(file).map_err(|(offset, message)| {
             let before = &file.body[..offset];
             let number = |count: usize| u32::try_from(count + 1).unwrap_or(u32::MAX);
             let line = number(before.matches('\n').count());
@@ -84,7 +84,7 @@ impl Renderer<'_, '_> {
         })
     }
 
-    fn file(&mut self, file: &ConfigFile) -> Result<String, Located> {
+    fn render_body(&mut self, file: &ConfigFile) -> Result<String, OffsetError> {
         let (body, format) = (file.body.as_str(), file.format());
         // The supervisor parses every file as YAML, whatever its content type.
         let parse_as = if format == Format::Other { Format::Yaml } else { format };
@@ -95,20 +95,20 @@ impl Renderer<'_, '_> {
         if format == Format::Other && !is_collector {
             let is_whole = leading_reference(body).is_some_and(|(_, length)| length == body.trim_end().len());
             let encode = |value: &str| (is_whole || !value.contains(['\n', '\r'])).then(|| value.into());
-            return self.fill(body, Syntax::Text, encode);
+            return self.substitute(body, Syntax::Text, encode);
         }
-        let has_reference = |key: &str| self.starts(key).next().is_some();
+        let has_reference = |key: &str| self.reference_offsets(key).next().is_some();
         if let Some(key) = root.as_deref().and_then(|root| find_key(root, &has_reference)) {
-            let message = format!("{} cannot be part of a key; use it in a value", noun(key));
+            let message = format!("{} cannot be part of a key; use it in a value", reference_kind(key));
             return Err((body.find(key).unwrap_or(0), message));
         }
         let syntax = if is_collector { Syntax::Collector } else { Syntax::Structured };
         // The Collector expands `${…}` in every string and reads `$$` as `$`.
         let literal = |value: &str| if is_collector { value.replace('$', "$$") } else { value.to_owned() };
         if format == Format::Json {
-            return self.fill(body, syntax, |value| Some(scalars::escape(&literal(value))));
+            return self.substitute(body, syntax, |value| Some(scalars::escape(&literal(value))));
         }
-        let first = self.starts(body).next().unwrap_or(0);
+        let first = self.reference_offsets(body).next().unwrap_or(0);
         let unsupported = || {
             let kind = if body[first..].starts_with(PREFIX) { "secret" } else { "variable" };
             (
@@ -118,10 +118,14 @@ impl Renderer<'_, '_> {
         };
         let mut all = scalars::parse(body).ok_or_else(unsupported)?;
         for scalar in &mut all {
-            let filled = self.fill(&scalar.text, syntax, |value| Some(literal(value)));
+            let filled = self.substitute(&scalar.text, syntax, |value| Some(literal(value)));
             let filled = filled.map_err(|(at, message)| {
-                let index = self.starts(&scalar.text[..at]).count();
-                (scalar.span.start + self.starts(&body[scalar.span.start..]).nth(index).unwrap_or(0), message)
+                let index = self.reference_offsets(&scalar.text[..at]).count();
+                (
+                    scalar.span.start
+                        + self.reference_offsets(&body[scalar.span.start..]).nth(index).unwrap_or(0),
+                    message,
+                )
             })?;
             scalar.set(filled);
         }
@@ -129,29 +133,29 @@ impl Renderer<'_, '_> {
     }
 
     /// Replaces the references in `text`. `encode` returns `None` for a value whose line breaks it cannot represent.
-    fn fill(
+    fn substitute(
         &mut self,
         text: &str,
         syntax: Syntax,
         encode: impl Fn(&str) -> Option<String>,
-    ) -> Result<String, Located> {
-        let (mut out, mut done) = (String::new(), 0);
-        for at in self.starts(text) {
+    ) -> Result<String, OffsetError> {
+        let (mut out, mut copied_to) = (String::new(), 0);
+        for at in self.reference_offsets(text) {
             // A variable in a secret's name is part of that reference.
-            let Some(before) = text.get(done..at) else { continue };
+            let Some(before) = text.get(copied_to..at) else { continue };
             if before.bytes().rev().take_while(|byte| *byte == b'$').count() % 2 == 1 {
                 continue;
             }
             let (reference, length) = Reference::parse(&text[at..]).map_err(|message| (at, message))?;
             if before.rsplit_once("${").is_some_and(|(_, open)| !open.contains(['}', '"', '\n'])) {
-                let kind = noun(&text[at..at + length]);
+                let kind = reference_kind(&text[at..at + length]);
                 return Err((at, format!("{kind} cannot be nested in another ${{…}}; move it out")));
             }
             if let Some(placeholders) = &mut self.placeholders {
                 placeholders.push(Placeholder { reference, syntax, is_whole: false });
                 out.push_str(before);
-                out.push(template::MARK);
-                done = at + length;
+                out.push(template::MARKER);
+                copied_to = at + length;
                 continue;
             }
             let Reference::Secret(name) = &reference else { return Err((at, invalid_reference())) };
@@ -165,9 +169,9 @@ impl Renderer<'_, '_> {
                 (at, format!("the configuration exceeds {MAX_BYTES} bytes with its secrets filled in"))
             })?;
             out.extend([before, &value]);
-            done = at + length;
+            copied_to = at + length;
         }
-        Ok(out + &text[done..])
+        Ok(out + &text[copied_to..])
     }
 }
 
@@ -187,7 +191,7 @@ pub(crate) fn has_collector_section(root: &Node) -> bool {
     })
 }
 
-fn noun(reference: &str) -> &'static str {
+fn reference_kind(reference: &str) -> &'static str {
     if reference.contains(PREFIX) { "a secret reference" } else { "a variable" }
 }
 

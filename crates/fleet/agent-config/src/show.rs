@@ -6,22 +6,22 @@ use redact::names::{Secrecy, holds_headers, is_harmless_header, secrecy, secrecy
 use redact::{MASK, redact};
 
 /// Maximum length of a displayed value, in characters.
-pub const MAX_SHOWN: usize = 300;
+pub const MAX_DISPLAY_CHARS: usize = 300;
 /// Maximum bytes of a value that are formatted before masking and truncation. A secret that starts later is not shown
 /// at all.
-const MAX_WRITTEN: usize = 16 << 10;
+const MAX_FORMATTED_BYTES: usize = 16 << 10;
 
 /// Formats a value with its secrets masked. `path` lists all keys that lead to it.
 pub fn masked(path: &[&str], node: &Node) -> String {
-    let Some((key, above)) = path.split_last() else { return truncate(&redact(&flow(node)).text) };
+    let Some((key, ancestors)) = path.split_last() else { return truncate(&redact(&flow(node)).text) };
     let is_scalar = matches!(node.value, Value::Scalar(_));
-    let is_secret = above.iter().any(|key| secrecy(key) == Secrecy::All)
-        || match secrecy_under(above.last().unwrap_or(&""), key) {
+    let is_secret = ancestors.iter().any(|key| secrecy(key) == Secrecy::All)
+        || match secrecy_under(ancestors.last().unwrap_or(&""), key) {
             Secrecy::All => true,
             Secrecy::Scalar => is_scalar,
             Secrecy::None => false,
         }
-        || above.last().is_some_and(|above| holds_headers(above) && !is_harmless_header(key));
+        || ancestors.last().is_some_and(|ancestors| holds_headers(ancestors) && !is_harmless_header(key));
     if is_secret && !node.is_null_or_empty() {
         return MASK.to_owned();
     }
@@ -39,15 +39,15 @@ pub fn path_text(path: &[&str]) -> String {
             text.push('.');
         }
         if key.is_empty() || key.contains(|c: char| c == '.' || c.is_control() || c.is_whitespace()) {
-            text.push_str(&quoted(&key.chars().take(MAX_SHOWN).collect::<String>()));
+            text.push_str(&quoted(&key.chars().take(MAX_DISPLAY_CHARS).collect::<String>()));
         } else {
-            text.extend(key.chars().take(MAX_SHOWN));
+            text.extend(key.chars().take(MAX_DISPLAY_CHARS));
         }
     }
     text
 }
 
-/// Formats a value in YAML flow style, stopping after `MAX_WRITTEN` bytes.
+/// Formats a value in YAML flow style, stopping after `MAX_FORMATTED_BYTES`.
 fn flow(node: &Node) -> String {
     let mut text = String::new();
     write(node, &mut text);
@@ -55,7 +55,7 @@ fn flow(node: &Node) -> String {
 }
 
 fn write(node: &Node, out: &mut String) {
-    if out.len() > MAX_WRITTEN {
+    if out.len() > MAX_FORMATTED_BYTES {
         return;
     }
     match &node.value {
@@ -63,7 +63,7 @@ fn write(node: &Node, out: &mut String) {
         Value::List(items) => {
             out.push('[');
             for (index, item) in items.iter().enumerate() {
-                if out.len() > MAX_WRITTEN {
+                if out.len() > MAX_FORMATTED_BYTES {
                     break;
                 }
                 out.push_str(if index > 0 { ", " } else { "" });
@@ -74,7 +74,7 @@ fn write(node: &Node, out: &mut String) {
         Value::Map(entries) => {
             out.push('{');
             for (index, entry) in entries.iter().enumerate() {
-                if out.len() > MAX_WRITTEN {
+                if out.len() > MAX_FORMATTED_BYTES {
                     break;
                 }
                 out.push_str(if index > 0 { ", " } else { "" });
@@ -89,17 +89,17 @@ fn write(node: &Node, out: &mut String) {
 
 /// A multi-line string may be an embedded configuration, whose secrets can only be found line by line.
 fn scalar_text(scalar: &Scalar) -> String {
-    let text: &str = &scalar.text[..scalar.text.floor_char_boundary(MAX_WRITTEN)];
+    let text: &str = &scalar.text[..scalar.text.floor_char_boundary(MAX_FORMATTED_BYTES)];
     if text.contains('\n') {
         return quoted(&redact(text).text);
     }
-    let unquoted = Scalar { text: text.to_owned(), is_text: false };
-    let needs_quotes = scalar.is_text && !matches!(unquoted.resolve(), ResolvedScalar::Text(_));
+    let unquoted = Scalar { text: text.to_owned(), is_string: false };
+    let needs_quotes = scalar.is_string && !matches!(unquoted.resolve(), ResolvedScalar::Text(_));
     if needs_quotes || !is_plain(text) { quoted(text) } else { text.to_owned() }
 }
 
 fn key_text(key: &str) -> String {
-    let key = &key[..key.floor_char_boundary(MAX_WRITTEN)];
+    let key = &key[..key.floor_char_boundary(MAX_FORMATTED_BYTES)];
     if key.is_empty() || !is_plain(key) { quoted(key) } else { key.to_owned() }
 }
 
@@ -129,9 +129,9 @@ fn quoted(text: &str) -> String {
     out
 }
 
-/// Truncates to `MAX_SHOWN` characters.
+/// Truncates to `MAX_DISPLAY_CHARS` characters.
 fn truncate(text: &str) -> String {
-    match text.char_indices().nth(MAX_SHOWN) {
+    match text.char_indices().nth(MAX_DISPLAY_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
     }

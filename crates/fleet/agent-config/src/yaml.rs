@@ -10,7 +10,7 @@ use model::document::yaml::Budget;
 use crate::{Format, document};
 
 /// Largest printed document. Aliases can multiply a small file.
-const MAX_PRINTED: usize = 16 << 20;
+const MAX_PRINTED_BYTES: usize = 16 << 20;
 
 /// Parses a YAML or JSON map. `None` for an empty document.
 pub fn parse(bytes: &[u8]) -> Result<Option<Arc<Node>>, String> {
@@ -29,12 +29,12 @@ fn node(value: Value) -> Arc<Node> {
 
 /// A string that the Collector takes literally.
 pub fn literal(text: &str) -> Arc<Node> {
-    node(Value::Scalar(Scalar { text: text.replace('$', "$$"), is_text: true }))
+    node(Value::Scalar(Scalar { text: text.replace('$', "$$"), is_string: true }))
 }
 
 /// A number, a boolean, or a string in which the Collector expands `${…}`.
 pub fn plain(text: impl ToString) -> Arc<Node> {
-    node(Value::Scalar(Scalar { text: text.to_string(), is_text: false }))
+    node(Value::Scalar(Scalar { text: text.to_string(), is_string: false }))
 }
 
 pub fn list(items: impl IntoIterator<Item = Arc<Node>>) -> Arc<Node> {
@@ -71,8 +71,8 @@ pub fn print(root: &Node) -> Result<String, String> {
 }
 
 fn write_node(text: &mut String, node: &Node, indent: usize) -> Result<(), String> {
-    if text.len() > MAX_PRINTED {
-        return Err(format!("the merged configuration exceeds {} MiB", MAX_PRINTED >> 20));
+    if text.len() > MAX_PRINTED_BYTES {
+        return Err(format!("the merged configuration exceeds {} MiB", MAX_PRINTED_BYTES >> 20));
     }
     match &node.value {
         Value::Scalar(scalar) if scalar.resolve() == ResolvedScalar::Null => text.push_str(" null"),
@@ -93,7 +93,7 @@ fn write_node(text: &mut String, node: &Node, indent: usize) -> Result<(), Strin
             entries.sort_by_key(|entry| &entry.key);
             for entry in entries {
                 let _ = write!(text, "\n{:indent$}", "");
-                write_scalar(text, &Scalar { text: entry.key.clone(), is_text: true });
+                write_scalar(text, &Scalar { text: entry.key.clone(), is_string: true });
                 text.push(':');
                 write_node(text, &entry.value, indent + 2)?;
             }
@@ -103,7 +103,7 @@ fn write_node(text: &mut String, node: &Node, indent: usize) -> Result<(), Strin
 }
 
 fn write_scalar(text: &mut String, scalar: &Scalar) {
-    let unquoted = Scalar { text: scalar.text.clone(), is_text: false };
+    let unquoted = Scalar { text: scalar.text.clone(), is_string: false };
     let is_string = matches!(unquoted.resolve(), ResolvedScalar::Text(_));
     let is_word = scalar.text.chars().all(|c| c.is_ascii_alphanumeric() || "_./+-".contains(c));
     let is_name = is_word && is_string && scalar.text.starts_with(|c: char| c.is_ascii_alphabetic());
@@ -114,7 +114,7 @@ fn write_scalar(text: &mut String, scalar: &Scalar) {
             .text
             .contains(|c: char| c.is_ascii_alphabetic() && !"abcdefotxz".contains(c.to_ascii_lowercase()));
     let has_alphanumeric = scalar.text.contains(|c: char| c.is_ascii_alphanumeric());
-    let keeps_type = !scalar.is_text && is_word && has_alphanumeric && !has_unit;
+    let keeps_type = !scalar.is_string && is_word && has_alphanumeric && !has_unit;
     if is_name || keeps_type {
         return text.push_str(&scalar.text);
     }

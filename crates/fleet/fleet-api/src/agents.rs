@@ -94,7 +94,7 @@ impl AgentQuery {
     pub fn to_query_string(&self) -> String {
         let Self { selector, q, state, health, config_state, config, replaced, sort, limit, cursor } = self;
         let text = |name: &'static str, value: &Option<String>| {
-            value.as_ref().map(|value| format!("{name}={}", api_base::client::path_part(value)))
+            value.as_ref().map(|value| format!("{name}={}", api_base::client::percent_encode(value)))
         };
         let parts = [
             text("selector", selector),

@@ -86,7 +86,7 @@ pub struct Assignment {
     #[serde(default)]
     #[schema(value_type = states::AssignmentKind, required)]
     pub kind: String,
-    /// Whether the configuration is added to what its agents otherwise get.
+    /// Whether the configuration is a layer, merged into each agent's base configuration.
     #[serde(default)]
     #[schema(required)]
     pub layer: bool,
@@ -106,7 +106,7 @@ pub struct Assignment {
     #[serde(default)]
     #[schema(required)]
     pub stage: RolloutStage,
-    /// What its gates have covered; absent if that was not recorded.
+    /// Gate coverage of the rollout; absent if it was not recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gates: Option<GateCoverage>,
 }
@@ -354,7 +354,7 @@ pub struct Preview {
     pub gates: Option<GateCoverage>,
 }
 
-/// What would happen to one agent.
+/// The previewed outcome for one agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewAgent {
     /// The agent's instance_uid.

@@ -6,15 +6,15 @@ use utoipa::ToSchema;
 use crate::states;
 
 /// The largest payload of a custom message, in bytes.
-pub const MAX_CUSTOM_DATA: usize = 256 * 1024;
+pub const MAX_CUSTOM_DATA_BYTES: usize = 256 * 1024;
 
 /// Body of `POST /restarts`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewAgentRestart {
-    /// These agents, by instance_uid. Excludes `selector`.
+    /// Agents by instance_uid. Conflicts with `selector`.
     pub agents: Option<Vec<String>>,
-    /// The agents that match; empty: every agent. Excludes `agents`.
+    /// Agent selector; empty matches every agent. Conflicts with `agents`.
     pub selector: Option<String>,
     /// Time allowed for agents to reconnect: 1 to 3600 seconds. Default: 120.
     pub timeout_seconds: Option<u64>,

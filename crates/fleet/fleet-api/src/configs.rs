@@ -82,7 +82,7 @@ pub struct File {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewFile {
-    /// Its name: at most 255 bytes, relative, without `..`. Empty only when there is no other file.
+    /// File name: at most 255 bytes, relative, without `..`. At most one file may have an empty name.
     #[serde(default)]
     pub name: String,
     /// MIME type. Default: inferred from the name.

@@ -20,7 +20,7 @@ pub struct RenderedConfig {
     pub variables: Vec<RenderedVariable>,
     /// The settings that one part overrides in another.
     pub conflicts: Vec<String>,
-    /// Why the agent is offered nothing new.
+    /// Why a new configuration is withheld from the agent.
     #[schema(required)]
     pub withheld: Option<String>,
 }

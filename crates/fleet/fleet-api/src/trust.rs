@@ -160,9 +160,9 @@ pub struct TrustDecision {
     /// `approve`, `reject`, `revoke`, `reset` or `rotate`.
     #[schema(value_type = states::TrustAction)]
     pub action: String,
-    /// These agents, by instance_uid. Excludes `selector`.
+    /// Agents by instance_uid. Conflicts with `selector`.
     pub agents: Option<Vec<String>>,
-    /// The agents that match; empty: every agent. Excludes `agents`.
+    /// Agent selector; empty matches every agent. Conflicts with `agents`.
     pub selector: Option<String>,
     /// Act only on an agent whose waiting CSR has this fingerprint.
     pub csr_fingerprint: Option<String>,

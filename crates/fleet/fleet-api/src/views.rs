@@ -35,7 +35,7 @@ pub struct NewView {
     pub query: ViewQuery,
 }
 
-/// The part of [`crate::agents::AgentQuery`] that a view keeps.
+/// The fields of `AgentQuery` that a view stores.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ViewQuery {

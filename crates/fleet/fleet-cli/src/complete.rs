@@ -2,7 +2,7 @@
 
 use api_base::ClientError;
 use clap_complete::ArgValueCompleter;
-use cli_base::complete::{Candidate, MAX_CANDIDATES, from_server, named};
+use cli_base::complete::{Candidate, MAX_CANDIDATES, candidates, from_server};
 use fleet_api::Client;
 use fleet_api::agents::AgentQuery;
 use fleet_api::assignments::AssignmentQuery;
@@ -47,16 +47,16 @@ async fn fetch_candidates(client: &Client, noun: Noun, typed: &str) -> Result<Ve
         }
         Noun::Config => {
             let query = ConfigQuery { limit: Some(MAX_CANDIDATES), ..ConfigQuery::default() };
-            named(client.configs(&query).await?.items, |it| (it.name, it.description))
+            candidates(client.configs(&query).await?.items, |it| (it.name, it.description))
         }
-        Noun::ConfigSecret => {
-            named(client.config_secrets().await?.items, |it| (it.name, format!("version {}", it.version)))
-        }
-        Noun::Connection => named(client.connections().await?.items, |it| (it.name, it.kind)),
-        Noun::EnrolmentToken => named(client.tokens().await?.items, |it| (it.id, it.label)),
-        Noun::Package => named(client.packages().await?.items, |it| (it.name, it.r#type)),
+        Noun::ConfigSecret => candidates(client.config_secrets().await?.items, |it| {
+            (it.name, format!("version {}", it.version))
+        }),
+        Noun::Connection => candidates(client.connections().await?.items, |it| (it.name, it.kind)),
+        Noun::EnrolmentToken => candidates(client.tokens().await?.items, |it| (it.id, it.label)),
+        Noun::Package => candidates(client.packages().await?.items, |it| (it.name, it.r#type)),
         Noun::View => {
-            named(client.views().await?.items, |it| (it.name, it.query.selector.unwrap_or_default()))
+            candidates(client.views().await?.items, |it| (it.name, it.query.selector.unwrap_or_default()))
         }
     })
 }

@@ -46,12 +46,12 @@ impl Fleet {
     pub async fn list(&self, query: AgentQuery) -> Result<fleet_api::agents::AgentPage, StoreError> {
         let page = self.store.list_agents(query).await?;
         let uids: Vec<_> = page.items.iter().map(|row| row.uid).collect();
-        let mut places = self.store.agent_placements(uids.clone()).await?;
+        let mut placements = self.store.agent_placements(uids.clone()).await?;
         let mut sessions = sessions::find(&self.server, uids).await;
         let plan = self.configs.plan();
         let summary = |mut row: fleet_model::AgentSummary| {
             summary::mask(&mut row, &plan);
-            let (live, stored) = (sessions.remove(&row.uid), places.remove(&row.uid));
+            let (live, stored) = (sessions.remove(&row.uid), placements.remove(&row.uid));
             let config = config::current(&plan, row.uid, live.as_ref(), stored);
             AgentSummary { config, ..summary::summary(row, live.as_ref()) }
         };
@@ -70,7 +70,7 @@ impl Fleet {
         summary::mask(&mut row.summary, &plan);
         for part in Part::ALL {
             if let Some(scrubbed) =
-                row.parts.get(part).and_then(|raw| scrub::part(&plan.secrets.scrubber, part, raw))
+                row.parts.get(part).and_then(|raw| scrub::scrub_part(&plan.secrets.scrubber, part, raw))
             {
                 row.parts.set(part, Some(scrubbed));
             }
@@ -85,15 +85,15 @@ impl Fleet {
         let Some(row) = self.agent(uid).await? else { return Ok(None) };
         let effective = row.parts.get(Part::EffectiveConfig).cloned();
         let stored = self.store.agent_placement(uid).await?;
-        let (live, plan) = (self.live(uid).await, self.configs.plan());
-        let place = config::place(live.as_ref(), stored);
-        let (offered, drift) = match place.revision {
+        let (live, plan) = (self.live_session(uid).await, self.configs.plan());
+        let placement = config::resolve_placement(live.as_ref(), stored);
+        let (offered, drift) = match placement.revision {
             _ if plan.has_stacks() => self.rendered(uid, effective).await?,
             Some(id) => self.offered(id, effective).await?,
             None => (None, None),
         };
         let mut detail = detail::detail(row, live.as_ref());
-        detail.summary.config = config::to_api(&plan, uid, place);
+        detail.summary.config = config::to_api(&plan, uid, placement);
         Ok(Some(fleet_api::agents::AgentDetail { offered, drift, ..detail }))
     }
 
@@ -124,11 +124,12 @@ impl Fleet {
 
     /// Forgets a disconnected agent.
     pub async fn forget(&self, uid: InstanceUid, entry: AuditEntry) -> Result<ForgetOutcome, StoreError> {
-        if self.live(uid).await.is_some() {
+        if self.live_session(uid).await.is_some() {
             return Ok(ForgetOutcome::Connected);
         }
         let mut outcome = self.store.forget_agent(uid, entry.clone()).await?;
-        if outcome == ForgetOutcome::Connected && self.live(uid).await.is_none() && self.flush().await {
+        if outcome == ForgetOutcome::Connected && self.live_session(uid).await.is_none() && self.flush().await
+        {
             outcome = self.store.forget_agent(uid, entry).await?;
         }
         if outcome == ForgetOutcome::Done {
@@ -149,8 +150,8 @@ impl Fleet {
         let mut all = Vec::new();
         for chunk in uids.chunks(expiry::BATCH_SIZE as usize) {
             let live = sessions::find(&self.server, chunk.to_vec()).await;
-            let absent = chunk.iter().copied().filter(|uid| !live.contains_key(uid)).collect();
-            let removed = self.store.forget_agents(absent, before, entry.clone()).await?;
+            let disconnected = chunk.iter().copied().filter(|uid| !live.contains_key(uid)).collect();
+            let removed = self.store.forget_agents(disconnected, before, entry.clone()).await?;
             if entry.is_some() {
                 evict(self.server.handler(), &removed).await;
             }
@@ -161,22 +162,22 @@ impl Fleet {
 
     /// Makes every server flush session ends from its write-behind buffer. Returns `false` on timeout.
     async fn flush(&self) -> bool {
-        let written = async {
+        let flushed = async {
             self.server.handler().write_queue.flush().await;
             self.server.handler().peers.call_reachable::<()>(route::FLUSH, &()).await
         };
-        tokio::time::timeout(FLUSH_TIMEOUT, written).await.is_ok()
+        tokio::time::timeout(FLUSH_TIMEOUT, flushed).await.is_ok()
     }
 
-    async fn live(&self, uid: InstanceUid) -> Option<sessions::Session> {
+    async fn live_session(&self, uid: InstanceUid) -> Option<sessions::Session> {
         sessions::find(&self.server, vec![uid]).await.remove(&uid)
     }
 }
 
 /// Drops the in-memory state of agents whose rows were removed.
 async fn evict(endpoint: &Endpoint, uids: &[InstanceUid]) {
-    let Endpoint { quota: census, configs, hub, .. } = endpoint;
-    census.release(uids.len() as u64);
+    let Endpoint { quota, configs, hub, .. } = endpoint;
+    quota.release(uids.len() as u64);
     for uid in uids {
         if configs.plan().pinned(*uid).is_some() {
             configs.forget_pin(*uid).await;

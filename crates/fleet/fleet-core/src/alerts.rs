@@ -34,7 +34,7 @@ pub(crate) fn stalled(server: &Server<Endpoint>) -> Vec<Uid> {
 }
 
 async fn unhealthy_or_gone(store: Store) -> Result<Vec<Condition>, StoreError> {
-    Ok(store.agent_alert_groups(None, open(&store).await?).await?.into_iter().map(condition).collect())
+    Ok(store.agent_alert_groups(None, open_alerts(&store).await?).await?.into_iter().map(condition).collect())
 }
 
 async fn not_delivering(
@@ -45,7 +45,7 @@ async fn not_delivering(
     let remote: Vec<Vec<Uid>> = server.handler().peers.call_all(route::STALLED, &()).await?;
     let local = tokio::task::spawn_blocking(move || stalled(&server)).await?;
     let uids: HashSet<_> = remote.into_iter().flatten().chain(local).map(|it| it.0).collect();
-    let open = open(&store).await?;
+    let open = open_alerts(&store).await?;
     let mut found = store.agent_alert_groups(Some(uids.into_iter().collect()), open.clone()).await?;
     for key in
         open.into_iter().filter(|it| it.0 == Rule::AgentsNotDelivering && started.elapsed() < METRICS_WARM_UP)
@@ -55,7 +55,7 @@ async fn not_delivering(
     Ok(found.into_iter().map(condition).collect())
 }
 
-async fn open(store: &Store) -> Result<HashSet<(Rule, Labels)>, StoreError> {
+async fn open_alerts(store: &Store) -> Result<HashSet<(Rule, Labels)>, StoreError> {
     let open = store.current_alerts().await?.into_iter().filter(|it| it.resolved_at.is_none());
     let key =
         |it: Condition| if let Owner::Agents(labels) = it.owner { Some((it.rule, labels)) } else { None };
@@ -64,7 +64,7 @@ async fn open(store: &Store) -> Result<HashSet<(Rule, Labels)>, StoreError> {
 
 fn condition(((rule, labels), agents): ((Rule, Labels), AlertGroup)) -> Condition {
     let pairs: Vec<_> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let (subject, with) = match pairs.join(",") {
+    let (subject, label_text) = match pairs.join(",") {
         none if none.is_empty() => ("unlabelled".to_owned(), String::new()),
         labels => (labels.clone(), format!(" with {labels}")),
     };
@@ -75,9 +75,9 @@ fn condition(((rule, labels), agents): ((Rule, Labels), AlertGroup)) -> Conditio
         _ => "not delivering telemetry",
     };
     let (noun, verb) = if count == 1 { ("agent", "is") } else { ("agents", "are") };
-    let names = model::alert::notify::line(&examples.join(", "));
+    let names = model::alert::notify::sanitize_line(&examples.join(", "));
     let more = if count > examples.len() as u64 { " and others" } else { "" };
-    let summary = format!("{count} {noun}{with} {verb} {state}: {names}{more}.");
+    let summary = format!("{count} {noun}{label_text} {verb} {state}: {names}{more}.");
     Condition {
         count,
         since,

@@ -17,7 +17,7 @@ use store::{AuditEntry, Expected, StoreError};
 use super::preview::Proposal;
 use crate::configs::Configs;
 use crate::configs::error::ChangeError;
-use crate::configs::live::live;
+use crate::configs::live::live_agents;
 use crate::configs::offers::retry_package;
 use crate::opamp::Endpoint;
 use crate::peers::{Notice, Uid, route, wrap};
@@ -44,7 +44,7 @@ impl Configs {
         new: NewRollout,
         audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
         self.require_secrets(&plan, new.revision).await?;
         let proposal = Proposal { id: None, slot: new.slot, selector: &new.selector, priority: new.priority };
@@ -96,20 +96,20 @@ impl Configs {
         (percent, strategy): (u8, Strategy),
         audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
-        let from = find(&plan, id, &versions)?;
-        if from.state == AssignmentState::Clearing {
+        let current = find(&plan, id, &versions)?;
+        if current.state == AssignmentState::Clearing {
             return Err(ChangeError::State("the assignment is being cleared; create a new one"));
         }
         self.require_secrets(&plan, revision).await?;
-        let eligible = self.eligible(from.into(), revision).await?;
+        let eligible = self.eligible(current.into(), revision).await?;
         let (is_immediate, now) = (strategy.is_immediate(percent), clock::now());
         // Agents that already have the revision from an earlier attempt stay part of the rollout.
         let retained = || plan.grants(id).filter(|(_, grant)| grant.is_for(revision) && !is_immediate);
-        let to = Assignment {
+        let updated = Assignment {
             state: AssignmentState::Rolling,
-            settled: if is_immediate { Some(revision) } else { from.settled },
+            settled: if is_immediate { Some(revision) } else { current.settled },
             target: Some(revision),
             rollout_percent: percent,
             batch_size: batch_size(eligible, percent),
@@ -119,20 +119,20 @@ impl Configs {
             approval: ApprovalState::NotRequested,
             pause: None,
             updated_at: now,
-            ..from.clone()
+            ..current.clone()
         };
         let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
             // A composed offer has its own hash.
-            offer if from.slot.is_config() && plan.has_stacks() => {
-                let places = self.store.slot_placements(from.slot, self.rejections.all()).await?;
-                let failed = places.into_iter().filter(|(_, it)| {
+            offer if current.slot.is_config() && plan.has_stacks() => {
+                let placements = self.store.slot_placements(current.slot, self.rejections.all()).await?;
+                let failed = placements.into_iter().filter(|(_, it)| {
                     (it.state, it.assignment, it.revision) == (ConfigState::Failed, Some(id), Some(revision))
                 });
                 let plain = offer.map(|offer| self.rejections.agents(id, offer.hash())).unwrap_or_default();
                 failed.map(|(uid, _)| uid).chain(plain).collect()
             }
             Some(offer) => self.rejections.agents(id, offer.hash()),
-            None if matches!(from.slot, Slot::Package(_)) => {
+            None if matches!(current.slot, Slot::Package(_)) => {
                 let remote = self.peers.call_reachable::<Vec<Uid>>(route::RETRY, &(id, revision)).await;
                 let remote = remote.into_iter().flatten().map(|uid| uid.0);
                 remote.chain(self.retry_packages(server, id, revision)).collect()
@@ -148,7 +148,7 @@ impl Configs {
             renewed.map(|(uid, grant)| (uid, Grant { at: now, forgiven: false, failure: None, ..*grant }));
         // A grant that was rolled back to the settled revision is obsolete.
         let is_obsolete = |grant: &Grant| {
-            grant.previous == from.settled.map_or(SlotContent::Unknown, SlotContent::Revision)
+            grant.previous == current.settled.map_or(SlotContent::Unknown, SlotContent::Revision)
         };
         let revoke =
             plan.grants(id).filter(|(_, grant)| grant.reverted && is_obsolete(grant)).map(|(uid, _)| uid);
@@ -157,7 +157,7 @@ impl Configs {
             settle: is_immediate || plan.withdrawn.contains(&id),
             grant,
             revoke,
-            ..AssignmentChange::of(to)
+            ..AssignmentChange::of(updated)
         };
         self.change_and_retry(server, &plan, change, &retried, audit).await
     }
@@ -171,17 +171,17 @@ impl Configs {
         amend: impl FnOnce(&mut Assignment) + Send,
         audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
-        let mut to = find(&plan, id, &versions)?.clone();
-        amend(&mut to);
-        if to.state == AssignmentState::Rolling || to.state == AssignmentState::Paused {
-            let target = to.target.unwrap_or(RevisionId(0));
-            let eligible = self.eligible((&to).into(), target).await?;
-            to.batch_size = batch_size(eligible, to.rollout_percent);
+        let mut updated = find(&plan, id, &versions)?.clone();
+        amend(&mut updated);
+        if updated.state == AssignmentState::Rolling || updated.state == AssignmentState::Paused {
+            let target = updated.target.unwrap_or(RevisionId(0));
+            let eligible = self.eligible((&updated).into(), target).await?;
+            updated.batch_size = batch_size(eligible, updated.rollout_percent);
         }
-        to.updated_at = clock::now();
-        self.change(server, &plan, AssignmentChange::of(to), audit).await
+        updated.updated_at = clock::now();
+        self.change(server, &plan, AssignmentChange::of(updated), audit).await
     }
 
     /// Pauses a rollout until an operator resumes it.
@@ -193,16 +193,16 @@ impl Configs {
         reason: String,
         audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
-        let from = find(&plan, id, &versions)?;
-        if from.state != AssignmentState::Rolling {
+        let current = find(&plan, id, &versions)?;
+        if current.state != AssignmentState::Rolling {
             return Err(ChangeError::State("only a rollout in progress can be paused"));
         }
         let pause = Some(Fault { kind: FaultKind::Operator, agent: None, text: reason });
-        let to =
-            Assignment { state: AssignmentState::Paused, pause, updated_at: clock::now(), ..from.clone() };
-        self.change(server, &plan, AssignmentChange::of(to), audit).await
+        let updated =
+            Assignment { state: AssignmentState::Paused, pause, updated_at: clock::now(), ..current.clone() };
+        self.change(server, &plan, AssignmentChange::of(updated), audit).await
     }
 
     /// Resumes a paused rollout. Existing faults do not pause it again.
@@ -213,23 +213,23 @@ impl Configs {
         versions: Expected,
         audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
-        let from = find(&plan, id, &versions)?;
-        if from.state != AssignmentState::Paused {
+        let current = find(&plan, id, &versions)?;
+        if current.state != AssignmentState::Paused {
             return Err(ChangeError::State("only a paused rollout can be resumed"));
         }
-        let forgive = self.faulty(server, &plan, from);
-        let to = Assignment {
+        let faulty_agents = self.faulty(server, &plan, current);
+        let updated = Assignment {
             state: AssignmentState::Rolling,
             pause: None,
             updated_at: clock::now(),
-            ..from.clone()
+            ..current.clone()
         };
         self.change(
             server,
             &plan,
-            AssignmentChange { ignore_failures: forgive, ..AssignmentChange::of(to) },
+            AssignmentChange { ignore_failures: faulty_agents, ..AssignmentChange::of(updated) },
             audit,
         )
         .await
@@ -243,14 +243,15 @@ impl Configs {
         versions: Expected,
         audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
-        let from = find(&plan, id, &versions)?;
-        if (from.state, from.approval) != (AssignmentState::Rolling, ApprovalState::Pending) {
+        let current = find(&plan, id, &versions)?;
+        if (current.state, current.approval) != (AssignmentState::Rolling, ApprovalState::Pending) {
             return Err(ChangeError::State("the rollout is not awaiting approval"));
         }
-        let to = Assignment { approval: ApprovalState::Approved, updated_at: clock::now(), ..from.clone() };
-        self.change(server, &plan, AssignmentChange::of(to), audit).await
+        let updated =
+            Assignment { approval: ApprovalState::Approved, updated_at: clock::now(), ..current.clone() };
+        self.change(server, &plan, AssignmentChange::of(updated), audit).await
     }
 
     /// Aborts a rollout. Agents that have the new revision keep it, and no others are released.
@@ -262,20 +263,20 @@ impl Configs {
         reason: String,
         audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
-        let from = find(&plan, id, &versions)?;
-        if !matches!(from.state, AssignmentState::Rolling | AssignmentState::Paused) {
+        let current = find(&plan, id, &versions)?;
+        if !matches!(current.state, AssignmentState::Rolling | AssignmentState::Paused) {
             return Err(ChangeError::State("no rollout is in progress"));
         }
         let (state, updated_at) = (AssignmentState::Aborted, clock::now());
         // Keep the original fault, which is more informative than the abort.
-        let pause = Some(match from.pause.clone().filter(|fault| fault.kind != FaultKind::Operator) {
+        let pause = Some(match current.pause.clone().filter(|fault| fault.kind != FaultKind::Operator) {
             Some(fault) => Fault { text: format!("{}; then: {reason}", fault.text), ..fault },
             None => Fault { kind: FaultKind::Operator, agent: None, text: reason },
         });
-        let to = Assignment { state, pause, updated_at, ..from.clone() };
-        self.change(server, &plan, AssignmentChange::of(to), audit).await
+        let updated = Assignment { state, pause, updated_at, ..current.clone() };
+        self.change(server, &plan, AssignmentChange::of(updated), audit).await
     }
 
     /// Removes an assignment. With `clear`, its agents are first offered the empty configuration. Otherwise they keep
@@ -288,29 +289,29 @@ impl Configs {
         clear: bool,
         audit: AuditEntry,
     ) -> Result<(), ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
-        let from = find(&plan, id, &versions)?;
-        if clear && matches!(from.slot, Slot::Opamp | Slot::Other) {
+        let current = find(&plan, id, &versions)?;
+        if clear && matches!(current.slot, Slot::Opamp | Slot::Other) {
             return Err(ChangeError::State(
                 "OpAMP cannot withdraw these connection settings; roll out other settings, or remove the assignment without clearing",
             ));
         }
         if clear {
             let (state, updated_at) = (AssignmentState::Clearing, clock::now());
-            let to = Assignment { state, pause: None, updated_at, ..from.clone() };
+            let updated = Assignment { state, pause: None, updated_at, ..current.clone() };
             // A withdrawn assignment has no configuration left to clear.
             let change =
-                AssignmentChange { settle: plan.withdrawn.contains(&id), ..AssignmentChange::of(to) };
+                AssignmentChange { settle: plan.withdrawn.contains(&id), ..AssignmentChange::of(updated) };
             self.change(server, &plan, change, audit).await?;
             return Ok(());
         }
-        if is_merged_layer(&plan, from) {
+        if is_merged_layer(&plan, current) {
             return Err(ChangeError::State(
                 "agents cannot keep a layer without its assignment; remove it with --clear, which takes it off them",
             ));
         }
-        self.store.delete_assignment(id, audit.with(Some(audit_json(&plan, from)), None)).await?;
+        self.store.delete_assignment(id, audit.with(Some(audit_json(&plan, current)), None)).await?;
         let mut next = Plan::clone(&plan);
         next.remove(id);
         self.commit_plan(server, next, id, Affected::AllAgents).await?;
@@ -319,7 +320,7 @@ impl Configs {
 
     /// Drops a removed agent's pin from the plan. The stored pin was deleted with its row.
     pub(crate) async fn forget_pin(&self, uid: InstanceUid) {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let mut next = Plan::clone(&self.plan());
         next.pin(uid, None);
         self.set_plan(next);
@@ -330,14 +331,14 @@ impl Configs {
         &self,
         server: &Server<Endpoint>,
         uid: InstanceUid,
-        to: Option<Override>,
+        pin: Option<Override>,
         audit: AuditEntry,
     ) -> Result<bool, ChangeError> {
-        let _changing = self.changing.lock().await;
-        let was_pinned = match &to {
-            Some(to) => {
-                self.require_secrets(&self.plan(), to.revision).await?;
-                self.store.set_override(to.clone(), audit).await?;
+        let _guard = self.change_lock.lock().await;
+        let was_pinned = match &pin {
+            Some(pin) => {
+                self.require_secrets(&self.plan(), pin.revision).await?;
+                self.store.set_override(pin.clone(), audit).await?;
                 self.rejections.set(uid, None);
                 self.peers.publish(Notice::Retry(Slot::Config, vec![Uid(uid)]));
                 true
@@ -345,10 +346,10 @@ impl Configs {
             None => self.store.remove_override(uid, audit).await?,
         };
         let mut next = Plan::clone(&self.plan());
-        next.pin(uid, to);
+        next.pin(uid, pin);
         next.load_revisions(&self.store).await?;
         self.set_plan(next);
-        self.decide_some(server, &[uid]);
+        self.reevaluate_agents(server, &[uid]);
         Ok(was_pinned)
     }
 
@@ -360,21 +361,21 @@ impl Configs {
         change: LabelChange,
         entry: AuditEntry,
     ) -> Result<LabelReport, StoreError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let report = self.store.label_agents(target, change, entry).await?;
         if !report.changed.is_empty() {
             let uids: Vec<_> = report.changed.iter().map(|(uid, _)| *uid).collect();
             let mut next = Plan::clone(&self.plan());
             next.label(report.changed.iter().cloned());
             self.set_plan(next);
-            self.decide_some(server, &uids);
+            self.reevaluate_agents(server, &uids);
         }
         Ok(report)
     }
 
     /// Drops the labels and rejections of removed agents.
     pub(crate) async fn forget_labels(&self, uids: &[InstanceUid]) {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         uids.iter().for_each(|uid| self.rejections.set(*uid, None));
         if self.plan().has_labels(uids) {
             let mut next = Plan::clone(&self.plan());
@@ -406,7 +407,7 @@ impl Configs {
         let mut next = Plan::clone(plan);
         next.put(change.assignment.clone());
         next.load_revisions(&self.store).await?;
-        let before = plan.assignment(change.assignment.id).map(|from| audit_json(plan, from));
+        let before = plan.assignment(change.assignment.id).map(|current| audit_json(plan, current));
         let entry = audit.with(before, Some(audit_json(&next, &change.assignment)));
         let changed =
             self.store.change_assignment(change.clone(), entry).await?.ok_or(ChangeError::Conflict)?;
@@ -415,7 +416,8 @@ impl Configs {
             self.peers.publish(Notice::Retry(changed.slot, wrap(retried.iter().copied())));
         }
         next.apply(&change, changed.clone());
-        let before = plan.assignment(changed.id).map(|one| (&one.selector, one.priority));
+        let before =
+            plan.assignment(changed.id).map(|assignment| (&assignment.selector, assignment.priority));
         let affected = match before == Some((&changed.selector, changed.priority)) {
             true => Affected::AssignedAgents,
             false => Affected::AllAgents,
@@ -434,7 +436,7 @@ impl Configs {
                 all.entry((*uid, slot)).and_modify(|update| update.fault = None);
             }
         }
-        self.decide_some(server, uids);
+        self.reevaluate_agents(server, uids);
     }
 
     /// Offers a version again to this server's agents that failed to install it, and returns them.
@@ -445,7 +447,8 @@ impl Configs {
         revision: RevisionId,
     ) -> Vec<InstanceUid> {
         let plan = self.plan();
-        let failed = live(server).into_iter().filter(|agent| retry_package(agent, &plan, id, revision));
+        let failed =
+            live_agents(server).into_iter().filter(|agent| retry_package(agent, &plan, id, revision));
         failed.map(|agent| agent.instance_uid()).collect()
     }
 
@@ -467,7 +470,7 @@ impl Configs {
         Ok(())
     }
 
-    fn decide_some(&self, server: &Server<Endpoint>, uids: &[InstanceUid]) {
+    fn reevaluate_agents(&self, server: &Server<Endpoint>, uids: &[InstanceUid]) {
         for agent in uids.iter().filter_map(|uid| server.agents().get(*uid)) {
             self.reevaluate(&agent);
         }
@@ -476,14 +479,14 @@ impl Configs {
 }
 
 /// Whether deleting an assignment would remove a layer from agents. A Bridge keeps resources that an offer omits.
-fn is_merged_layer(plan: &Plan, one: &Assignment) -> bool {
-    let contents = one.goal().and_then(|id| plan.revision(id)?.contents.as_ref());
-    let has_given =
-        one.settled.is_some() || plan.grants(one.id).any(|(_, grant)| grant.content().revision().is_some());
-    one.slot.is_layer()
-        && one.state != AssignmentState::Clearing
-        && has_given
-        && contents.is_none_or(|contents| contents.refusal(false).is_none())
+fn is_merged_layer(plan: &Plan, assignment: &Assignment) -> bool {
+    let contents = assignment.goal().and_then(|id| plan.revision(id)?.contents.as_ref());
+    let has_delivered = assignment.settled.is_some()
+        || plan.grants(assignment.id).any(|(_, grant)| grant.content().revision().is_some());
+    assignment.slot.is_layer()
+        && assignment.state != AssignmentState::Clearing
+        && has_delivered
+        && contents.is_none_or(|contents| contents.rejection_reason(false).is_none())
 }
 
 /// Returns an assignment's representation in the audit log.
@@ -497,7 +500,7 @@ pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
         "settled_revision": number(assignment.settled),
         "batch_percent": assignment.batch_percent,
         "rollout_batch_percent": assignment.rollout_percent,
-        "strategy": crate::strategy::in_effect(&assignment.rollout_strategy, assignment.rollout_percent),
+        "strategy": crate::strategy::with_defaults(&assignment.rollout_strategy, assignment.rollout_percent),
         "pause": assignment.pause.as_ref().map(|fault| json!({
             "kind": fault.kind.as_str(),
             "agent": fault.agent.map(|uid| uid.to_string()),

@@ -13,8 +13,8 @@ use store::StoreError;
 
 use crate::opamp::LiveAgent;
 
-const MAX_HASH: usize = 128;
-const MAX_CACHED: usize = 1024 * 1024;
+const MAX_HASH_BYTES: usize = 128;
+const MAX_CACHED_BYTES: usize = 1024 * 1024;
 const RETRY_SECONDS: [u64; 3] = [3, 60, 300];
 
 /// Set of component hashes cached in the store. Clones share the set.
@@ -44,8 +44,8 @@ impl Components {
                 tokio::spawn(repeat_request(Arc::downgrade(agent), Kept::of(raw, false)));
             }
         } else if agent.data().is_approved()
-            && (1..=MAX_HASH).contains(&hash.len())
-            && raw.len() <= MAX_CACHED
+            && (1..=MAX_HASH_BYTES).contains(&hash.len())
+            && raw.len() <= MAX_CACHED_BYTES
             && lock(&self.cached).insert(hash.to_vec())
         {
             tokio::spawn(self.clone().save(hash.to_vec(), raw.to_vec()));

@@ -67,12 +67,25 @@ pub(crate) struct AgentUpdate {
 
 impl AgentUpdate {
     fn of(tracked: &crate::plan::tracked::Tracked, healthy: Option<bool>, progressed: bool) -> Self {
-        let crate::plan::tracked::Tracked { place, standing, was_healthy, desired: _ } = tracked.clone();
-        Self { place, standing, healthy, was_healthy, fault: None, reports_anew: false, progressed }
+        let crate::plan::tracked::Tracked {
+            place: placement,
+            standing: apply_status,
+            was_healthy,
+            desired: _,
+        } = tracked.clone();
+        Self {
+            place: placement,
+            standing: apply_status,
+            healthy,
+            was_healthy,
+            fault: None,
+            reports_anew: false,
+            progressed,
+        }
     }
 
     fn with_fault(self) -> Self {
-        // The state of a base is that of the whole agent, which a layer may have failed.
+        // A base's state covers the whole agent, so the failure may have been caused by a layer.
         let is_at_fault =
             self.place.state == ConfigState::Failed && self.standing != Some(ApplyStatus::Applying);
         let fault = is_at_fault.then(|| Box::new(self.place.clone()));
@@ -104,7 +117,7 @@ pub struct Configs {
     pub(crate) hub: Arc<Hub>,
     plan: RwLock<Arc<Plan>>,
     /// Serialises read-modify-write changes by operators and rollouts.
-    pub(crate) changing: tokio::sync::Mutex<()>,
+    pub(crate) change_lock: tokio::sync::Mutex<()>,
     /// Agents whose placement changed or that reported a new status.
     updates: Mutex<AgentUpdates>,
     /// Agents whose own reports recently changed their desired configuration.
@@ -112,15 +125,15 @@ pub struct Configs {
     /// Recent failures.
     pub(crate) failures: Failures,
     pub(crate) rejections: Rejections,
-    unsaved: Mutex<baselines::Unsaved>,
-    offers: offers::Common,
+    unsaved_baselines: Mutex<baselines::UnsavedBaselines>,
+    offers: offers::SharedOfferState,
     /// Latest status of each active rollout.
     pub statuses: Mutex<HashMap<AssignmentId, Status>>,
     pub telemetry: crate::telemetry::Telemetry,
     pub(crate) wake: Notify,
     pub(crate) peers: Arc<Peers>,
     /// Whether this server runs the rollouts.
-    pub(crate) leading: AtomicBool,
+    pub(crate) is_leader: AtomicBool,
     pub(crate) mirror: mirror::Mirror,
     pub(crate) relay: mirror::Relay,
     forwarded_exports: Arc<tokio::sync::Semaphore>,
@@ -141,18 +154,18 @@ impl Configs {
             store,
             hub,
             plan: RwLock::new(Arc::new(plan)),
-            changing: tokio::sync::Mutex::default(),
+            change_lock: tokio::sync::Mutex::default(),
             updates: Mutex::default(),
             dampers: Mutex::default(),
             failures: Failures::default(),
             rejections,
-            unsaved: Mutex::default(),
-            offers: offers::Common::new(settings.public_tls, settings.server_ca.clone()),
+            unsaved_baselines: Mutex::default(),
+            offers: offers::SharedOfferState::new(settings.public_tls, settings.server_ca.clone()),
             statuses: Mutex::default(),
             telemetry: Default::default(),
             wake: Notify::new(),
             peers,
-            leading: AtomicBool::new(false),
+            is_leader: AtomicBool::new(false),
             mirror: mirror::Mirror::default(),
             relay: mirror::Relay::default(),
             forwarded_exports: Arc::new(tokio::sync::Semaphore::new(own_metrics::MAX_FORWARDED)),
@@ -166,10 +179,11 @@ impl Configs {
 
     /// Takes the change lock, to alter packages, profiles or token rotations in the store.
     pub async fn begin_change(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.changing.lock().await
+        self.change_lock.lock().await
     }
 
-    /// Ends such a change: rereads packages and token rotations, and updates every agent's offers.
+    /// Completes a change started with `begin_change`: rereads packages and token rotations, and updates every agent's
+    /// offers.
     pub async fn reload(
         &self,
         server: &opamp_server::Server<crate::opamp::Endpoint>,
@@ -187,15 +201,15 @@ impl Configs {
         &self,
         server: &opamp_server::Server<crate::opamp::Endpoint>,
     ) -> Result<(), StoreError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         self.install_plan(Plan::load(&self.store, self.plan().secrets.sealer.clone()).await?);
         Self::decide_all(server).await;
         Ok(())
     }
 
     /// Lets this server run the rollouts.
-    pub(crate) fn lead(&self) {
-        self.leading.store(true, Ordering::Release);
+    pub(crate) fn become_leader(&self) {
+        self.is_leader.store(true, Ordering::Release);
         self.relay.clear();
         self.wake.notify_one();
     }

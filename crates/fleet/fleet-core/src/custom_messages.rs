@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use fleet_api::commands::MAX_CUSTOM_DATA;
+use fleet_api::commands::MAX_CUSTOM_DATA_BYTES;
 use fleet_model::remote_config::{METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
 use model::UnixMillis;
 use opamp_proto::server::SendError;
@@ -19,11 +19,11 @@ use server_base::{clock, lock};
 use crate::opamp::LiveAgent;
 
 /// Maximum length of a capability or type, in bytes.
-pub const MAX_NAME: usize = 256;
+pub const MAX_NAME_BYTES: usize = 256;
 const MAX_CAPABILITIES: usize = 64;
-const AGENT_MESSAGES: usize = 100;
-const AGENT_BYTES: usize = 1024 * 1024;
-const TOTAL_BYTES: usize = 32 * 1024 * 1024;
+const MAX_MESSAGES_PER_AGENT: usize = 100;
+const MAX_BYTES_PER_AGENT: usize = 1024 * 1024;
+const MAX_TOTAL_BYTES: usize = 32 * 1024 * 1024;
 
 #[derive(Debug, Clone)]
 pub struct LogEntry {
@@ -58,19 +58,19 @@ impl Log {
         let (at, size) = (clock::now(), data.len());
         // Derived from the clock, so that a reader's position stays valid when the server restarts.
         self.sequence = (self.sequence + 1).max(at.0.unsigned_abs() * 1000);
-        let data = (size <= MAX_CUSTOM_DATA).then_some(data);
+        let data = (size <= MAX_CUSTOM_DATA_BYTES).then_some(data);
         let entry = LogEntry { sequence: self.sequence, at, direction, capability, kind, size, data };
         self.bytes += entry.weight();
         self.by_age.insert(entry.sequence, uid);
         self.by_agent.entry(uid).or_default().push_back(entry.clone());
         let is_over = |entries: &VecDeque<LogEntry>| {
-            entries.len() > AGENT_MESSAGES
-                || entries.iter().map(LogEntry::weight).sum::<usize>() > AGENT_BYTES
+            entries.len() > MAX_MESSAGES_PER_AGENT
+                || entries.iter().map(LogEntry::weight).sum::<usize>() > MAX_BYTES_PER_AGENT
         };
         while self.by_agent.get(&uid).is_some_and(is_over) {
             self.evict(uid);
         }
-        while self.bytes > TOTAL_BYTES
+        while self.bytes > MAX_TOTAL_BYTES
             && let Some((_, oldest)) = self.by_age.pop_first()
         {
             self.evict(oldest);
@@ -103,7 +103,8 @@ impl CustomMessages {
     pub(crate) fn received(&self, agent: &LiveAgent, message: wire::CustomMessage) {
         if matches!(message.capability.as_str(), VALIDATE_CAPABILITY | OUTPUT_CAPABILITY) {
             self.handle_response(agent, message);
-        } else if agent.data().is_approved() && message.capability.len().max(message.r#type.len()) <= MAX_NAME
+        } else if agent.data().is_approved()
+            && message.capability.len().max(message.r#type.len()) <= MAX_NAME_BYTES
         {
             lock(&self.log).push(agent.instance_uid(), Direction::FromAgent, message);
         }
@@ -118,7 +119,13 @@ impl CustomMessages {
 
     pub fn after(&self, uid: InstanceUid, sequence: u64) -> Vec<LogEntry> {
         let log = lock(&self.log);
-        log.by_agent.get(&uid).into_iter().flatten().filter(|one| one.sequence > sequence).cloned().collect()
+        log.by_agent
+            .get(&uid)
+            .into_iter()
+            .flatten()
+            .filter(|entry| entry.sequence > sequence)
+            .cloned()
+            .collect()
     }
 }
 
@@ -127,10 +134,10 @@ pub(crate) fn reported(agent: &LiveAgent, report: &StatusReport<'_>) {
     if report.changed().contains(Part::CustomCapabilities)
         && let Some(wire::CustomCapabilities { capabilities }) = report.part(Part::CustomCapabilities)
     {
-        let has = |wanted| capabilities.iter().any(|name| name == wanted);
+        let has = |capability| capabilities.iter().any(|name| name == capability);
         agent.data().validates.store(has(VALIDATE_CAPABILITY), Ordering::Relaxed);
         agent.data().relays_metrics.store(has(METRICS_CAPABILITY), Ordering::Relaxed);
-        let names = capabilities.iter().filter(|name| name.len() <= MAX_NAME).take(MAX_CAPABILITIES);
+        let names = capabilities.iter().filter(|name| name.len() <= MAX_NAME_BYTES).take(MAX_CAPABILITIES);
         agent.set_custom_capabilities(names.cloned().collect());
     }
 }

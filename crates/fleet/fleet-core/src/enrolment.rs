@@ -25,7 +25,7 @@ pub(crate) async fn reload(server: &Server<Endpoint>) -> Result<(), StoreError> 
                 token = id.0,
                 "the database lost the revocation of enrolment token {id}; revoking it again"
             );
-            store.revoke_credential(id, AuditEntry::of_system(clock::now(), "token.revoke", "token")).await?;
+            store.revoke_credential(id, AuditEntry::system(clock::now(), "token.revoke", "token")).await?;
             peers.publish(Notice::Tokens);
         }
         if credentials.merge(hash, &credential) {

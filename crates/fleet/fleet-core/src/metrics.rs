@@ -94,8 +94,8 @@ impl Metrics {
 
     /// The size in bytes and the age of the reports that are not stored yet.
     pub fn write_backlog(&self) -> (u64, Duration) {
-        let outgoing = &self.0.server.handler().write_queue;
-        (outgoing.waiting_bytes() as u64, outgoing.waiting_for(clock::now()))
+        let write_queue = &self.0.server.handler().write_queue;
+        (write_queue.pending_bytes() as u64, write_queue.oldest_pending_age(clock::now()))
     }
 
     /// Whether the last attempt to store reports failed.

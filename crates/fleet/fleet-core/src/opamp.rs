@@ -13,5 +13,5 @@ mod write_queue;
 pub(crate) use capture::{CaptureSnapshot, CapturedMessage, MessageCaptures};
 pub use endpoint::Endpoint;
 pub(crate) use endpoint::{AgentQuota, LiveAgent, transport_of};
-pub(crate) use origin::{OfferedCredential, Origin};
+pub(crate) use origin::{OfferedCredential, RequestOrigin};
 pub(crate) use write_behind::{WriteBehind, end_session};

@@ -166,7 +166,7 @@ impl Peers {
     }
 
     /// Waits until every reachable server has applied the notices so far.
-    pub async fn settle(self: &Arc<Self>) {
+    pub async fn wait_for_catch_up(self: &Arc<Self>) {
         if !self.cluster.peers().is_empty() && self.flush().await.is_ok() {
             self.call_reachable::<()>(route::CATCH_UP, &()).await;
         }

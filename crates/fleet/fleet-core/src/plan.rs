@@ -43,7 +43,7 @@ pub struct LoadedRevision {
     payload: Payload,
     /// Its files, for drift detection.
     pub files: Option<ConfigFiles>,
-    /// What kind of files they are.
+    /// The classification of its files.
     pub(super) contents: Option<Contents>,
     /// Whether it uses or sets variables.
     pub needs_rendering: bool,
@@ -187,12 +187,12 @@ impl Plan {
 
     /// Returns the revisions referenced by assignments, grants and overrides.
     pub fn revisions_in_use(&self) -> HashSet<RevisionId> {
-        let of_assignments = self.assignments.iter().flat_map(|one| [one.settled, one.target]).flatten();
-        let of_grants = self.grants.values().flat_map(|grants| grants.values());
-        let of_grants =
-            of_grants.flat_map(|grant| [Some(grant.revision), grant.previous.revision()]).flatten();
-        let of_overrides = self.overrides.values().map(|one| one.revision);
-        of_assignments.chain(of_grants).chain(of_overrides).collect()
+        let from_assignments = self.assignments.iter().flat_map(|one| [one.settled, one.target]).flatten();
+        let from_grants = self.grants.values().flat_map(|grants| grants.values());
+        let from_grants =
+            from_grants.flat_map(|grant| [Some(grant.revision), grant.previous.revision()]).flatten();
+        let from_overrides = self.overrides.values().map(|one| one.revision);
+        from_assignments.chain(from_grants).chain(from_overrides).collect()
     }
 
     /// Loads newly referenced revisions and drops unreferenced ones. Also reloads baselines and recomputes `withdrawn`.
@@ -238,13 +238,13 @@ impl Plan {
     }
 
     /// Whether a rollback has left no agent with any revision of the assignment's resource.
-    fn is_withdrawn(&self, one: &Assignment) -> bool {
+    fn is_withdrawn(&self, assignment: &Assignment) -> bool {
         let name = |id: Option<RevisionId>| Some(&self.revision(id?)?.config);
-        one.state == AssignmentState::RolledBack
-            && one.settled.is_none()
-            && self
-                .grants(one.id)
-                .all(|(_, grant)| grant.reverted && name(grant.previous.revision()) != name(one.target))
+        assignment.state == AssignmentState::RolledBack
+            && assignment.settled.is_none()
+            && self.grants(assignment.id).all(|(_, grant)| {
+                grant.reverted && name(grant.previous.revision()) != name(assignment.target)
+            })
     }
 
     /// Whether there are no assignments or overrides.
@@ -274,14 +274,19 @@ impl Plan {
             return Vec::new();
         }
         let mut winners: Vec<&Assignment> = Vec::new();
-        for one in self.assignments.iter().filter(|one| one.slot.is_layer()) {
-            if winners.iter().all(|won| won.slot != one.slot) && self.matches(&one.selector, uid, attributes)
+        for assignment in self.assignments.iter().filter(|assignment| assignment.slot.is_layer()) {
+            if winners.iter().all(|won| won.slot != assignment.slot)
+                && self.matches(&assignment.selector, uid, attributes)
             {
-                winners.push(one);
+                winners.push(assignment);
             }
         }
-        winners.sort_by_key(|one| (one.priority, one.goal().and_then(|id| Some(&self.revision(id)?.config))));
-        let layers = winners.into_iter().map(|one| (one.slot, self.desired(one.slot, uid, Some(one.id))));
+        winners.sort_by_key(|assignment| {
+            (assignment.priority, assignment.goal().and_then(|id| Some(&self.revision(id)?.config)))
+        });
+        let layers = winners
+            .into_iter()
+            .map(|assignment| (assignment.slot, self.desired(assignment.slot, uid, Some(assignment.id))));
         layers.filter(|(_, desired)| *desired != Desired::Unmanaged).collect()
     }
 
@@ -321,19 +326,20 @@ impl Plan {
     /// Returns the revision that an agent would get, and could accept, if this assignment did not exist.
     pub(super) fn shadowed(
         &self,
-        by: &Assignment,
+        assignment: &Assignment,
         uid: InstanceUid,
         attributes: &Attributes,
     ) -> Option<RevisionId> {
-        let others = self.assignments.iter().filter(|one| one.slot == by.slot && one.id != by.id);
+        let others =
+            self.assignments.iter().filter(|one| one.slot == assignment.slot && one.id != assignment.id);
         let mut matching = others.filter(|one| self.matches(&one.selector, uid, attributes));
         let is_refused = |id: &RevisionId| {
             let contents = self.revision(*id).and_then(|loaded| loaded.contents.as_ref());
-            by.slot == Slot::Config
-                && contents.is_some_and(|it| it.refusal(bridge::is_bridge(attributes)).is_some())
+            assignment.slot == Slot::Config
+                && contents.is_some_and(|it| it.rejection_reason(bridge::is_bridge(attributes)).is_some())
         };
         matching
-            .find_map(|one| self.desired(by.slot, uid, Some(one.id)).revision())
+            .find_map(|one| self.desired(assignment.slot, uid, Some(one.id)).revision())
             .filter(|id| !is_refused(id))
     }
 
@@ -367,14 +373,23 @@ impl Plan {
     }
 
     /// The baseline of an agent that still holds a rolled-back revision, for when nothing else is offered to it.
-    pub(super) fn stranded(&self, uid: InstanceUid, held: &[u8]) -> Option<Arc<ConfigOffer>> {
-        let holds =
-            |id| self.grant(id, uid).is_some_and(|it| it.reverted && self.has_hash(it.revision, held));
+    pub(super) fn orphaned_baseline(
+        &self,
+        uid: InstanceUid,
+        reported_hash: &[u8],
+    ) -> Option<Arc<ConfigOffer>> {
+        let holds = |id| {
+            self.grant(id, uid).is_some_and(|it| it.reverted && self.has_hash(it.revision, reported_hash))
+        };
         self.baselines.configs(uid).iter().find(|(id, _)| holds(*id)).map(|(_, offer)| offer.clone())
     }
 
     /// The revisions that an agent may have from an assignment.
-    pub(super) fn given(&self, id: AssignmentId, uid: InstanceUid) -> impl Iterator<Item = RevisionId> {
+    pub(super) fn delivered_revisions(
+        &self,
+        id: AssignmentId,
+        uid: InstanceUid,
+    ) -> impl Iterator<Item = RevisionId> {
         let granted = self.grant(id, uid).filter(|grant| !grant.reverted).map(|grant| grant.revision);
         granted.into_iter().chain(self.assignment(id).and_then(|one| one.settled))
     }
@@ -470,10 +485,10 @@ impl Plan {
     }
 
     /// Pins or unpins an agent.
-    pub(crate) fn pin(&mut self, uid: InstanceUid, to: Option<Override>) {
+    pub(crate) fn pin(&mut self, uid: InstanceUid, pin: Option<Override>) {
         let overrides = Arc::make_mut(&mut self.overrides);
-        match to {
-            Some(to) => drop(overrides.insert(uid, to)),
+        match pin {
+            Some(pin) => drop(overrides.insert(uid, pin)),
             None => drop(overrides.remove(&uid)),
         }
     }

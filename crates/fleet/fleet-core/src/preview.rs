@@ -26,8 +26,13 @@ pub struct Proposal<'a> {
 }
 
 impl<'a> From<&'a Assignment> for Proposal<'a> {
-    fn from(one: &'a Assignment) -> Self {
-        Self { id: Some(one.id), slot: one.slot, selector: &one.selector, priority: one.priority }
+    fn from(assignment: &'a Assignment) -> Self {
+        Self {
+            id: Some(assignment.id),
+            slot: assignment.slot,
+            selector: &assignment.selector,
+            priority: assignment.priority,
+        }
     }
 }
 
@@ -84,8 +89,8 @@ impl Configs {
     /// How many agents each assignment matches.
     pub async fn match_counts(&self, plan: &Plan) -> Result<HashMap<AssignmentId, MatchCounts>, StoreError> {
         let mut slots: HashMap<Slot, Vec<_>> = HashMap::new();
-        for one in plan.assignments() {
-            slots.entry(one.slot).or_default().push((one.id, one.selector.clone()));
+        for assignment in plan.assignments() {
+            slots.entry(assignment.slot).or_default().push((assignment.id, assignment.selector.clone()));
         }
         let mut counts = HashMap::new();
         for (slot, assignments) in slots {
@@ -103,15 +108,15 @@ pub(super) fn preview_query(
 ) -> PreviewQuery {
     let Proposal { id, slot, selector, priority } = proposal;
     // A new assignment is newer than all others.
-    let age = id.unwrap_or(AssignmentId(i64::MAX));
-    let is_stronger = |one: &&Assignment| {
+    let effective_id = id.unwrap_or(AssignmentId(i64::MAX));
+    let has_precedence = |one: &&Assignment| {
         one.slot == slot
-            && one.id != age
+            && one.id != effective_id
             && !plan.withdrawn.contains(&one.id)
-            && (one.priority > priority || (one.priority == priority && one.id < age))
+            && (one.priority > priority || (one.priority == priority && one.id < effective_id))
     };
     let stronger =
-        plan.assignments().iter().filter(is_stronger).map(|one| (one.id, one.selector.clone())).collect();
+        plan.assignments().iter().filter(has_precedence).map(|one| (one.id, one.selector.clone())).collect();
     let platforms = plan.catalogue.platform_selectors(revision);
     PreviewQuery { slot, selector: selector.clone(), stronger, platforms, revision: Some(revision), limit }
 }

@@ -14,7 +14,7 @@ use store::{AuditEntry, StoreError};
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{TIMEOUT, Uid, route, wrap};
 
-const PERIOD: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Records a restart, sends the commands and returns the restart's ID.
@@ -88,6 +88,6 @@ pub(crate) async fn run(server: Server<Endpoint>) {
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "cannot record restart outcomes; retrying"),
         }
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -44,7 +44,7 @@ impl Finder {
             if !self.0.contains_key(&id)
                 && let Some((resource, _, files)) = store.revision_by_id(id).await?
             {
-                self.0.insert(id, of_files(&resource, &files));
+                self.0.insert(id, destinations_in(&resource, &files));
             }
             all.extend(self.0.get(&id).into_iter().flatten().cloned());
         }
@@ -53,23 +53,23 @@ impl Finder {
 }
 
 /// Adds the destinations to a revocation's audit entry, and attaches an event with `data` whose text starts with
-/// `sentence`.
+/// `summary`.
 pub fn announce(
     mut entry: AuditEntry,
-    (kind, sentence, mut data): (EventKind, String, Value),
+    (kind, summary, mut data): (EventKind, String, Value),
     destinations: &BTreeSet<Destination>,
 ) -> AuditEntry {
     let display_name =
         |it: &Destination| it.host.clone().unwrap_or_else(|| format!("{} of {}", it.name, it.resource));
     let names = Vec::from_iter(destinations.iter().map(display_name).collect::<BTreeSet<_>>()).join(", ");
     let text =
-        if names.is_empty() { sentence } else { format!("{sentence} Rotate the credentials for {names}.") };
+        if names.is_empty() { summary } else { format!("{summary} Rotate the credentials for {names}.") };
     data["destinations"] = json!(destinations);
     entry.after.get_or_insert_default()["destinations"] = json!(destinations);
     AuditEntry { event: Some(Box::new(Event { kind, text, data })), ..entry }
 }
 
-fn of_files(resource: &str, files: &[StoredFile]) -> Vec<Destination> {
+fn destinations_in(resource: &str, files: &[StoredFile]) -> Vec<Destination> {
     // A component can have its endpoint in one file and its credentials in another.
     let mut parts: BTreeMap<String, (Option<String>, String, bool)> = BTreeMap::new();
     for file in files {

@@ -37,7 +37,7 @@ use steps::{audit_entry, describe, finish};
 use store::StoreError;
 use tokio::time::Instant;
 
-use crate::configs::live::late_grant;
+use crate::configs::live::late_joiner_grant;
 use crate::configs::{AgentUpdate, AgentUpdates, Configs};
 use crate::opamp::Endpoint;
 use crate::plan::Plan;
@@ -56,11 +56,11 @@ const TRANSIENT_WRITE_DELAY: Duration = Duration::from_secs(1);
 const WRITE_CHUNK: usize = 4000;
 
 /// Placements waiting to be written, with the time they were queued.
-type PendingPlaces = HashMap<(InstanceUid, Slot), (ConfigPlacement, Instant)>;
+type PendingPlacements = HashMap<(InstanceUid, Slot), (ConfigPlacement, Instant)>;
 
 /// Whether an agent counts as having applied a revision only because it reports no status.
-fn is_assumed(apply_status: ApplyStatus, place: &ConfigPlacement) -> bool {
-    apply_status == ApplyStatus::Applied && place.state == ConfigState::Offered
+fn is_assumed(apply_status: ApplyStatus, placement: &ConfigPlacement) -> bool {
+    apply_status == ApplyStatus::Applied && placement.state == ConfigState::Offered
 }
 
 /// Returns the stored record of an assignment's current rollout, creating it if needed.
@@ -94,7 +94,7 @@ pub(crate) struct Rollouts {
     /// Time of the last presence check.
     last_presence_check: Instant,
     /// How long to wait for disconnected agents.
-    absence: Option<Duration>,
+    absence_timeout: Option<Duration>,
     /// The plan that every server had applied at the last sync, or `None` if one did not respond.
     synced: Option<Arc<Plan>>,
 }
@@ -105,7 +105,7 @@ impl Rollouts {
         server: Server<Endpoint>,
         store: Store,
         hub: Arc<Hub>,
-        absence: Option<Duration>,
+        absence_timeout: Option<Duration>,
     ) -> Self {
         Self {
             configs,
@@ -121,17 +121,17 @@ impl Rollouts {
             drift_queue: VecDeque::new(),
             started: clock::now(),
             last_presence_check: Instant::now(),
-            absence,
+            absence_timeout,
             synced: None,
         }
     }
 
     /// Runs until the task is dropped.
     pub(crate) async fn run(mut self) {
-        let mut places = PendingPlaces::new();
+        let mut placements = PendingPlacements::new();
         loop {
             let interval = if self.running.is_empty() { IDLE_INTERVAL } else { ACTIVE_INTERVAL };
-            let interval = if places.is_empty() { interval } else { TRANSIENT_WRITE_DELAY / 2 };
+            let interval = if placements.is_empty() { interval } else { TRANSIENT_WRITE_DELAY / 2 };
             let has_peers = !self.configs.peers.cluster.peers().is_empty();
             let wait = tokio::time::timeout(
                 if has_peers { SYNC_INTERVAL } else { interval },
@@ -139,9 +139,9 @@ impl Rollouts {
             );
             let _ = wait.await;
             tokio::time::sleep(DEBOUNCE_INTERVAL).await;
-            if !self.configs.leading.load(Ordering::Acquire) {
+            if !self.configs.is_leader.load(Ordering::Acquire) {
                 self.started = clock::now();
-                self.record(&mut places).await;
+                self.record(&mut placements).await;
                 continue;
             }
             // Create the state machines first, so that no update is lost.
@@ -152,7 +152,7 @@ impl Rollouts {
                 );
                 continue;
             }
-            self.record(&mut places).await;
+            self.record(&mut placements).await;
             if let Err(error) = self.step_all().await {
                 // The next iteration retries. A commit whose response was lost shows up in the reloaded plan.
                 self.configs.peers.reload_requested.notify_one();
@@ -166,15 +166,15 @@ impl Rollouts {
     }
 
     /// The part of an iteration that every server runs for its own agents.
-    async fn record(&mut self, places: &mut PendingPlaces) {
+    async fn record(&mut self, placements: &mut PendingPlacements) {
         if let Err(error) = self.configs.flush_baselines(&self.server).await {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "offers to OpAMP Bridges are waiting for the database"
             );
         }
-        self.drain_updates(places);
-        self.persist_places(places).await;
+        self.drain_updates(placements);
+        self.persist_placements(placements).await;
         self.configs.decide_damped(&self.server);
         self.check_drift().await;
         if self.last_presence_check.elapsed() >= ACTIVE_INTERVAL {
@@ -190,7 +190,7 @@ impl Rollouts {
 
     /// Processes pending updates. The map is reused while updates keep arriving, because allocating one for the whole
     /// fleet in each iteration costs more than processing it.
-    fn drain_updates(&mut self, places: &mut PendingPlaces) {
+    fn drain_updates(&mut self, placements: &mut PendingPlacements) {
         let mut updates = std::mem::take(&mut self.update_buffer);
         std::mem::swap(&mut updates, &mut *self.configs.updates());
         if updates.is_empty() {
@@ -199,7 +199,7 @@ impl Rollouts {
         let plan = self.configs.plan();
         for (key, update) in updates.drain() {
             self.apply_update(&plan, key, &update);
-            match places.entry(key) {
+            match placements.entry(key) {
                 Entry::Occupied(mut known) => known.get_mut().0 = update.place,
                 Entry::Vacant(vacant) => drop(vacant.insert((update.place, Instant::now()))),
             }
@@ -217,12 +217,13 @@ impl Rollouts {
             if update.progressed {
                 rollout.record_progress(uid, clock::now());
             }
-            let is_target =
-                |place: &ConfigPlacement| place.assignment == Some(*id) && place.revision == Some(*target);
-            let fault = update.fault.as_deref().filter(|place| is_target(place));
+            let is_target = |placement: &ConfigPlacement| {
+                placement.assignment == Some(*id) && placement.revision == Some(*target)
+            };
+            let fault = update.fault.as_deref().filter(|placement| is_target(placement));
             let is_immediate = assignment.settled == Some(*target);
             if is_immediate && !rollout.has(uid) && (fault.is_some() || is_target(&update.place)) {
-                rollout.release(uid, &late_grant(*target, update.was_healthy));
+                rollout.release(uid, &late_joiner_grant(*target, update.was_healthy));
             }
             if let Some(fault) = fault {
                 rollout.update_status(uid, ApplyStatus::Failed, update.healthy);
@@ -239,18 +240,19 @@ impl Rollouts {
 
     /// Persists placements, keeping those that fail for a retry. Transient states are delayed briefly: most agents
     /// respond to an offer immediately, so only the result is written.
-    async fn persist_places(&self, places: &mut PendingPlaces) {
+    async fn persist_placements(&self, placements: &mut PendingPlacements) {
         if let Err(error) = self.configs.rejections.flush(&self.store, &self.configs.peers).await {
             tracing::debug!(error = &error as &dyn std::error::Error, "cannot store rejected offers");
         }
-        let is_transient = |place: &ConfigPlacement| {
-            matches!(place.state, ConfigState::Offered | ConfigState::Applying) && place.reason.is_empty()
+        let is_transient = |placement: &ConfigPlacement| {
+            matches!(placement.state, ConfigState::Offered | ConfigState::Applying)
+                && placement.reason.is_empty()
         };
-        let is_due = |(place, since): &(ConfigPlacement, Instant)| {
-            !is_transient(place) || since.elapsed() >= TRANSIENT_WRITE_DELAY
+        let is_due = |(placement, since): &(ConfigPlacement, Instant)| {
+            !is_transient(placement) || since.elapsed() >= TRANSIENT_WRITE_DELAY
         };
-        let due = places.iter().filter(|(_, waiting)| is_due(waiting));
-        let due: Vec<_> = due.map(|((uid, slot), (place, _))| (*uid, *slot, place.clone())).collect();
+        let due = placements.iter().filter(|(_, waiting)| is_due(waiting));
+        let due: Vec<_> = due.map(|((uid, slot), (placement, _))| (*uid, *slot, placement.clone())).collect();
         for chunk in due.chunks(WRITE_CHUNK) {
             let written = match self.record_failures(chunk).await {
                 Ok(()) => self.store.put_slot_placements(chunk.to_vec()).await,
@@ -263,7 +265,7 @@ impl Rollouts {
                 );
                 return;
             }
-            chunk.iter().for_each(|(uid, slot, _)| drop(places.remove(&(*uid, *slot))));
+            chunk.iter().for_each(|(uid, slot, _)| drop(placements.remove(&(*uid, *slot))));
             self.hub.changed(chunk.iter().map(|(uid, ..)| *uid));
         }
     }
@@ -275,8 +277,8 @@ impl Rollouts {
     ) -> Result<(), StoreError> {
         let failures = &self.configs.failures;
         let configs = || chunk.iter().filter(|(_, slot, _)| *slot == Slot::Config);
-        let is_new = |(uid, _, place): &&(_, _, ConfigPlacement)| {
-            place.state == ConfigState::Failed && !failures.contains(*uid)
+        let is_new = |(uid, _, placement): &&(_, _, ConfigPlacement)| {
+            placement.state == ConfigState::Failed && !failures.contains(*uid)
         };
         let new: Vec<_> = configs().filter(is_new).map(|(uid, ..)| *uid).collect();
         let stored = match new.is_empty() {
@@ -284,7 +286,7 @@ impl Rollouts {
             false => self.store.agent_placements(new).await?,
         };
         let now = clock::now();
-        configs().for_each(|(uid, _, place)| failures.record(*uid, place, stored.get(uid), now));
+        configs().for_each(|(uid, _, placement)| failures.record(*uid, placement, stored.get(uid), now));
         Ok(())
     }
 
@@ -306,7 +308,7 @@ impl Rollouts {
     /// Advances one rollout by one step, from the current plan and under the change lock.
     async fn step(&mut self, id: AssignmentId) -> Result<(), StoreError> {
         let configs = self.configs.clone();
-        let _changing = configs.changing.lock().await;
+        let _changing = configs.change_lock.lock().await;
         let plan = configs.plan();
         let Some(assignment) = plan.assignment(id).filter(|one| one.state == AssignmentState::Rolling) else {
             return Ok(());
@@ -361,14 +363,15 @@ impl Rollouts {
             Step::Release(_) | Step::AskApproval | Step::Finish => {}
         }
         let candidates = self.candidates(assignment, target).await;
-        let Some(candidates) = self.sequence(plan, assignment, candidates, now) else {
+        let Some(candidates) = self.order_candidates(plan, assignment, candidates, now) else {
             return Ok((None, false));
         };
         let count = candidates.len();
         if self.awaits_reconnects(assignment, count as u64).await? {
             return Ok((None, false));
         }
-        let (step, fleet, mut validated) = (rollout.step(now, count as u64), rollout.fleet(count as u64), 0);
+        let (step, fleet, mut validated) =
+            (rollout.step(now, count as u64), rollout.fleet_size(count as u64), 0);
         if matches!(step, Step::Release(_)) {
             match self.validation(assignment, &candidates) {
                 validation::Outcome::Pending => return Ok((None, false)),
@@ -385,7 +388,7 @@ impl Rollouts {
                 Some(AssignmentChange::of(Assignment { approval, updated_at: now, ..assignment.clone() }))
             }
             Step::Release(size) => self.release(plan, (assignment, target), candidates, size, now).await?,
-            // Without a canary nothing is settled, even if nobody is connected.
+            // A pending canary stage prevents the rollout from finishing, even if no agent is connected.
             _ if release::canary(assignment).is_some() => {
                 self.release(plan, (assignment, target), candidates, 0, now).await?
             }

@@ -42,7 +42,7 @@ pub const OPAMP_PATH: &str = "/v1/opamp";
 
 /// Timeout for agents to close at shutdown. The whole shutdown is limited to ten seconds.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(4);
-/// Bounds a shutdown in which the writer keeps panicking. A working one ends sooner.
+/// Timeout for the final write at shutdown. Only reached if the writer keeps panicking.
 const FINAL_WRITE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Fleet settings.
@@ -63,7 +63,7 @@ pub struct Settings {
     /// How long a disconnected agent is kept.
     pub agent_expiry: Option<Duration>,
     /// How long a rollout waits for an agent's response.
-    pub rollout_patience: Option<Duration>,
+    pub rollout_absence_timeout: Option<Duration>,
     /// Where package files are stored.
     pub blobs: FileBlobs,
     /// Whether agents reach the server over TLS.
@@ -197,7 +197,7 @@ impl Runtime {
 
     /// Starts the rollouts and the other tasks that only the leader runs.
     pub fn lead(&self, base: &server_base::Context) {
-        self.configs.lead();
+        self.configs.become_leader();
         crate::alerts::start(base, &self.server);
         base.supervise("trust cleanup", &self.store, trust::task::prune);
         base.supervise("agent restarts", &self.server, crate::restarts::run);
@@ -221,8 +221,8 @@ impl Runtime {
     }
 
     /// Waits until the other servers have applied this one's changes.
-    pub async fn settle(&self) {
-        self.server.handler().peers.settle().await;
+    pub async fn wait_for_peers(&self) {
+        self.server.handler().peers.wait_for_catch_up().await;
     }
 
     /// Rereads the cached state on all servers, after a write whose outcome is unknown.
@@ -260,7 +260,7 @@ impl Runtime {
             base.supervise("cache invalidation", &self.server, invalidation::run);
         }
         base.supervise("rollouts", self, |Self { configs, server, store, hub, settings, .. }| {
-            Rollouts::new(configs, server, store, hub, settings.rollout_patience).run()
+            Rollouts::new(configs, server, store, hub, settings.rollout_absence_timeout).run()
         });
     }
 }

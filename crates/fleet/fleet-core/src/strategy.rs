@@ -18,9 +18,9 @@ pub fn json(strategy: &Strategy) -> RolloutStrategy {
 }
 
 /// Like `json`, but fills in the defaults for a batch size of `percent`.
-pub fn in_effect(strategy: &Strategy, percent: u8) -> RolloutStrategy {
+pub fn with_defaults(strategy: &Strategy, percent: u8) -> RolloutStrategy {
     let (first, later) = strategy.soaks(percent);
-    json(&strategy.clone().over(&Strategy {
+    json(&strategy.clone().merged_over(&Strategy {
         soak_seconds: Some(first.as_secs()),
         later_soak_seconds: Some(later.as_secs()),
         stages: Some(Vec::new()),

@@ -43,7 +43,7 @@ pub type Rates = [f32; 4];
 
 /// The sum, or `None` if there is nothing to add.
 pub(crate) fn total(rates: impl Iterator<Item = Rates>) -> Option<Rates> {
-    rates.reduce(|sum, next| std::array::from_fn(|at| sum[at] + next[at]))
+    rates.reduce(|sum, next| std::array::from_fn(|index| sum[index] + next[index]))
 }
 
 impl Telemetry {
@@ -97,6 +97,7 @@ impl Telemetry {
 
     /// Forgets agents that have stopped reporting.
     pub(crate) fn prune(&self, now: UnixMillis) {
-        lock(&self.windows).retain(|_, window| lock(window).at().is_none_or(|at| now.since(at) < RETENTION));
+        lock(&self.windows)
+            .retain(|_, window| lock(window).last_report_at().is_none_or(|at| now.since(at) < RETENTION));
     }
 }

@@ -133,7 +133,7 @@ pub enum ApprovalState {
     Approved,
 }
 
-/// What an agent has or had from the server in one slot.
+/// An agent's current or previous server-provided content in one slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum SlotContent {
     /// This revision, which may belong to another resource.

@@ -120,7 +120,7 @@ impl Area {
     pub const COMPONENTS: [Self; 5] =
         [Self::Receiver, Self::Processor, Self::Exporter, Self::Connector, Self::Extension];
 
-    /// Returns the key that lists its components, in a configuration and in a pipeline.
+    /// Returns the top-level key that lists its components.
     pub const fn section(self) -> Option<&'static str> {
         match self {
             Self::Receiver => Some("receivers"),

@@ -128,7 +128,7 @@ states! {
 
 /// A credential to issue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Order {
+pub struct CredentialRequest {
     /// Certificate or token.
     pub kind: Kind,
     /// The public key to certify; `None`: the server generates the key.
@@ -204,24 +204,24 @@ impl Record {
     pub fn admit(&mut self, presented: Presented, now: UnixMillis) -> Result<(), Denied> {
         self.check(presented, now)?;
         if self.in_use().is_some() && self.presented(presented).is_none() {
-            self.restart(Approval::Pending, now);
+            self.reset_to(Approval::Pending, now);
         }
         Ok(())
     }
 
     /// Discards credentials and decisions.
-    pub fn restart(&mut self, approval: Approval, now: UnixMillis) {
+    pub fn reset_to(&mut self, approval: Approval, now: UnixMillis) {
         *self = Self { serial: self.serial, ..Self::new(self.uid, self.origin, approval, now) };
     }
 
     /// Applies a decision. Returns whether it was applicable.
-    pub fn decide(&mut self, action: Action, by: &str, now: UnixMillis) -> bool {
+    pub fn decide(&mut self, action: Action, actor: &str, now: UnixMillis) -> bool {
         match action {
             Action::Approve if self.is_waiting() => {
                 self.approval = Approval::Approved;
                 self.csr.iter_mut().for_each(|csr| csr.approved = true);
             }
-            Action::Reject if self.approval == Approval::Pending => self.restart(Approval::Rejected, now),
+            Action::Reject if self.approval == Approval::Pending => self.reset_to(Approval::Rejected, now),
             Action::Reject => return self.csr.take_if(|csr| !csr.approved).is_some(),
             Action::Revoke if self.approval != Approval::Revoked => {
                 self.approval = Approval::Revoked;
@@ -231,7 +231,7 @@ impl Record {
                     .iter_mut()
                     .for_each(|credential| (credential.sealed, credential.in_use) = (None, false));
             }
-            Action::Reset if self.approval != Approval::Pending => self.restart(Approval::Pending, now),
+            Action::Reset if self.approval != Approval::Pending => self.reset_to(Approval::Pending, now),
             Action::Rotate if self.approval == Approval::Approved => {
                 self.credentials.iter_mut().for_each(|credential| credential.old = true);
                 return !self.credentials.is_empty();
@@ -239,13 +239,13 @@ impl Record {
             _ => return false,
         }
         self.since = now;
-        self.decided_by = Some(by.to_owned());
+        self.decided_by = Some(actor.to_owned());
         true
     }
 
     /// Records a valid CSR. It needs no approval if it is a renewal, or if the policy issues the agent a credential
     /// anyway.
-    pub fn request(&mut self, key: &[u8], presented: Presented, policy: &Policy) {
+    pub fn record_csr(&mut self, key: &[u8], presented: Presented, policy: &Policy) {
         let offered = self
             .credentials
             .last()
@@ -268,7 +268,7 @@ impl Record {
         rule.is_some_and(|rule| self.decide(Action::Approve, &format!("rule {}", rule.name), now))
     }
 
-    /// The agent has switched to the credential that it presented: older ones stop working.
+    /// Records that the agent has switched to the presented credential, and removes older ones.
     pub fn confirm(&mut self, presented: Presented) {
         let Some(serial) = self.presented(presented).map(|credential| credential.serial) else { return };
         self.credentials.retain(|credential| credential.serial >= serial);
@@ -278,7 +278,7 @@ impl Record {
 
     /// Returns the credential to issue, if one is due. Without `tls` the server sees no client certificates and issues
     /// tokens.
-    pub fn order(&self, policy: &Policy, tls: bool, now: UnixMillis) -> Option<Order> {
+    pub fn due_credential(&self, policy: &Policy, tls: bool, now: UnixMillis) -> Option<CredentialRequest> {
         if self.approval != Approval::Approved || self.is_waiting() {
             return None;
         }
@@ -292,7 +292,7 @@ impl Record {
             (None, None) => (policy.issue?, None),
         };
         let (kind, csr_key) = if tls { (kind, csr_key) } else { (Kind::Token, None) };
-        Some(Order { kind, csr_key, lifetime: Duration::from_secs(policy.lifetime_seconds) })
+        Some(CredentialRequest { kind, csr_key, lifetime: Duration::from_secs(policy.lifetime_seconds) })
     }
 
     /// Adds a credential under the next serial.

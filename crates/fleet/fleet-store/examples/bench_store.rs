@@ -34,15 +34,15 @@ async fn main() {
     let mut order: Vec<u32> = (0..agents).collect();
 
     println!("{agents} agents, batches of {BATCH}; µs of CPU per agent, wall in brackets");
-    let mut clock = Clock::start();
+    let mut stopwatch = Stopwatch::start();
     for batch in order.chunks(BATCH) {
         let batch: Vec<_> = batch
             .iter()
             .map(|n| Enrolment { credential, now: NOW, first: full_report(*n, epoch(1)) })
             .collect();
-        clock.measure(store.enrol(batch)).await.unwrap();
+        stopwatch.measure(store.enrol(batch)).await.unwrap();
     }
-    clock.print("new agent (enrol, durable)", agents);
+    stopwatch.print("new agent (enrol, durable)", agents);
 
     shuffle(&mut order);
     let health = |n: u32, round: u32| {
@@ -52,18 +52,18 @@ async fn main() {
     };
     for (name, round) in [("changed health, also healthy and status", 1), ("changed health, details only", 3)]
     {
-        clock = Clock::start();
+        stopwatch = Stopwatch::start();
         for batch in order.chunks(BATCH) {
             let batch = batch.iter().map(|n| health(*n, round)).collect();
-            clock.measure(store.write_agents(batch)).await.unwrap();
+            stopwatch.measure(store.write_agents(batch)).await.unwrap();
         }
-        clock.print(name, agents);
+        stopwatch.print(name, agents);
     }
 
     for (name, session) in
         [("reconnect, same content (new session)", 2), ("same report again, same session", 2)]
     {
-        clock = Clock::start();
+        stopwatch = Stopwatch::start();
         for batch in order.chunks(BATCH) {
             let repeat_report = |n: &u32| {
                 let mut write = full_report(*n, epoch(session));
@@ -71,19 +71,19 @@ async fn main() {
                 write
             };
             let batch = batch.iter().map(repeat_report).collect();
-            clock.measure(store.write_agents(batch)).await.unwrap();
+            stopwatch.measure(store.write_agents(batch)).await.unwrap();
         }
-        clock.print(name, agents);
+        stopwatch.print(name, agents);
     }
 
     churn(&store, credential, agents).await;
     lists(&store).await;
     let uids: Vec<_> = order.iter().take(5000).map(|n| uid(*n)).collect();
-    clock = Clock::start();
+    stopwatch = Stopwatch::start();
     for uid in &uids {
-        clock.measure(store.get_agent(*uid)).await.unwrap().unwrap();
+        stopwatch.measure(store.get_agent(*uid)).await.unwrap().unwrap();
     }
-    clock.print("get_agent with all parts", 5000);
+    stopwatch.print("get_agent with all parts", 5000);
     store.close();
     for suffix in ["", "-wal"] {
         let file = path.with_file_name(format!("muster.db{suffix}"));
@@ -111,8 +111,8 @@ async fn churn(store: &Store, credential: model::CredentialId, agents: u32) {
             batch.map(|n| Enrolment { credential, now: NOW, first: full_report(*n, epoch) }).collect()
         })
         .collect();
-    let mut clock = Clock::start();
-    clock
+    let mut stopwatch = Stopwatch::start();
+    stopwatch
         .measure(async {
             for batch in batches {
                 store.enrol(batch).await.unwrap();
@@ -120,18 +120,18 @@ async fn churn(store: &Store, credential: model::CredentialId, agents: u32) {
             store.agent_counts().await.unwrap();
         })
         .await;
-    clock.print(&format!("new agent, {AGENTS_PER_COMMIT} to a commit"), agents / 4);
+    stopwatch.print(&format!("new agent, {AGENTS_PER_COMMIT} to a commit"), agents / 4);
     let disconnect = |n: &u32| {
         let mut write = AgentWrite::new(uid(*n), epoch, NOW);
         write.mark = Some(Mark::Disconnected(NOW));
         write
     };
-    clock = Clock::start();
+    stopwatch = Stopwatch::start();
     for batch in new_agents.chunks(BATCH) {
         let batch = batch.iter().map(disconnect).collect();
-        clock.measure(store.write_agents(batch)).await.unwrap();
+        stopwatch.measure(store.write_agents(batch)).await.unwrap();
     }
-    clock.print("disconnected", agents / 4);
+    stopwatch.print("disconnected", agents / 4);
 }
 
 /// Creates the enrolment token.
@@ -142,7 +142,7 @@ async fn credential(store: &Store) -> CredentialId {
         created_at: NOW,
         expires_at: None,
     };
-    store.create_credential(new, AuditEntry::of_system(NOW, "token.create", "token")).await.unwrap().id
+    store.create_credential(new, AuditEntry::system(NOW, "token.create", "token")).await.unwrap().id
 }
 
 async fn lists(store: &Store) {
@@ -201,13 +201,13 @@ fn print_times(name: &str, mut times: Vec<Duration>) {
 }
 
 /// Accumulates CPU and wall time of the measured calls, excluding argument construction.
-struct Clock {
+struct Stopwatch {
     cpu: Duration,
     wall: Duration,
     written: u64,
 }
 
-impl Clock {
+impl Stopwatch {
     fn start() -> Self {
         Self { cpu: Duration::ZERO, wall: Duration::ZERO, written: 0 }
     }

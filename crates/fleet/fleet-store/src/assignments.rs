@@ -155,7 +155,7 @@ impl Store {
             audit::record(db, &entry)?;
             grants::write(db.conn, &change, &changed)?;
             if let Some(event) = &change.event {
-                webhooks::raise(db, event, changed.updated_at)?;
+                webhooks::enqueue_event(db, event, changed.updated_at)?;
             }
             Ok(Some(changed))
         })
@@ -204,7 +204,7 @@ impl Store {
     }
 }
 
-fn update(conn: &Connection, to: &Assignment) -> Result<Option<Assignment>, StoreError> {
+fn update(conn: &Connection, updated: &Assignment) -> Result<Option<Assignment>, StoreError> {
     let sql = format!(
         "UPDATE assignment SET selector = ?3, priority = ?4, state = ?5, settled_revision = ?6,
              target_revision = ?7, batch_percent = ?8, batch_size = ?9, batches = ?10, pause_kind = ?11,
@@ -212,27 +212,28 @@ fn update(conn: &Connection, to: &Assignment) -> Result<Option<Assignment>, Stor
              rollout_strategy = ?17, rollout_started_at = ?18, approved = ?19, version = version + 1
          WHERE id = ?1 AND version = ?2 RETURNING {COLUMNS}"
     );
-    let pause = to.pause.as_ref();
+    let pause = updated.pause.as_ref();
     let values = store::sql::params![
-        to.id.0,
-        signed(to.version),
-        to.selector.to_string(),
-        to.priority,
-        to.state.as_str(),
-        to.settled.map(|id| id.0),
-        to.target.map(|id| id.0),
-        to.batch_percent,
-        signed(to.batch_size),
-        to.batches,
+        updated.id.0,
+        signed(updated.version),
+        updated.selector.to_string(),
+        updated.priority,
+        updated.state.as_str(),
+        updated.settled.map(|id| id.0),
+        updated.target.map(|id| id.0),
+        updated.batch_percent,
+        signed(updated.batch_size),
+        updated.batches,
         pause.map(|fault| fault.kind.as_str()),
         pause.and_then(|fault| fault.agent).map(|uid| uid.as_bytes().to_vec()),
         pause.map(|fault| fault.text.as_str()),
-        to.updated_at.0,
-        to.rollout_percent,
-        to_json(&to.strategy)?,
-        to_json(&to.rollout_strategy)?,
-        to.rollout_started.0,
-        (to.approval != ApprovalState::NotRequested).then_some(to.approval == ApprovalState::Approved),
+        updated.updated_at.0,
+        updated.rollout_percent,
+        to_json(&updated.strategy)?,
+        to_json(&updated.rollout_strategy)?,
+        updated.rollout_started.0,
+        (updated.approval != ApprovalState::NotRequested)
+            .then_some(updated.approval == ApprovalState::Approved),
     ];
     let mut statement = conn.prepare_cached(&sql)?;
     statement

@@ -14,7 +14,7 @@ use crate::Store;
 pub struct ConfigSecret {
     /// The name in `${secret:NAME}`.
     pub name: String,
-    /// Counts from 1.
+    /// Version number, starting at 1.
     pub version: u32,
     /// The value, sealed under [`Self::sealed_as`].
     pub sealed: SealedSecret,

@@ -23,7 +23,7 @@ pub struct NewCredential {
     pub expires_at: Option<UnixMillis>,
 }
 
-/// Leaves out the placeholder [`crate::trust::NO_TOKEN`].
+/// Selects credentials, excluding the placeholder `trust::NO_TOKEN`.
 const SELECT: &str = "SELECT c.id, c.label, c.created_at, c.expires_at, c.revoked_at, c.last_used_at,
     (SELECT count(*) FROM agent a WHERE a.credential_id = c.id), c.agent_labels, c.agent_expiry
     FROM (SELECT * FROM credential WHERE id > 0) c";

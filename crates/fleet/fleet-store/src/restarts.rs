@@ -63,7 +63,7 @@ impl Store {
                 "SELECT r.id, a.uid, r.requested_at, a.started_before, r.deadline <= ?1
                  FROM restart_agent a JOIN restart r ON r.id = a.restart_id WHERE a.state = ?2",
             )?;
-            let (mut rows, mut settled, mut open) = (statement.query((now.0, REQUESTED))?, Vec::new(), 0);
+            let (mut rows, mut settled, mut pending) = (statement.query((now.0, REQUESTED))?, Vec::new(), 0);
             while let Some(row) = rows.next_row()? {
                 let uid: [u8; 16] = row.get(1)?;
                 let observation = observe(&reader.conn, &uid, row.get(2)?)?;
@@ -74,21 +74,21 @@ impl Store {
                 };
                 match observation.outcome() {
                     Some(state) => settled.push((row.get::<_, i64>(0)?, uid, state)),
-                    None => open += 1,
+                    None => pending += 1,
                 }
             }
-            Ok((settled, open))
+            Ok((settled, pending))
         });
-        let (settled, open) = observed.await?;
+        let (settled, pending) = observed.await?;
         if settled.is_empty() {
-            return Ok(open);
+            return Ok(pending);
         }
         self.write(Durability::WriteBehind, settled.len(), move |db| {
             let sql = "UPDATE restart_agent SET state = ?3 WHERE restart_id = ?1 AND uid = ?2";
             for outcome in &settled {
                 db.conn.prepare_cached(sql)?.submit(*outcome)?;
             }
-            Ok(open)
+            Ok(pending)
         })
         .await
     }

@@ -3,7 +3,7 @@
 use model::{CredentialId, TokenHash, UnixMillis};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use store::audit::AuditEntry;
-use store::cluster::LIVE;
+use store::cluster::LIVE_EPOCHS_SQL;
 use store::error::StoreError;
 use store::secrets::SealedSecret;
 use store::sql::{Connection, OptionalExtension};
@@ -85,7 +85,7 @@ impl Store {
                 "SELECT o.id, o.sha256, n.id, n.label, n.created_at, r.key_id, r.ciphertext,
                      n.revoked_at IS NOT NULL AND (o.revoked_at IS NULL OR n.revoked_at < o.revoked_at),
                      ({agents} = n.id), ({agents} = o.id),
-                     ({agents} = o.id AND (owner_epoch NOT IN {LIVE} OR disconnected_at IS NOT NULL)),
+                     ({agents} = o.id AND (owner_epoch NOT IN {LIVE_EPOCHS_SQL} OR disconnected_at IS NOT NULL)),
                      ({agents} = o.id AND (capabilities & ?1) = 0)
                  FROM token_rotation r JOIN credential o ON o.id = r.old_id JOIN credential n ON n.id = r.new_id
                  ORDER BY n.id DESC"

@@ -45,7 +45,7 @@ pub(crate) struct AgentIndex {
 }
 
 impl AgentIndex {
-    /// Lends the state to `body`.
+    /// Runs `body` with a `Db` that holds this state.
     fn with<T>(&mut self, base: store::writer::Db<'_>, body: impl FnOnce(&mut Db<'_>) -> T) -> T {
         let (conn, caches, pending) = (base.conn, take(&mut self.caches), take(&mut self.pending));
         let mut db = Db { base, conn, caches, statements: Statements::new(conn), pending };
@@ -79,7 +79,7 @@ impl Extension for AgentIndex {
         *self = Self::default();
     }
 
-    fn is_behind(&self) -> bool {
+    fn has_deferred_work(&self) -> bool {
         self.pending.is_behind()
     }
 

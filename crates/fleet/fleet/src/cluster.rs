@@ -31,7 +31,7 @@ async fn show(State(context): State<Context>, _: Caller) -> Json<Cluster> {
         address,
         leader: index == 0,
         started_at: rfc3339(started_at),
-        connected_agents: counts.iter().find(|(of, _)| *of == epoch).map(|(_, count)| *count),
+        connected_agents: counts.iter().find(|(peer_epoch, _)| *peer_epoch == epoch).map(|(_, count)| *count),
     };
     let database = if cluster.is_shared() { Database::Postgresql } else { Database::Sqlite }.into();
     Json(Cluster { database, servers: cluster.members().into_iter().enumerate().map(server).collect() })

@@ -44,11 +44,11 @@ async fn save(
                 .create_resource((resource.to_owned(), slot), String::new(), revision, entry)
                 .await?,
         ),
-        Some(known) if known.slot == slot => {
+        Some(existing) if existing.slot == slot => {
             drop(context.store.add_revision(resource, RevisionBase::default(), revision, entry).await?)
         }
-        Some(known) => {
-            let (old, new) = (known.slot.kind(), slot.kind());
+        Some(existing) => {
+            let (old, new) = (existing.slot.kind(), slot.kind());
             return Err(ApiError::conflict(format!(
                 "{resource} holds {old} settings; save {new} settings under another name"
             )));

@@ -7,10 +7,10 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fleet_api::commands::{
-    CustomMessage, CustomMessageList, MAX_CUSTOM_DATA, NewCustomMessage, Validation, ValidationRequest,
+    CustomMessage, CustomMessageList, MAX_CUSTOM_DATA_BYTES, NewCustomMessage, Validation, ValidationRequest,
 };
 use fleet_api::history::AgentOutput;
-use fleet_core::custom_messages::{LogEntry, MAX_NAME};
+use fleet_core::custom_messages::{LogEntry, MAX_NAME_BYTES};
 use fleet_model::states::CustomMessageDirection;
 use model::Role;
 use opamp_proto::server::SendError;
@@ -20,7 +20,7 @@ use serde_json::json;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{LargeBody, Parameters, PathPart};
+use server_base::http::request::{LargeBody, Parameters, PathParam};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -57,7 +57,7 @@ async fn validate_config(
 async fn output(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<Json<AgentOutput>, ApiError> {
     // A supervisor that polls over HTTP sees the request within 30 s by default.
     const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -67,7 +67,9 @@ async fn output(
     let agent = context.server.agents().get(uid).filter(|agent| agent.data().is_approved());
     let agent = agent.ok_or_else(|| ApiError::conflict("the agent is not connected, or not approved"))?;
     match context.server.handler().custom_messages.output(&agent, RESPONSE_TIMEOUT).await {
-        Ok(Some(text)) => Ok(Json(AgentOutput { text: context.configs.plan().secrets.scrubber.text(&text) })),
+        Ok(Some(text)) => {
+            Ok(Json(AgentOutput { text: context.configs.plan().secrets.scrubber.scrub_text(&text) }))
+        }
         Err(SendError::Unsupported) => Err(ApiError::conflict(
             "this agent does not report its output; run it under a current `muster supervisor`",
         )),
@@ -83,7 +85,7 @@ async fn output(
 async fn list(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
     parameters: Parameters,
 ) -> Result<Json<CustomMessageList>, ApiError> {
     caller.require(Role::Operator)?;
@@ -102,7 +104,7 @@ async fn list(
 async fn send(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
     LargeBody(new): LargeBody<NewCustomMessage>,
 ) -> Result<(StatusCode, Json<CustomMessage>), ApiError> {
     caller.require(Role::Operator)?;
@@ -135,15 +137,15 @@ async fn send(
 
 fn validate(new: NewCustomMessage) -> Result<wire::CustomMessage, ApiError> {
     for (field, text) in [("capability", &new.capability), ("type", &new.kind)] {
-        if !(1..=MAX_NAME).contains(&text.len()) {
-            return Err(ApiError::parameter(field, format!("{field} must have 1 to {MAX_NAME} bytes")));
+        if !(1..=MAX_NAME_BYTES).contains(&text.len()) {
+            return Err(ApiError::parameter(field, format!("{field} must have 1 to {MAX_NAME_BYTES} bytes")));
         }
     }
     let data = BASE64_STANDARD
         .decode(new.content)
         .map_err(|_| ApiError::parameter("content", "content must be base64"))?;
-    if data.len() > MAX_CUSTOM_DATA {
-        return Err(ApiError::too_large(MAX_CUSTOM_DATA));
+    if data.len() > MAX_CUSTOM_DATA_BYTES {
+        return Err(ApiError::too_large(MAX_CUSTOM_DATA_BYTES));
     }
     Ok(wire::CustomMessage { capability: new.capability, r#type: new.kind, data: data.into() })
 }
@@ -154,7 +156,7 @@ fn to_api(context: &Context, logged: LogEntry) -> CustomMessage {
     let content = data.map(|data| {
         let mut masked = Vec::with_capacity(data.len());
         for chunk in data.utf8_chunks() {
-            masked.extend(plan.secrets.scrubber.text(chunk.valid()).bytes());
+            masked.extend(plan.secrets.scrubber.scrub_text(chunk.valid()).bytes());
             masked.extend(chunk.invalid());
         }
         BASE64_STANDARD.encode(masked)

@@ -17,7 +17,7 @@ use server_base::clock;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart, label};
+use server_base::http::request::{Body, PathParam, label};
 use store::webhooks::EventKind;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -50,8 +50,8 @@ pub(super) async fn create(
     Body(new): Body<NewToken>,
 ) -> Result<(StatusCode, Json<CreatedToken>), ApiError> {
     caller.require(Role::Operator)?;
-    let NewToken { label: wanted, expires_in_seconds, agent_labels, agent_expiry_seconds, .. } = new;
-    let label = label("label", &wanted)?;
+    let NewToken { label: requested_label, expires_in_seconds, agent_labels, agent_expiry_seconds, .. } = new;
+    let label = label("label", &requested_label)?;
     if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_LIFETIME_SECONDS).contains(&seconds)) {
         let days = MAX_LIFETIME_SECONDS / 86_400;
         let detail =
@@ -96,10 +96,12 @@ async fn scoped_labels(context: &Context, caller: &Caller, mut labels: Labels) -
     if let Some(only) = scope.agents.first().filter(|_| scope.agents.len() == 1) {
         labels = only.labels().clone().into_iter().chain(labels).collect();
     }
-    let own = scope.agents.iter().find(|set| set.matches(&labels));
-    let own =
-        own.ok_or_else(|| crate::configs::scope::outside_scope(scope, "the token must give its agents"))?;
-    crate::configs::scope::label_constraints(&context.configs, scope).await?.check(own.labels(), &labels)?;
+    let label_set = scope.agents.iter().find(|set| set.matches(&labels));
+    let label_set = label_set
+        .ok_or_else(|| crate::configs::scope::outside_scope(scope, "the token must give its agents"))?;
+    crate::configs::scope::label_constraints(&context.configs, scope)
+        .await?
+        .check(label_set.labels(), &labels)?;
     Ok(labels)
 }
 
@@ -111,13 +113,13 @@ async fn scoped_labels(context: &Context, caller: &Caller, mut labels: Labels) -
 pub(super) async fn revoke(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let number = id.parse().map_err(|_| ApiError::parameter("id", "the token ID must be a number"))?;
     let id = CredentialId(number);
     let destinations =
-        Finder::default().find(&context.store, context.store.revisions_held_with(id).await?).await?;
+        Finder::default().find(&context.store, context.store.revisions_held_by_token(id).await?).await?;
     let (text, data) = (format!("Enrolment token {id} was revoked."), json!({ "token": id.to_string() }));
     let entry =
         announce(caller.entry("token.revoke", "token"), (EventKind::TokenRevoked, text, data), &destinations);

@@ -33,26 +33,26 @@ async fn add(
 /// Refuses a file that contradicts the stored ones. A repeated upload without a signature keeps the stored one.
 fn check(catalogue: &Catalogue, new: &mut PackageFile) -> Result<(), String> {
     let PackageFile { name, version, platform, addon, sha256, signature, .. } = new;
-    for known in catalogue.package(name).map(|row| &row.file) {
-        if known.addon != *addon {
+    for stored in catalogue.package(name).map(|row| &row.file) {
+        if stored.addon != *addon {
             return Err(format!("package {name} has another type; the type of a package cannot change"));
         }
-        if known.version != *version {
+        if stored.version != *version {
             continue;
         }
-        if (known.platform == ANY_PLATFORM) != (platform == ANY_PLATFORM) {
+        if (stored.platform == ANY_PLATFORM) != (platform == ANY_PLATFORM) {
             return Err(format!(
                 "{name} {version} has a file for platform {:?}; a version has either one file for any platform or one per platform",
-                known.platform
+                stored.platform
             ));
         }
-        if known.platform == *platform && known.sha256 != *sha256 {
+        if stored.platform == *platform && stored.sha256 != *sha256 {
             return Err(format!(
                 "{name} {version} already exists for {platform} with other content; upload it as a new version"
             ));
         }
-        if known.platform == *platform && signature.is_empty() {
-            signature.clone_from(&known.signature);
+        if stored.platform == *platform && signature.is_empty() {
+            signature.clone_from(&stored.signature);
         }
     }
     Ok(())

@@ -12,7 +12,7 @@ use model::Role;
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
+use server_base::http::request::{Body, PathParam};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -51,7 +51,7 @@ async fn create(
         return Err(ApiError::parameter("selector", detail));
     }
     let id = fleet_core::restarts::begin(&context.server, uids, Duration::from_secs(seconds), entry).await?;
-    Ok((StatusCode::CREATED, show(State(context), caller, PathPart(id.to_string())).await?))
+    Ok((StatusCode::CREATED, show(State(context), caller, PathParam(id.to_string())).await?))
 }
 
 /// Shows the outcome of a restart. The last 100 are kept.
@@ -61,7 +61,7 @@ async fn create(
 async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<AgentRestart>, ApiError> {
     let number = id.parse().map_err(|_| ApiError::parameter("id", "the id of a restart is a number"))?;
     let mut rows = context.store.restart(number).await?;

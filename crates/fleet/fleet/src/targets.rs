@@ -10,13 +10,14 @@ use opamp_proto::uid::InvalidUid;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 
-/// Returns the distinct target agents in the caller's scope. With `replaced`, a selector also matches replaced agents.
+/// Returns the distinct target agents in the caller's scope. With `include_replaced`, a selector also matches replaced
+/// agents.
 pub(crate) async fn resolve(
     store: &Store,
     caller: &Caller,
     agents: Option<Vec<String>>,
     selector: Option<String>,
-    replaced: bool,
+    include_replaced: bool,
 ) -> Result<Vec<InstanceUid>, ApiError> {
     match (agents, selector) {
         (Some(agents), None) => {
@@ -25,7 +26,7 @@ pub(crate) async fn resolve(
             let uids = uids.map_err(|error| ApiError::parameter("agents", error.to_string()))?;
             for uid in &uids {
                 if caller.scope().is_some() && !caller.can_access_agent(&store.labels(*uid).await?) {
-                    return Err(unknown(*uid));
+                    return Err(agent_not_found(*uid));
                 }
                 require_agent(store, *uid).await?;
             }
@@ -34,7 +35,7 @@ pub(crate) async fn resolve(
         (None, Some(text)) => {
             let selector =
                 Selector::parse(&text).map_err(|error| ApiError::parameter("selector", error.to_string()))?;
-            Ok(store.target_agents(selector, caller.scope().cloned(), replaced).await?)
+            Ok(store.target_agents(selector, caller.scope().cloned(), include_replaced).await?)
         }
         _ => Err(ApiError::parameter("selector", "give exactly one of agents and selector")),
     }
@@ -42,9 +43,9 @@ pub(crate) async fn resolve(
 
 /// Returns an agent's trust row, or 404.
 pub(crate) async fn require_agent(store: &Store, uid: InstanceUid) -> Result<TrustRow, ApiError> {
-    store.agent_trust(uid).await?.ok_or_else(|| unknown(uid))
+    store.agent_trust(uid).await?.ok_or_else(|| agent_not_found(uid))
 }
 
-fn unknown(uid: InstanceUid) -> ApiError {
+fn agent_not_found(uid: InstanceUid) -> ApiError {
     ApiError::not_found(format!("agent {uid} not found"))
 }

@@ -80,7 +80,7 @@ pub(crate) fn files(connections: &OtherConnections) -> Files {
 pub(crate) fn exporters(
     root: &Node,
     connections: &OtherConnections,
-    allowed: &Policy,
+    policy: &Policy,
 ) -> Result<Vec<Arc<Node>>, String> {
     let mut layers = Vec::new();
     for (name, connection) in connections.iter().filter(|(name, _)| root.at(&["exporters", name]).is_some()) {
@@ -91,7 +91,7 @@ pub(crate) fn exporters(
         );
         // Merging a single tree expands its `a::b` keys.
         let layer = agent_config::document::merge([layer.clone()]).unwrap_or(layer);
-        allowed.check(&layer, &policy::resolve)?;
+        policy.check(&layer, &policy::resolve)?;
         layers.push(pems(connection).fold(layer, |layer, (file, key, _)| {
             let path = format!("${{env:{DIRECTORY_VARIABLE}}}/connections/{}/{file}", segment(name));
             set(Some(&layer), &["exporters", name, "tls", key], plain(path))

@@ -35,7 +35,7 @@ use crate::user::Account;
 struct Driver {
     launcher: Arc<Launcher>,
     machine: Machine,
-    clock: Instant,
+    started_at: Instant,
     client: Client,
     notifications: Events,
     /// Jobs from the client's hooks.
@@ -116,7 +116,8 @@ enum Wakeup {
 impl Driver {
     /// Safe to cancel.
     async fn next_input(&mut self) -> Wakeup {
-        let deadline = self.machine.poll_timeout().map(|moment| self.clock + Duration::from_millis(moment.0));
+        let deadline =
+            self.machine.poll_timeout().map(|moment| self.started_at + Duration::from_millis(moment.0));
         let (run, metrics) = (&mut self.run, &mut self.metrics);
         let export = async {
             let metrics = metrics.as_mut()?;
@@ -155,7 +156,7 @@ impl Driver {
     }
 
     fn feed(&mut self, input: Input) {
-        let now = Moment(u64::try_from(self.clock.elapsed().as_millis()).unwrap_or(u64::MAX));
+        let now = Moment(u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX));
         self.machine.handle(now, input);
     }
 
@@ -275,7 +276,7 @@ impl Driver {
         }
     }
 
-    /// Ends a job that has not touched the agent. A restart command still restarts it.
+    /// Finishes a job that did not change the agent. A restart command still restarts it.
     fn leave_unchanged(&mut self, job: Job, result: Result<(), String>) {
         if matches!(job.change, Change::Restart) {
             self.feed(Input::Restart);

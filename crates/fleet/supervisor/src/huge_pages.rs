@@ -4,8 +4,8 @@
 #[cfg(target_os = "linux")]
 use nix::sys::prctl::{get_thp_disable, set_thp_disable};
 
-/// Replaces this process with itself, once, without huge pages. Returns if that is done already or is not possible.
-pub fn reexec_without() {
+/// Re-executes this process once with huge pages disabled. Returns if they are already disabled or cannot be.
+pub fn reexec_without_thp() {
     #[cfg(target_os = "linux")]
     if get_thp_disable() == Ok(false)
         && set_thp_disable(true).is_ok()

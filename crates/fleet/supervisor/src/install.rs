@@ -38,7 +38,7 @@ pub struct Install {
     pub root: Option<PathBuf>,
 }
 
-/// The generated settings refer to two files that are not written yet.
+/// Supplies the token and CA that the generated settings refer to, since their files are not written yet.
 impl Sources for Install {
     fn env(&self, _: &str) -> Option<String> {
         Some(self.token.clone())
@@ -176,7 +176,8 @@ storage:
     }
 }
 
-/// Refuses a Collector that lacks what the supervisor adds to each configuration. One that lists no components passes.
+/// Rejects a Collector that lacks the components that the supervisor adds to each configuration. A Collector that lists
+/// no components is accepted.
 fn check_components(collector: &Path) -> Result<(), String> {
     let path = collector.display();
     let output = Command::new(collector).arg("components").output();

@@ -48,9 +48,9 @@ pub(crate) enum Slot {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Input {
-    /// Only when not [`Machine::is_busy`].
+    /// Valid only while `Machine::is_busy` is false.
     Propose(Transition),
-    /// Only when not [`Machine::is_busy`].
+    /// Valid only while `Machine::is_busy` is false.
     Restart,
     Validated(Result<(), String>),
     Committed(Result<(), String>),
@@ -102,11 +102,12 @@ struct Run {
     started: Moment,
     /// The time since which the agent has been healthy, or why it is unhealthy.
     health: Result<Moment, String>,
-    /// Until this deadline the agent may be unhealthy without consequence. `None` once it passed or the window did.
+    /// End of the grace period, in which the agent may be unhealthy. `None` once it has expired or the healthy window
+    /// has passed.
     grace: Option<Moment>,
     /// The agent has been healthy for a whole window.
     proven: bool,
-    checked: Moment,
+    last_check: Moment,
     check_pending: bool,
 }
 
@@ -172,7 +173,7 @@ impl Machine {
             }
             (Input::Committed(Ok(())), Some((transition, Stage::Committing))) => self.accept(transition),
             (Input::Committed(Err(reason)), Some(_)) => self.reject(now, reason),
-            // The agent most likely kept its old configuration, so it is reloaded whatever its last check said.
+            // The agent most likely kept its old configuration, so it is reloaded regardless of its last health check.
             (Input::ReloadFailed(reason), Some((Transition::Reload, Stage::Watching))) => {
                 self.trial = None;
                 self.actions.push_back(Action::Reject(reason));
@@ -257,7 +258,7 @@ impl Machine {
             health: Err("it has not reported its health".to_owned()),
             grace: Some(now + self.timing.startup),
             proven: false,
-            checked: now,
+            last_check: now,
             check_pending: true,
         });
         self.actions.push_back(Action::Check);
@@ -316,7 +317,7 @@ impl Machine {
 
     fn responded(&mut self, now: Moment) {
         let Process::Up(run) = &mut self.process else { return };
-        run.checked = now;
+        run.last_check = now;
         run.check_pending = false;
         if run.health.as_ref().is_ok_and(|since| now >= *since + self.timing.healthy_window) {
             run.proven = true;
@@ -383,7 +384,7 @@ impl Machine {
                 }
             }
             Process::Up(run) if now >= run.next_check(&self.timing) => {
-                run.checked = now;
+                run.last_check = now;
                 run.check_pending = true;
                 self.actions.push_back(Action::Check);
             }
@@ -395,11 +396,11 @@ impl Machine {
 impl Run {
     /// When the next check is due, or when the pending one counts as a hang.
     fn next_check(&self, timing: &Timing) -> Moment {
-        let regular = self.checked + timing.check_interval;
+        let regular = self.last_check + timing.check_interval;
         match &self.health {
-            _ if self.check_pending => self.checked + timing.startup,
+            _ if self.check_pending => self.last_check + timing.startup,
             Ok(since) if !self.proven => regular.min(*since + timing.healthy_window),
-            Err(_) if self.grace.is_some() => regular.min(self.checked + STARTUP_POLL),
+            Err(_) if self.grace.is_some() => regular.min(self.last_check + STARTUP_POLL),
             _ => regular,
         }
     }

@@ -18,9 +18,9 @@ const RECENT_BYTES: usize = 64 << 10;
 
 /// The last 64 KiB of the agent's output, across its restarts.
 #[derive(Clone, Default)]
-pub(crate) struct Recent(Arc<Mutex<VecDeque<u8>>>);
+pub(crate) struct RecentOutput(Arc<Mutex<VecDeque<u8>>>);
 
-impl Recent {
+impl RecentOutput {
     pub(crate) fn push(&self, line: &str) {
         let mut buffer = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         buffer.extend(line.as_bytes());
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn recent_output_is_bounded_in_whole_lines_and_masks_secrets() {
-        let recent = Recent::default();
+        let recent = RecentOutput::default();
         (0..1000).for_each(|number| recent.push(&format!("line {number} {}\n", "noise ".repeat(50))));
         recent.push("cannot connect to postgres://app:hunter2@db/orders\n");
         let text = recent.text();

@@ -56,7 +56,9 @@ impl Policy {
             let Some(allowed) = &self.components else { continue };
             for entry in node.entries() {
                 let kind = component_type(&entry.key);
-                let listed = allowed.iter().any(|(at, name)| *at == section && component_type(name) == kind);
+                let listed = allowed.iter().any(|(allowed_section, name)| {
+                    *allowed_section == section && component_type(name) == kind
+                });
                 if !listed && (section, entry.key.as_str()) != ("extensions", "opamp") {
                     return Err(format!("{} is not in allow.components.{section}", entry.key));
                 }

@@ -58,9 +58,9 @@ impl Process {
         command.process_group(leader.map_or(0, Pid::as_raw)).kill_on_drop(true);
         let child = crate::huge_pages::allowed_during(|| command.spawn())?;
         let (tail, (drained, output_closed)) = (Tail::default(), oneshot::channel::<()>());
-        let lines = tail.clone();
+        let thread_tail = tail.clone();
         std::thread::Builder::new().name("output".to_owned()).spawn(move || {
-            output::pump(reader, &lines, sink);
+            output::pump(reader, &thread_tail, sink);
             drop(drained);
         })?;
         let (signals, requested) = mpsc::unbounded_channel();

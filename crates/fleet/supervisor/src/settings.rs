@@ -233,7 +233,7 @@ impl Settings {
         all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.to_owned()).collect()
     }
 
-    /// Health reports already quote the agent's output.
+    /// Whether recent output is served. Follows `ReportsHealth`, since health reports already quote the agent's output.
     pub(crate) fn reports_output(&self) -> bool {
         self.capabilities.has(Bit::ReportsHealth)
     }

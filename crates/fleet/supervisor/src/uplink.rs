@@ -101,10 +101,10 @@ pub(crate) fn packages(settings: &Settings, storage: &Path, jobs: &Jobs) -> Resu
 
 /// In generic mode the supervisor exports telemetry about the agent, which cannot do so itself.
 pub(crate) fn own_telemetry(settings: &Settings) -> Result<Option<OwnTelemetry>, String> {
-    let wanted =
+    let is_enabled =
         [Bit::ReportsOwnMetrics, Bit::ReportsOwnLogs].iter().any(|bit| settings.capabilities.has(*bit));
     let create = || OwnTelemetry::with_timing(settings.agent.own_metrics_interval, Duration::from_secs(10));
-    (wanted && matches!(settings.mode, Mode::Generic(_)))
+    (is_enabled && matches!(settings.mode, Mode::Generic(_)))
         .then(create)
         .transpose()
         .map_err(|error| error.to_string())

@@ -16,7 +16,8 @@ use crate::identity::Identity;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The control plane of the host with this identity file, which is read for each request because tokens rotate.
+/// Fetches blobs from the control plane. Holds the path of the host's identity file, which is read for each request
+/// because tokens rotate.
 #[derive(Debug)]
 pub(crate) struct ServerBlobs(pub(crate) PathBuf);
 

@@ -23,11 +23,11 @@ struct Facts {
     engine: Result<EngineInfo, String>,
     has_nft: bool,
     /// The directories whose files are mounted into containers.
-    mounted: [PathBuf; 2],
+    mounted_dirs: [PathBuf; 2],
     range: Subnet,
     /// The machine's own subnets and routes.
-    blocks: Vec<UsedSubnet>,
-    /// The firewall that closes the ingress ports, with the fix.
+    used_subnets: Vec<UsedSubnet>,
+    /// A hint that names the firewall blocking the ingress ports, with the fix.
     firewall: Option<String>,
     /// TCP ports on which other programs listen.
     used_ports: Vec<u16>,
@@ -51,9 +51,9 @@ pub async fn diagnose(options: &Options) -> Result<Vec<Check>, RunError> {
     Ok(checks::all(&Facts {
         engine,
         has_nft: nft.is_ok(),
-        mounted: [options.files(), options.secrets()],
+        mounted_dirs: [options.files(), options.secrets()],
         range: network_range(options)?,
-        blocks: host_drivers::used_subnets::of_machine(),
+        used_subnets: host_drivers::used_subnets::from_interfaces_and_routes(),
         firewall,
         used_ports,
         disks: crate::machine::facts(options, docker).disk,

@@ -20,7 +20,7 @@ use crate::options::Options;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct IngressTask {
-    /// From the server only: orders in the cache may have moved to another host.
+    /// The ingress state from the server, never from the cache: cached orders may have moved to another host.
     pub(crate) desired: watch::Receiver<Option<Ingress>>,
     pub(crate) online: watch::Receiver<Option<Intervals>>,
     pub(crate) netd: netd::Client,
@@ -47,7 +47,8 @@ impl IngressTask {
             tokio::select! {
                 changed = self.desired.changed() => {
                     if changed.is_err() { return }
-                    // Every connection begins with a state, so this also repeats what a lost connection dropped.
+                    // Every connection begins with a desired state, so this also resends the messages lost with the
+                    // previous connection.
                     reported = None;
                     orders.update(self.desired.borrow().as_ref());
                     orders.results.values().flatten().for_each(|result| self.link.send(result.clone()));
@@ -65,7 +66,9 @@ impl IngressTask {
 
 /// Adds the proxy's counters and the ports that other processes listen on.
 pub(crate) async fn add_metrics(options: &Options, metrics: &mut Metrics) {
-    (metrics.foreign_ports, metrics.ingress) = foreign_ports(options).await;
+    let (ports, traffic) = foreign_ports(options).await;
+    metrics.foreign_ports = ports;
+    metrics.ingress = traffic;
 }
 
 /// The TCP ports on which programs other than netd listen, and the proxy's counters.

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 #[derive(Debug)]
 pub(crate) enum ToLink {
     Send(Frame<ToServer>),
-    Alive(Pong),
+    Pong(Pong),
     /// The `hello` for the connection with this number is ready.
     Hello(u64, Box<host_proto::message::Hello>),
     Stop(String),
@@ -28,8 +28,8 @@ impl LinkHandle {
         self.respond(None, body);
     }
 
-    pub(crate) fn respond(&self, re: Option<String>, body: ToServer) {
-        self.send_command(ToLink::Send(Frame::response(re, body)));
+    pub(crate) fn respond(&self, request_id: Option<String>, body: ToServer) {
+        self.send_command(ToLink::Send(Frame::response(request_id, body)));
     }
 
     /// The link outlives its senders; if it has exited, the agent is shutting down.
@@ -85,7 +85,7 @@ pub(crate) enum ToWorker {
     /// Disconnected.
     Offline,
     /// A ping to answer with the reconcile lag (R18).
-    Probe(Ping),
+    Ping(Ping),
 }
 
 /// The state that the reconcile task publishes.

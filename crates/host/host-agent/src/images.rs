@@ -30,12 +30,12 @@ const CACHE_BATCH_MS: u64 = 5_000;
 #[derive(Debug, Clone)]
 pub(crate) struct Images {
     path: PathBuf,
-    list: Arc<Mutex<List>>,
+    ledger: Arc<Mutex<ImageLedger>>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-struct List {
+struct ImageLedger {
     /// Image IDs, because tags move. Older agents listed names.
     pulled: BTreeSet<String>,
     /// The names by which each ID was pulled.
@@ -48,41 +48,41 @@ struct List {
 impl Images {
     /// Loads the record. An unreadable file is reset, and the images that it listed are never collected.
     pub(crate) fn open(path: PathBuf) -> Self {
-        let list = match std::fs::read(&path) {
+        let ledger = match std::fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 tracing::warn!("resetting {}; the images it listed are kept: {error}", path.display());
-                List::default()
+                ImageLedger::default()
             }),
             Err(error) => {
                 if error.kind() != io::ErrorKind::NotFound {
                     tracing::warn!("cannot read {}: {error}", path.display());
                 }
-                List::default()
+                ImageLedger::default()
             }
         };
-        Self { path, list: Arc::new(Mutex::new(list)) }
+        Self { path, ledger: Arc::new(Mutex::new(ledger)) }
     }
 
     /// Records a pull for a managed replica. It is persisted with the image's first use.
     fn record_pull(&self, id: &str, name: &str) {
-        let mut list = self.lock();
-        list.pulled.insert(id.to_owned());
-        list.names.entry(id.to_owned()).or_default().insert(name.to_owned());
+        let mut ledger = self.lock();
+        ledger.pulled.insert(id.to_owned());
+        ledger.names.entry(id.to_owned()).or_default().insert(name.to_owned());
     }
 
     /// Records a build. Cache records created in this interval belong to Muster.
     fn record_build(&self, from_ms: u64, to_ms: u64) {
-        let mut list = self.lock();
-        list.builds.push((from_ms, to_ms));
-        let surplus = list.builds.len().saturating_sub(MAX_RECORDS);
-        list.builds.drain(..surplus);
-        self.save(&list);
+        let mut ledger = self.lock();
+        ledger.builds.push((from_ms, to_ms));
+        let surplus = ledger.builds.len().saturating_sub(MAX_RECORDS);
+        ledger.builds.drain(..surplus);
+        self.save(&ledger);
     }
 
     /// Records that the state's replicas use the images with these ids. Writes only if a usage is new.
     fn record_usage(&self, state: &DesiredState, ids: &BTreeMap<&ReplicaId, &str>, now_ms: u64) {
-        let mut list = self.lock();
-        let before = list.used.len();
+        let mut ledger = self.lock();
+        let before = ledger.used.len();
         let running = state
             .replicas
             .iter()
@@ -92,22 +92,22 @@ impl Images {
         };
         for (spec, image) in running.flat_map(|spec| keys(spec).map(move |key| (spec, key))) {
             let same = |used: &&ImageUsage| used.image == image && used.release_id == spec.release_id;
-            if !list.pulled.contains(&image) || list.used.iter().any(|used| same(&used)) {
+            if !ledger.pulled.contains(&image) || ledger.used.iter().any(|used| same(&used)) {
                 continue;
             }
             let (service_id, release_id) = (spec.service_id.clone(), spec.release_id.clone());
-            list.used.push(ImageUsage { image, service_id, release_id, used_at_ms: now_ms });
+            ledger.used.push(ImageUsage { image, service_id, release_id, used_at_ms: now_ms });
         }
-        let new = list.used.len() > before;
-        let surplus = list.used.len().saturating_sub(MAX_RECORDS);
-        for used in list.used.drain(..surplus).collect::<Vec<_>>() {
-            if list.used.iter().all(|it| it.image != used.image) {
-                list.pulled.remove(&used.image);
-                list.names.remove(&used.image);
+        let new = ledger.used.len() > before;
+        let surplus = ledger.used.len().saturating_sub(MAX_RECORDS);
+        for used in ledger.used.drain(..surplus).collect::<Vec<_>>() {
+            if ledger.used.iter().all(|it| it.image != used.image) {
+                ledger.pulled.remove(&used.image);
+                ledger.names.remove(&used.image);
             }
         }
         if new {
-            self.save(&list);
+            self.save(&ledger);
         }
     }
 
@@ -174,30 +174,30 @@ impl Images {
     }
 
     fn forget(&self, image: &str) {
-        let mut list = self.lock();
-        list.pulled.remove(image);
-        list.names.remove(image);
-        list.used.retain(|used| used.image != image);
-        self.save(&list);
+        let mut ledger = self.lock();
+        ledger.pulled.remove(image);
+        ledger.names.remove(image);
+        ledger.used.retain(|used| used.image != image);
+        self.save(&ledger);
     }
 
     /// A failed write, as on a full disk, is retried on the next change; at worst some images are never collected. The
     /// lock is held during the write, so an older list never overwrites a newer one.
-    fn save(&self, list: &List) {
-        let text = serde_json::to_vec(list).unwrap_or_default();
+    fn save(&self, ledger: &ImageLedger) {
+        let text = serde_json::to_vec(ledger).unwrap_or_default();
         if let Err(error) = atomic::replace(&self.path, &[&text]) {
             tracing::warn!("cannot write {}: {error}", self.path.display());
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, List> {
-        self.list.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, ImageLedger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Answers `image_check`.
-pub(crate) async fn check(parts: crate::logs::Parts, re: Option<String>, image: String) {
-    let (engine, desired) = (parts.engine.borrow().clone(), parts.snapshot.borrow().desired.clone());
+pub(crate) async fn check(deps: crate::logs::LogsDeps, reply_to: Option<String>, image: String) {
+    let (engine, desired) = (deps.engine.borrow().clone(), deps.snapshot.borrow().desired.clone());
     let found = match engine.zip(desired) {
         Some((engine, desired)) => {
             engine.remote_digest(&image, &desired.registry).await.map_err(|it| it.text)
@@ -205,7 +205,7 @@ pub(crate) async fn check(parts: crate::logs::Parts, re: Option<String>, image: 
         None => Err("the container engine is not responding".to_owned()),
     };
     let checked = ImageChecked { image, digest: found.clone().ok(), error: found.err().unwrap_or_default() };
-    parts.link.respond(re, host_proto::message::ToServer::ImageChecked(checked));
+    deps.link.respond(reply_to, host_proto::message::ToServer::ImageChecked(checked));
 }
 
 /// Where images and the build cache are stored.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host_drivers::docker::{Engine, EngineOptions, FileDirs, ObserveRequest, Observer};
-use host_drivers::files::release;
+use host_drivers::files::unmount_tmpfs;
 use host_drivers::netd;
 use host_drivers::nft::{Iptables, Nft, Program};
 use host_proto::DesiredState;
@@ -87,7 +87,7 @@ pub async fn leave(options: &Options, remove_containers: bool) -> Result<LeaveSu
         // Remove the marker only now, because it keeps a clone's netd out of the mesh.
         let _ = std::fs::remove_file(options.refused_marker());
         let secrets = options.secrets();
-        release(&secrets).map_err(|source| LeaveError::File { path: secrets.clone(), source })?;
+        unmount_tmpfs(&secrets).map_err(|source| LeaveError::File { path: secrets.clone(), source })?;
         for dir in [options.files(), secrets] {
             remove_dir(&dir)?;
         }

@@ -44,7 +44,7 @@ pub use join::{JoinFailure, JoinOptions, join};
 pub use leave::{LeaveError, LeaveSummary, leave, stop_net_if_idle};
 pub use options::{Options, Setting};
 pub use run::{RunError, run};
-pub use status::{Running, Status, status};
+pub use status::{AgentRuntimeStatus, Status, status};
 
 /// Returns the agent's `User-Agent` header.
 pub(crate) fn user_agent() -> String {

@@ -32,7 +32,7 @@ use crate::upgrade::Upgrader;
 const MAX_SKEW_S: i64 = 5;
 
 /// Dependencies of the link task.
-pub(crate) struct Parts {
+pub(crate) struct LinkDeps {
     pub(crate) options: Arc<Options>,
     pub(crate) identity: Identity,
     pub(crate) joined: Joined,
@@ -72,9 +72,9 @@ impl Drop for Connection {
 }
 
 pub(crate) struct Link {
-    parts: Parts,
+    deps: LinkDeps,
     connection: Option<Connection>,
-    connections: u64,
+    connection_count: u64,
     /// What the last hello reported. Replicas may change before it is acknowledged.
     hello_replicas: Vec<host_proto::report::ReplicaReport>,
     /// The latest cache write.
@@ -87,11 +87,11 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(parts: Parts) -> Self {
+    pub(crate) fn new(deps: LinkDeps) -> Self {
         Self {
-            parts,
+            deps,
             connection: None,
-            connections: 0,
+            connection_count: 0,
             hello_replicas: Vec::new(),
             cache_write: None,
             presented_token: TokenChoice::Current,
@@ -105,8 +105,8 @@ impl Link {
     pub(crate) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<ToLink>) {
         self.handle(Input::Start).await;
         while !self.stopped {
-            let clock = self.parts.clock;
-            let deadline = self.parts.session.poll_timeout().map(|moment| clock.instant(moment));
+            let clock = self.deps.clock;
+            let deadline = self.deps.session.poll_timeout().map(|moment| clock.instant(moment));
             let timer = async {
                 match deadline {
                     Some(deadline) => tokio::time::sleep_until(deadline).await,
@@ -131,8 +131,8 @@ impl Link {
     async fn handle_command(&mut self, message: ToLink) {
         match message {
             ToLink::Send(frame) => self.handle(Input::Send(Box::new(frame))).await,
-            ToLink::Alive(pong) => self.handle(Input::Alive(pong)).await,
-            ToLink::Hello(number, hello) if number == self.connections => {
+            ToLink::Pong(pong) => self.handle(Input::Pong(pong)).await,
+            ToLink::Hello(number, hello) if number == self.connection_count => {
                 self.hello_replicas.clone_from(&hello.replicas);
                 self.handle(Input::Hello(hello)).await;
             }
@@ -145,15 +145,15 @@ impl Link {
         if matches!(input, Input::Failed(_)) {
             self.connection = None;
         }
-        self.parts.session.handle(self.parts.clock.now(), input);
-        while let Some(output) = self.parts.session.poll_output() {
+        self.deps.session.handle(self.deps.clock.now(), input);
+        while let Some(output) = self.deps.session.poll_output() {
             self.handle_output(output).await;
         }
     }
 
     async fn handle_output(&mut self, output: Output) {
         match output {
-            Output::Connect(which) => self.connect(which),
+            Output::Connect(token_choice) => self.connect(token_choice),
             Output::Hello => self.spawn_hello(),
             Output::Send(text) => self.send_to_socket(SocketCommand::Text(text)),
             Output::Ping => self.send_to_socket(SocketCommand::Ping),
@@ -162,9 +162,9 @@ impl Link {
             Output::PersistSecret(secret) => self.persist_secret(secret).await,
             Output::PersistToken(token) => self.persist_token(token).await,
             Output::Apply { state, adopt } => self.apply(state, adopt).await,
-            Output::Probe(ping) => {
+            Output::ForwardPing(ping) => {
                 // A worker that cannot accept the probe does not answer it, which is what the probe detects.
-                let _ = self.parts.worker.try_send(ToWorker::Probe(ping));
+                let _ = self.deps.worker.try_send(ToWorker::Ping(ping));
             }
             Output::Request(frame) => match frame.body {
                 ToAgent::ExecOpen(open) => {
@@ -176,8 +176,8 @@ impl Link {
                     self.serve_stream(id, |stream| streams::tunnel(stream, target, open));
                 }
                 ToAgent::Upgrade(upgrade) => {
-                    let status = self.parts.upgrader.handle(upgrade);
-                    self.parts.handle.respond(frame.id, host_proto::message::ToServer::UpgradeStatus(status));
+                    let status = self.deps.upgrader.handle(upgrade);
+                    self.deps.handle.respond(frame.id, host_proto::message::ToServer::UpgradeStatus(status));
                 }
                 _ => self.handle_request(*frame),
             },
@@ -186,17 +186,17 @@ impl Link {
         }
     }
 
-    fn connect(&mut self, which: TokenChoice) {
-        self.presented_token = which;
-        self.connections += 1;
-        let joined = &self.parts.joined;
-        let token = match which {
+    fn connect(&mut self, token_choice: TokenChoice) {
+        self.presented_token = token_choice;
+        self.connection_count += 1;
+        let joined = &self.deps.joined;
+        let token = match token_choice {
             TokenChoice::Current => joined.host_token.clone(),
             TokenChoice::Previous => joined.previous_token.clone().unwrap_or_default(),
         };
         let connect_params = ConnectParams {
-            endpoint: self.parts.endpoint.clone(),
-            tls: self.parts.tls.clone(),
+            endpoint: self.deps.endpoint.clone(),
+            tls: self.deps.tls.clone(),
             token,
             host_id: joined.host_id.clone(),
             user_agent: crate::user_agent(),
@@ -206,42 +206,42 @@ impl Link {
         let streams = Mux::new(Side::Agent);
         let task = tokio::spawn(socket::run(
             connect_params,
-            self.connections,
+            self.connection_count,
             streams.clone(),
             command_rx,
             socket_events,
         ));
-        self.connection = Some(Connection { number: self.connections, commands, task, streams });
+        self.connection = Some(Connection { number: self.connection_count, commands, task, streams });
     }
 
     /// Builds the `hello` in another task, so that a hung engine does not block pings.
     fn spawn_hello(&self) {
-        let number = self.connections;
-        let (machine, snapshot) = (self.parts.machine.clone(), self.parts.snapshot.clone());
-        let handle = self.parts.handle.clone();
+        let number = self.connection_count;
+        let (machine, snapshot) = (self.deps.machine.clone(), self.deps.snapshot.clone());
+        let handle = self.deps.handle.clone();
         tokio::spawn(async move {
             let hello = machine.hello(snapshot).await;
             handle.send_command(ToLink::Hello(number, Box::new(hello)));
         });
     }
 
-    fn send_to_socket(&self, order: SocketCommand) {
+    fn send_to_socket(&self, command: SocketCommand) {
         if let Some(connection) = &self.connection {
             // A closed connection reports its own failure.
-            let _ = connection.commands.send(order);
+            let _ = connection.commands.send(command);
         }
     }
 
     async fn persist_secret(&mut self, secret: Secret) {
-        self.parts.joined.session_secret = Some(secret);
+        self.deps.joined.session_secret = Some(secret);
         if let Err(error) = self.persist().await {
             self.log_problem(HostLogLevel::Warn, &format!("cannot save the session secret: {error}"));
         }
     }
 
     async fn persist_token(&mut self, token: Secret) {
-        let before = self.parts.joined.clone();
-        let joined = &mut self.parts.joined;
+        let before = self.deps.joined.clone();
+        let joined = &mut self.deps.joined;
         if self.presented_token == TokenChoice::Current {
             joined.previous_token = Some(joined.host_token.clone());
         }
@@ -250,16 +250,16 @@ impl Link {
         match &result {
             Ok(()) => tracing::info!("host token rotated"),
             Err(error) => {
-                self.parts.joined = before;
+                self.deps.joined = before;
                 self.log_problem(HostLogLevel::Error, &format!("cannot save the new host token: {error}"));
             }
         }
-        self.parts.session.handle(self.parts.clock.now(), Input::TokenPersisted(result));
+        self.deps.session.handle(self.deps.clock.now(), Input::TokenPersisted(result));
     }
 
     async fn persist(&mut self) -> Result<(), String> {
-        self.parts.identity.joined = Some(self.parts.joined.clone());
-        let (identity, path) = (self.parts.identity.clone(), self.parts.options.identity.clone());
+        self.deps.identity.joined = Some(self.deps.joined.clone());
+        let (identity, path) = (self.deps.identity.clone(), self.deps.options.identity.clone());
         let written = tokio::task::spawn_blocking(move || identity.write(&path)).await;
         written.map_err(|error| error.to_string())?.map_err(|error| chain(&error))
     }
@@ -268,21 +268,20 @@ impl Link {
     /// any crash.
     async fn apply(&mut self, state: Box<host_proto::DesiredState>, adopt: bool) {
         let state: Arc<host_proto::DesiredState> = Arc::from(state);
-        let received = ReceivedState::next(self.parts.received.as_ref(), state.clone(), adopt);
-        let secrets = [self.parts.joined.host_token.expose()];
-        self.parts.log.set_secrets(&received.merged(), &secrets);
+        let received = ReceivedState::next(self.deps.received.as_ref(), state.clone(), adopt);
+        let secrets = [self.deps.joined.host_token.expose()];
+        self.deps.log.set_secrets(&received.merged(), &secrets);
         let cache_write = self.write_cache(received.clone());
-        self.parts.received = Some(received.clone());
+        self.deps.received = Some(received.clone());
         tracing::info!(epoch = state.epoch, generation = state.generation, adopt, "received desired state");
-        self.parts.status.state(&state.epoch, state.generation);
-        self.parts.ingress.send_replace(state.ingress.clone());
+        self.deps.status.set_state(&state.epoch, state.generation);
+        self.deps.ingress.send_replace(state.ingress.clone());
         self.send_to_worker(ToWorker::Apply { received, cache_write }).await;
     }
 
     /// Writes a state to the cache once the previous write has finished.
     fn write_cache(&mut self, received: ReceivedState) -> CacheWriteDone {
-        let (cache, log, before) =
-            (self.parts.cache.clone(), self.parts.log.clone(), self.cache_write.take());
+        let (cache, log, before) = (self.deps.cache.clone(), self.deps.log.clone(), self.cache_write.take());
         let (done, cache_write) = oneshot::channel();
         self.cache_write = Some(tokio::spawn(async move {
             if let Some(before) = before {
@@ -303,12 +302,12 @@ impl Link {
 
     fn target(&self, replica: &ReplicaId) -> Result<Target, Reset> {
         let (engine, desired) =
-            (self.parts.engine.borrow().clone(), self.parts.received.as_ref().map(|it| &*it.state));
+            (self.deps.engine.borrow().clone(), self.deps.received.as_ref().map(|it| &*it.state));
         Target::find(
             replica,
             engine,
             desired,
-            self.parts.snapshot.borrow().replicas.as_deref().unwrap_or_default(),
+            self.deps.snapshot.borrow().replicas.as_deref().unwrap_or_default(),
         )
     }
 
@@ -323,10 +322,10 @@ impl Link {
     }
 
     fn handle_request(&self, frame: Frame<ToAgent>) {
-        if let ToAgent::Maintenance(order) = &frame.body {
-            let status = order.status(self.parts.snapshot.borrow().replicas.as_deref());
+        if let ToAgent::Maintenance(command) = &frame.body {
+            let status = command.status(self.deps.snapshot.borrow().replicas.as_deref());
             return self
-                .parts
+                .deps
                 .handle
                 .respond(frame.id, host_proto::message::ToServer::MaintenanceStatus(status));
         }
@@ -336,9 +335,9 @@ impl Link {
         | ToAgent::JobCancel(_)
         | ToAgent::ResultAck(_) = frame.body
         {
-            return drop(self.parts.tasks.send(frame.body));
+            return drop(self.deps.tasks.send(frame.body));
         }
-        if self.parts.requests.try_send(frame).is_err() {
+        if self.deps.requests.try_send(frame).is_err() {
             tracing::warn!("too many concurrent server requests; dropped one");
         }
     }
@@ -347,7 +346,7 @@ impl Link {
         match event {
             Event::Online(ack) => self.handle_online(&ack).await,
             Event::Offline { reason, cause: kind, retry_in } => {
-                self.parts.online.send_replace(None);
+                self.deps.online.send_replace(None);
                 self.handle_offline(&reason, kind, retry_in);
                 if crate::net::mesh::must_leave(kind, &reason, retry_in) {
                     self.leave_mesh().await;
@@ -364,14 +363,14 @@ impl Link {
                     "this host was removed by an operator ({reason}); containers are kept and the agent \
                      is idle. Clean up with `muster agent leave`"
                 );
-                self.parts.status.removed();
+                self.deps.status.set_removed();
                 self.log_problem(HostLogLevel::Error, &text);
             }
         }
     }
 
     async fn leave_mesh(&self) {
-        let marker = self.parts.options.refused_marker();
+        let marker = self.deps.options.refused_marker();
         let created = async { tokio::fs::File::create(&marker).await?.sync_all().await };
         let text = match created.await {
             Ok(()) => "this machine stays out of the mesh until the server admits it".to_owned(),
@@ -382,14 +381,14 @@ impl Link {
 
     async fn handle_online(&mut self, ack: &HelloAck) {
         self.last_offline_reason = None;
-        let marker = self.parts.options.refused_marker();
+        let marker = self.deps.options.refused_marker();
         if marker.exists()
             && let Err(error) = tokio::fs::remove_file(&marker).await
         {
             let text = format!("cannot rejoin the mesh: {}: {error}", marker.display());
             self.log_problem(HostLogLevel::Error, &text);
         }
-        tracing::info!(session = %ack.session_id, "connected to {}", self.parts.endpoint);
+        tracing::info!(session = %ack.session_id, "connected to {}", self.deps.endpoint);
         if let Some(skew) = clock::skew_s(&ack.time_at).filter(|skew| skew.abs() > MAX_SKEW_S) {
             self.log_problem(
                 HostLogLevel::Warn,
@@ -399,18 +398,18 @@ impl Link {
         if let Some(notice) = &ack.notice {
             tracing::info!("server message: {notice}");
         }
-        self.parts.status.online();
-        self.parts.online.send_replace(Some(ack.intervals));
+        self.deps.status.set_online();
+        self.deps.online.send_replace(Some(ack.intervals));
         let reported = std::mem::take(&mut self.hello_replicas);
         self.send_to_worker(ToWorker::Online(ack.intervals, reported)).await;
     }
 
     fn handle_offline(&mut self, reason: &str, kind: OfflineCause, retry_in: Option<std::time::Duration>) {
-        let reason = self.parts.log.masked(reason);
-        self.parts.status.offline(&reason);
+        let reason = self.deps.log.masked(reason);
+        self.deps.status.set_offline(&reason);
         let retry_suffix =
             retry_in.map_or_else(String::new, |delay| format!("; retrying in {:.1} s", delay.as_secs_f64()));
-        let text = format!("not connected to {}: {reason}{retry_suffix}", self.parts.endpoint);
+        let text = format!("not connected to {}: {reason}{retry_suffix}", self.deps.endpoint);
         match kind {
             OfflineCause::Stopped => tracing::info!("{text}"),
             OfflineCause::Duplicate => {
@@ -430,11 +429,11 @@ impl Link {
 
     async fn send_to_worker(&self, command: ToWorker) {
         // The worker exits only when the agent shuts down.
-        let _ = self.parts.worker.send(command).await;
+        let _ = self.deps.worker.send(command).await;
     }
 
     fn log_problem(&self, level: HostLogLevel, text: &str) {
-        log_problem(&self.parts.log, level, text);
+        log_problem(&self.deps.log, level, text);
     }
 }
 

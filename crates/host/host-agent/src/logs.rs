@@ -21,11 +21,11 @@ use crate::handles::{LinkHandle, Snapshot};
 use subscription::Subscription;
 
 /// Maximum batch size in bytes, small enough not to delay pings.
-const MAX_BATCH: usize = 64 * 1024;
+const MAX_BATCH_BYTES: usize = 64 * 1024;
 
 /// Dependencies of the logs task.
 #[derive(Clone)]
-pub(crate) struct Parts {
+pub(crate) struct LogsDeps {
     pub(crate) engine: watch::Receiver<Option<Arc<Engine>>>,
     pub(crate) snapshot: watch::Receiver<Snapshot>,
     pub(crate) online: watch::Receiver<Option<Intervals>>,
@@ -34,7 +34,7 @@ pub(crate) struct Parts {
 
 /// Owns all queries and subscriptions.
 pub(crate) struct Logs {
-    parts: Parts,
+    deps: LogsDeps,
     tasks: JoinSet<()>,
     queries: HashMap<QueryId, AbortHandle>,
     subscriptions: HashMap<SubscriptionId, SubscriptionHandle>,
@@ -46,13 +46,13 @@ struct SubscriptionHandle {
 }
 
 impl Logs {
-    pub(crate) fn new(parts: Parts) -> Self {
-        Self { parts, tasks: JoinSet::new(), queries: HashMap::new(), subscriptions: HashMap::new() }
+    pub(crate) fn new(deps: LogsDeps) -> Self {
+        Self { deps, tasks: JoinSet::new(), queries: HashMap::new(), subscriptions: HashMap::new() }
     }
 
     /// Runs until the request channel closes.
     pub(crate) async fn run(mut self, mut requests: mpsc::Receiver<Frame<ToAgent>>) {
-        let mut online = self.parts.online.clone();
+        let mut online = self.deps.online.clone();
         loop {
             tokio::select! {
                 request = requests.recv() => match request {
@@ -82,7 +82,7 @@ impl Logs {
         match frame.body {
             ToAgent::LogsQuery(query) => self.query(frame.id, query),
             ToAgent::ImageCheck(check) => {
-                self.tasks.spawn(crate::images::check(self.parts.clone(), frame.id, check.image));
+                self.tasks.spawn(crate::images::check(self.deps.clone(), frame.id, check.image));
             }
             ToAgent::LogsCancel(cancel) => {
                 if let Some(task) = self.queries.remove(&cancel.query_id) {
@@ -108,19 +108,19 @@ impl Logs {
                     retry_after_ms: None,
                 };
                 if frame.id.is_some() {
-                    self.parts.link.respond(frame.id, ToServer::Error(error));
+                    self.deps.link.respond(frame.id, ToServer::Error(error));
                 }
             }
         }
     }
 
     /// A repeated query id is ignored, so the query runs only once (REQ-12).
-    fn query(&mut self, re: Option<String>, query: LogsQuery) {
+    fn query(&mut self, reply_to: Option<String>, query: LogsQuery) {
         if self.queries.contains_key(&query.query_id) {
             return;
         }
         let id = query.query_id.clone();
-        let task = self.tasks.spawn(run_query(self.parts.clone(), re, query));
+        let task = self.tasks.spawn(run_query(self.deps.clone(), reply_to, query));
         self.queries.insert(id, task);
     }
 
@@ -130,7 +130,7 @@ impl Logs {
             return;
         }
         let (acks, acked) = watch::channel(0);
-        let task = self.tasks.spawn(Subscription::new(self.parts.clone(), subscribe, acked).run());
+        let task = self.tasks.spawn(Subscription::new(self.deps.clone(), subscribe, acked).run());
         self.subscriptions.insert(id, SubscriptionHandle { task, acks });
     }
 
@@ -138,7 +138,7 @@ impl Logs {
         if let Some(handle) = self.subscriptions.remove(&id) {
             handle.task.abort();
             let ended = LogsEnded { subscription_id: id, reason: EndReason::Unsubscribed, message: None };
-            self.parts.link.send(ToServer::LogsEnded(ended));
+            self.deps.link.send(ToServer::LogsEnded(ended));
         }
     }
 }
@@ -149,13 +149,13 @@ pub(crate) fn container_of(snapshot: &Snapshot, replica: &ReplicaId) -> Option<S
     replicas.iter().find(|report| report.replica_id == *replica)?.container_id.clone()
 }
 
-async fn run_query(parts: Parts, re: Option<String>, mut query: LogsQuery) {
+async fn run_query(deps: LogsDeps, reply_to: Option<String>, mut query: LogsQuery) {
     query.limit = query.limit.clamp(1, MAX_LOG_QUERY_LINES);
     let mut lines = Vec::new();
     let mut reasons = Vec::new();
-    let engine = parts.engine.borrow().clone();
+    let engine = deps.engine.borrow().clone();
     for replica in &query.replica_ids {
-        let container = container_of(&parts.snapshot.borrow(), replica);
+        let container = container_of(&deps.snapshot.borrow(), replica);
         let (Some(engine), Some(container)) = (&engine, container) else {
             reasons.push(format!("{replica} has no container on this host"));
             continue;
@@ -181,7 +181,7 @@ async fn run_query(parts: Parts, re: Option<String>, mut query: LogsQuery) {
             eof,
             truncated_reason: reason.clone().filter(|_| eof),
         };
-        parts.link.respond(re.clone(), ToServer::LogsResult(result));
+        deps.link.respond(reply_to.clone(), ToServer::LogsResult(result));
     }
 }
 
@@ -203,7 +203,7 @@ fn batches(lines: Vec<LogLine>) -> Vec<Vec<LogLine>> {
     let mut size = 0;
     for line in lines {
         let length = size_of_line(&line);
-        if size + length > MAX_BATCH && size > 0 {
+        if size + length > MAX_BATCH_BYTES && size > 0 {
             batches.push(Vec::new());
             size = 0;
         }

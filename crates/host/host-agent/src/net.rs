@@ -86,12 +86,12 @@ impl Net {
 
     /// Triggers a reconciliation as soon as netd exits or the table disappears.
     pub(crate) fn watch(&self, hints: mpsc::Sender<Hint>) {
-        let flushed = hints.clone();
+        let table_hints = hints.clone();
         tokio::spawn(async move {
             let mut existed = false;
-            while tokio::time::timeout(TABLE_CHECK_INTERVAL, flushed.closed()).await.is_err() {
+            while tokio::time::timeout(TABLE_CHECK_INTERVAL, table_hints.closed()).await.is_err() {
                 if std::mem::replace(&mut existed, has_table(firewall::TABLE)) && !existed {
-                    let _ = flushed.send(Hint::default()).await;
+                    let _ = table_hints.send(Hint::default()).await;
                 }
             }
         });
@@ -121,8 +121,8 @@ impl Net {
             self.update_dns_port(&status);
         }
         // Without the accept rules translated packets would be dropped, so netd proxies everything.
-        let blocked = match self.open_iptables(state).await {
-            None => self.closed_by_docker(state).await,
+        let blocked = match self.ensure_accept_rules(state).await {
+            None => self.check_docker_nftables(state).await,
             blocked => blocked,
         };
         let ports =

@@ -47,9 +47,9 @@ impl Default for Options {
 /// One setting of the `muster agent` commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
-    /// `--data-dir`.
+    /// The command-line flag, such as `--data-dir`.
     pub flag: &'static str,
-    /// `MUSTER_AGENT_DATA_DIR`.
+    /// The environment variable, such as `MUSTER_AGENT_DATA_DIR`.
     pub variable: &'static str,
     /// Multiple values are comma-separated; empty if there are none.
     pub value: String,

@@ -17,7 +17,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use crate::logs::Parts;
+use crate::logs::LogsDeps;
 use crate::options::Options;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,10 +26,10 @@ const MAX_COLLECTORS: usize = 2;
 
 type Resource = BTreeMap<String, String>;
 
-pub(crate) async fn run(options: Arc<Options>, parts: Parts) {
+pub(crate) async fn run(options: Arc<Options>, deps: LogsDeps) {
     tokio::join!(
-        requests::run(options.access_log(), parts.snapshot.clone()),
-        containers::run(options.run_dir.join("log-cursors"), parts)
+        requests::run(options.access_log(), deps.snapshot.clone()),
+        containers::run(options.run_dir.join("log-cursors"), deps)
     );
 }
 

@@ -13,7 +13,8 @@ use crate::identity::{Identity, Joined};
 /// Docker reads this on every pull and push, so it needs no restart.
 const CERTIFICATES: &str = "/etc/docker/certs.d";
 
-/// The registry of the server in this identity file, which is read for each use because tokens rotate.
+/// The server's built-in registry. Holds the path of the identity file, which is read on each use because tokens
+/// rotate.
 #[derive(Debug)]
 pub(crate) struct ServerRegistry(pub(crate) PathBuf);
 

@@ -33,7 +33,7 @@ pub(crate) struct Pass<'a> {
     pub(crate) refused_removals: bool,
     pub(crate) selftest: NetSelftest,
     /// CIDR blocks in use; `None` while the engine does not respond.
-    pub(crate) blocks: Option<Vec<UsedSubnet>>,
+    pub(crate) used_subnets: Option<Vec<UsedSubnet>>,
     /// Volumes that the state does not list; `None` while the engine does not respond.
     pub(crate) orphaned_volumes: Option<Vec<OrphanedVolume>>,
     pub(crate) inventory: Option<Inventory>,
@@ -105,7 +105,7 @@ fn applied(pass: Pass<'_>) -> StateApplied {
     let state = pass.state;
     let mut sections = BTreeMap::new();
     for section in Section::ALL {
-        let error = error_of(section, &pass);
+        let error = section_error(section, &pass);
         let failing = |item: &ItemResult| item.section == section && item.state != ItemState::Applied;
         let ok = error.is_none() && !pass.items.iter().any(failing);
         let hash = state.section_hashes.get(&section).cloned().unwrap_or_default();
@@ -128,14 +128,14 @@ fn applied(pass: Pass<'_>) -> StateApplied {
         replicas: Vec::new(),
         removed: Vec::new(),
         net_selftest: Some(pass.selftest),
-        blocks: pass.blocks,
+        blocks: pass.used_subnets,
         left_volumes: pass.orphaned_volumes,
         inventory: pass.inventory,
         duration_ms: pass.duration_ms,
     }
 }
 
-fn error_of(section: Section, pass: &Pass<'_>) -> Option<String> {
+fn section_error(section: Section, pass: &Pass<'_>) -> Option<String> {
     match section {
         Section::Networks => pass.engine_error.clone(),
         // Without the firewall, none of their steps ran (R34).
@@ -156,9 +156,9 @@ mod tests {
 
     use super::*;
 
-    fn report(last: &str, state: ReplicaState) -> ReplicaReport {
+    fn report(suffix: &str, state: ReplicaState) -> ReplicaReport {
         let ids =
-            (format!("rep_{last}").parse().unwrap(), "svc_1".parse().unwrap(), "rel_1".parse().unwrap());
+            (format!("rep_{suffix}").parse().unwrap(), "svc_1".parse().unwrap(), "rel_1".parse().unwrap());
         ReplicaReport { container_id: Some("c".to_owned()), ..ReplicaReport::new(ids, "h", state) }
     }
 
@@ -171,7 +171,7 @@ mod tests {
             netd_error: None,
             refused_removals: false,
             selftest: NetSelftest::default(),
-            blocks: None,
+            used_subnets: None,
             orphaned_volumes: None,
             inventory: None,
             duration_ms: 5,
@@ -216,8 +216,8 @@ mod tests {
         assert_eq!(reporter.applied(Pass { items: vec![again], ..pass(&state) }), None);
         let engine = Pass { engine_error: Some("no answer".to_owned()), ..pass(&state) };
         assert_eq!(reporter.applied(engine).unwrap().result, Outcome::Failed);
-        let open = Pass { firewall_error: Some("nft: no such file".to_owned()), ..pass(&state) };
-        let sections = reporter.applied(open).unwrap().sections;
+        let firewall_failed = Pass { firewall_error: Some("nft: no such file".to_owned()), ..pass(&state) };
+        let sections = reporter.applied(firewall_failed).unwrap().sections;
         for section in [Section::Firewall, Section::Volumes, Section::Replicas] {
             assert!(sections[&section].error.is_some(), "{section:?}: nothing of it was begun");
         }
@@ -238,10 +238,10 @@ mod tests {
             block: "10.208.0.0/24".to_owned(),
             name: "corp".to_owned(),
         };
-        assert!(reporter.applied(Pass { blocks: Some(Vec::new()), ..pass(&state) }).is_some());
-        assert_eq!(reporter.applied(Pass { blocks: Some(Vec::new()), ..pass(&state) }), None);
+        assert!(reporter.applied(Pass { used_subnets: Some(Vec::new()), ..pass(&state) }).is_some());
+        assert_eq!(reporter.applied(Pass { used_subnets: Some(Vec::new()), ..pass(&state) }), None);
         let report_message =
-            reporter.applied(Pass { blocks: Some(vec![block.clone()]), ..pass(&state) }).unwrap();
+            reporter.applied(Pass { used_subnets: Some(vec![block.clone()]), ..pass(&state) }).unwrap();
         assert_eq!((report_message.result, report_message.blocks), (Outcome::Applied, Some(vec![block])));
     }
 
@@ -287,8 +287,8 @@ mod tests {
     fn netd_or_firewall_error_fails_the_routes_and_dns_sections() {
         let state = DesiredState::empty("e", 3);
         let down = Pass { netd_error: Some("netd is not running".to_owned()), ..pass(&state) };
-        let open = Pass { firewall_error: Some("nft: no such file".to_owned()), ..pass(&state) };
-        for pass in [down, open] {
+        let firewall_failed = Pass { firewall_error: Some("nft: no such file".to_owned()), ..pass(&state) };
+        for pass in [down, firewall_failed] {
             let sections = Reporter::default().applied(pass).unwrap().sections;
             assert!(sections[&Section::Routes].error.is_some() && sections[&Section::Dns].error.is_some());
         }

@@ -72,8 +72,10 @@ pub enum RunError {
 /// See `RunError`. All occur during startup.
 pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
     let mut shutdown = std::pin::pin!(shutdown);
-    // This comes first, because an agent on trial changes the identity file.
-    let Startup::Run(last_upgrade) = upgrade::settle(&options, &mut shutdown).await? else { return Ok(()) };
+    // This must come first, because the new agent modifies the identity file during its trial run.
+    let Startup::Run(last_upgrade) = upgrade::resume_upgrade(&options, &mut shutdown).await? else {
+        return Ok(());
+    };
     let (identity, joined) = Identity::read_joined(&options.identity)?;
     let machine_id = options
         .read_machine_id()
@@ -94,7 +96,7 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result
     };
     tracing::info!(host = %joined.host_id, "starting the agent for host {}", joined.name);
     let (program, upgrader) = (options.program.clone(), Upgrader::new(machine.options.clone(), last_upgrade));
-    let start = Start { options, identity, joined, machine, range, endpoint, tls, cache, cached, log };
+    let setup = AgentSetup { options, identity, joined, machine, range, endpoint, tls, cache, cached, log };
     let mut staged = false;
     let stop = async {
         tokio::select! {
@@ -102,12 +104,12 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result
             () = upgrader.staged() => staged = true,
         }
     };
-    start.run_tasks(upgrader.clone(), stop).await;
+    setup.run_tasks(upgrader.clone(), stop).await;
     program.filter(|_| staged).map_or(Ok(()), |program| Err(upgrade::restart(&program)))
 }
 
 /// Everything loaded at startup.
-struct Start {
+struct AgentSetup {
     options: Options,
     identity: Identity,
     joined: Joined,
@@ -120,7 +122,7 @@ struct Start {
     log: HostLog,
 }
 
-impl Start {
+impl AgentSetup {
     /// Starts the tasks and stops them on shutdown.
     async fn run_tasks(self, upgrader: Upgrader, shutdown: impl Future<Output = ()>) {
         let clock = Clock::start();
@@ -134,7 +136,7 @@ impl Start {
         let (engine_tx, engine) = watch::channel(None);
         let (online_tx, online) = watch::channel(None);
         let collector = Collector::new(Images::open(options.images()), snapshot.clone());
-        let worker = Worker::new(worker::Parts {
+        let worker = Worker::new(worker::WorkerDeps {
             engines: Engines::new(&options, self.joined.host_id.clone(), engine_tx),
             net: Net::new(&options, self.range, self.log.clone()),
             clock,
@@ -146,7 +148,7 @@ impl Start {
             cached: self.cached.as_ref().map(applicable_state),
             seed: seed(),
         });
-        let parts = logs::Parts {
+        let logs_deps = logs::LogsDeps {
             engine: engine.clone(),
             snapshot: snapshot.clone(),
             online: online.clone(),
@@ -163,7 +165,7 @@ impl Start {
             online,
             link: handle.clone(),
         };
-        let link = Link::new(link::Parts {
+        let link = Link::new(link::LinkDeps {
             session: Session::new(settings(&self.joined, self.cached.as_ref()), seed()),
             options: options.clone(),
             identity: self.identity,
@@ -178,7 +180,7 @@ impl Start {
             status: status.clone(),
             worker: to_worker,
             requests,
-            tasks: tasks::start(tasks::Host::new(&options, &parts, collector)),
+            tasks: tasks::start(tasks::TaskContext::new(&options, &logs_deps, collector)),
             online: online_tx,
             ingress,
             snapshot,
@@ -186,15 +188,15 @@ impl Start {
             engine,
             upgrader,
         });
-        let others = [
+        let background_tasks = [
             tokio::spawn(worker.run(worker_inbox)),
-            tokio::spawn(crate::otlp::run(options.clone(), parts.clone())),
-            tokio::spawn(Logs::new(parts).run(request_rx)),
+            tokio::spawn(crate::otlp::run(options.clone(), logs_deps.clone())),
+            tokio::spawn(Logs::new(logs_deps).run(request_rx)),
             tokio::spawn(telemetry.run()),
             tokio::spawn(domains.run()),
         ];
         run_link(tokio::spawn(link.run(link_inbox)), &handle, shutdown).await;
-        for task in others {
+        for task in background_tasks {
             task.abort();
         }
         status.remove();
@@ -230,9 +232,12 @@ pub(crate) fn lock(options: &Options, name: &str) -> Result<Flock<File>, RunErro
 
 /// Parses the address pool of all networks.
 pub(crate) fn network_range(options: &Options) -> Result<Subnet, RunError> {
-    let bad =
+    let invalid =
         |reason: String| RunError::Setting(format!("network range {:?}: {reason}", options.network_range));
-    options.network_range.parse().map_err(|error: reconcile::firewall::InvalidCidr| bad(error.to_string()))
+    options
+        .network_range
+        .parse()
+        .map_err(|error: reconcile::firewall::InvalidCidr| invalid(error.to_string()))
 }
 
 /// Loads the cached state. An unusable cache is logged and not applied (STATE-12).
@@ -284,7 +289,7 @@ fn settings(joined: &Joined, cached: Option<&Cached>) -> Settings {
         session_secret: joined.session_secret.clone(),
         has_previous_token: joined.previous_token.is_some(),
         position: cached.map(|cached| Position {
-            mark: StateVersion::new(cached.state.epoch.clone(), cached.state.generation),
+            version: StateVersion::new(cached.state.epoch.clone(), cached.state.generation),
             adopting: cached.adopting,
         }),
     }

@@ -12,10 +12,9 @@ use crate::options::Options;
 /// The status of a running agent.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Running {
+pub struct AgentRuntimeStatus {
     pub pid: u32,
     pub version: String,
-    /// Whether it is connected.
     pub online: bool,
     /// When `online` last changed, RFC 3339.
     pub since: String,
@@ -41,28 +40,28 @@ pub struct Status {
     /// The server URL.
     pub server: String,
     /// `None` if no agent is running.
-    pub running: Option<Running>,
+    pub running: Option<AgentRuntimeStatus>,
 }
 
 /// Keeps the status file up to date.
 #[derive(Debug, Clone)]
 pub(crate) struct StatusFile {
     path: PathBuf,
-    running: Arc<Mutex<Running>>,
+    running: Arc<Mutex<AgentRuntimeStatus>>,
 }
 
 impl StatusFile {
     pub(crate) fn new(options: &Options) -> Self {
-        let running = Running {
+        let running = AgentRuntimeStatus {
             pid: std::process::id(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             since: wall(),
-            ..Running::default()
+            ..AgentRuntimeStatus::default()
         };
         Self { path: options.status(), running: Arc::new(Mutex::new(running)) }
     }
 
-    pub(crate) fn online(&self) {
+    pub(crate) fn set_online(&self) {
         self.update(|running| {
             running.online = true;
             running.since = wall();
@@ -71,11 +70,11 @@ impl StatusFile {
         });
     }
 
-    pub(crate) fn removed(&self) {
+    pub(crate) fn set_removed(&self) {
         self.update(|running| running.removed = true);
     }
 
-    pub(crate) fn offline(&self, reason: &str) {
+    pub(crate) fn set_offline(&self, reason: &str) {
         self.update(|running| {
             if running.online || running.reason.is_none() {
                 running.since = wall();
@@ -85,14 +84,14 @@ impl StatusFile {
         });
     }
 
-    pub(crate) fn state(&self, epoch: &str, generation: u64) {
+    pub(crate) fn set_state(&self, epoch: &str, generation: u64) {
         self.update(|running| {
             running.epoch = epoch.to_owned();
             running.generation = generation;
         });
     }
 
-    pub(crate) fn applied(&self, items: Vec<String>, replicas: usize) {
+    pub(crate) fn set_applied(&self, items: Vec<String>, replicas: usize) {
         self.update(|running| {
             running.items = items;
             running.replicas = replicas;
@@ -104,7 +103,7 @@ impl StatusFile {
     }
 
     /// Applies a change and writes the file if it differs. A failed write is harmless.
-    fn update(&self, change: impl FnOnce(&mut Running)) {
+    fn update(&self, change: impl FnOnce(&mut AgentRuntimeStatus)) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let before = running.clone();
         change(&mut running);
@@ -116,7 +115,7 @@ impl StatusFile {
     }
 }
 
-fn write(path: &Path, running: &Running) -> std::io::Result<()> {
+fn write(path: &Path, running: &AgentRuntimeStatus) -> std::io::Result<()> {
     let temp_path = path.with_extension("new");
     std::fs::write(&temp_path, serde_json::to_vec(running)?)?;
     std::fs::rename(temp_path, path)
@@ -129,9 +128,9 @@ fn write(path: &Path, running: &Running) -> std::io::Result<()> {
 pub fn status(options: &Options) -> Result<Status, IdentityError> {
     let (_, joined) = Identity::read_joined(&options.identity)?;
     let text = std::fs::read(options.status()).ok();
-    let running = text.and_then(|text| serde_json::from_slice::<Running>(&text).ok());
+    let running = text.and_then(|text| serde_json::from_slice::<AgentRuntimeStatus>(&text).ok());
     // The file outlives an agent that was killed.
-    let alive = |running: &Running| Path::new(&format!("/proc/{}", running.pid)).exists();
+    let alive = |running: &AgentRuntimeStatus| Path::new(&format!("/proc/{}", running.pid)).exists();
     Ok(Status {
         name: joined.name,
         host_id: joined.host_id.to_string(),
@@ -148,13 +147,15 @@ mod tests {
     fn removed_flag_stays_until_reconnected() {
         let dir = tempfile::tempdir().unwrap();
         let options = Options { run_dir: dir.path().to_owned(), ..Options::default() };
-        let stored = || serde_json::from_slice::<Running>(&std::fs::read(options.status()).unwrap()).unwrap();
+        let stored = || {
+            serde_json::from_slice::<AgentRuntimeStatus>(&std::fs::read(options.status()).unwrap()).unwrap()
+        };
         let file = StatusFile::new(&options);
-        file.online();
-        file.removed();
-        file.offline("the server closed the connection");
+        file.set_online();
+        file.set_removed();
+        file.set_offline("the server closed the connection");
         assert!(stored().removed && !stored().online, "{:?}", stored());
-        file.online();
+        file.set_online();
         assert!(!stored().removed, "it is a host again");
     }
 }

@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 /// Maximum bytes per socket read.
 const READ_BUFFER_SIZE: usize = 64 << 10;
 /// Maximum output buffered after a process exits. This exceeds what the engine and the pipes can hold.
-const FINAL_OUTPUT: usize = 4 << 20;
+const MAX_FINAL_OUTPUT: usize = 4 << 20;
 
 /// A container that exec sessions and tunnels may access.
 pub(crate) struct Target {
@@ -40,7 +40,7 @@ impl Target {
         let (Some(desired), Some(spec), Some(container)) = (desired, spec, container) else {
             return Err(failed("the replica is not running on this host"));
         };
-        if !engine.permits_entry(desired, spec) {
+        if !engine.permits_exec(desired, spec) {
             let reason = "the replica has host access, which its host denies; to allow it, run there: \
                           sudo muster agent host-access allow";
             return Err(Reset::new(ResetCode::Forbidden, reason));
@@ -79,11 +79,11 @@ async fn copy_output(
         }
         let Some((channel, data)) = backlog.pop_front() else { break };
         // Two seconds after a process exits, the engine discards the output that it could not deliver.
-        let rescue = async {
-            while !process.is_gone() {
+        let drain_after_exit = async {
+            while !process.has_exited() {
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
-            while buffered < FINAL_OUTPUT
+            while buffered < MAX_FINAL_OUTPUT
                 && let Some(item) = output.next().await
             {
                 buffered += item.1.len();
@@ -94,7 +94,7 @@ async fn copy_output(
         tokio::select! {
             biased;
             sent = stream.send(channel, &data) => sent?,
-            () = rescue => {}
+            () = drain_after_exit => {}
         }
     }
     let code =

@@ -14,7 +14,7 @@ use std::{fs, io};
 
 use host_drivers::docker::Engine;
 use host_proto::id::TaskId;
-use host_proto::task::{Outcome, Status, TaskLog, TaskResult, Work};
+use host_proto::task::{JobKind, Outcome, Status, TaskLog, TaskResult};
 use host_proto::{ToAgent, ToServer};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -34,7 +34,7 @@ const MAX_CONCURRENT_BUILDS: usize = 2;
 
 /// Dependencies shared by all tasks.
 #[derive(Clone)]
-pub(crate) struct Host {
+pub(crate) struct TaskContext {
     options: Arc<Options>,
     engine: watch::Receiver<Option<Arc<Engine>>>,
     snapshot: watch::Receiver<Snapshot>,
@@ -42,8 +42,8 @@ pub(crate) struct Host {
     collector: Collector,
 }
 
-impl Host {
-    pub(crate) fn new(options: &Arc<Options>, logs: &crate::logs::Parts, collector: Collector) -> Self {
+impl TaskContext {
+    pub(crate) fn new(options: &Arc<Options>, logs: &crate::logs::LogsDeps, collector: Collector) -> Self {
         Self {
             options: options.clone(),
             engine: logs.engine.clone(),
@@ -56,7 +56,7 @@ impl Host {
 
 /// One running build or job.
 struct Task {
-    host: Host,
+    context: TaskContext,
     /// Its own directory, for scratch files too.
     directory: PathBuf,
     log: Log,
@@ -70,7 +70,7 @@ struct Task {
 impl Task {
     /// Waits for the engine.
     async fn engine(&self) -> Arc<Engine> {
-        let mut engine = self.host.engine.clone();
+        let mut engine = self.context.engine.clone();
         let found = engine.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         match found {
             Some(engine) => engine,
@@ -80,7 +80,7 @@ impl Task {
     }
 
     /// Runs `work` until it ends, the task is cancelled, or it times out.
-    async fn bounded<T>(&self, work: impl Future<Output = T>) -> Result<T, Outcome> {
+    async fn run_with_limits<T>(&self, work: impl Future<Output = T>) -> Result<T, Outcome> {
         let remaining = self.timeout.saturating_sub(self.started.elapsed().unwrap_or_default());
         tokio::select! {
             biased;
@@ -102,14 +102,14 @@ struct Entry {
 }
 
 /// Starts serving build and job messages. It ends when the returned sender is dropped.
-pub(crate) fn start(host: Host) -> mpsc::UnboundedSender<ToAgent> {
+pub(crate) fn start(context: TaskContext) -> mpsc::UnboundedSender<ToAgent> {
     let (sender, requests) = mpsc::unbounded_channel();
-    tokio::spawn(serve(host, requests));
+    tokio::spawn(serve(context, requests));
     sender
 }
 
-async fn serve(host: Host, mut requests: mpsc::UnboundedReceiver<ToAgent>) {
-    let root = host.options.data_dir.join("tasks");
+async fn serve(context: TaskContext, mut requests: mpsc::UnboundedReceiver<ToAgent>) {
+    let root = context.options.data_dir.join("tasks");
     let builds = Arc::new(Semaphore::new(MAX_CONCURRENT_BUILDS));
     let mut tasks: HashMap<TaskId, Entry> = HashMap::new();
     while let Some(request) = requests.recv().await {
@@ -124,7 +124,7 @@ async fn serve(host: Host, mut requests: mpsc::UnboundedReceiver<ToAgent>) {
                 tasks.remove(&task.id);
                 // The outcome stays, in case a restored server asks again.
                 let _ = fs::remove_file(root.join(task.id.as_str()).join(log::FILE));
-                sweep(&root);
+                remove_expired_records(&root);
                 continue;
             }
             _ => continue,
@@ -132,7 +132,7 @@ async fn serve(host: Host, mut requests: mpsc::UnboundedReceiver<ToAgent>) {
         let (directory, is_build) = (root.join(id.as_str()), matches!(request, ToAgent::Build(_)));
         let entry = tasks.entry(id.clone()).or_default();
         if entry.runner.is_none() && entry.outcome.get().is_none() {
-            match open(&host, &directory, timeout_ms, entry.cancel.clone()) {
+            match open(&context, &directory, timeout_ms, entry.cancel.clone()) {
                 Ok(task) => {
                     let run = run(task, request, builds.clone(), entry.outcome.clone());
                     entry.runner = Some(AbortOnDropHandle::new(tokio::spawn(run)));
@@ -140,13 +140,18 @@ async fn serve(host: Host, mut requests: mpsc::UnboundedReceiver<ToAgent>) {
                 Err(outcome) => drop(entry.outcome.set(outcome)),
             }
         }
-        let send = send(host.link.clone(), (id, is_build), directory, offset, entry.outcome.clone());
+        let send = send(context.link.clone(), (id, is_build), directory, offset, entry.outcome.clone());
         entry.sender = Some(AbortOnDropHandle::new(tokio::spawn(send)));
     }
 }
 
 /// Records that a task has started. The error is its outcome: the stored one, or why it cannot run.
-fn open(host: &Host, directory: &Path, timeout_ms: u64, cancel: CancellationToken) -> Result<Task, Outcome> {
+fn open(
+    context: &TaskContext,
+    directory: &Path,
+    timeout_ms: u64,
+    cancel: CancellationToken,
+) -> Result<Task, Outcome> {
     if let Ok(stored) = fs::read(directory.join("outcome")) {
         let unreadable = |_| Outcome::new(Status::Lost, "its stored outcome is unreadable");
         return Err(serde_json::from_slice(&stored).unwrap_or_else(unreadable));
@@ -163,7 +168,15 @@ fn open(host: &Host, directory: &Path, timeout_ms: u64, cancel: CancellationToke
     let (started, log) =
         start().map_err(|error| Outcome::failed(format!("{}: {error}", directory.display())))?;
     let timeout = Duration::from_millis(timeout_ms);
-    Ok(Task { host: host.clone(), directory: directory.to_owned(), log, resumed, cancel, started, timeout })
+    Ok(Task {
+        context: context.clone(),
+        directory: directory.to_owned(),
+        log,
+        resumed,
+        cancel,
+        started,
+        timeout,
+    })
 }
 
 async fn run(task: Task, request: ToAgent, builds: Arc<Semaphore>, done: Arc<OnceLock<Outcome>>) {
@@ -171,12 +184,12 @@ async fn run(task: Task, request: ToAgent, builds: Arc<Semaphore>, done: Arc<Onc
     let outcome = match request {
         ToAgent::Build(build) => build::run(&task, &build, &builds).await,
         ToAgent::Job(job) => match job.work {
-            Work::PreDeploy { replica_id } | Work::Cron { replica_id } | Work::OneOff { replica_id } => {
-                container::run(&task, &replica_id).await
-            }
-            Work::Backup(job) => backup::backup(&task, &job).await,
-            Work::Restore { items } => backup::restore(&task, &items).await,
-            Work::Unknown => unknown(),
+            JobKind::PreDeploy { replica_id }
+            | JobKind::Cron { replica_id }
+            | JobKind::OneOff { replica_id } => container::run(&task, &replica_id).await,
+            JobKind::Backup(job) => backup::backup(&task, &job).await,
+            JobKind::Restore { items } => backup::restore(&task, &items).await,
+            JobKind::Unknown => unknown(),
         },
         _ => unknown(),
     };
@@ -220,13 +233,13 @@ async fn send(
 }
 
 /// Deletes the records of old tasks.
-fn sweep(root: &Path) {
+fn remove_expired_records(root: &Path) {
     for entry in fs::read_dir(root).into_iter().flatten().flatten() {
         let age = entry.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
         // An acknowledged task has no log, and only guards against a repeated request.
-        let keep =
+        let retention =
             if entry.path().join(log::FILE).exists() { RECORD_RETENTION } else { Duration::from_hours(24) };
-        if age.is_some_and(|it| it > keep) {
+        if age.is_some_and(|it| it > retention) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }

@@ -39,7 +39,7 @@ impl Trust {
         let mut pins = Vec::new();
         for anchor in anchors {
             match anchor {
-                TrustAnchor::Spki { sha256 } => pins.push(pin(sha256)?),
+                TrustAnchor::Spki { sha256 } => pins.push(parse_pin(sha256)?),
                 TrustAnchor::Ca { pem } => add_pem(&mut roots, pem)?,
                 TrustAnchor::System => {
                     // Skip unreadable files in the system store.
@@ -76,7 +76,7 @@ impl TrustPolicy for Trust {
 }
 
 /// Parses a pin: 64 hexadecimal digits with an optional `sha256:` prefix.
-fn pin(text: &str) -> Result<[u8; 32], TrustError> {
+fn parse_pin(text: &str) -> Result<[u8; 32], TrustError> {
     let digits = text.trim().trim_start_matches("sha256:");
     let bytes = hex::decode(digits).ok().and_then(|bytes| bytes.try_into().ok());
     bytes.ok_or_else(|| {

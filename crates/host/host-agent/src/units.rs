@@ -32,7 +32,6 @@ pub enum UnitError {
     /// `systemctl` failed.
     #[error("`systemctl {arguments}` failed: {stderr}")]
     Systemctl {
-        /// Its arguments.
         arguments: String,
         /// Its error output.
         stderr: String,

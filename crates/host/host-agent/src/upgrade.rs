@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::options::Options;
-pub(crate) use trial::{Startup, restart, settle};
+pub(crate) use trial::{Startup, restart, resume_upgrade};
 
 /// The last upgrade, as it is stored.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Record {
+struct UpgradeRecord {
     request: Upgrade,
     status: UpgradeStatus,
     /// Whether the trial has started. It never runs twice.
@@ -27,7 +27,7 @@ struct Record {
     child: Option<(i32, String)>,
 }
 
-impl Record {
+impl UpgradeRecord {
     fn load(options: &Options) -> Option<Self> {
         serde_json::from_slice(&std::fs::read(options.upgrade_record()).ok()?).ok()
     }
@@ -55,7 +55,8 @@ impl Upgrader {
         self.staged.notified().await;
     }
 
-    /// Starts an upgrade, unless it is the last one, and returns its status.
+    /// Starts an upgrade and returns its status. A repeated request returns the existing status, and one that arrives
+    /// during another upgrade fails.
     pub(crate) fn handle(&self, request: Upgrade) -> UpgradeStatus {
         let upgrade_id = request.upgrade_id.clone();
         let status =
@@ -69,7 +70,7 @@ impl Upgrader {
             }
             _ => *current = Some(status.clone()),
         }
-        tokio::spawn(self.clone().prepare(Record {
+        tokio::spawn(self.clone().prepare(UpgradeRecord {
             request,
             status: status.clone(),
             tried: false,
@@ -78,7 +79,7 @@ impl Upgrader {
         status
     }
 
-    async fn prepare(self, mut record: Record) {
+    async fn prepare(self, mut record: UpgradeRecord) {
         let result = stage::stage(&self.options, &record.request).await.and_then(|version| {
             record.status.phase =
                 if version.is_some() { UpgradePhase::Restarting } else { UpgradePhase::Unchanged };

@@ -39,7 +39,7 @@ const GC_INTERVAL: Duration = Duration::from_secs(10 * 60);
 const LAG_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// Dependencies of the worker.
-pub(crate) struct Parts {
+pub(crate) struct WorkerDeps {
     pub(crate) engines: Engines,
     pub(crate) net: Net,
     pub(crate) clock: Clock,
@@ -73,7 +73,7 @@ impl TargetState {
 }
 
 pub(crate) struct Worker {
-    parts: Parts,
+    deps: WorkerDeps,
     target: Option<TargetState>,
     /// Set while the target state is being written to the cache.
     cache_write: Option<CacheWriteDone>,
@@ -81,7 +81,7 @@ pub(crate) struct Worker {
     crashes: CrashLoopDetector,
     reporter: Reporter,
     online: bool,
-    run: Option<ActivePass>,
+    active_pass: Option<ActivePass>,
     steps: JoinSet<StepResult>,
     /// The item of each running step.
     in_flight: HashMap<task::Id, (Item, AbortHandle)>,
@@ -89,7 +89,7 @@ pub(crate) struct Worker {
     ended: BTreeSet<ReplicaId>,
     next_observation: ObserveRequest,
     /// The port errors that are already logged.
-    bad_ports: BTreeSet<String>,
+    logged_port_errors: BTreeSet<String>,
     /// Replicas whose failing health checks are already logged.
     unhealthy: BTreeSet<ReplicaId>,
     /// Whether a pass should start.
@@ -109,7 +109,7 @@ pub(crate) struct Worker {
     probe_targets: BTreeMap<ReplicaId, Target>,
     /// When the current state arrived.
     state_received_at: Moment,
-    next_sweep: Moment,
+    next_gc: Moment,
 }
 
 /// A plan in execution, and its inputs.
@@ -154,24 +154,24 @@ impl StepResult {
 }
 
 impl Worker {
-    pub(crate) fn new(parts: Parts) -> Self {
-        let target = parts.cached.clone().map(|received| TargetState::new(received, false));
-        parts.snapshot.send_modify(|snapshot| snapshot.from_cache = target.is_some());
-        let seed = parts.seed;
+    pub(crate) fn new(deps: WorkerDeps) -> Self {
+        let target = deps.cached.clone().map(|received| TargetState::new(received, false));
+        deps.snapshot.send_modify(|snapshot| snapshot.from_cache = target.is_some());
+        let seed = deps.seed;
         Self {
-            parts,
+            deps,
             target,
             cache_write: None,
             retries: RetryState::new(seed),
             crashes: CrashLoopDetector::default(),
             reporter: Reporter::default(),
             online: false,
-            run: None,
+            active_pass: None,
             steps: JoinSet::new(),
             in_flight: HashMap::new(),
             ended: BTreeSet::new(),
             next_observation: ObserveRequest { refresh_lists: true, ..ObserveRequest::default() },
-            bad_ports: BTreeSet::new(),
+            logged_port_errors: BTreeSet::new(),
             unhealthy: BTreeSet::new(),
             due: true,
             new_state: false,
@@ -184,22 +184,22 @@ impl Worker {
             prober: Prober::spawn(),
             probe_targets: BTreeMap::new(),
             state_received_at: Moment::default(),
-            next_sweep: Moment::default(),
+            next_gc: Moment::default(),
         }
     }
 
     /// Runs until the inbox closes.
     pub(crate) async fn run(mut self, mut inbox: mpsc::Receiver<ToWorker>) {
         let (hints, mut hint_rx) = mpsc::channel(64);
-        self.parts.net.watch(hints.clone());
-        self.parts.engines.set_hint_sender(hints);
+        self.deps.net.watch(hints.clone());
+        self.deps.engines.set_hint_sender(hints);
         let mut health = self.prober.states();
         loop {
             if self.due {
                 self.due = false;
                 self.pass().await;
             }
-            let wake = self.parts.clock.instant(self.wake_at());
+            let wake = self.deps.clock.instant(self.wake_at());
             tokio::select! {
                 message = inbox.recv() => match message {
                     Some(message) => self.handle_command(message),
@@ -220,7 +220,7 @@ impl Worker {
     /// Returns the time of the next periodic pass or retry.
     fn wake_at(&self) -> Moment {
         // A due retry waits for the current pass.
-        let retry = self.retries.next_retry().filter(|_| self.run.is_none());
+        let retry = self.retries.next_retry().filter(|_| self.active_pass.is_none());
         retry.map_or(self.next_pass, |retry| retry.min(self.next_pass))
     }
 
@@ -236,7 +236,7 @@ impl Worker {
                     target.fresh = false;
                 }
             }
-            ToWorker::Probe(ping) => self.handle_ping(ping),
+            ToWorker::Ping(ping) => self.handle_ping(ping),
         }
     }
 
@@ -250,7 +250,7 @@ impl Worker {
         self.next_observation.refresh_lists |= !self.target.as_ref().is_some_and(same);
         self.target = Some(target);
         self.cache_write = Some(cache_write);
-        self.state_received_at = self.parts.clock.now();
+        self.state_received_at = self.deps.clock.now();
         self.changing_passes = 0;
         // What failed under the last state may work under this one.
         self.retries.retry_now();
@@ -267,19 +267,19 @@ impl Worker {
 
     /// Answers a ping with the lag: how overdue the next pass is.
     fn handle_ping(&self, ping: Ping) {
-        let lag = self.parts.clock.now().since(self.next_pass);
-        let lag = if self.run.is_some() || lag < LAG_THRESHOLD { Duration::ZERO } else { lag };
+        let lag = self.deps.clock.now().since(self.next_pass);
+        let lag = if self.active_pass.is_some() || lag < LAG_THRESHOLD { Duration::ZERO } else { lag };
         let lag = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
         let pong = Pong { seq: ping.seq, t_us: ping.t_us, reconcile_lag_ms: Some(lag) };
-        self.parts.link.send_command(ToLink::Alive(pong));
+        self.deps.link.send_command(ToLink::Pong(pong));
     }
 
     fn handle_hint(&mut self, hint: Hint) {
         self.observation_current = false;
-        self.next_observation.refresh_lists |= hint.lists;
+        self.next_observation.refresh_lists |= hint.refresh_lists;
         self.next_observation.changed.extend(hint.changed);
         if hint.reopened {
-            self.parts.engines.reopened();
+            self.deps.engines.reopened();
         }
         self.due = true;
     }
@@ -311,10 +311,10 @@ impl Worker {
         if let Item::Replica(id) = &done.item {
             self.ended.insert(id.clone());
         }
-        self.retries.end(self.parts.clock.now(), &done.item, done.result);
-        match &mut self.run {
-            Some(running) => {
-                running.run.end(&done.item, succeeded);
+        self.retries.end(self.deps.clock.now(), &done.item, done.result);
+        match &mut self.active_pass {
+            Some(active) => {
+                active.run.end(&done.item, succeeded);
                 self.advance().await;
             }
             // Its plan was superseded.
@@ -332,31 +332,31 @@ impl Worker {
                 tracing::info!("{}: {}", done.title, done.description);
                 if matches!(done.item, Item::Replica(_)) {
                     let text = format!("{}: {}", done.title, done.description);
-                    self.parts.log.push(HostLogLevel::Deploy, HostLogSource::Replica, subject, &text);
+                    self.deps.log.push(HostLogLevel::Deploy, HostLogSource::Replica, subject, &text);
                 }
             }
             Err(step_error) => {
                 let text =
-                    self.parts.log.masked(&format!("{}: {}", done.title, done.failure(&step_error.text)));
+                    self.deps.log.masked(&format!("{}: {}", done.title, done.failure(&step_error.text)));
                 tracing::warn!("{text}");
-                self.parts.log.push(HostLogLevel::Error, HostLogSource::Docker, subject, &text);
+                self.deps.log.push(HostLogLevel::Error, HostLogSource::Docker, subject, &text);
             }
         }
     }
 
     fn log_error(&self, text: &str) {
         tracing::error!("{text}");
-        self.parts.log.push(HostLogLevel::Error, HostLogSource::Agent, LogSubject::default(), text);
+        self.deps.log.push(HostLogLevel::Error, HostLogSource::Agent, LogSubject::default(), text);
     }
 
     fn send_if_online(&self, body: ToServer) {
         if self.online {
-            self.parts.link.send(body);
+            self.deps.link.send(body);
         }
     }
 
-    fn phase(running: &ActivePass) -> Option<Phase> {
-        Phase::ALL.get(running.phase).copied()
+    fn phase(active: &ActivePass) -> Option<Phase> {
+        Phase::ALL.get(active.phase).copied()
     }
 }
 

@@ -26,19 +26,20 @@ pub async fn ensure_addresses(state: &DesiredState) -> io::Result<()> {
             continue;
         };
         let on_bridge = present.iter().filter(|(name, ip)| name == bridge && subnet.contains(*ip));
-        let mut have: BTreeSet<Ipv4Addr> = on_bridge.map(|(_, ip)| *ip).collect();
-        let wanted = service_addresses(state).filter(|it| it.network_id == *id).map(|it| it.ip);
-        let wanted: BTreeSet<Ipv4Addr> = wanted.filter(|ip| subnet.contains(*ip) && ip != gateway).collect();
-        if !have.remove(gateway) || have == wanted {
+        let mut current: BTreeSet<Ipv4Addr> = on_bridge.map(|(_, ip)| *ip).collect();
+        let desired = service_addresses(state).filter(|it| it.network_id == *id).map(|it| it.ip);
+        let desired: BTreeSet<Ipv4Addr> =
+            desired.filter(|ip| subnet.contains(*ip) && ip != gateway).collect();
+        if !current.remove(gateway) || current == desired {
             continue;
         }
         let (connection, handle, _) = rtnetlink::new_connection()?;
         tokio::spawn(connection);
-        for ip in have.difference(&wanted) {
+        for ip in current.difference(&desired) {
             let address = AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(*ip, subnet.prefix());
             handle.address().del(address.build()).execute().await.map_err(io_error)?;
         }
-        for ip in wanted.difference(&have) {
+        for ip in desired.difference(&current) {
             let add = handle.address().add(index, (*ip).into(), subnet.prefix());
             add.replace().execute().await.map_err(io_error)?;
         }

@@ -11,7 +11,7 @@ mod server;
 mod upstream;
 mod zone;
 
-pub use answer::{MAX_UDP_QUERY, Reply, Transport, Verdict, answer};
+pub use answer::{MAX_UDP_QUERY, Reply, ResponseKind, Transport, answer};
 pub use server::{DnsCounters, Server};
 pub use upstream::ResolverFiles;
 pub(crate) use upstream::host_search_domains;

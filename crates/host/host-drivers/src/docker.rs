@@ -41,7 +41,7 @@ pub use storage::{CacheRecord, StoredImage};
 /// Options for connecting to an engine.
 #[derive(Debug, Clone)]
 pub struct EngineOptions {
-    /// Its unix socket.
+    /// Path of the engine's Unix socket.
     pub socket: PathBuf,
     /// The host whose label marks managed objects.
     pub host: HostId,
@@ -49,7 +49,7 @@ pub struct EngineOptions {
     pub files: FileDirs,
     /// Host paths that services may mount, including their subdirectories.
     pub allow_host_paths: Vec<PathBuf>,
-    /// The file whose existence permits host access; never permitted when absent.
+    /// Marker file that permits host access while it exists. If `None`, host access is always denied.
     pub host_access_file: Option<PathBuf>,
     /// The `muster` binary, which supervises the projects' Collectors.
     pub program: Option<PathBuf>,
@@ -84,12 +84,12 @@ pub struct Engine {
     /// Ids or names of containers that were started but not yet observed as running or exited.
     started: Mutex<BTreeSet<String>>,
     /// Containers that are stopped for a backup.
-    held: Mutex<BTreeSet<String>>,
+    stopped_for_backup: Mutex<BTreeSet<String>>,
     /// Restart policies of Compose containers, by id.
     restart_policies: Mutex<HashMap<String, String>>,
     /// Compose containers that were started again after a failed adoption.
     resumed: Mutex<BTreeSet<String>>,
-    /// The repositories that were pulled from, each with the digest that a tag led to.
+    /// The (repository, digest) pairs that this agent pulled by tag.
     pulled: Mutex<BTreeSet<(String, String)>>,
     /// The engine's warnings from creating each container, by id.
     warnings: Mutex<HashMap<String, String>>,

@@ -46,7 +46,7 @@ pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
     }
 }
 
-/// The directories whose file systems matter, with symbolic links resolved.
+/// Returns the directories whose file systems are monitored, with symbolic links resolved.
 pub fn monitored_paths(docker: Option<&DockerFacts>, data: &Path) -> Vec<PathBuf> {
     let engine =
         docker.into_iter().flat_map(|it| [it.root_dir.as_str(), it.image_dir()]).filter(|it| !it.is_empty());
@@ -54,7 +54,7 @@ pub fn monitored_paths(docker: Option<&DockerFacts>, data: &Path) -> Vec<PathBuf
     all.map(|it| it.canonicalize().unwrap_or_else(|_| it.to_owned())).collect()
 }
 
-/// Any interface with an address may lead to a peer, so the smallest MTU counts.
+/// Returns the WireGuard facts. A peer may be reached over any interface with an address, so the smallest MTU is used.
 fn wireguard() -> WireGuardFacts {
     let host_addresses = addresses();
     let interfaces = getifaddrs()
@@ -212,17 +212,17 @@ mod tests {
     fn path_belongs_to_the_longest_and_last_mount() {
         let mounts = "/dev/a / ext4 rw 0 0\n/dev/b /var xfs rw 0 0\n/dev/c /var/li ext2 rw 0 0\n\
                       tmpfs /var/with\\040space tmpfs rw 0 0\nnone /var tmpfs rw 0 0\n";
-        let of = |path| mount_of(mounts, path).unwrap();
-        assert_eq!(of("/etc"), ("/".to_owned(), "ext4".to_owned()));
-        assert_eq!(of("/var/lib/docker"), ("/var".to_owned(), "tmpfs".to_owned()));
-        assert_eq!(of("/var/with space/x").1, "tmpfs");
+        let mount_for = |path| mount_of(mounts, path).unwrap();
+        assert_eq!(mount_for("/etc"), ("/".to_owned(), "ext4".to_owned()));
+        assert_eq!(mount_for("/var/lib/docker"), ("/var".to_owned(), "tmpfs".to_owned()));
+        assert_eq!(mount_for("/var/with space/x").1, "tmpfs");
     }
 
     #[test]
     fn private_shared_and_documentation_addresses_are_not_public() {
         let public = |text: &str| is_public(&text.parse().unwrap());
-        for inner in ["10.0.0.1", "192.168.1.1", "100.64.0.1", "127.0.0.1", "fd00::1", "fe80::1", "::1"] {
-            assert!(!public(inner), "{inner}");
+        for address in ["10.0.0.1", "192.168.1.1", "100.64.0.1", "127.0.0.1", "fd00::1", "fe80::1", "::1"] {
+            assert!(!public(address), "{address}");
         }
         assert!(public("8.8.8.8") && public("100.128.0.1") && public("2a00::1"));
     }

@@ -18,7 +18,7 @@ use host_proto::desired::File;
 use host_proto::id::FileId;
 use reconcile::{FileStatus, Observed, StepError, StepErrorKind};
 use sha2::{Digest as _, Sha256};
-pub use tmpfs::release;
+pub use tmpfs::unmount_tmpfs;
 
 use crate::docker::FileDirs;
 
@@ -37,23 +37,23 @@ impl FileDirs {
 pub struct Files {
     dirs: FileDirs,
     /// Cached hashes, keyed by metadata that changes on every write.
-    checked: Arc<Mutex<HashMap<FileId, Stamp>>>,
+    hash_cache: Arc<Mutex<HashMap<FileId, CachedHash>>>,
     /// Writers hold this shared, so that cleanup does not remove their temporary files.
     write_lock: Arc<RwLock<()>>,
 }
 
 /// A file's inode and ctime, and its hash at that time.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Stamp {
+struct CachedHash {
     inode: u64,
-    changed: (i64, i64),
+    ctime: (i64, i64),
     sha256: String,
 }
 
 impl Files {
     /// Does not create the directories.
     pub fn new(dirs: FileDirs) -> Self {
-        Self { dirs, checked: Arc::default(), write_lock: Arc::default() }
+        Self { dirs, hash_cache: Arc::default(), write_lock: Arc::default() }
     }
 
     /// Creates the directories and removes the temporary files of interrupted writes.
@@ -115,15 +115,15 @@ impl Files {
     }
 
     fn hash(&self, file: &File, path: &Path, meta: &fs::Metadata) -> Option<String> {
-        let (inode, changed) = (meta.ino(), (meta.ctime(), meta.ctime_nsec()));
-        let mut checked = self.checked.lock().unwrap_or_else(PoisonError::into_inner);
+        let (inode, ctime) = (meta.ino(), (meta.ctime(), meta.ctime_nsec()));
+        let mut hash_cache = self.hash_cache.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) =
-            checked.get(&file.id).filter(|known| known.inode == inode && known.changed == changed)
+            hash_cache.get(&file.id).filter(|known| known.inode == inode && known.ctime == ctime)
         {
             return Some(known.sha256.clone());
         }
         let sha256 = hex::encode(Sha256::digest(fs::read(path).ok()?));
-        checked.insert(file.id.clone(), Stamp { inode, changed, sha256: sha256.clone() });
+        hash_cache.insert(file.id.clone(), CachedHash { inode, ctime, sha256: sha256.clone() });
         Some(sha256)
     }
 
@@ -160,7 +160,7 @@ impl Files {
                 _ => {}
             }
         }
-        self.checked.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+        self.hash_cache.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
         Ok(())
     }
 }

@@ -40,12 +40,12 @@ pub struct Ports {
     /// Limits sessions by the available file descriptors.
     budget: Arc<Semaphore>,
     sessions: SessionTracker,
-    listeners: BTreeMap<Key, Listener>,
+    listeners: BTreeMap<ListenKey, Listener>,
 }
 
 /// The listen address of a route. Routes with equal keys conflict in the kernel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
+struct ListenKey {
     protocol: Protocol,
     ip: Option<IpAddr>,
     port: u16,
@@ -125,16 +125,19 @@ impl Ports {
     /// reject the second socket, so if their upstreams are equal the wildcard socket serves both.
     pub async fn set(&mut self, config: &Config) -> Vec<PortResult> {
         let desired: Vec<_> =
-            config.routes.iter().filter_map(|route| Some((Key::for_route(route)?, route))).collect();
+            config.routes.iter().filter_map(|route| Some((ListenKey::for_route(route)?, route))).collect();
         let mut by_port: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
         for (index, (key, _)) in desired.iter().enumerate() {
             by_port.entry(key.port).or_default().push(index);
         }
-        let same_port = |key: &Key| by_port.get(&key.port).into_iter().flatten().copied();
-        let covered: Vec<Option<usize>> =
-            desired.iter().map(|it| same_port(&it.0).find(|by| covers(&desired[*by], it))).collect();
-        let is_served =
-            |key: &Key| same_port(key).any(|index| desired[index].0 == *key && covered[index].is_none());
+        let same_port = |key: &ListenKey| by_port.get(&key.port).into_iter().flatten().copied();
+        let covered_by: Vec<Option<usize>> = desired
+            .iter()
+            .map(|it| same_port(&it.0).find(|covering| covers(&desired[*covering], it)))
+            .collect();
+        let is_served = |key: &ListenKey| {
+            same_port(key).any(|index| desired[index].0 == *key && covered_by[index].is_none())
+        };
         let removed: Vec<_> = self.listeners.extract_if(.., |key, _| !is_served(key)).collect();
         for (_, mut listener) in removed {
             // Wait for it to close, because the port may be rebound immediately on another address.
@@ -144,12 +147,12 @@ impl Ports {
         listening.resize_with(desired.len(), || Err(io::ErrorKind::NotConnected.into()));
         // Bind the wildcard addresses first.
         let mut order: Vec<usize> = (0..desired.len()).collect();
-        order.sort_by_key(|index| covered[*index].is_some());
+        order.sort_by_key(|index| covered_by[*index].is_some());
         for index in order {
             let (key, route) = desired[index];
             let is_duplicate = same_port(&key).any(|other| other < index && desired[other].0 == key);
-            let by = covered[index].filter(|by| listening[*by].is_ok());
-            listening[index] = match (is_duplicate, by) {
+            let covering = covered_by[index].filter(|covering| listening[*covering].is_ok());
+            listening[index] = match (is_duplicate, covering) {
                 (true, _) => Err(io::Error::new(
                     io::ErrorKind::AddrInUse,
                     "already in use by another service on this host",
@@ -159,7 +162,7 @@ impl Ports {
             };
         }
         self.sessions.retire(|ip| config.has_address(ip));
-        let result = |((key, route), listening): ((Key, &Route), _)| PortResult {
+        let result = |((key, route), listening): ((ListenKey, &Route), _)| PortResult {
             route: route.id.clone(),
             name: key.name(),
             listening,
@@ -178,7 +181,7 @@ impl Ports {
         let _ = tokio::time::timeout(timeout, self.sessions.wait_idle()).await;
     }
 
-    fn serve(&mut self, key: Key, route: &Route) -> io::Result<SocketAddr> {
+    fn serve(&mut self, key: ListenKey, route: &Route) -> io::Result<SocketAddr> {
         let upstreams: Vec<_> =
             route.upstreams.iter().map(|upstream| SocketAddr::new(upstream.ip, upstream.port)).collect();
         if let Some(listener) = self.listeners.get(&key) {
@@ -211,13 +214,13 @@ impl Ports {
     }
 }
 
-impl Key {
+impl ListenKey {
     fn for_route(route: &Route) -> Option<Self> {
         Some(Self { protocol: protocol(route.kind)?, ip: route.listen_ip, port: route.listen_port? })
     }
 
     /// Ranks how many addresses the key covers: one, all IPv4, the IPv6 wildcard, or unspecified (both families).
-    const fn width(&self) -> u8 {
+    const fn wildcard_rank(&self) -> u8 {
         match self.ip {
             None => 3,
             Some(IpAddr::V6(ip)) if ip.is_unspecified() => 2,
@@ -249,7 +252,7 @@ impl Key {
         match self.ip {
             Some(ip) => self.bind_to(SocketAddr::new(ip, self.port)).map_err(clarify_bind_error),
             None => match self.bind_to(SocketAddr::from((Ipv6Addr::UNSPECIFIED, self.port))) {
-                Err(error) if no_v6(&error) => {
+                Err(error) if is_ipv6_unavailable(&error) => {
                     self.bind_to(SocketAddr::from((Ipv4Addr::UNSPECIFIED, self.port)))
                 }
                 bound => bound,
@@ -284,14 +287,15 @@ impl Key {
 }
 
 /// Whether the first route's socket covers the second's address and has the same upstreams.
-fn covers((by, route): &(Key, &Route), (key, other): &(Key, &Route)) -> bool {
-    let reaches = by.width() > key.width() && (by.width() > 1 || key.ip.is_some_and(|ip| ip.is_ipv4()));
+fn covers((covering, route): &(ListenKey, &Route), (key, other): &(ListenKey, &Route)) -> bool {
+    let includes_address = covering.wildcard_rank() > key.wildcard_rank()
+        && (covering.wildcard_rank() > 1 || key.ip.is_some_and(|ip| ip.is_ipv4()));
     let upstreams_of = |route: &Route| -> BTreeSet<SocketAddr> {
         route.upstreams.iter().map(|upstream| SocketAddr::new(upstream.ip, upstream.port)).collect()
     };
-    reaches
-        && (by.protocol, by.port) == (key.protocol, key.port)
-        && by.port != 0
+    includes_address
+        && (covering.protocol, covering.port) == (key.protocol, key.port)
+        && covering.port != 0
         && upstreams_of(route) == upstreams_of(other)
 }
 
@@ -306,7 +310,7 @@ fn clarify_bind_error(error: io::Error) -> io::Error {
 }
 
 /// Whether binding failed for lack of IPv6: `EAFNOSUPPORT` (97), or `EADDRNOTAVAIL` (99) if it is disabled.
-fn no_v6(error: &io::Error) -> bool {
+fn is_ipv6_unavailable(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(97 | 99))
 }
 

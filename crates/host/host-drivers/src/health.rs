@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 const MAX_STATUS_LINE: usize = 1024;
 
 /// Health of the replicas that the agent checks.
-pub type States = BTreeMap<ReplicaId, HealthState>;
+pub type HealthStates = BTreeMap<ReplicaId, HealthState>;
 
 /// A replica to check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,13 +61,13 @@ pub fn targets(desired: &DesiredState, actual: &Actual) -> BTreeMap<ReplicaId, T
 #[derive(Debug)]
 pub struct Prober {
     targets: mpsc::Sender<BTreeMap<ReplicaId, Target>>,
-    states: watch::Receiver<States>,
+    states: watch::Receiver<HealthStates>,
 }
 
 impl Prober {
     pub fn spawn() -> Self {
         let (targets, commands) = mpsc::channel(4);
-        let (publish, states) = watch::channel(States::new());
+        let (publish, states) = watch::channel(HealthStates::new());
         let task =
             Task { probes: BTreeMap::new(), in_flight: JoinSet::new(), started: Instant::now(), publish };
         tokio::spawn(task.run(commands));
@@ -81,7 +81,7 @@ impl Prober {
     }
 
     /// Subscribes to the health states.
-    pub fn states(&self) -> watch::Receiver<States> {
+    pub fn states(&self) -> watch::Receiver<HealthStates> {
         self.states.clone()
     }
 }
@@ -90,7 +90,7 @@ struct Task {
     probes: BTreeMap<ReplicaId, (Target, Probe)>,
     in_flight: JoinSet<(ReplicaId, Target, bool)>,
     started: Instant,
-    publish: watch::Sender<States>,
+    publish: watch::Sender<HealthStates>,
 }
 
 impl Task {
@@ -116,8 +116,8 @@ impl Task {
 
     fn set_targets(&mut self, targets: BTreeMap<ReplicaId, Target>) {
         let now = self.now();
-        let wanted: BTreeSet<&ReplicaId> = targets.keys().collect();
-        self.probes.retain(|id, _| wanted.contains(id));
+        let target_ids: BTreeSet<&ReplicaId> = targets.keys().collect();
+        self.probes.retain(|id, _| target_ids.contains(id));
         for (id, target) in targets {
             let same = self.probes.get(&id).is_some_and(|(known, _)| *known == target);
             if !same {
@@ -152,7 +152,8 @@ impl Task {
     }
 
     fn publish_states(&self) {
-        let states: States = self.probes.iter().map(|(id, (_, probe))| (id.clone(), probe.state())).collect();
+        let states: HealthStates =
+            self.probes.iter().map(|(id, (_, probe))| (id.clone(), probe.state())).collect();
         self.publish.send_if_modified(|known| {
             let changed = *known != states;
             *known = states;
@@ -166,7 +167,7 @@ async fn run_check(target: &Target) -> bool {
         HealthCheck::Tcp { port } => TcpStream::connect((target.ip, *port)).await.is_ok(),
         HealthCheck::Http { path, port, expect } => {
             let at = SocketAddr::from((target.ip, *port));
-            status(at, path, &target.health).await.is_some_and(|status| is_expected(status, expect))
+            http_status(at, path, &target.health).await.is_some_and(|status| is_expected(status, expect))
         }
         HealthCheck::None | HealthCheck::Disabled | HealthCheck::Exec { .. } | HealthCheck::Unknown => false,
     }
@@ -177,13 +178,13 @@ fn is_expected(status: u16, expect: &[u16]) -> bool {
 }
 
 /// Sends a GET request and returns the status code. Only the first line is read, since the body may be large.
-async fn status(at: SocketAddr, path: &str, health: &Health) -> Option<u16> {
-    let clean = path.starts_with('/') && path.bytes().all(|byte| byte.is_ascii_graphic());
-    if !clean {
+async fn http_status(address: SocketAddr, path: &str, health: &Health) -> Option<u16> {
+    let is_valid_path = path.starts_with('/') && path.bytes().all(|byte| byte.is_ascii_graphic());
+    if !is_valid_path {
         return None;
     }
-    let mut stream = TcpStream::connect(at).await.ok()?;
-    let host = at.to_string();
+    let mut stream = TcpStream::connect(address).await.ok()?;
+    let host = address.to_string();
     let defaults =
         [("Host", host.as_str()), ("User-Agent", "muster"), ("Accept", "*/*"), ("Connection", "close")];
     let defaults = defaults
@@ -220,9 +221,9 @@ mod tests {
         }
     }
 
-    async fn wait(prober: &Prober, wanted: HealthState) {
+    async fn wait(prober: &Prober, expected: HealthState) {
         let mut states = prober.states();
-        let reached = states.wait_for(|states| states.values().any(|state| *state == wanted));
+        let reached = states.wait_for(|states| states.values().any(|state| *state == expected));
         timeout(Duration::from_secs(10), reached).await.expect("the state").unwrap();
     }
 
@@ -248,7 +249,7 @@ mod tests {
             stream.read_to_string(&mut request).await.unwrap();
             request
         };
-        let (_, request) = tokio::join!(status(listener.local_addr().unwrap(), "/", &health), serve);
+        let (_, request) = tokio::join!(http_status(listener.local_addr().unwrap(), "/", &health), serve);
         assert!(
             request.ends_with("Host: shop.test\r\nX-Probe: 1\r\n\r\n") && !request.contains("127.0.0.1"),
             "{request}"
@@ -284,8 +285,8 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let at = listener.local_addr().unwrap();
             tokio::spawn(server(listener, response));
-            assert_eq!(status(at, "/health", &Health::default()).await, expected, "{response}");
-            assert_eq!(status(at, "/a b\r\nX: y", &Health::default()).await, None);
+            assert_eq!(http_status(at, "/health", &Health::default()).await, expected, "{response}");
+            assert_eq!(http_status(at, "/a b\r\nX: y", &Health::default()).await, None);
         }
         assert!(is_expected(302, &[]) && !is_expected(500, &[]) && is_expected(500, &[500]));
     }

@@ -20,12 +20,12 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::MissedTickBehavior;
 
-pub(crate) use interface::BLACKHOLE;
+pub(crate) use interface::BLACKHOLE_METRIC;
 pub(crate) use interface::io_error;
 pub use interface::remove;
 use tunnel::Tunnel;
 
-/// This host's end of the mesh. netd reads it from the identity file; it is in no message.
+/// This host's mesh identity. netd reads it from the identity file; it is never sent in a message.
 #[derive(Debug, Clone)]
 pub struct Identity {
     /// The private key in base64.
@@ -73,7 +73,7 @@ impl Config {
 
 type Update = (Option<Config>, oneshot::Sender<()>);
 
-/// The handle of the task, which ends when this is dropped.
+/// Handle to the mesh task, which ends when this is dropped.
 pub(crate) struct Mesh {
     updates: mpsc::Sender<Update>,
     status: watch::Receiver<MeshStatus>,
@@ -83,9 +83,9 @@ impl Mesh {
     /// Without an identity, configurations are ignored.
     pub(crate) fn start(identity: Option<Identity>) -> Self {
         let (updates, inbox) = mpsc::channel(1);
-        let (report, status) = watch::channel(MeshStatus::default());
+        let (status_tx, status) = watch::channel(MeshStatus::default());
         if let Some(identity) = identity {
-            tokio::spawn(run(identity, inbox, report));
+            tokio::spawn(run(identity, inbox, status_tx));
         }
         Self { updates, status }
     }
@@ -103,7 +103,7 @@ impl Mesh {
     }
 }
 
-async fn run(identity: Identity, mut inbox: mpsc::Receiver<Update>, report: watch::Sender<MeshStatus>) {
+async fn run(identity: Identity, mut inbox: mpsc::Receiver<Update>, status_tx: watch::Sender<MeshStatus>) {
     let (mut config, mut tunnel): (Option<Config>, Option<Tunnel>) = (None, None);
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -122,7 +122,7 @@ async fn run(identity: Identity, mut inbox: mpsc::Receiver<Update>, report: watc
                 problems: vec![format!("cannot set up WireGuard: {error}")],
                 ..MeshStatus::default()
             });
-        let before = report.send_replace(status.clone());
+        let before = status_tx.send_replace(status.clone());
         for problem in status.problems.iter().filter(|it| !before.problems.contains(it)) {
             tracing::warn!("{problem}");
         }

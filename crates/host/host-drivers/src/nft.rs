@@ -73,9 +73,9 @@ impl Nft {
     ///
     /// # Errors
     /// Fails if nft cannot be run or returns an error. The kernel's ruleset is then unchanged.
-    pub async fn ensure(&mut self, wanted: &Ruleset) -> Result<EnsureOutcome, NftError> {
+    pub async fn ensure(&mut self, desired: &Ruleset) -> Result<EnsureOutcome, NftError> {
         let outcome = match &mut self.applied {
-            Some(applied) if applied.ruleset == *wanted => {
+            Some(applied) if applied.ruleset == *desired => {
                 let generation = generation::current().ok();
                 if generation.is_some() && applied.generation == generation {
                     return Ok(EnsureOutcome::InPlace);
@@ -94,7 +94,7 @@ impl Nft {
             _ => EnsureOutcome::Applied,
         };
         self.applied = None;
-        self.applied = Some(self.apply(wanted).await?);
+        self.applied = Some(self.apply(desired).await?);
         Ok(outcome)
     }
 
@@ -126,17 +126,17 @@ impl Nft {
 
     /// Writes the table and records its listing. One batch increments the generation by one; any other increment means
     /// a concurrent write, which the listing may include.
-    async fn apply(&self, wanted: &Ruleset) -> Result<Applied, NftError> {
+    async fn apply(&self, desired: &Ruleset) -> Result<Applied, NftError> {
         let mut last = None;
         for _ in 0..MAX_ATTEMPTS {
             let before = generation::current().ok();
-            self.program.apply(&wanted.batch()).await?;
+            self.program.apply(&desired.batch()).await?;
             let listing = self.program.list(TABLE).await?;
             let after = generation::current().ok();
             let Some(listing) = listing else { continue };
             let uncontended = before.map(|before| before.wrapping_add(1)) == after;
             last = Some(Applied {
-                ruleset: wanted.clone(),
+                ruleset: desired.clone(),
                 listing: digest(&listing),
                 generation: after.filter(|_| uncontended),
             });

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures_util::future::BoxFuture;
 use host_proto::DesiredState;
 use host_proto::id::VolumeId;
-use reconcile::uploads::Synced;
+use reconcile::uploads::CompletedSync;
 use reconcile::{StepError, StepErrorKind};
 
 use crate::docker::Engine;
@@ -25,7 +25,7 @@ pub trait BlobSource: std::fmt::Debug + Send + Sync {
 #[derive(Debug, Clone, Default)]
 pub struct Uploads {
     source: Option<Arc<dyn BlobSource>>,
-    synced: Arc<Mutex<BTreeMap<VolumeId, Synced>>>,
+    synced: Arc<Mutex<BTreeMap<VolumeId, CompletedSync>>>,
 }
 
 impl Uploads {
@@ -34,7 +34,7 @@ impl Uploads {
         Self { source: Some(source), synced: Arc::default() }
     }
 
-    pub(crate) fn observe(&self, desired: &DesiredState) -> BTreeMap<VolumeId, Synced> {
+    pub(crate) fn observe(&self, desired: &DesiredState) -> BTreeMap<VolumeId, CompletedSync> {
         let mut synced = self.synced.lock().unwrap_or_else(PoisonError::into_inner);
         synced.retain(|id, _| desired.volume(id).is_some());
         synced.clone()
@@ -47,7 +47,7 @@ impl Uploads {
         id: &VolumeId,
     ) -> Result<(), StepError> {
         let Some(volume) = desired.volume(id) else { return Ok(()) };
-        // A sync that fails halfway has undone the one before it.
+        // A sync that fails halfway invalidates the previous result.
         self.synced.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
         let root = engine.mountpoint(&volume.name).await?;
         let (source, uploads, runtime) =
@@ -57,9 +57,9 @@ impl Uploads {
             None => Err(io::ErrorKind::NotConnected.into()),
         };
         // An adopting host may run containers whose snapshots the state does not list.
-        let collect = !desired.adopt;
+        let gc_snapshots = !desired.adopt;
         let conflicts =
-            tokio::task::spawn_blocking(move || merge::sync(&root, &uploads, &fetch, collect)).await;
+            tokio::task::spawn_blocking(move || merge::sync(&root, &uploads, &fetch, gc_snapshots)).await;
         let conflicts = conflicts.unwrap_or_else(|error| Err(error.into()));
         let conflicts = conflicts.map_err(|error| StepError {
             text: format!("sync uploaded files: {error}"),
@@ -68,7 +68,7 @@ impl Uploads {
         self.synced
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .insert(id.clone(), Synced::new(desired, volume, conflicts));
+            .insert(id.clone(), CompletedSync::new(desired, volume, conflicts));
         Ok(())
     }
 }

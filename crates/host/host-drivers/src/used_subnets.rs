@@ -24,15 +24,15 @@ pub(crate) fn all(networks: Vec<(String, String)>) -> Vec<UsedSubnet> {
     let networks = networks
         .into_iter()
         .filter_map(|(block, name)| used_subnet(SubnetUser::Network, parse_cidr(&block)?, &name));
-    bounded(networks.chain(machine()))
+    dedup_and_truncate(networks.chain(host_subnets()))
 }
 
 /// Returns the blocks of interfaces and routes, without querying the engine.
-pub fn of_machine() -> Vec<UsedSubnet> {
-    bounded(machine())
+pub fn from_interfaces_and_routes() -> Vec<UsedSubnet> {
+    dedup_and_truncate(host_subnets())
 }
 
-fn machine() -> impl Iterator<Item = UsedSubnet> {
+fn host_subnets() -> impl Iterator<Item = UsedSubnet> {
     let mut routes = String::new();
     if let Ok(file) = File::open(ROUTES) {
         // A partial read is acceptable.
@@ -58,7 +58,7 @@ fn parse_routes(table: &str) -> Vec<UsedSubnet> {
     let parse_line = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let (name, base, mask) = (fields.first()?, number(fields.get(1)?)?, number(fields.get(7)?)?);
-        let is_mesh = fields.get(6)?.parse() == Ok(crate::mesh::BLACKHOLE);
+        let is_mesh = fields.get(6)?.parse() == Ok(crate::mesh::BLACKHOLE_METRIC);
         used_subnet(SubnetUser::Route, (base, mask), name).filter(|_| !is_mesh)
     };
     table.lines().skip(1).filter_map(parse_line).collect()
@@ -86,7 +86,7 @@ fn parse_cidr(block: &str) -> Option<(u32, u32)> {
 
 /// Deduplicates blocks, preferring networks over interfaces over routes, and truncates to the protocol limit in a
 /// stable order.
-fn bounded(blocks: impl Iterator<Item = UsedSubnet>) -> Vec<UsedSubnet> {
+fn dedup_and_truncate(blocks: impl Iterator<Item = UsedSubnet>) -> Vec<UsedSubnet> {
     let sorted: BTreeSet<UsedSubnet> = blocks.collect();
     let mut known = BTreeSet::new();
     let first = sorted.into_iter().filter(|it| known.insert(it.block.clone()));
@@ -120,7 +120,7 @@ mod tests {
             networks.into_iter().filter_map(|(block, name)| used_subnet(SubnetUser::Network, block?, name));
         let bridge = used_subnet(SubnetUser::Interface, parse_cidr("172.17.0.1/16").unwrap(), "docker0");
         let route = used_subnet(SubnetUser::Route, parse_cidr("172.17.0.0/16").unwrap(), "docker0");
-        let reported = bounded(route.into_iter().chain(bridge).chain(networks));
+        let reported = dedup_and_truncate(route.into_iter().chain(bridge).chain(networks));
         assert_eq!(texts(&reported), ["Network 10.208.3.0/24 corp", "Network 172.17.0.0/16 bridge"]);
     }
 
@@ -131,7 +131,7 @@ mod tests {
         let network =
             used_subnet(SubnetUser::Network, parse_cidr("192.168.0.0/20").unwrap(), &"n".repeat(100))
                 .unwrap();
-        let reported = bounded(routes.chain([network.clone()]));
+        let reported = dedup_and_truncate(routes.chain([network.clone()]));
         assert_eq!(
             (reported.len(), &reported[0], reported[0].name.len()),
             (MAX_USED_SUBNETS, &network, MAX_NAME_BYTES)
@@ -140,6 +140,10 @@ mod tests {
 
     #[test]
     fn loopback_is_not_reported() {
-        assert!(of_machine().iter().all(|it| !it.block.starts_with("127.")), "{:?}", of_machine());
+        assert!(
+            from_interfaces_and_routes().iter().all(|it| !it.block.starts_with("127.")),
+            "{:?}",
+            from_interfaces_and_routes()
+        );
     }
 }

@@ -18,7 +18,7 @@ use host_drivers::nft::{Backend, DockerFirewall, Drift, EnsureOutcome, Nft, Prog
 use host_proto::desired::{
     Action, AddressMatch, Chain, DesiredState, Egress, FirewallRule, Network, PortRange, Protocol,
 };
-use netns::{Outcome, Segment, Topology};
+use netns::{ConnectOutcome, Segment, Topology};
 use reconcile::firewall::{Ruleset, Subnet, compile, deny_all};
 
 fn range() -> Subnet {
@@ -103,7 +103,11 @@ const FLOWS: [(&str, &str); 15] = [
 #[test]
 fn only_traffic_allowed_by_desired_state_passes() {
     let Some(topology) = Topology::new() else { return };
-    assert_eq!(topology.connect("c1", addr("10.208.2.2:80")), Outcome::Open, "without the table all is open");
+    assert_eq!(
+        topology.connect("c1", addr("10.208.2.2:80")),
+        ConnectOutcome::Open,
+        "without the table all is open"
+    );
     apply(&topology, &compile(&state(), range()).ruleset);
     let expected = [
         "c1 10.208.1.3:80 Open",
@@ -123,7 +127,7 @@ fn only_traffic_allowed_by_desired_state_passes() {
         "host 10.208.1.2:80 Open",
     ];
     assert_eq!(probe_all(&topology, &FLOWS), expected);
-    assert_eq!(topology.connect("world", addr("10.208.1.2:80")), Outcome::Silence);
+    assert_eq!(topology.connect("world", addr("10.208.1.2:80")), ConnectOutcome::TimedOut);
     assert!(topology.pings("c1", [10, 208, 1, 1]));
 }
 
@@ -131,11 +135,13 @@ fn only_traffic_allowed_by_desired_state_passes() {
 fn unknown_network_is_closed_by_default() {
     let Some(topology) = Topology::new() else { return };
     apply(&topology, &deny_all(range()));
-    let between: Vec<_> = FLOWS[1..14].to_vec();
-    let open: Vec<_> =
-        probe_all(&topology, &between).into_iter().filter(|flow| !flow.ends_with("Refused")).collect();
+    let forwarded_flows: Vec<_> = FLOWS[1..14].to_vec();
+    let open: Vec<_> = probe_all(&topology, &forwarded_flows)
+        .into_iter()
+        .filter(|flow| !flow.ends_with("Refused"))
+        .collect();
     assert_eq!(open, [""; 0]);
-    assert_eq!(topology.connect("host", addr("10.208.1.2:80")), Outcome::Open);
+    assert_eq!(topology.connect("host", addr("10.208.1.2:80")), ConnectOutcome::Open);
 }
 
 #[test]
@@ -152,12 +158,12 @@ fn custom_rules_allow_only_matching_traffic() {
     assert_eq!(compiled.refused, []);
     apply(&topology, &compiled.ruleset);
     for (from, to) in [("c1", "10.208.1.1:22"), ("d1", "192.0.2.2:80"), ("world", "10.208.1.2:80")] {
-        assert_eq!(topology.connect(from, addr(to)), Outcome::Open, "{from} {to}");
+        assert_eq!(topology.connect(from, addr(to)), ConnectOutcome::Open, "{from} {to}");
     }
     for (from, to) in [("d1", "10.208.2.1:22"), ("d1", "192.0.2.2:81")] {
-        assert_eq!(topology.connect(from, addr(to)), Outcome::Refused, "{from} {to}");
+        assert_eq!(topology.connect(from, addr(to)), ConnectOutcome::Refused, "{from} {to}");
     }
-    assert_eq!(topology.connect("world", addr("10.208.2.2:80")), Outcome::Silence);
+    assert_eq!(topology.connect("world", addr("10.208.2.2:80")), ConnectOutcome::TimedOut);
 }
 
 #[test]
@@ -192,7 +198,7 @@ fn drifted_table_is_restored_and_foreign_tables_are_untouched() {
     use EnsureOutcome::{Applied, InPlace, Restored};
     let (missing, altered) = (Restored(Drift::Missing), Restored(Drift::Altered));
     assert_eq!(outcomes, [Applied, InPlace, InPlace, missing, InPlace, altered, missing]);
-    assert_eq!(topology.connect("c1", addr("10.208.2.2:80")), Outcome::Refused);
+    assert_eq!(topology.connect("c1", addr("10.208.2.2:80")), ConnectOutcome::Refused);
 }
 
 /// R48: a response to a host connection that was opened just before the table was applied must still arrive.
@@ -224,7 +230,7 @@ fn stray_tcp_segment_does_not_open_host_access() {
         );
         assert_eq!(
             topology.connect_from_port("c1", port, addr("10.208.1.1:22")),
-            Outcome::Refused,
+            ConnectOutcome::Refused,
             "after {flags:#04x}"
         );
     }
@@ -253,7 +259,7 @@ fn failed_batch_reports_error_and_changes_nothing() {
 fn traffic_must_pass_docker_rules_too_and_their_loss_is_reported() {
     let Some(topology) = Topology::new() else { return };
     // The rules that Docker 20.10 writes for one bridge, as nft prints them.
-    let engine = "table ip filter { chain DOCKER-USER { return; }; chain FORWARD {
+    let docker_rules = "table ip filter { chain DOCKER-USER { return; }; chain FORWARD {
         type filter hook forward priority 0; policy drop;
         jump DOCKER-USER
         oifname \"mst0000000001\" ct state established,related accept
@@ -265,22 +271,22 @@ fn traffic_must_pass_docker_rules_too_and_their_loss_is_reported() {
         let run = |args: &[&str]| std::process::Command::new("nft").args(args).status().unwrap().success();
         nft.ensure(&ruleset).await.unwrap();
         let mut states = vec![nft.docker_firewall().await.unwrap()];
-        assert!(run(&[engine]));
+        assert!(run(&[docker_rules]));
         states.push(nft.docker_firewall().await.unwrap());
         states.push(nft.docker_firewall().await.unwrap());
         assert!(run(&["flush", "ruleset"]));
         states.push(nft.docker_firewall().await.unwrap());
-        assert!(run(&[engine]));
+        assert!(run(&[docker_rules]));
         nft.ensure(&ruleset).await.unwrap();
         states
     });
     let present = DockerFirewall::Present(Backend::IptablesNft);
     assert_eq!(states, [DockerFirewall::NotSeen, present, present, DockerFirewall::Missing]);
     for (from, to, outcome) in [
-        ("c1", "192.0.2.2:80", Outcome::Open),
-        ("c1", "10.208.1.3:80", Outcome::Open),
-        ("d1", "192.0.2.2:80", Outcome::Refused),
-        ("c1", "10.208.2.2:80", Outcome::Refused),
+        ("c1", "192.0.2.2:80", ConnectOutcome::Open),
+        ("c1", "10.208.1.3:80", ConnectOutcome::Open),
+        ("d1", "192.0.2.2:80", ConnectOutcome::Refused),
+        ("c1", "10.208.2.2:80", ConnectOutcome::Refused),
     ] {
         assert_eq!(topology.connect(from, addr(to)), outcome, "{from} {to}");
     }

@@ -21,7 +21,7 @@ pub use net::{
     Network, Peer, PortRange, Protocol, RecordType, Route, RouteKind, SERVICE_ADDRESSES, ServiceAddress,
     Upstream,
 };
-pub use overrides::{EngineOverrides, NAMESPACE_MODES, host_capabilities, is_time_zone};
+pub use overrides::{EngineOverrides, NAMESPACE_MODES, host_capabilities, is_time_zone_mount};
 pub use registry::registry_of;
 pub use replica::{
     Attachment, DesiredRun, Health, HealthCheck, Image, Kind, Logging, Mount, MountOptions, MountSource,
@@ -30,7 +30,7 @@ pub use replica::{
 pub use rules::{AccessRules, ForwardAuth};
 pub use section::{Section, SectionHashes};
 use serde::{Deserialize, Serialize};
-pub use takeover::{Original, Takeover};
+pub use takeover::{OriginalContainer, Takeover};
 pub use volume::{Upload, VolumeKind, VolumeOrigin, is_sha256, volume_kind};
 
 use crate::id::{FileId, ReplicaId, ServiceId, VolumeId};
@@ -182,7 +182,7 @@ pub struct Volume {
     /// The engine's name for it.
     pub name: String,
     /// The engine's volume driver; defaults to `local`.
-    #[serde(default = "local")]
+    #[serde(default = "default_driver")]
     pub driver: String,
     /// The driver's options.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -196,10 +196,10 @@ pub struct Volume {
     /// The service that uses the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner_service_id: Option<ServiceId>,
-    /// What creates the volume; the agent if absent.
+    /// How the volume is created. If absent, the agent creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<VolumeOrigin>,
-    /// Files that the agent keeps in it. Where two overlap, the later one wins.
+    /// Uploaded files that the agent syncs into the volume. If two overlap, the later one wins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uploads: Vec<Upload>,
 }
@@ -211,7 +211,7 @@ impl Volume {
     }
 }
 
-fn local() -> String {
+fn default_driver() -> String {
     "local".to_owned()
 }
 
@@ -242,7 +242,7 @@ pub struct File {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inline_b64: Option<Secret>,
     /// Unix permissions, as in 0o400.
-    #[serde(default = "readable")]
+    #[serde(default = "default_file_mode")]
     pub mode: u32,
     /// Owner within the container.
     #[serde(default)]
@@ -255,7 +255,7 @@ pub struct File {
     pub secret: bool,
 }
 
-fn readable() -> u32 {
+fn default_file_mode() -> u32 {
     0o444
 }
 

@@ -8,20 +8,24 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Maximum identifier length in bytes.
-pub const MAX_ID: usize = 64;
+pub const MAX_ID_LEN: usize = 64;
 
 /// A string is not a valid identifier of the expected kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("expected an identifier starting with `{prefix}`")]
-pub struct BadId {
+pub struct InvalidId {
     /// The expected prefix.
     pub prefix: &'static str,
 }
 
-fn check(text: &str, prefix: &'static str) -> Result<(), BadId> {
-    let rest = text.strip_prefix(prefix).ok_or(BadId { prefix })?;
+fn check(text: &str, prefix: &'static str) -> Result<(), InvalidId> {
+    let rest = text.strip_prefix(prefix).ok_or(InvalidId { prefix })?;
     let valid_chars = rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
-    if rest.is_empty() || text.len() > MAX_ID || !valid_chars { Err(BadId { prefix }) } else { Ok(()) }
+    if rest.is_empty() || text.len() > MAX_ID_LEN || !valid_chars {
+        Err(InvalidId { prefix })
+    } else {
+        Ok(())
+    }
 }
 
 macro_rules! ids {
@@ -47,9 +51,9 @@ macro_rules! ids {
         }
 
         impl FromStr for $name {
-            type Err = BadId;
+            type Err = InvalidId;
 
-            fn from_str(text: &str) -> Result<Self, BadId> {
+            fn from_str(text: &str) -> Result<Self, InvalidId> {
                 check(text, $prefix)?;
                 Ok(Self(text.to_owned()))
             }
@@ -130,7 +134,7 @@ mod tests {
         assert!(older < newer);
         assert_eq!(older.as_str().len(), 30);
         assert_eq!(older.as_str().parse::<HostId>(), Ok(older.clone()));
-        assert_eq!(older.as_str().parse::<ReplicaId>(), Err(BadId { prefix: "rep_" }));
+        assert_eq!(older.as_str().parse::<ReplicaId>(), Err(InvalidId { prefix: "rep_" }));
         for bad in ["hst_", "hst_../x", "hst_a b", "", &format!("hst_{}", "x".repeat(61))] {
             assert!(bad.parse::<HostId>().is_err(), "{bad}");
         }

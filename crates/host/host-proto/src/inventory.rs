@@ -1,5 +1,5 @@
-//! A host's inventory: named volumes and foreign containers. The server places services on existing
-//! data with it, and finds Compose projects to adopt.
+//! A host's inventory: named volumes and foreign containers. The server uses it to place services where their data is,
+//! and to find Compose projects to adopt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -26,7 +26,7 @@ pub struct Inventory {
 
 impl Inventory {
     /// The containers of a Compose project.
-    pub fn of_project<'a>(
+    pub fn project_containers<'a>(
         &'a self,
         project: &'a str,
     ) -> impl Iterator<Item = (&'a ForeignContainer, &'a ComposeService)> + Clone {
@@ -41,7 +41,6 @@ impl Inventory {
 pub struct ForeignContainer {
     /// The engine's id.
     pub id: String,
-    /// Its name.
     pub name: String,
     /// The image reference.
     pub image: String,
@@ -54,7 +53,8 @@ pub struct ForeignContainer {
 }
 
 impl ForeignContainer {
-    /// Whether it runs and would be a second writer beside a container of this project and image.
+    /// Whether it is running with a writable mount that conflicts with `storage` in a container of this project and
+    /// image.
     pub fn writes(&self, storage: &Storage, project: &str, image: &str) -> bool {
         let related =
             same_image(&self.image, image) || self.compose.as_ref().is_some_and(|it| it.project == project);
@@ -128,7 +128,7 @@ impl Storage {
         self.volume == other.volume && (a.starts_with(b) || b.starts_with(a))
     }
 
-    /// Whether two containers that write these endanger the data. Unrelated applications commonly share a host
+    /// Whether concurrent writers to the two could corrupt data. Unrelated applications commonly share a host
     /// directory, so a host path conflicts only between `related` containers: those of one project or one image.
     pub fn conflicts(&self, other: &Self, related: bool) -> bool {
         self.overlaps(other) && (self.volume.is_some() || (related && other.holds_data()))

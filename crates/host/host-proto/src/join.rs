@@ -19,7 +19,7 @@ pub const BLOBS_PATH: &str = "/api/agent/v1/blobs";
 /// The WebSocket sub-protocol.
 pub const SUBPROTOCOL: &str = "hostagent.v1";
 /// Maximum size of a join request in bytes.
-pub const MAX_JOIN: usize = 256 * 1024;
+pub const MAX_JOIN_BYTES: usize = 256 * 1024;
 
 /// A machine's request to join as a host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -106,7 +106,7 @@ pub enum TrustAnchor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JoinError {
-    /// 401: no such token, revoked, or used by another machine's join.
+    /// 401: the token is unknown or revoked, or its host was removed.
     JoinTokenInvalid,
     /// 410: the token has expired.
     JoinTokenExpired,

@@ -6,7 +6,7 @@ use std::time::Duration;
 pub const MAX_MESSAGE: usize = 16 * 1024 * 1024;
 /// Shorter messages are sent uncompressed (R23). That includes every stream frame: deflate would limit a tunnel to a
 /// fraction of its throughput, and the WebSocket codec can only decide by size.
-pub const COMPRESSION_THRESHOLD: usize = crate::stream::HEADER + crate::stream::MAX_DATA + 1;
+pub const COMPRESSION_THRESHOLD: usize = crate::stream::HEADER_LEN + crate::stream::MAX_DATA + 1;
 /// Ping interval of both sides (CONNECT-5).
 pub const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// The socket is closed if nothing is received for this long (CONNECT-5).

@@ -38,7 +38,7 @@ pub struct Mesh {
 pub struct MeshStatus {
     /// `kernel` or `userspace`; absent without an interface.
     pub backend: Option<String>,
-    /// What could not be set up, with the fix.
+    /// Setup errors, each with a suggested fix.
     pub problems: Vec<String>,
     /// One entry per peer.
     pub links: Vec<LinkStatus>,
@@ -74,7 +74,7 @@ pub struct LinkStatus {
 pub enum LinkState {
     /// Probes are answered.
     Up,
-    /// Small probes are answered, and those of full size are not.
+    /// Small probes are answered, but MTU-sized ones are not.
     Degraded,
     /// No probe is answered.
     Down,

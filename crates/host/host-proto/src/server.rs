@@ -13,7 +13,7 @@ mod rate_limit;
 mod rotation;
 mod session;
 
-pub use admission::{Admission, Alert, Claimant, EnrolledIdentity, Refusal, Verdict};
+pub use admission::{Admission, AdmissionDecision, Alert, Claimant, EnrolledIdentity, Refusal};
 pub use input::{Input, SessionParams};
 pub use output::{Output, Plan};
 pub use ratchet::Ratchet;

@@ -23,7 +23,7 @@ pub const WINDOW: u64 = 1 << 20;
 /// Maximum payload bytes per frame.
 pub const MAX_DATA: usize = 16 << 10;
 /// Frame header size in bytes.
-pub const HEADER: usize = 5;
+pub const HEADER_LEN: usize = 5;
 /// Maximum number of streams per connection.
 pub const MAX_STREAMS: usize = 64;
 

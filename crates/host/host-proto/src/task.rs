@@ -104,7 +104,8 @@ impl Recipe {
     }
 }
 
-/// Whether a context is a git repository, a tarball URL or an image. No such text names a path on the builder.
+/// Whether a context is a git repository, a tarball URL or an image. Such a context never refers to a path on the
+/// builder.
 pub fn is_remote(context: &str) -> bool {
     let schemes = ["https://", "http://", "git://", "ssh://", "git@", "github.com/", "docker-image://"];
     schemes.iter().any(|it| context.starts_with(it)) && !context.split(['/', ':', '#']).any(|it| it == "..")
@@ -120,13 +121,13 @@ pub struct Job {
     /// Timeout for the run.
     pub timeout_ms: u64,
     #[serde(flatten)]
-    pub work: Work,
+    pub work: JobKind,
 }
 
 /// What a job does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Work {
+pub enum JobKind {
     /// Start a container of the desired state before a release rolls out.
     PreDeploy {
         /// Its entry in the desired state.
@@ -283,7 +284,7 @@ mod tests {
     #[test]
     fn unknown_kinds_and_statuses_are_failures() {
         let job: Job = serde_json::from_str(r#"{"id":"tsk_1","timeout_ms":5,"kind":"later","x":1}"#).unwrap();
-        assert_eq!(job.work, Work::Unknown);
+        assert_eq!(job.work, JobKind::Unknown);
         let result: TaskResult =
             serde_json::from_str(r#"{"id":"tsk_1","log_size":0,"status":"later"}"#).unwrap();
         assert_eq!(result.outcome.status, Status::Failed);

@@ -12,7 +12,7 @@ pub const DOWNLOAD_PATH: &str = "/api/agent/v1/upgrades";
 /// Maximum size of an agent binary, in bytes.
 pub const MAX_BINARY: u64 = 1 << 30;
 
-/// Replace the agent's binary. The keys that may sign it are the host's own setting.
+/// A request to replace the agent's binary. The trusted signing keys are configured on the host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
     /// Identifies the attempt.
@@ -47,7 +47,7 @@ pub struct UpgradeStatus {
 pub enum UpgradePhase {
     /// The binary is being downloaded and verified.
     Downloading,
-    /// The new agent is on trial.
+    /// The new agent is in its trial run.
     Restarting,
     /// The new binary is installed.
     Upgraded,

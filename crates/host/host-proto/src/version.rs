@@ -7,15 +7,15 @@ pub const SUPPORTED_OLDER_MINORS: u16 = 2;
 
 /// Returns the common version, or `None` if there is none. A newer agent falls back to the server's version, since
 /// minor versions are additive.
-pub fn negotiate(own: ProtocolVersion, theirs: ProtocolVersion) -> Option<ProtocolVersion> {
-    let oldest = own.minor.saturating_sub(SUPPORTED_OLDER_MINORS);
-    let common = own.major == theirs.major && theirs.minor >= oldest;
-    common.then(|| ProtocolVersion { major: own.major, minor: own.minor.min(theirs.minor) })
+pub fn negotiate(local: ProtocolVersion, peer: ProtocolVersion) -> Option<ProtocolVersion> {
+    let oldest = local.minor.saturating_sub(SUPPORTED_OLDER_MINORS);
+    let common = local.major == peer.major && peer.minor >= oldest;
+    common.then(|| ProtocolVersion { major: local.major, minor: local.minor.min(peer.minor) })
 }
 
-/// Returns the features that both sides support, in the order of `own`.
-pub fn common_features(own: &[String], theirs: &[String]) -> Vec<String> {
-    own.iter().filter(|feature| theirs.contains(feature)).cloned().collect()
+/// Returns the features that both sides support, in the order of `local`.
+pub fn common_features(local: &[String], peer: &[String]) -> Vec<String> {
+    local.iter().filter(|feature| peer.contains(feature)).cloned().collect()
 }
 
 #[cfg(test)]
@@ -28,12 +28,12 @@ mod tests {
 
     #[test]
     fn accepts_two_older_minors_and_downgrades_newer_ones() {
-        let own = version(1, 5);
-        assert_eq!(negotiate(own, version(1, 2)), None);
-        assert_eq!(negotiate(own, version(1, 3)), Some(version(1, 3)));
-        assert_eq!(negotiate(own, version(1, 5)), Some(own));
-        assert_eq!(negotiate(own, version(1, 9)), Some(own));
-        assert_eq!(negotiate(own, version(2, 5)), None);
+        let local = version(1, 5);
+        assert_eq!(negotiate(local, version(1, 2)), None);
+        assert_eq!(negotiate(local, version(1, 3)), Some(version(1, 3)));
+        assert_eq!(negotiate(local, version(1, 5)), Some(local));
+        assert_eq!(negotiate(local, version(1, 9)), Some(local));
+        assert_eq!(negotiate(local, version(2, 5)), None);
         assert_eq!(negotiate(version(1, 0), version(1, 0)), Some(version(1, 0)));
     }
 

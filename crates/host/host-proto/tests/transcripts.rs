@@ -117,7 +117,7 @@ fn current_server_replays_version_1_0_transcripts() {
                         session.handle(now, server::Input::Sent);
                     }
                     server::Output::Message(_) => received += 1,
-                    server::Output::Left { .. } => ended = true,
+                    server::Output::Disconnected { .. } => ended = true,
                     server::Output::Close { .. } => assert!(ended, "{name}: {output:?}"),
                     server::Output::StoreIsBehind { .. } | server::Output::NotSent { .. } => {
                         panic!("{output:?}")
@@ -194,9 +194,9 @@ impl Agent {
                     self.rotated += 1;
                     self.session.handle(now, agent::Input::TokenPersisted(Ok(())));
                 }
-                Output::Probe(ping) => {
+                Output::ForwardPing(ping) => {
                     let pong = Pong { seq: ping.seq, t_us: ping.t_us, reconcile_lag_ms: None };
-                    self.session.handle(now, agent::Input::Alive(pong));
+                    self.session.handle(now, agent::Input::Pong(pong));
                 }
                 Output::Apply { .. } => self.applied += 1,
                 Output::Request(_) => self.requests += 1,

@@ -89,7 +89,7 @@ fn receive(messages: &[(&str, Value)]) -> Vec<ToServer> {
                 assert_eq!(frame.id, None, "an id of 200 characters is none");
                 received.push(frame.body);
             }
-            Output::Left { reason } => assert!(reason.chars().count() <= 1000),
+            Output::Disconnected { reason } => assert!(reason.chars().count() <= 1000),
             Output::Send(text) => {
                 assert!(!matches!(Frame::<ToAgent>::decode(&text), Ok(Frame { body: ToAgent::Error(_), .. })))
             }
@@ -200,11 +200,11 @@ fn state_applied_is_truncated_and_affected_sections_fail() {
 
 #[test]
 fn inconsistent_metrics_are_clamped() {
-    let part = json!({ "mount": hostile_text(), "total_bytes": 5, "free_bytes": 6, "inodes_total": 1, "inodes_free": 2 });
+    let disk_usage = json!({ "mount": hostile_text(), "total_bytes": 5, "free_bytes": 6, "inodes_total": 1, "inodes_free": 2 });
     let metrics = json!({
         "at": hostile_text(),
         "host": { "cpu_busy_us": 9, "cpu_total_us": 8, "mem_total_bytes": 4, "mem_available_bytes": 7,
-            "disk": many(part, 300), "net": many(json!({ "iface": hostile_text() }), 5) },
+            "disk": many(disk_usage, 300), "net": many(json!({ "iface": hostile_text() }), 5) },
         "engine": { "up": true, "facts": docker() },
         "replicas": many(json!({ "replica_id": "rep_1" }), 70_000),
     });
@@ -232,13 +232,13 @@ fn req_3_log_batch_is_bounded_and_drops_are_counted() {
     let bytes = json!({ "ts_us": 1, "replica_id": "rep_1", "stream": "out", "b64": "eHh4".repeat(9_000) });
     let lines = [vec![bytes], many(line, 99)].concat();
     let batch = json!({ "subscription_id": "sub_1", "seq": 1, "lines": lines, "dropped": 1 });
-    let ToServer::LogLines(LogLines { lines: kept, dropped, .. }) = check("log_lines", batch) else {
+    let ToServer::LogLines(LogLines { lines: retained, dropped, .. }) = check("log_lines", batch) else {
         panic!()
     };
-    let size: usize = kept.iter().flat_map(|it| it.text.iter().chain(&it.b64)).map(String::len).sum();
-    assert!(size <= MAX_LOG_BATCH_BYTES && kept.len() > 10, "{size}");
-    assert_eq!(kept.len() as u64 + dropped, 101);
-    assert!(kept[0].partial, "bytes go on in no next line, and are not whole");
+    let size: usize = retained.iter().flat_map(|it| it.text.iter().chain(&it.b64)).map(String::len).sum();
+    assert!(size <= MAX_LOG_BATCH_BYTES && retained.len() > 10, "{size}");
+    assert_eq!(retained.len() as u64 + dropped, 101);
+    assert!(retained[0].partial, "bytes go on in no next line, and are not whole");
 
     let empty = json!({ "ts_us": 1, "replica_id": "rep_1", "stream": "out" });
     let result = json!({ "query_id": "qry_1", "seq": 0, "eof": true, "lines": many(empty, 9_000) });

@@ -25,9 +25,9 @@ use sha2::{Digest as _, Sha256};
 use self::transport::Transport;
 
 const ORDER_TIMEOUT: Duration = Duration::from_secs(180);
-const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(90));
+const POLL_POLICY: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(90));
 
-/// A new account key in PEM; `None` if the system has no randomness.
+/// Generates an account key in PEM. Returns `None` if the system's random source fails.
 pub fn generate_account_key() -> Option<Secret> {
     Some(Secret::new(rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?.serialize_pem()))
 }
@@ -76,7 +76,7 @@ async fn with_ca_timeout<T>(
 ) -> Result<T, CertFailed> {
     let result = tokio::time::timeout(ORDER_TIMEOUT, exchange).await;
     result.unwrap_or(Err(Error::Timeout(None))).map_err(|error| {
-        let (code, message) = explain(&error, &acme.directory_url);
+        let (code, message) = classify_error(&error, &acme.directory_url);
         CertFailed { retry_after_ms: transport.retry_after_ms(), ..failure(order, code, message) }
     })
 }
@@ -95,31 +95,32 @@ async fn complete(mut order: Order, request: &AcmeOrder, kind: ChallengeType) ->
             challenge.ok_or(Error::Unsupported("this type of challenge"))?.set_ready().await?;
         }
     }
-    if order.poll_ready(&POLLING).await? != OrderStatus::Ready {
+    if order.poll_ready(&POLL_POLICY).await? != OrderStatus::Ready {
         return Err(challenge_error(&mut order).await.unwrap_or(Error::Str("the order is invalid")));
     }
     let key_pem = Secret::new(order.finalize().await?);
     Ok(CertIssued {
         cert_id: request.cert_id.clone(),
-        chain_pem: order.poll_certificate(&POLLING).await?,
+        chain_pem: order.poll_certificate(&POLL_POLICY).await?,
         key_pem,
     })
 }
 
-/// Naming the certificate that an order replaces exempts it from rate limits. A CA that objects gets a plain order.
+/// Creates an order. Naming the certificate that it replaces exempts it from rate limits. If the CA rejects that for
+/// any reason but a rate limit, falls back to a plain order.
 async fn new_order(account: &Account, request: &AcmeOrder) -> Result<Order, Error> {
     let names = [Identifier::Dns(request.name.clone())];
-    if let Some((authority, serial)) = request.replaces.as_deref().and_then(|it| it.split_once('.')) {
-        let old = CertificateIdentifier { authority_key_identifier: authority.into(), serial: serial.into() };
+    if let Some((key_id, serial)) = request.replaces.as_deref().and_then(|it| it.split_once('.')) {
+        let old = CertificateIdentifier { authority_key_identifier: key_id.into(), serial: serial.into() };
         match account.new_order(&NewOrder::new(&names).replaces(old)).await {
-            Err(error) if explain(&error, "").0 != CertFailure::RateLimited => {}
+            Err(error) if classify_error(&error, "").0 != CertFailure::RateLimited => {}
             result => return result,
         }
     }
     account.new_order(&NewOrder::new(&names)).await
 }
 
-/// The CA returns the existing account for a key that it knows.
+/// Registers the account. The CA returns the existing account for a known key.
 async fn register(acme: &Acme, transport: Transport) -> Result<Account, Error> {
     // Concurrent first registrations of one key can conflict at the CA.
     static REGISTERING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -142,7 +143,7 @@ async fn challenge_error(order: &mut Order) -> Option<Error> {
     authorization.refresh().await.ok()?.challenges.iter().find_map(|it| it.error.clone()).map(Error::Api)
 }
 
-fn explain(error: &Error, directory: &str) -> (CertFailure, String) {
+fn classify_error(error: &Error, directory: &str) -> (CertFailure, String) {
     let Error::Api(problem) = error else {
         return (CertFailure::CaError, format!("the request to the CA at {directory} failed: {error}"));
     };

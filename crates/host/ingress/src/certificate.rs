@@ -13,7 +13,7 @@ pub const MAX_PEM: usize = 64 * 1024;
 /// Tolerated difference between the CA's clock and ours, in seconds.
 const CLOCK_SKEW: i64 = 300;
 
-/// A validated certificate.
+/// A validated certificate chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Validated {
     /// The certificates alone, without any key or text that the input also held.
@@ -38,12 +38,12 @@ pub fn validate(chain_pem: &str, key_pem: &str, now: i64) -> Result<Validated, S
     let parsed: Vec<_> =
         parsed.collect::<Result<_, _>>().map_err(|error| format!("invalid certificate: {error}"))?;
     let leaf = parsed.first().ok_or("the chain is empty")?;
-    let (from, until) = (leaf.validity().not_before, leaf.validity().not_after);
-    if until.timestamp() <= now {
-        return Err(format!("the certificate expired on {until}"));
+    let (not_before, not_after) = (leaf.validity().not_before, leaf.validity().not_after);
+    if not_after.timestamp() <= now {
+        return Err(format!("the certificate expired on {not_after}"));
     }
-    if from.timestamp() > now + CLOCK_SKEW {
-        return Err(format!("the certificate is not valid before {from}"));
+    if not_before.timestamp() > now + CLOCK_SKEW {
+        return Err(format!("the certificate is not valid before {not_before}"));
     }
     if leaf.extended_key_usage().ok().flatten().is_some_and(|it| !it.value.server_auth && !it.value.any) {
         return Err(
@@ -65,7 +65,13 @@ pub fn validate(chain_pem: &str, key_pem: &str, now: i64) -> Result<Validated, S
     let mut issuer = leaf.issuer().to_string();
     host_proto::trim::sanitize_line(&mut issuer, 200);
     let chain_pem = chain.iter().map(to_pem).collect();
-    Ok(Validated { chain_pem, names, issuer, not_before: from.timestamp(), not_after: until.timestamp() })
+    Ok(Validated {
+        chain_pem,
+        names,
+        issuer,
+        not_before: not_before.timestamp(),
+        not_after: not_after.timestamp(),
+    })
 }
 
 /// Parses CA certificates.

@@ -10,7 +10,7 @@ use host_proto::Secret;
 const SCHEME: &str = "pbkdf2-sha256";
 const ROUNDS: NonZeroU32 = NonZeroU32::MIN.saturating_add(599_999);
 
-/// Takes about a tenth of a second. `None` if the system has no randomness.
+/// Hashes a password in about 100 ms. Returns `None` if the system's random source fails.
 pub fn hash(password: &str) -> Option<Secret> {
     let (mut salt, mut hash) = ([0; 16], [0; 32]);
     aws_lc_rs::rand::fill(&mut salt).ok()?;
@@ -18,7 +18,7 @@ pub fn hash(password: &str) -> Option<Secret> {
     Some(Secret::new(format!("{SCHEME}${ROUNDS}${}${}", BASE64.encode(salt), BASE64.encode(hash))))
 }
 
-/// As slow as [`hash`]. No password matches a malformed hash.
+/// Verifies a password. As slow as `hash`. No password matches a malformed hash.
 pub fn verify(hash: &Secret, password: &[u8]) -> bool {
     let check = || {
         let [SCHEME, rounds, salt, hash] = hash.expose().split('$').collect::<Vec<_>>()[..] else {

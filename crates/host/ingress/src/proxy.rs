@@ -45,7 +45,7 @@ use self::table::Table;
 /// How long requests in flight keep a removed backend in [`Status::backends`].
 const DRAIN_LIMIT: Duration = Duration::from_secs(30);
 
-/// What the proxy serves.
+/// Routes and certificates that the proxy serves.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Config {
     /// Ports and routes.
@@ -89,7 +89,7 @@ impl Default for Options {
     }
 }
 
-/// What the agent reports to the server.
+/// Proxy status that the agent reports to the server.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
@@ -144,9 +144,9 @@ impl Proxy {
             self.retired.push((Arc::downgrade(backend), Instant::now()));
         }
         self.server.table.store(Arc::new(new));
-        let wanted = [(config.ingress.http_port, false), (config.ingress.https_port, true)];
-        self.close_listeners(&wanted).await;
-        wanted.map(|key| {
+        let desired = [(config.ingress.http_port, false), (config.ingress.https_port, true)];
+        self.close_listeners(&desired).await;
+        desired.map(|key| {
             if let Some(listener) = self.listeners.get(&key) {
                 return Ok(listener.address);
             }

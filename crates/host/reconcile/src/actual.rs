@@ -47,7 +47,7 @@ pub struct Actual {
     /// Files in the agent's directories.
     pub files: Observed<BTreeMap<FileId, FileStatus>>,
     /// The last sync of each volume with uploads.
-    pub synced: BTreeMap<VolumeId, crate::uploads::Synced>,
+    pub synced: BTreeMap<VolumeId, crate::uploads::CompletedSync>,
 }
 
 impl Actual {
@@ -108,7 +108,7 @@ pub struct EngineObjects {
     pub managed: BTreeMap<String, String>,
     /// Names of unmanaged objects.
     pub foreign: BTreeSet<String>,
-    /// Foreign objects that a control plane created for another host, which this machine was earlier or also is.
+    /// Foreign objects that a control plane created for another host identity, past or present, on this machine.
     pub other_hosts: Vec<OtherHostObject>,
 }
 

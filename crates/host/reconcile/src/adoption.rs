@@ -32,19 +32,24 @@ pub struct Adopted {
     pub unclaimed: BTreeSet<ReplicaId>,
 }
 
-/// Returns the part of `before` that `own` does not list, or `None` if it lists everything. Apply it again for each
-/// later state of the same epoch, so that a replica that the epoch listed and then removed is not kept as unclaimed.
-pub fn unclaimed(before: &DesiredState, own: &DesiredState) -> Option<DesiredState> {
-    let named: BTreeSet<&ReplicaId> =
-        own.replicas.iter().map(|spec| &spec.replica_id).chain(&own.fenced_replica_ids).collect();
+/// Returns the part of `previous` that `server_state` does not list, or `None` if it lists everything. Apply it again
+/// for each later state of the same epoch, so that a replica that the epoch listed and then removed is not kept as
+/// unclaimed.
+pub fn unclaimed(previous: &DesiredState, server_state: &DesiredState) -> Option<DesiredState> {
+    let listed_ids: BTreeSet<&ReplicaId> = server_state
+        .replicas
+        .iter()
+        .map(|spec| &spec.replica_id)
+        .chain(&server_state.fenced_replica_ids)
+        .collect();
     let is_unclaimed = |spec: &&ReplicaSpec| {
         spec.desired == DesiredRun::Running
-            && !named.contains(&spec.replica_id)
-            && !before.fenced_replica_ids.contains(&spec.replica_id)
+            && !listed_ids.contains(&spec.replica_id)
+            && !previous.fenced_replica_ids.contains(&spec.replica_id)
     };
-    let replicas: Vec<ReplicaSpec> = before.replicas.iter().filter(is_unclaimed).cloned().collect();
-    let mut remainder = subset_for(before, replicas);
-    ingress::keep(before, own, &mut remainder);
+    let replicas: Vec<ReplicaSpec> = previous.replicas.iter().filter(is_unclaimed).cloned().collect();
+    let mut remainder = subset_for(previous, replicas);
+    ingress::copy_unclaimed(previous, server_state, &mut remainder);
     (!remainder.replicas.is_empty() || remainder.ingress.is_some()).then_some(remainder)
 }
 
@@ -56,7 +61,7 @@ pub fn unclaimed(before: &DesiredState, own: &DesiredState) -> Option<DesiredSta
 /// - A listed replica that conflicts with an unclaimed one gets no traffic until it runs.
 /// - If two ports or two subnets collide, the unclaimed one comes first.
 pub fn with_unclaimed(
-    own: &DesiredState,
+    server_state: &DesiredState,
     unclaimed: &DesiredState,
     observed: Option<&[Container]>,
     in_progress: impl Fn(&ReplicaId) -> bool,
@@ -68,12 +73,12 @@ pub fn with_unclaimed(
     let replicas = unclaimed.replicas.iter().filter(exists).cloned().collect();
     let mut remainder = subset_for(unclaimed, replicas);
     let ids = remainder.replicas.iter().map(|spec| spec.replica_id.clone()).collect();
-    let runs = |id: &ReplicaId| container_of(id).is_some_and(Container::is_active);
-    let waits = |spec: &&ReplicaSpec| {
-        !runs(&spec.replica_id) && remainder.replicas.iter().any(|other| conflicts_with(spec, other))
+    let is_running = |id: &ReplicaId| container_of(id).is_some_and(Container::is_active);
+    let is_blocked = |spec: &&ReplicaSpec| {
+        !is_running(&spec.replica_id) && remainder.replicas.iter().any(|other| conflicts_with(spec, other))
     };
-    let mut state = own.clone();
-    let waiting: Vec<ReplicaSpec> = state.replicas.iter().filter(waits).cloned().collect();
+    let mut state = server_state.clone();
+    let waiting: Vec<ReplicaSpec> = state.replicas.iter().filter(is_blocked).cloned().collect();
     remove_from_routing(&mut state, &waiting);
     ingress::merge(&mut state, unclaimed);
 
@@ -106,7 +111,7 @@ pub fn with_unclaimed(
 
 /// A service address in both states points to the replicas of both, limited to those that have DNS records.
 fn keep_service_addresses(state: &mut DesiredState, unclaimed: Vec<ServiceAddress>) {
-    let named: BTreeSet<_> = state.dns.records.iter().flat_map(|it| &it.values).map(|it| it.ip).collect();
+    let dns_ips: BTreeSet<_> = state.dns.records.iter().flat_map(|it| &it.values).map(|it| it.ip).collect();
     let all = &mut state.dns.service_addresses;
     for other in unclaimed {
         match all.iter_mut().find(|it| it.ip == other.ip) {
@@ -118,27 +123,32 @@ fn keep_service_addresses(state: &mut DesiredState, unclaimed: Vec<ServiceAddres
             None => all.push(other),
         }
     }
-    all.iter_mut().for_each(|it| it.backends.retain(|ip| named.contains(&(*ip).into())));
+    all.iter_mut().for_each(|it| it.backends.retain(|ip| dns_ips.contains(&(*ip).into())));
 }
 
 /// Reports the subnets of unclaimed networks as in use, so that the server does not allocate them.
-pub fn reserve_unclaimed_subnets(adopted: &Adopted, own: &DesiredState, actual: &mut Actual, most: usize) {
-    let Observed::Known(taken) = &mut actual.used_subnets else { return };
+pub fn reserve_unclaimed_subnets(
+    adopted: &Adopted,
+    server_state: &DesiredState,
+    actual: &mut Actual,
+    max_subnets: usize,
+) {
+    let Observed::Known(used_subnets) = &mut actual.used_subnets else { return };
     for network in &adopted.state.networks {
-        let known = own.networks.iter().any(|it| it.id == network.id);
+        let known = server_state.networks.iter().any(|it| it.id == network.id);
         if !known && network.subnet.parse::<Subnet>().is_ok() {
             let (block, name) = (network.subnet.clone(), network.name.clone());
-            taken.insert(0, UsedSubnet { by: SubnetUser::Network, block, name });
+            used_subnets.insert(0, UsedSubnet { by: SubnetUser::Network, block, name });
         }
     }
-    taken.truncate(most);
+    used_subnets.truncate(max_subnets);
 }
 
 /// Whether two replicas must not run together: they belong to the same service, and `spec` is a singleton or writes to
 /// storage that `other` mounts. Differently numbered replicas of one release are meant to run together.
 pub(crate) fn conflicts_with(spec: &ReplicaSpec, other: &ReplicaSpec) -> bool {
     let together = spec.release_id == other.release_id && spec.number != other.number;
-    let has = |mount: &Mount| persistent_mounts(other).any(|its| its.source == mount.source);
+    let has = |mount: &Mount| persistent_mounts(other).any(|other_mount| other_mount.source == mount.source);
     let writes = || persistent_mounts(spec).filter(|mount| !mount.read_only).any(has);
     spec.service_id == other.service_id && !together && (spec.kind == Kind::Singleton || writes())
 }
@@ -157,53 +167,53 @@ fn subset_for(all: &DesiredState, replicas: Vec<ReplicaSpec>) -> DesiredState {
     let networks: BTreeSet<&NetworkId> =
         replicas.iter().flat_map(|spec| &spec.networks).map(|attachment| &attachment.network_id).collect();
     let ids: BTreeSet<&ReplicaId> = replicas.iter().map(|spec| &spec.replica_id).collect();
-    let mut part = DesiredState::empty(all.epoch.clone(), all.generation);
+    let mut subset = DesiredState::empty(all.epoch.clone(), all.generation);
     let listed = |it: &&host_proto::desired::Network| networks.contains(&it.id);
-    part.networks = all.networks.iter().filter(listed).cloned().collect();
-    part.firewall = all.firewall.iter().filter(|rule| applies_only_to(rule, &networks)).cloned().collect();
+    subset.networks = all.networks.iter().filter(listed).cloned().collect();
+    subset.firewall = all.firewall.iter().filter(|rule| applies_only_to(rule, &networks)).cloned().collect();
     let mounted = |it: &&host_proto::desired::Volume| {
         let named =
             |mount: &&MountSource| matches!(mount, MountSource::Volume { volume_id } if *volume_id == it.id);
         it.state != VolumeState::Delete && mounts.iter().any(named)
     };
-    part.volumes = all.volumes.iter().filter(mounted).cloned().collect();
-    let observed = |it: &&host_proto::desired::File| {
+    subset.volumes = all.volumes.iter().filter(mounted).cloned().collect();
+    let is_file_mounted = |it: &&host_proto::desired::File| {
         mounts.iter().any(|mount| matches!(mount, MountSource::File { file_id } if *file_id == it.id))
     };
-    part.files = all.files.iter().filter(observed).cloned().collect();
+    subset.files = all.files.iter().filter(is_file_mounted).cloned().collect();
     for route in &all.routes {
         let routed_to = |it: &&host_proto::desired::Upstream| ids.contains(&it.replica_id);
         let upstreams: Vec<_> = route.upstreams.iter().filter(routed_to).cloned().collect();
         if !upstreams.is_empty() {
-            part.routes.push(Route { upstreams, ..route.clone() });
+            subset.routes.push(Route { upstreams, ..route.clone() });
         }
     }
-    part.dns.records.clone_from(&all.dns.records);
-    retain_dns_values(&mut part.dns.records, |network, ip| has_address(&replicas, network, ip));
+    subset.dns.records.clone_from(&all.dns.records);
+    retain_dns_values(&mut subset.dns.records, |network, ip| has_address(&replicas, network, ip));
     for mut address in all.dns.service_addresses.iter().cloned() {
         let is_kept = |ip: &Ipv4Addr| has_address(&replicas, &address.network_id, (*ip).into());
         address.replicas.retain(is_kept);
         address.backends.retain(is_kept);
         if !address.backends.is_empty() {
-            part.dns.service_addresses.push(address);
+            subset.dns.service_addresses.push(address);
         }
     }
     let pulled = |it: &&host_proto::desired::RegistryAuth| {
         replicas.iter().any(|spec| it.is_for(spec.image.registry()))
     };
-    part.registry.auth = all.registry.auth.iter().filter(pulled).cloned().collect();
-    part.replicas = replicas;
-    part
+    subset.registry.auth = all.registry.auth.iter().filter(pulled).cloned().collect();
+    subset.replicas = replicas;
+    subset
 }
 
 /// Whether a rule refers to at least one of these networks and to no other.
 fn applies_only_to(rule: &FirewallRule, networks: &BTreeSet<&NetworkId>) -> bool {
     let ends = [&rule.src, &rule.dst];
-    let mut named = ends.iter().filter_map(|end| match end {
+    let mut network_ids = ends.iter().filter_map(|end| match end {
         AddressMatch::Network(id) => Some(id),
         AddressMatch::Any | AddressMatch::Cidr(_) => None,
     });
-    named.clone().next().is_some() && named.all(|id| networks.contains(id))
+    network_ids.clone().next().is_some() && network_ids.all(|id| networks.contains(id))
 }
 
 fn has_address(replicas: &[ReplicaSpec], network: &NetworkId, ip: IpAddr) -> bool {
@@ -234,8 +244,8 @@ fn same_name(one: &DnsRecord, other: &DnsRecord) -> bool {
 }
 
 /// Appends the items that the list lacks.
-fn append_missing<T>(list: &mut Vec<T>, more: Vec<T>, same: impl Fn(&T, &T) -> bool) {
-    for item in more {
+fn append_missing<T>(list: &mut Vec<T>, additions: Vec<T>, same: impl Fn(&T, &T) -> bool) {
+    for item in additions {
         if !list.iter().any(|it| same(it, &item)) {
             list.push(item);
         }
@@ -243,8 +253,9 @@ fn append_missing<T>(list: &mut Vec<T>, more: Vec<T>, same: impl Fn(&T, &T) -> b
 }
 
 /// Prepends the items that the list lacks.
-fn prepend_missing<T>(list: &mut Vec<T>, more: Vec<T>, same: impl Fn(&T, &T) -> bool) {
-    let mut all: Vec<T> = more.into_iter().filter(|item| !list.iter().any(|it| same(it, item))).collect();
+fn prepend_missing<T>(list: &mut Vec<T>, additions: Vec<T>, same: impl Fn(&T, &T) -> bool) {
+    let mut all: Vec<T> =
+        additions.into_iter().filter(|item| !list.iter().any(|it| same(it, item))).collect();
     all.append(list);
     *list = all;
 }

@@ -10,7 +10,7 @@ use host_proto::id::ReplicaId;
 
 /// The destructive actions allowed in one reconcile pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Allowed {
+pub struct AllowedActions {
     /// Whether the state arrived on the current connection. False at boot, while disconnected, and until a new
     /// connection delivers its first state.
     pub fresh: bool,
@@ -23,7 +23,7 @@ pub struct Allowed {
     pub unclaimed: BTreeSet<ReplicaId>,
 }
 
-impl Allowed {
+impl AllowedActions {
     /// Returns what `state` allows.
     pub const fn for_state(state: &DesiredState, fresh: bool) -> Self {
         Self { fresh, adopt: state.adopt, removals: state.removals, unclaimed: BTreeSet::new() }

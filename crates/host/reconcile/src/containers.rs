@@ -167,9 +167,9 @@ fn start(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, g
     {
         return create::create(planner, spec, grouped, Some(container));
     }
-    let first = container.state == ContainerState::Created;
-    let prepared = create::may_start(planner, spec, grouped, first)
-        .and_then(|()| match first {
+    let is_first_start = container.state == ContainerState::Created;
+    let prepared = create::may_start(planner, spec, grouped, is_first_start)
+        .and_then(|()| match is_first_start {
             true => create::conflicting_removals(planner, spec, grouped),
             false => create::volume_conflict_removals(planner, spec, grouped),
         })
@@ -184,15 +184,15 @@ fn start(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, g
     }
 }
 
-/// Plans `actions` after the replica's networks, volumes and files, and after `first`.
+/// Plans `actions` after the replica's networks, volumes and files, and after `blockers`.
 fn step_with_dependencies(
     planner: &mut Planner<'_>,
     spec: &ReplicaSpec,
     actions: Vec<Action>,
-    first: Vec<Item>,
+    blockers: Vec<Item>,
 ) {
     let item = Item::Replica(spec.replica_id.clone());
-    match planner.needs(dependencies(spec).into_iter().chain(first)) {
+    match planner.needs(dependencies(spec).into_iter().chain(blockers)) {
         Err(reason) => planner.hold(item, title(spec), reason),
         Ok(needs) => {
             planner.step(Step { item, title: title(spec), phase: Phase::Replicas, needs, actions });

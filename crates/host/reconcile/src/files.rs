@@ -44,11 +44,11 @@ pub(crate) fn clean_up(planner: &mut Planner<'_>) {
     else {
         return;
     };
-    if planner.removal_lock().is_some() {
+    if planner.removal_hold().is_some() {
         return;
     }
-    let wanted: BTreeSet<&FileId> = planner.desired.files.iter().map(|file| &file.id).collect();
-    for file in observed.keys().filter(|file| !wanted.contains(file)) {
+    let desired_ids: BTreeSet<&FileId> = planner.desired.files.iter().map(|file| &file.id).collect();
+    for file in observed.keys().filter(|file| !desired_ids.contains(file)) {
         let users = containers.iter().filter(|container| container.files.contains(file));
         let Some(needs) = removal_steps(planner, users) else { continue };
         let (item, title) = (Item::File(file.clone()), format!("file {file}"));

@@ -64,7 +64,7 @@ pub fn compile_with_ports(
     let mut refused = Vec::new();
     let mut zones: Vec<Zone> = Vec::new();
     for network in &state.networks {
-        match zone(network, &zones, dns_port) {
+        match build_zone(network, &zones, dns_port) {
             Ok(zone) => zones.push(zone),
             Err(reason) => refused.push(Refused { id: network.id.to_string(), reason }),
         }
@@ -91,7 +91,7 @@ fn refusal(id: &RuleId, reason: String) -> Refused {
     Refused { id: id.to_string(), reason }
 }
 
-fn zone(network: &Network, known: &[Zone], dns_port: u16) -> Result<Zone, String> {
+fn build_zone(network: &Network, known: &[Zone], dns_port: u16) -> Result<Zone, String> {
     let subnet: Subnet = network.subnet.parse().map_err(|bad: InvalidCidr| bad.to_string())?;
     if !ruleset::is_bridge(&network.bridge) {
         return Err(format!(

@@ -81,8 +81,8 @@ pub fn gc_candidates(
     if disk_usage.bytes_pct.max(disk_usage.inodes_pct) < gc.disk_high_pct {
         return Vec::new();
     }
-    let mut kept = needed.clone();
-    kept.extend(recent(gc, used));
+    let mut protected = needed.clone();
+    protected.extend(recent_release_images(gc, used));
     let mut last_use: BTreeMap<&str, u64> = BTreeMap::new();
     for usage in used {
         let at = last_use.entry(&usage.image).or_default();
@@ -90,7 +90,7 @@ pub fn gc_candidates(
     }
     let mut candidates: Vec<(u64, &str)> = last_use
         .into_iter()
-        .filter(|(image, _)| !kept.contains(*image))
+        .filter(|(image, _)| !protected.contains(*image))
         .filter(|(_, at)| now_ms.saturating_sub(*at) >= gc.min_age_ms)
         .map(|(image, at)| (at, image))
         .collect();
@@ -99,7 +99,7 @@ pub fn gc_candidates(
 }
 
 /// Images of the last releases of each service.
-fn recent(gc: &Gc, used: &[ImageUsage]) -> BTreeSet<String> {
+fn recent_release_images(gc: &Gc, used: &[ImageUsage]) -> BTreeSet<String> {
     let mut releases: BTreeMap<&ServiceId, BTreeMap<&ReleaseId, u64>> = BTreeMap::new();
     for usage in used {
         let at = releases.entry(&usage.service_id).or_default().entry(&usage.release_id).or_default();

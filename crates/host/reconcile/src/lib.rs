@@ -29,7 +29,7 @@ pub use action::Action;
 pub use actual::{
     Actual, Container, ContainerState, Details, EngineObjects, FileStatus, Observed, OtherHostObject,
 };
-pub use allowed::{Allowed, RefusedRemovals};
+pub use allowed::{AllowedActions, RefusedRemovals};
 pub use item::{Item, Phase};
 pub use plan::{Held, HoldReason, Plan, Step, plan};
 pub use retry::{Attempts, RetryState, StepError, StepErrorKind};

@@ -66,11 +66,12 @@ pub(crate) fn clean_up(planner: &mut Planner<'_>) {
     else {
         return;
     };
-    let wanted: BTreeSet<&str> = planner.desired.networks.iter().map(|network| network.id.as_str()).collect();
+    let desired_ids: BTreeSet<&str> =
+        planner.desired.networks.iter().map(|network| network.id.as_str()).collect();
     let mut steps = Vec::new();
     for (id, name) in &objects.managed {
         let Ok(network) = id.parse() else { continue };
-        if wanted.contains(id.as_str()) {
+        if desired_ids.contains(id.as_str()) {
             continue;
         }
         let users = containers.iter().filter(|container| container.networks.contains_key(name));
@@ -81,13 +82,13 @@ pub(crate) fn clean_up(planner: &mut Planner<'_>) {
     }
     let count = u32::try_from(steps.len()).unwrap_or(u32::MAX);
     let over_budget = count > planner.allowed.removals.networks;
-    let lock = planner.removal_lock();
-    if lock.is_none() && over_budget {
+    let removal_block = planner.removal_hold();
+    if removal_block.is_none() && over_budget {
         planner.plan.refused.networks = count;
     }
-    let lock = lock.or(over_budget.then_some(HoldReason::Budget));
+    let removal_block = removal_block.or(over_budget.then_some(HoldReason::Budget));
     for step in steps {
-        match &lock {
+        match &removal_block {
             Some(reason) => planner.hold(step.item, step.title, reason.clone()),
             None => {
                 planner.step(step);

@@ -12,7 +12,7 @@ use host_proto::{DesiredState, Moment};
 
 use crate::action::Action;
 use crate::actual::Actual;
-use crate::allowed::{Allowed, RefusedRemovals};
+use crate::allowed::{AllowedActions, RefusedRemovals};
 use crate::item::{Item, Phase};
 use crate::retry::RetryState;
 use crate::{containers, files, networks, takeover, volumes};
@@ -102,7 +102,7 @@ pub enum HoldReason {
 pub fn plan(
     desired: &DesiredState,
     actual: &Actual,
-    allowed: &Allowed,
+    allowed: &AllowedActions,
     retries: &RetryState,
     now: Moment,
 ) -> Plan {
@@ -123,7 +123,7 @@ pub fn plan(
 pub(crate) struct Planner<'a> {
     pub(crate) desired: &'a DesiredState,
     pub(crate) actual: &'a Actual,
-    pub(crate) allowed: &'a Allowed,
+    pub(crate) allowed: &'a AllowedActions,
     pub(crate) retries: &'a RetryState,
     pub(crate) now: Moment,
     pub(crate) plan: Plan,
@@ -187,7 +187,7 @@ impl Planner<'_> {
     }
 
     /// Returns why no removals are allowed in this pass, if so.
-    pub(crate) const fn removal_lock(&self) -> Option<HoldReason> {
+    pub(crate) const fn removal_hold(&self) -> Option<HoldReason> {
         if !self.allowed.fresh {
             Some(HoldReason::NotFresh)
         } else if self.allowed.adopt {
@@ -226,7 +226,7 @@ impl Plan {
     }
 
     /// Whether the plan has a step or hold in this section.
-    pub fn concerns(&self, section: Section) -> bool {
+    pub fn has_section(&self, section: Section) -> bool {
         self.steps.iter().any(|step| step.item.section() == section)
             || self.held.iter().any(|held| held.item.section() == section)
     }

@@ -102,8 +102,9 @@ pub fn reports(context: &ReportContext<'_>) -> Option<Vec<ReplicaReport>> {
         }
     }
     for spec in specs.into_values() {
-        let wanted = matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped | DesiredRun::Job);
-        if wanted && !reports.contains_key(&spec.replica_id) {
+        let expects_container =
+            matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped | DesiredRun::Job);
+        if expects_container && !reports.contains_key(&spec.replica_id) {
             reports.insert(&spec.replica_id, missing_container_report(context, spec));
         }
     }
@@ -117,16 +118,16 @@ fn container_report(
 ) -> ReplicaReport {
     let item = Item::Replica(container.replica_id.clone());
     let health = spec.map_or(container.health, |spec| container.effective_health(&spec.health.check));
-    let failed = failure(context, &item, spec);
+    let failed = last_error(context, &item, spec);
     let held = held_message(context, &item);
-    let state = state_of(context, container, health, spec);
+    let state = replica_state(context, container, health, spec);
     let details = container.details.clone().unwrap_or_default();
     let is_running = container.state == ContainerState::Running;
-    // A server that is stopped exits with 0 too, and the control plane would take that for completion.
+    // A server process also exits with 0 when it is stopped, which the control plane would mistake for completion.
     let hides_success = spec.is_some_and(|it| it.restart.policy == RestartPolicy::UnlessCompleted)
         && state == ReplicaState::Exited
         && !details.completed;
-    let ip = address(container, spec);
+    let ip = primary_address(container, spec);
     ReplicaReport {
         replica_id: container.replica_id.clone(),
         service_id: container.service_id.clone(),
@@ -166,18 +167,18 @@ fn anonymous_volumes(container: &Container, spec: Option<&ReplicaSpec>) -> BTree
     volumes
 }
 
-fn state_of(
+fn replica_state(
     context: &ReportContext<'_>,
     container: &Container,
     health: HealthState,
     spec: Option<&ReplicaSpec>,
 ) -> ReplicaState {
     let item = Item::Replica(container.replica_id.clone());
-    let unwanted = spec.is_none_or(|spec| spec.desired != DesiredRun::Running);
-    if unwanted && context.retries.is_stuck(&item) {
+    let should_not_run = spec.is_none_or(|spec| spec.desired != DesiredRun::Running);
+    if should_not_run && context.retries.is_stuck(&item) {
         return ReplicaState::Stuck;
     }
-    if unwanted && container.is_active() && context.retries.is_busy(&item) {
+    if should_not_run && container.is_active() && context.retries.is_busy(&item) {
         return ReplicaState::Removing;
     }
     match container.state {
@@ -205,7 +206,7 @@ fn state_of(
 
 fn missing_container_report(context: &ReportContext<'_>, spec: &ReplicaSpec) -> ReplicaReport {
     let item = Item::Replica(spec.replica_id.clone());
-    let failed = failure(context, &item, Some(spec));
+    let failed = last_error(context, &item, Some(spec));
     let state = match &failed {
         Some(_) => ReplicaState::Failed,
         None if is_blocked(context, &item) => ReplicaState::Held,
@@ -217,8 +218,8 @@ fn missing_container_report(context: &ReportContext<'_>, spec: &ReplicaSpec) -> 
 }
 
 /// Returns the last error of the replica, its image or its dependencies, or why the plan refused it.
-fn failure(context: &ReportContext<'_>, item: &Item, spec: Option<&ReplicaSpec>) -> Option<String> {
-    let own = context.retries.attempts(item).map(|attempts| attempts.error.clone());
+fn last_error(context: &ReportContext<'_>, item: &Item, spec: Option<&ReplicaSpec>) -> Option<String> {
+    let replica_error = context.retries.attempts(item).map(|attempts| attempts.error.clone());
     let image = || {
         let image = pull_name(&spec?.image);
         let item = Item::Image(image.clone());
@@ -232,7 +233,7 @@ fn failure(context: &ReportContext<'_>, item: &Item, spec: Option<&ReplicaSpec>)
         HoldReason::Refused(reason) => Some(reason.clone()),
         _ => None,
     };
-    own.or_else(image).or_else(|| dependency_error(context, spec?)).or_else(refused)
+    replica_error.or_else(image).or_else(|| dependency_error(context, spec?)).or_else(refused)
 }
 
 /// Returns the last error of a network, volume or file that the replica depends on.
@@ -275,7 +276,7 @@ fn is_blocked(context: &ReportContext<'_>, item: &Item) -> bool {
     }
 }
 
-fn address(container: &Container, spec: Option<&ReplicaSpec>) -> Option<IpAddr> {
+fn primary_address(container: &Container, spec: Option<&ReplicaSpec>) -> Option<IpAddr> {
     let observed: BTreeSet<IpAddr> =
         container.networks.values().flatten().map(|ip| IpAddr::V4(*ip)).collect();
     let first = spec.and_then(|spec| spec.networks.first()).map(|attachment| IpAddr::V4(attachment.ip));

@@ -47,7 +47,7 @@ impl Run {
     /// Returns a step of this phase that is ready and within the concurrency limits. The caller executes it and reports
     /// the outcome with `Run::end`.
     pub fn next(&mut self, phase: Phase, has_capacity: impl Fn(&Item) -> bool) -> Option<Step> {
-        self.skip();
+        self.skip_blocked_steps();
         let ready = self.waiting.iter().position(|step| {
             step.phase == phase
                 && step.needs.iter().all(|need| !self.unfinished.contains(need))
@@ -59,7 +59,7 @@ impl Run {
     }
 
     /// Drops the steps whose dependencies failed, transitively.
-    fn skip(&mut self) {
+    fn skip_blocked_steps(&mut self) {
         loop {
             let failed = &self.failed;
             let (skipped, waiting): (Vec<Step>, Vec<Step>) = std::mem::take(&mut self.waiting)
@@ -85,7 +85,7 @@ impl Run {
 
     /// Whether this phase is finished, so that the next can start.
     pub fn is_finished(&mut self, phase: Phase) -> bool {
-        self.skip();
+        self.skip_blocked_steps();
         !self.waiting.iter().any(|step| step.phase == phase)
             && !self.running.iter().any(|(running, _)| *running == phase)
     }

@@ -1,6 +1,6 @@
 //! Foreign containers: stopping and restoring those of an adopted Compose project, and the inventory of all of them.
 
-use host_proto::desired::{Original, Takeover, is_sha256};
+use host_proto::desired::{OriginalContainer, Takeover, is_sha256};
 use host_proto::inventory::Inventory;
 use host_proto::{DesiredState, Trim};
 
@@ -16,16 +16,19 @@ pub const NO_RESTART: &str = "no";
 pub(crate) fn plan(planner: &mut Planner<'_>) {
     let (desired, actual) = (planner.desired, planner.actual);
     for takeover in desired.takeovers.iter().filter(|_| actual.containers.known().is_some()) {
-        let mut due: Vec<_> =
-            takeover.containers.iter().filter_map(|it| Some((it, action(actual, takeover, it)?))).collect();
+        let mut due: Vec<_> = takeover
+            .containers
+            .iter()
+            .filter_map(|it| Some((it, pending_action(actual, takeover, it)?)))
+            .collect();
         due.sort_by_key(|(it, _)| if takeover.stop { u32::MAX - it.stage } else { it.stage });
-        for (at, (original, action)) in due.iter().enumerate() {
+        for (index, (original, action)) in due.iter().enumerate() {
             let (item, title) =
                 (Item::Container(original.id.clone()), format!("container {}", original.name));
-            let earlier = due[..at].iter().filter(|(it, _)| it.stage != original.stage);
+            let earlier = due[..index].iter().filter(|(it, _)| it.stage != original.stage);
             let earlier = earlier.map(|(it, _)| Item::Container(it.id.clone()));
             let needs = match takeover.stop {
-                true => planner.removal_lock().map_or_else(|| planner.needs(earlier), Err),
+                true => planner.removal_hold().map_or_else(|| planner.needs(earlier), Err),
                 // A container that cannot start must not keep the others down.
                 false => Ok(earlier.filter(|it| planner.is_planned(it)).collect()),
             };
@@ -46,7 +49,7 @@ pub(crate) fn plan(planner: &mut Planner<'_>) {
 }
 
 /// Returns the pending action for a container, or `None` if it is done or no longer exists.
-fn action(actual: &Actual, takeover: &Takeover, original: &Original) -> Option<Action> {
+fn pending_action(actual: &Actual, takeover: &Takeover, original: &OriginalContainer) -> Option<Action> {
     let found = actual.foreign.iter().find(|it| it.id == original.id)?;
     let restart = found.compose.as_ref()?.restart.as_str();
     let container = original.id.clone();
@@ -66,7 +69,7 @@ fn action(actual: &Actual, takeover: &Takeover, original: &Original) -> Option<A
 pub fn inventory(desired: &DesiredState, actual: &Actual) -> Option<Inventory> {
     let volumes = actual.containers.known().and(actual.volumes.known())?;
     let is_done =
-        |it: &&Takeover| it.containers.iter().all(|original| action(actual, it, original).is_none());
+        |it: &&Takeover| it.containers.iter().all(|original| pending_action(actual, it, original).is_none());
     let mut inventory = Inventory {
         volumes: volumes
             .managed
@@ -79,7 +82,7 @@ pub fn inventory(desired: &DesiredState, actual: &Actual) -> Option<Inventory> {
         takeovers: desired.takeovers.iter().filter(is_done).map(|it| (it.id.clone(), it.stop)).collect(),
         truncated: false,
     };
-    // If the list is cut, running containers matter most.
+    // If the list is truncated, running containers matter most.
     inventory.containers.sort_by_key(|it| !it.running);
     inventory.trim();
     Some(inventory)

@@ -15,23 +15,26 @@ const MAX_LISTED_FILES: usize = 5;
 
 /// A finished sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Synced {
+pub struct CompletedSync {
     input: (Vec<Upload>, Vec<ReplicaId>),
-    kept: Vec<String>,
+    preserved: Vec<String>,
 }
 
-impl Synced {
-    /// A sync of `volume` that left the `kept` paths alone because a container had written them.
+impl CompletedSync {
+    /// Records a sync of `volume` that skipped the `kept` paths because a container had written them.
     pub fn new(desired: &DesiredState, volume: &Volume, kept: Vec<String>) -> Self {
         let users = desired.replicas.iter().filter(|spec| subpaths(spec).any(|(id, _)| *id == volume.id));
-        Self { input: (volume.uploads.clone(), users.map(|it| it.replica_id.clone()).collect()), kept }
+        Self {
+            input: (volume.uploads.clone(), users.map(|it| it.replica_id.clone()).collect()),
+            preserved: kept,
+        }
     }
 }
 
-/// The sync that a volume needs after the `last` one.
-pub(crate) fn sync(desired: &DesiredState, volume: &Volume, last: Option<&Synced>) -> Option<Action> {
+/// Returns the sync action that a volume needs, given its `last` sync.
+pub(crate) fn sync(desired: &DesiredState, volume: &Volume, last: Option<&CompletedSync>) -> Option<Action> {
     let due = !volume.uploads.is_empty()
-        && last.is_none_or(|it| it.input != Synced::new(desired, volume, Vec::new()).input);
+        && last.is_none_or(|it| it.input != CompletedSync::new(desired, volume, Vec::new()).input);
     due.then(|| Action::SyncUploads { volume: volume.id.clone() })
 }
 
@@ -42,7 +45,7 @@ pub(crate) fn warning(actual: &Actual, spec: &ReplicaSpec) -> Option<String> {
             .synced
             .get(id)
             .into_iter()
-            .flat_map(|it| &it.kept)
+            .flat_map(|it| &it.preserved)
             .filter(move |it| Path::new(it).starts_with(path))
     });
     let names: Vec<&str> = kept.map(|it| it.split_once('/').map_or(".", |(_, name)| name)).collect();
@@ -51,8 +54,8 @@ pub(crate) fn warning(actual: &Actual, spec: &ReplicaSpec) -> Option<String> {
     } else {
         String::new()
     };
-    let named = names[..names.len().min(MAX_LISTED_FILES)].join(", ");
-    (!names.is_empty()).then(|| format!("not updated, to keep what a container wrote: {named}{more}"))
+    let listed = names[..names.len().min(MAX_LISTED_FILES)].join(", ");
+    (!names.is_empty()).then(|| format!("not updated, to keep what a container wrote: {listed}{more}"))
 }
 
 fn subpaths(spec: &ReplicaSpec) -> impl Iterator<Item = (&VolumeId, &String)> {

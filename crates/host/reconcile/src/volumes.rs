@@ -145,12 +145,12 @@ pub(crate) fn delete(planner: &mut Planner<'_>) {
         to_delete.filter_map(|volume| Some((volume, name(volume)?))).collect();
     let count = u32::try_from(existing.len()).unwrap_or(u32::MAX);
     let over_budget = count > planner.allowed.removals.volumes;
-    if over_budget && planner.removal_lock().is_none() {
+    if over_budget && planner.removal_hold().is_none() {
         planner.plan.refused.volumes = count;
     }
     for (volume, name) in existing {
         let (item, title) = item_and_title(volume);
-        let lock = planner.removal_lock().or(over_budget.then_some(HoldReason::Budget));
+        let lock = planner.removal_hold().or(over_budget.then_some(HoldReason::Budget));
         match lock.map_or_else(|| check_deletable(planner, volume, name), Err) {
             Err(reason) => planner.hold(item, title, reason),
             Ok(needs) => {

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use reconcile::adoption::{Adopted, reserve_unclaimed_subnets, unclaimed, with_unclaimed};
 use reconcile::{Action, Actual, Container, ContainerState, Observed};
 use serde_json::json;
-use world::{World, container, file, network, replica, volume};
+use world::{Simulation, container, file, network, replica, volume};
 
 /// Returns replica `number` as the only one of its service and release, attached to `net_<network>`.
 fn sole_replica(number: u32, service: &str, release: u32, network: u32) -> ReplicaSpec {
@@ -83,23 +83,23 @@ fn restored() -> DesiredState {
     state
 }
 
-/// Returns a host that runs `before` and has just received `own`.
-fn host(before: &DesiredState, own: &DesiredState) -> World {
-    let mut world = World::settled(before.clone());
-    for instance in world.containers() {
+/// Returns a host that runs `before` and has just received `server_state`.
+fn adopting_host(before: &DesiredState, server_state: &DesiredState) -> Simulation {
+    let mut sim = Simulation::settled(before.clone());
+    for instance in sim.containers() {
         let data = instance.service_id.as_str() == "svc_kept";
         instance.volumes.extend(data.then(|| "muster-data-1".to_owned()));
     }
-    deliver_state(&mut world, before, own);
-    world
+    deliver_state(&mut sim, before, server_state);
+    sim
 }
 
-fn deliver_state(world: &mut World, before: &DesiredState, own: &DesiredState) {
-    let remainder = unclaimed(before, own).unwrap();
-    let observed = world.actual.containers.known().unwrap().clone();
-    let adopted = with_unclaimed(own, &remainder, Some(&observed), |_| false);
-    world.desired = adopted.state;
-    world.unclaimed = adopted.unclaimed;
+fn deliver_state(sim: &mut Simulation, before: &DesiredState, server_state: &DesiredState) {
+    let remainder = unclaimed(before, server_state).unwrap();
+    let observed = sim.actual.containers.known().unwrap().clone();
+    let adopted = with_unclaimed(server_state, &remainder, Some(&observed), |_| false);
+    sim.desired = adopted.state;
+    sim.unclaimed = adopted.unclaimed;
 }
 
 fn upstreams<'a>(state: &'a DesiredState, route: &str) -> Vec<&'a str> {
@@ -112,8 +112,8 @@ fn dns_addresses(state: &DesiredState, name: &str) -> Vec<String> {
     found.flat_map(|it| &it.values).map(|it| it.ip.to_string()).collect()
 }
 
-fn check(world: &World, expected: &[&str]) {
-    let rendered = world.plan().to_string();
+fn assert_plan(sim: &Simulation, expected: &[&str]) {
+    let rendered = sim.plan().to_string();
     let rendered: Vec<&str> = rendered.lines().map(str::trim).collect();
     assert_eq!(rendered, expected);
 }
@@ -133,10 +133,10 @@ fn not_removed() -> [String; 2] {
 
 #[test]
 fn state_7_unclaimed_replicas_stay_reachable_and_keep_their_volumes() {
-    let world = host(&before(), &restored());
+    let sim = adopting_host(&before(), &restored());
     let [kept, new] = not_removed();
-    check(&world, &["deferred:", VOLUME_IN_USE, &kept, &new]);
-    let state = &world.desired;
+    assert_plan(&sim, &["deferred:", VOLUME_IN_USE, &kept, &new]);
+    let state = &sim.desired;
     assert_eq!((upstreams(state, "rte_kept"), upstreams(state, "rte_new")), (vec!["rep_2"], vec!["rep_3"]));
     assert_eq!(
         (dns_addresses(state, "kept"), dns_addresses(state, "new")),
@@ -161,39 +161,39 @@ fn state_7_service_addresses_keep_unclaimed_backends_while_their_containers_exis
         }
         state
     };
-    let backends = |world: &World| -> Vec<String> {
-        world.desired.dns.service_addresses.iter().map(|it| format!("{} {:?}", it.ip, it.backends)).collect()
+    let backends = |sim: &Simulation| -> Vec<String> {
+        sim.desired.dns.service_addresses.iter().map(|it| format!("{} {:?}", it.ip, it.backends)).collect()
     };
-    let (before, own) = (with_stable_addresses(before()), with_stable_addresses(restored()));
-    let mut world = host(&before, &own);
-    assert_eq!(backends(&world), ["10.208.1.190 [10.208.4.3]", "10.208.2.190 [10.208.4.4]"]);
+    let (before, server_state) = (with_stable_addresses(before()), with_stable_addresses(restored()));
+    let mut sim = adopting_host(&before, &server_state);
+    assert_eq!(backends(&sim), ["10.208.1.190 [10.208.4.3]", "10.208.2.190 [10.208.4.4]"]);
 
-    world.containers().clear();
-    deliver_state(&mut world, &before, &own);
-    assert_eq!(backends(&world), ["10.208.1.190 [10.208.4.2]"]);
+    sim.containers().clear();
+    deliver_state(&mut sim, &before, &server_state);
+    assert_eq!(backends(&sim), ["10.208.1.190 [10.208.4.2]"]);
 }
 
 #[test]
 fn state_7_unclaimed_replicas_restart_after_a_reboot_and_keep_their_volumes() {
-    let mut world = host(&before(), &restored());
-    world.containers().iter_mut().for_each(|instance| instance.state = ContainerState::Exited);
-    world.fresh = false;
+    let mut sim = adopting_host(&before(), &restored());
+    sim.containers().iter_mut().for_each(|instance| instance.state = ContainerState::Exited);
+    sim.fresh = false;
     let started = ["replicas:", "+ shop/kept-1: start", "+ shop/new-1: start", "deferred:", VOLUME_IN_USE];
     let mut expected = started.to_vec();
     expected.insert(1, "+ image nginx:1: pull");
-    world.actual.images.clear();
-    check(&world, &expected);
+    sim.actual.images.clear();
+    assert_plan(&sim, &expected);
 }
 
 #[test]
 fn state_7_manually_removed_unclaimed_replica_is_not_recreated_and_frees_its_volume() {
-    let mut world = host(&before(), &restored());
-    world.containers().retain(|instance| instance.replica_id.as_str() != "rep_2");
-    deliver_state(&mut world, &before(), &restored());
+    let mut sim = adopting_host(&before(), &restored());
+    sim.containers().retain(|instance| instance.replica_id.as_str() != "rep_2");
+    deliver_state(&mut sim, &before(), &restored());
     let [_, new] = not_removed();
-    check(&world, &["replicas:", "+ shop/kept-1: create container shop-web-1, start", "deferred:", &new]);
-    assert_eq!(upstreams(&world.desired, "rte_kept"), ["rep_1"]);
-    assert_eq!(dns_addresses(&world.desired, "kept"), ["10.208.4.2"]);
+    assert_plan(&sim, &["replicas:", "+ shop/kept-1: create container shop-web-1, start", "deferred:", &new]);
+    assert_eq!(upstreams(&sim.desired, "rte_kept"), ["rep_1"]);
+    assert_eq!(dns_addresses(&sim.desired, "kept"), ["10.208.4.2"]);
 }
 
 #[test]
@@ -205,13 +205,13 @@ fn state_7_container_being_created_counts_as_existing() {
 
 #[test]
 fn state_7_replica_listed_once_in_the_new_epoch_is_no_longer_unclaimed() {
-    let mut own = restored();
-    own.replicas.push(sole_replica(3, "new", 1, 2));
-    let remainder = unclaimed(&before(), &own).unwrap();
+    let mut server_state = restored();
+    server_state.replicas.push(sole_replica(3, "new", 1, 2));
+    let remainder = unclaimed(&before(), &server_state).unwrap();
     let remainder = unclaimed(&remainder, &restored()).unwrap();
     assert_eq!(remainder.replicas.iter().map(|it| it.replica_id.as_str()).collect::<Vec<_>>(), ["rep_2"]);
-    own.replicas.push(sole_replica(2, "kept", 2, 1));
-    assert_eq!(unclaimed(&remainder, &own), None);
+    server_state.replicas.push(sole_replica(2, "kept", 2, 1));
+    assert_eq!(unclaimed(&remainder, &server_state), None);
     let mut fenced = restored();
     fenced.fenced_replica_ids = vec!["rep_2".parse().unwrap(), "rep_3".parse().unwrap()];
     assert_eq!(unclaimed(&before(), &fenced), None, "may not start here");
@@ -219,56 +219,56 @@ fn state_7_replica_listed_once_in_the_new_epoch_is_no_longer_unclaimed() {
 
 #[test]
 fn state_7_shared_route_and_dns_name_point_to_both_without_writable_storage() {
-    let (mut old, mut own) = (before(), restored());
+    let (mut old, mut server_state) = (before(), restored());
     old.replicas[0].mounts.clear();
-    own.replicas[0].mounts.clear();
-    let world = host(&old, &own);
-    assert_eq!(upstreams(&world.desired, "rte_kept"), ["rep_2", "rep_1"]);
-    assert_eq!(dns_addresses(&world.desired, "kept"), ["10.208.4.2", "10.208.4.3"]);
-    assert!(world.plan().to_string().contains("+ shop/kept-1: create container shop-web-1, start"));
+    server_state.replicas[0].mounts.clear();
+    let sim = adopting_host(&old, &server_state);
+    assert_eq!(upstreams(&sim.desired, "rte_kept"), ["rep_2", "rep_1"]);
+    assert_eq!(dns_addresses(&sim.desired, "kept"), ["10.208.4.2", "10.208.4.3"]);
+    assert!(sim.plan().to_string().contains("+ shop/kept-1: create container shop-web-1, start"));
 }
 
 #[test]
 fn state_7_replicas_of_one_release_run_together() {
-    let (old, mut own) = (before(), restored());
-    own.replicas[0].release_id = "rel_2".parse().unwrap();
-    own.replicas[0].number = 2;
-    let world = host(&old, &own);
-    assert!(world.plan().to_string().contains("+ shop/kept-2: create container shop-web-1, start"));
-    assert_eq!(upstreams(&world.desired, "rte_kept"), ["rep_2", "rep_1"]);
+    let (old, mut server_state) = (before(), restored());
+    server_state.replicas[0].release_id = "rel_2".parse().unwrap();
+    server_state.replicas[0].number = 2;
+    let sim = adopting_host(&old, &server_state);
+    assert!(sim.plan().to_string().contains("+ shop/kept-2: create container shop-web-1, start"));
+    assert_eq!(upstreams(&sim.desired, "rte_kept"), ["rep_2", "rep_1"]);
 }
 
 #[test]
 fn state_7_singleton_waits_for_an_unclaimed_replica() {
-    let (mut old, mut own) = (before(), restored());
-    for spec in [&mut old.replicas[0], &mut own.replicas[0]] {
+    let (mut old, mut server_state) = (before(), restored());
+    for spec in [&mut old.replicas[0], &mut server_state.replicas[0]] {
         spec.mounts.clear();
         spec.kind = host_proto::desired::Kind::Singleton;
     }
-    let mut world = host(&old, &own);
-    world.containers().iter_mut().for_each(|instance| instance.state = ContainerState::Exited);
+    let mut sim = adopting_host(&old, &server_state);
+    sim.containers().iter_mut().for_each(|instance| instance.state = ContainerState::Exited);
     let held = "! shop/kept-1: waiting for shop-web-2 to be removed, because it is a singleton";
-    assert!(world.plan().to_string().contains(held), "{}", world.plan());
-    assert_eq!(upstreams(&world.desired, "rte_kept"), ["rep_2"]);
+    assert!(sim.plan().to_string().contains(held), "{}", sim.plan());
+    assert_eq!(upstreams(&sim.desired, "rte_kept"), ["rep_2"]);
 }
 
 #[test]
 fn state_7_address_of_an_unclaimed_replica_is_not_reused() {
-    let (old, mut own) = (before(), restored());
-    own.replicas.push(sole_replica(9, "other", 1, 1));
-    own.replicas[1].networks[0].ip = "10.208.4.3".parse().unwrap();
-    let world = host(&old, &own);
+    let (old, mut server_state) = (before(), restored());
+    server_state.replicas.push(sole_replica(9, "other", 1, 1));
+    server_state.replicas[1].networks[0].ip = "10.208.4.3".parse().unwrap();
+    let sim = adopting_host(&old, &server_state);
     let held = "! shop/other-1: address 10.208.4.3 is in use by shop-web-2, which is unknown to this server";
-    assert!(world.plan().to_string().contains(held), "{}", world.plan());
+    assert!(sim.plan().to_string().contains(held), "{}", sim.plan());
 }
 
 #[test]
 fn unclaimed_subnets_are_reported_as_in_use() {
-    let (old, own) = (before(), restored());
-    let remainder = unclaimed(&old, &own).unwrap();
-    let adopted = with_unclaimed(&own, &remainder, None, |_| false);
+    let (old, server_state) = (before(), restored());
+    let remainder = unclaimed(&old, &server_state).unwrap();
+    let adopted = with_unclaimed(&server_state, &remainder, None, |_| false);
     let mut actual = Actual::empty();
-    reserve_unclaimed_subnets(&adopted, &own, &mut actual, 512);
+    reserve_unclaimed_subnets(&adopted, &server_state, &mut actual, 512);
     let reported: Vec<_> = actual.used_subnets.known().unwrap().iter().map(|it| it.block.as_str()).collect();
     assert_eq!(reported, ["10.208.2.0/24"]);
 }
@@ -279,21 +279,21 @@ fn new_replica_waits_for_removal_of_the_volume_holder() {
     let mut old = before();
     old.replicas[1].mounts.clear();
     old.files.clear();
-    let mut world = host(&old, &restored());
-    world.desired = restored();
-    world.unclaimed = std::collections::BTreeSet::new();
-    world.desired.adopt = false;
+    let mut sim = adopting_host(&old, &restored());
+    sim.desired = restored();
+    sim.unclaimed = std::collections::BTreeSet::new();
+    sim.desired.adopt = false;
     let budget = "not removed: the desired state announced fewer removals";
-    let waits = "! shop/kept-1: volume `muster-data-1` is in use by shop-web-2, which is unknown to this \
+    let expected_hold = "! shop/kept-1: volume `muster-data-1` is in use by shop-web-2, which is unknown to this \
          server; it must be removed first";
     let (kept, new) = (format!("! shop/kept-1: {budget}"), format!("! shop/new-1: {budget}"));
-    check(&world, &["deferred:", &kept, &new, waits]);
-    world.desired.removals.replicas = 2;
-    let plan = world.plan();
+    assert_plan(&sim, &["deferred:", &kept, &new, expected_hold]);
+    sim.desired.removals.replicas = 2;
+    let plan = sim.plan();
     let creation = plan.steps.iter().find(|step| step.item.id() == "rep_1").unwrap();
     assert!(creation.needs.iter().any(|item| item.id() == "rep_2"), "{plan}");
-    world.settle();
-    assert_eq!(world.containers().len(), 1);
+    sim.settle();
+    assert_eq!(sim.containers().len(), 1);
 }
 
 /// A random replica: its service, whether the old and the new state list it, its release and its container state.
@@ -310,10 +310,10 @@ fn replica_case() -> impl Strategy<Value = ReplicaCase> {
 }
 
 fn build_scenario(cases: &[ReplicaCase]) -> (DesiredState, DesiredState, Vec<Container>) {
-    let (mut old, mut own) = (DesiredState::empty("first", 7), DesiredState::empty("second", 1));
-    own.adopt = true;
+    let (mut old, mut server_state) = (DesiredState::empty("first", 7), DesiredState::empty("second", 1));
+    server_state.adopt = true;
     let mut containers = Vec::new();
-    for state in [&mut old, &mut own] {
+    for state in [&mut old, &mut server_state] {
         state.networks = vec![network(1)];
         state.volumes = vec![volume(1)];
     }
@@ -335,13 +335,13 @@ fn build_scenario(cases: &[ReplicaCase]) -> (DesiredState, DesiredState, Vec<Con
             instance.networks.insert(format!("muster-shop-{net}"), ip);
             containers.push(instance);
         }
-        for (state, named) in [(&mut old, first), (&mut own, second)] {
-            if *named {
+        for (state, is_listed) in [(&mut old, first), (&mut server_state, second)] {
+            if *is_listed {
                 state.replicas.push(spec.clone());
             }
         }
     }
-    for state in [&mut old, &mut own] {
+    for state in [&mut old, &mut server_state] {
         for service in 0..3 {
             let name = format!("s{service}");
             let service_replicas: Vec<_> =
@@ -351,7 +351,7 @@ fn build_scenario(cases: &[ReplicaCase]) -> (DesiredState, DesiredState, Vec<Con
             }
         }
     }
-    (old, own, containers)
+    (old, server_state, containers)
 }
 
 proptest! {
@@ -382,7 +382,7 @@ proptest! {
             prop_assert!(upstreams(&state, &route).contains(&spec.replica_id.as_str()));
             prop_assert!(dns_addresses(&state, &spec.service).contains(&spec.networks[0].ip.to_string()));
         }
-        let mut world = World::new(state);
+        let mut world = Simulation::new(state);
         world.actual.containers = Observed::Known(containers);
         world.networks().managed.insert("net_1".to_owned(), "muster-shop-1".to_owned());
         world.networks().managed.insert("net_2".to_owned(), "muster-shop-2".to_owned());
@@ -413,9 +413,9 @@ fn state_7_domains_and_certificates_that_a_restored_server_does_not_know_stay() 
             "upstreams": [{"replica_id": "rep_remote", "ip": "10.208.1.2", "port": 80}]}]},
         "certificates": [{"id": "crt_1", "names": ["a.test"], "chain_pem": "", "key_pem": ""}],
     });
-    let (before, own) = (serde_json::from_value(before).unwrap(), DesiredState::empty("b", 1));
-    let rest = unclaimed(&before, &own).unwrap();
-    assert_eq!(unclaimed(&rest, &before), None);
-    let served = with_unclaimed(&own, &rest, Some(&[]), |_| false).state;
+    let (before, server_state) = (serde_json::from_value(before).unwrap(), DesiredState::empty("b", 1));
+    let remainder = unclaimed(&before, &server_state).unwrap();
+    assert_eq!(unclaimed(&remainder, &before), None);
+    let served = with_unclaimed(&server_state, &remainder, Some(&[]), |_| false).state;
     assert_eq!((served.ingress, served.certificates), (before.ingress, before.certificates));
 }

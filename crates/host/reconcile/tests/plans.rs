@@ -8,7 +8,7 @@ use std::time::Duration;
 use host_proto::desired::{DesiredRun, Kind, Pull, RestartPolicy};
 use host_proto::report::HealthState;
 use reconcile::{Actual, ContainerState, FileStatus, HoldReason, Observed, StepErrorKind};
-use world::{World, check, container, file, network, replica, state, volume};
+use world::{Simulation, assert_plan, container, file, network, replica, state, volume};
 
 #[test]
 fn state_2_a_new_host_gets_networks_volumes_files_and_replicas_in_this_order() {
@@ -18,9 +18,9 @@ fn state_2_a_new_host_gets_networks_volumes_files_and_replicas_in_this_order() {
     let mounts = r#"[{"type": "volume", "volume_id": "vol_1", "target": "/data"},
                      {"type": "file", "file_id": "fil_1", "target": "/etc/x"}]"#;
     desired.replicas[0].mounts = serde_json::from_str(mounts).unwrap();
-    let mut world = World::new(desired);
-    check(
-        &world,
+    let mut sim = Simulation::new(desired);
+    assert_plan(
+        &sim,
         "networks:
            + network muster-shop-1: create muster-shop-1
          volumes:
@@ -31,29 +31,29 @@ fn state_2_a_new_host_gets_networks_volumes_files_and_replicas_in_this_order() {
            + image nginx:1: pull
            + shop/web-1: create container shop-web-1, start",
     );
-    world.settle();
-    assert_eq!(world.executed.len(), 6);
-    check(&world, "nothing to do");
+    sim.settle();
+    assert_eq!(sim.executed.len(), 6);
+    assert_plan(&sim, "nothing to do");
 }
 
 #[test]
 fn state_11_a_state_that_is_satisfied_makes_an_empty_plan() {
-    let world = World::settled(state(3));
-    assert!(world.plan().is_satisfied());
-    check(&world, "nothing to do");
+    let sim = Simulation::settled(state(3));
+    assert!(sim.plan().is_satisfied());
+    assert_plan(&sim, "nothing to do");
 }
 
 #[test]
 fn state_5_nothing_is_stopped_or_removed_without_a_fresh_state() {
-    let mut world = World::settled(state(3));
-    world.desired.removals.replicas = 3;
-    world.desired.replicas.remove(0);
-    world.spec(1).desired = DesiredRun::Stopped;
-    world.spec(2).spec_hash = "h2".to_owned();
-    world.fresh = false;
+    let mut sim = Simulation::settled(state(3));
+    sim.desired.removals.replicas = 3;
+    sim.desired.replicas.remove(0);
+    sim.spec(1).desired = DesiredRun::Stopped;
+    sim.spec(2).spec_hash = "h2".to_owned();
+    sim.fresh = false;
     let reason = "not removed until the control plane confirms it on this connection";
-    check(
-        &world,
+    assert_plan(
+        &sim,
         &format!(
             "deferred:
                ! shop/web-1: {reason}
@@ -65,13 +65,13 @@ fn state_5_nothing_is_stopped_or_removed_without_a_fresh_state() {
 
 #[test]
 fn r28_missing_or_exited_replicas_recover_without_a_fresh_state() {
-    let mut world = World::settled(state(3));
-    world.container("rep_1").state = ContainerState::Exited;
-    world.container("rep_2").networks.clear();
-    world.containers().retain(|one| one.replica_id.as_str() != "rep_3");
-    world.fresh = false;
-    check(
-        &world,
+    let mut sim = Simulation::settled(state(3));
+    sim.container("rep_1").state = ContainerState::Exited;
+    sim.container("rep_2").networks.clear();
+    sim.containers().retain(|one| one.replica_id.as_str() != "rep_3");
+    sim.fresh = false;
+    assert_plan(
+        &sim,
         "replicas:
            + shop/web-1: start
            + shop/web-2: attach to muster-shop-1 as 10.208.4.3
@@ -81,13 +81,13 @@ fn r28_missing_or_exited_replicas_recover_without_a_fresh_state() {
 
 #[test]
 fn state_7_adoption_creates_but_never_removes() {
-    let mut world = World::settled(state(2));
-    world.desired.removals.replicas = 9;
-    world.desired.adopt = true;
-    world.desired.replicas[0] = replica(3);
-    world.spec(2).spec_hash = "h2".to_owned();
-    check(
-        &world,
+    let mut sim = Simulation::settled(state(2));
+    sim.desired.removals.replicas = 9;
+    sim.desired.adopt = true;
+    sim.desired.replicas[0] = replica(3);
+    sim.spec(2).spec_hash = "h2".to_owned();
+    assert_plan(
+        &sim,
         "replicas:
            + shop/web-3: create container shop-web-3, start
          deferred:
@@ -98,12 +98,12 @@ fn state_7_adoption_creates_but_never_removes() {
 
 #[test]
 fn r33_removals_over_budget_are_refused_and_other_steps_proceed() {
-    let mut world = World::settled(state(3));
-    world.desired.replicas = vec![replica(4)];
-    world.desired.removals.replicas = 2;
+    let mut sim = Simulation::settled(state(3));
+    sim.desired.replicas = vec![replica(4)];
+    sim.desired.removals.replicas = 2;
     let reason = "not removed: the desired state announced fewer removals";
-    check(
-        &world,
+    assert_plan(
+        &sim,
         &format!(
             "replicas:
                + shop/web-4: create container shop-web-4, start
@@ -113,29 +113,29 @@ fn r33_removals_over_budget_are_refused_and_other_steps_proceed() {
                ! shop/web-3: {reason}"
         ),
     );
-    assert_eq!(world.plan().refused.replicas, 3);
-    world.desired.removals.replicas = 3;
-    world.settle();
-    assert!(!world.plan().refused.any());
-    check(&world, "nothing to do");
-    assert_eq!(world.containers().len(), 1);
+    assert_eq!(sim.plan().refused.replicas, 3);
+    sim.desired.removals.replicas = 3;
+    sim.settle();
+    assert!(!sim.plan().refused.any());
+    assert_plan(&sim, "nothing to do");
+    assert_eq!(sim.containers().len(), 1);
 }
 
 #[test]
 fn r33_accidentally_empty_state_removes_nothing() {
-    let mut world = World::settled(state(2));
-    world.desired = host_proto::DesiredState::empty("epoch", 2);
-    assert!(world.plan().is_idle());
+    let mut sim = Simulation::settled(state(2));
+    sim.desired = host_proto::DesiredState::empty("epoch", 2);
+    assert!(sim.plan().is_idle());
     // The network is still in use, so its budget is not checked.
-    assert_eq!((world.plan().refused.replicas, world.plan().refused.networks), (2, 0));
+    assert_eq!((sim.plan().refused.replicas, sim.plan().refused.networks), (2, 0));
 }
 
 #[test]
 fn explicitly_absent_replica_needs_no_budget() {
-    let mut world = World::settled(state(2));
-    world.spec(1).desired = DesiredRun::Absent;
-    check(
-        &world,
+    let mut sim = Simulation::settled(state(2));
+    sim.spec(1).desired = DesiredRun::Absent;
+    assert_plan(
+        &sim,
         "replicas:
            - shop/web-1: stop within 10 s, remove",
     );
@@ -143,26 +143,26 @@ fn explicitly_absent_replica_needs_no_budget() {
 
 #[test]
 fn r27_container_with_another_spec_hash_is_replaced() {
-    let mut world = World::settled(state(1));
-    world.spec(1).spec_hash = "h2".to_owned();
-    check(
-        &world,
+    let mut sim = Simulation::settled(state(1));
+    sim.spec(1).spec_hash = "h2".to_owned();
+    assert_plan(
+        &sim,
         "replicas:
            ~ shop/web-1: stop within 10 s, remove, create container shop-web-1, start",
     );
-    world.settle();
-    assert_eq!(world.container("rep_1").spec_hash, "h2");
+    sim.settle();
+    assert_eq!(sim.container("rep_1").spec_hash, "h2");
 }
 
 #[test]
 fn state_8_name_conflict_with_a_foreign_object_is_refused() {
     let mut desired = state(1);
     desired.volumes.push(volume(1));
-    let mut world = World::new(desired);
-    world.networks().foreign.insert("muster-shop-1".to_owned());
-    world.volumes().foreign.insert("muster-data-1".to_owned());
-    check(
-        &world,
+    let mut sim = Simulation::new(desired);
+    sim.networks().foreign.insert("muster-shop-1".to_owned());
+    sim.volumes().foreign.insert("muster-data-1".to_owned());
+    assert_plan(
+        &sim,
         "replicas:
            + image nginx:1: pull
          deferred:
@@ -174,17 +174,17 @@ fn state_8_name_conflict_with_a_foreign_object_is_refused() {
 
 #[test]
 fn r29_nothing_is_created_or_removed_while_the_engine_is_unobservable() {
-    let mut world = World::settled(state(1));
-    world.desired.removals.replicas = 9;
-    world.actual = Actual::unknown("no answer");
-    check(
-        &world,
+    let mut sim = Simulation::settled(state(1));
+    sim.desired.removals.replicas = 9;
+    sim.actual = Actual::unknown("no answer");
+    assert_plan(
+        &sim,
         "deferred:
            ! network muster-shop-1: unknown: no answer
            ! shop/web-1: unknown: no answer",
     );
-    world.actual = Actual { networks: Observed::Unknown("no answer".to_owned()), ..Actual::empty() };
-    let held = world.plan().held.pop().unwrap();
+    sim.actual = Actual { networks: Observed::Unknown("no answer".to_owned()), ..Actual::empty() };
+    let held = sim.plan().held.pop().unwrap();
     assert_eq!(
         held.reason,
         HoldReason::Needs {
@@ -196,13 +196,13 @@ fn r29_nothing_is_created_or_removed_while_the_engine_is_unobservable() {
 
 #[test]
 fn r85_a_fenced_replica_does_not_start_even_from_the_cache() {
-    let mut world = World::settled(state(2));
-    world.container("rep_1").state = ContainerState::Exited;
-    world.containers().retain(|one| one.replica_id.as_str() != "rep_2");
-    world.desired.fenced_replica_ids = vec!["rep_1".parse().unwrap(), "rep_2".parse().unwrap()];
-    world.fresh = false;
-    check(
-        &world,
+    let mut sim = Simulation::settled(state(2));
+    sim.container("rep_1").state = ContainerState::Exited;
+    sim.containers().retain(|one| one.replica_id.as_str() != "rep_2");
+    sim.desired.fenced_replica_ids = vec!["rep_1".parse().unwrap(), "rep_2".parse().unwrap()];
+    sim.fresh = false;
+    assert_plan(
+        &sim,
         "deferred:
            ! shop/web-1: not allowed to start on this host
            ! shop/web-2: not allowed to start on this host",
@@ -211,14 +211,14 @@ fn r85_a_fenced_replica_does_not_start_even_from_the_cache() {
 
 #[test]
 fn a_replica_that_waits_for_the_server_is_neither_started_nor_created_from_the_cache() {
-    let mut world = World::settled(state(2));
-    world.container("rep_1").state = ContainerState::Exited;
-    world.containers().retain(|one| one.replica_id.as_str() != "rep_2");
-    world.desired.replicas.iter_mut().for_each(|spec| spec.wait_for_server = true);
-    assert_eq!(world.plan().steps.len(), 2);
-    world.fresh = false;
-    check(
-        &world,
+    let mut sim = Simulation::settled(state(2));
+    sim.container("rep_1").state = ContainerState::Exited;
+    sim.containers().retain(|one| one.replica_id.as_str() != "rep_2");
+    sim.desired.replicas.iter_mut().for_each(|spec| spec.wait_for_server = true);
+    assert_eq!(sim.plan().steps.len(), 2);
+    sim.fresh = false;
+    assert_plan(
+        &sim,
         "deferred:
            ! shop/web-1: waiting for the server to confirm that it still belongs here
            ! shop/web-2: waiting for the server to confirm that it still belongs here",
@@ -227,22 +227,22 @@ fn a_replica_that_waits_for_the_server_is_neither_started_nor_created_from_the_c
 
 #[test]
 fn dependencies_gate_only_the_first_start() {
-    let mut world = World::new(state(2));
-    world.spec(2).depends_on = vec!["rep_1".parse().unwrap(), "rep_elsewhere".parse().unwrap()];
-    let first = world.plan();
-    world.execute(first, &mut |_| None);
-    world.container("rep_1").health = HealthState::Starting;
-    check(
-        &world,
+    let mut sim = Simulation::new(state(2));
+    sim.spec(2).depends_on = vec!["rep_1".parse().unwrap(), "rep_elsewhere".parse().unwrap()];
+    let first = sim.plan();
+    sim.execute(first, &mut |_| None);
+    sim.container("rep_1").health = HealthState::Starting;
+    assert_plan(
+        &sim,
         "deferred:
            ! shop/web-2: waiting for shop/web-1 to be ready",
     );
-    world.container("rep_1").health = HealthState::Healthy;
-    world.settle();
-    world.container("rep_1").health = HealthState::Unhealthy;
-    world.container("rep_2").state = ContainerState::Exited;
-    check(
-        &world,
+    sim.container("rep_1").health = HealthState::Healthy;
+    sim.settle();
+    sim.container("rep_1").health = HealthState::Unhealthy;
+    sim.container("rep_2").state = ContainerState::Exited;
+    assert_plan(
+        &sim,
         "replicas:
            + shop/web-2: start",
     );
@@ -250,85 +250,85 @@ fn dependencies_gate_only_the_first_start() {
 
 #[test]
 fn pending_agent_run_check_is_not_ready() {
-    let mut world = World::settled(state(1));
+    let mut sim = Simulation::settled(state(1));
     let check = r#"{"check": "tcp", "port": 80}"#;
-    world.spec(1).health = serde_json::from_str(check).unwrap();
-    let check = world.spec(1).health.check.clone();
-    assert!(!world.container("rep_1").is_ready(&check));
-    world.actual.set_health(&[("rep_1".parse().unwrap(), HealthState::Healthy)].into());
-    assert!(world.container("rep_1").is_ready(&check));
+    sim.spec(1).health = serde_json::from_str(check).unwrap();
+    let check = sim.spec(1).health.check.clone();
+    assert!(!sim.container("rep_1").is_ready(&check));
+    sim.actual.set_health(&[("rep_1".parse().unwrap(), HealthState::Healthy)].into());
+    assert!(sim.container("rep_1").is_ready(&check));
 }
 
 #[test]
 fn r30_removal_escalates_from_stop_to_kill_to_force_and_then_is_stuck() {
-    let mut world = World::settled(state(1));
-    world.spec(1).desired = DesiredRun::Absent;
+    let mut sim = Simulation::settled(state(1));
+    sim.spec(1).desired = DesiredRun::Absent;
     let mut tried = Vec::new();
     for _ in 0..4 {
-        let plan = world.plan();
+        let plan = sim.plan();
         let actions: Vec<String> = plan.steps[0].actions.iter().map(ToString::to_string).collect();
         tried.push(actions.join(", "));
-        world.execute(plan, &mut |_| Some(StepErrorKind::Retry));
-        assert!(world.plan().is_idle(), "tried again without a pause");
-        world.wait(Duration::from_secs(60));
+        sim.execute(plan, &mut |_| Some(StepErrorKind::Retry));
+        assert!(sim.plan().is_idle(), "tried again without a pause");
+        sim.wait(Duration::from_secs(60));
     }
     assert_eq!(tried, ["stop within 10 s, remove", "kill, remove", "remove by force", "remove by force"]);
-    assert!(world.retries.is_stuck(&world.plan().steps[0].item));
-    world.settle();
-    assert!(world.containers().is_empty());
+    assert!(sim.retries.is_stuck(&sim.plan().steps[0].item));
+    sim.settle();
+    assert!(sim.containers().is_empty());
 }
 
 #[test]
 fn r30_an_exited_container_is_removed_without_a_stop_or_a_kill() {
-    let mut world = World::settled(state(1));
-    world.spec(1).desired = DesiredRun::Absent;
-    world.container("rep_1").state = ContainerState::Exited;
+    let mut sim = Simulation::settled(state(1));
+    sim.spec(1).desired = DesiredRun::Absent;
+    sim.container("rep_1").state = ContainerState::Exited;
     for expected in ["remove", "remove", "remove by force"] {
-        let plan = world.plan();
+        let plan = sim.plan();
         assert_eq!(plan.steps[0].actions.iter().map(ToString::to_string).collect::<Vec<_>>(), [expected]);
-        world.execute(plan, &mut |_| Some(StepErrorKind::Retry));
-        world.wait(Duration::from_secs(60));
+        sim.execute(plan, &mut |_| Some(StepErrorKind::Retry));
+        sim.wait(Duration::from_secs(60));
     }
 }
 
 /// An engine that was killed while starting a container can be left unable to ever start it.
 #[test]
 fn r30_repeatedly_failing_container_is_recreated_only_with_a_fresh_state() {
-    let mut world = World::settled(state(1));
-    for container in world.containers() {
+    let mut sim = Simulation::settled(state(1));
+    for container in sim.containers() {
         container.state = ContainerState::Exited;
     }
     let mut tried = Vec::new();
     for round in 0..5 {
-        world.fresh = round != 3;
-        let plan = world.plan();
+        sim.fresh = round != 3;
+        let plan = sim.plan();
         let actions: Vec<String> = plan.steps[0].actions.iter().map(ToString::to_string).collect();
-        tried.push(actions.join(", ").replace(&world.containers()[0].id, "it"));
-        world.execute(plan, &mut |_| Some(StepErrorKind::Retry));
-        world.wait(Duration::from_secs(60));
+        tried.push(actions.join(", ").replace(&sim.containers()[0].id, "it"));
+        sim.execute(plan, &mut |_| Some(StepErrorKind::Retry));
+        sim.wait(Duration::from_secs(60));
     }
     let recreate = "remove by force, create container shop-web-1, start";
     assert_eq!(tried, ["start", "start", "start", "start", recreate]);
-    world.settle();
-    assert_eq!(world.containers().len(), 1);
+    sim.settle();
+    assert_eq!(sim.containers().len(), 1);
 }
 
 #[test]
 fn state_10_failing_item_does_not_block_others() {
     let mut desired = state(2);
     desired.replicas[1].image.reference = "broken:1".to_owned();
-    let mut world = World::new(desired);
-    let plan = world.plan();
-    world.execute(plan, &mut |action| {
+    let mut sim = Simulation::new(desired);
+    let plan = sim.plan();
+    sim.execute(plan, &mut |action| {
         action
             .to_string()
             .contains("pull")
             .then_some(StepErrorKind::Retry)
             .filter(|_| matches!(action, reconcile::Action::PullImage { image } if image == "broken:1"))
     });
-    assert_eq!(world.containers().len(), 1);
-    check(
-        &world,
+    assert_eq!(sim.containers().len(), 1);
+    assert_plan(
+        &sim,
         "deferred:
            ! image broken:1: failed, retrying in 1 s: cannot pull
            ! shop/web-2: needs image broken:1: cannot pull",
@@ -337,22 +337,22 @@ fn state_10_failing_item_does_not_block_others() {
 
 #[test]
 fn an_image_that_is_named_by_digest_is_pulled_once_and_never_pulled_when_forbidden() {
-    let mut world = World::settled(state(1));
-    world.containers().clear();
-    world.spec(1).image.pull = Pull::Always;
-    check(
-        &world,
+    let mut sim = Simulation::settled(state(1));
+    sim.containers().clear();
+    sim.spec(1).image.pull = Pull::Always;
+    assert_plan(
+        &sim,
         "replicas:
            + image nginx:1: pull
            + shop/web-1: create container shop-web-1, start",
     );
-    world.spec(1).image.digest = Some("sha256:ab".to_owned());
-    world.actual.images.insert("nginx@sha256:ab".to_owned());
-    assert_eq!(world.plan().steps.len(), 1);
-    world.actual.images.clear();
-    world.spec(1).image.pull = Pull::Never;
-    check(
-        &world,
+    sim.spec(1).image.digest = Some("sha256:ab".to_owned());
+    sim.actual.images.insert("nginx@sha256:ab".to_owned());
+    assert_eq!(sim.plan().steps.len(), 1);
+    sim.actual.images.clear();
+    sim.spec(1).image.pull = Pull::Never;
+    assert_plan(
+        &sim,
         "deferred:
            ! image nginx@sha256:ab: not on this host, and the pull policy forbids pulling
            ! shop/web-1: needs image nginx@sha256:ab: not on this host, and the pull policy forbids pulling",
@@ -361,24 +361,24 @@ fn an_image_that_is_named_by_digest_is_pulled_once_and_never_pulled_when_forbidd
 
 #[test]
 fn r40_finished_container_is_not_restarted() {
-    let mut world = World::settled(state(1));
-    world.container("rep_1").state = ContainerState::Exited;
+    let mut sim = Simulation::settled(state(1));
+    sim.container("rep_1").state = ContainerState::Exited;
     for policy in [RestartPolicy::No, RestartPolicy::OnFailure] {
-        world.spec(1).restart.policy = policy;
-        check(&world, "nothing to do");
+        sim.spec(1).restart.policy = policy;
+        assert_plan(&sim, "nothing to do");
     }
 }
 
 #[test]
 fn restarting_removing_and_paused_containers_are_left_alone() {
-    let mut world = World::settled(state(1));
+    let mut sim = Simulation::settled(state(1));
     for state in [ContainerState::Restarting, ContainerState::Removing, ContainerState::Paused] {
-        world.container("rep_1").state = state;
-        check(&world, "nothing to do");
+        sim.container("rep_1").state = state;
+        assert_plan(&sim, "nothing to do");
     }
-    world.container("rep_1").state = ContainerState::Dead;
-    check(
-        &world,
+    sim.container("rep_1").state = ContainerState::Dead;
+    assert_plan(
+        &sim,
         "replicas:
            ~ shop/web-1: remove by force, create container shop-web-1, start",
     );
@@ -386,64 +386,64 @@ fn restarting_removing_and_paused_containers_are_left_alone() {
 
 #[test]
 fn singleton_starts_only_after_its_predecessor_is_removed() {
-    let mut world = World::settled(state(1));
-    world.spec(1).replica_id = "rep_9".parse().unwrap();
-    world.spec(1).name = "shop-web-9".to_owned();
-    world.spec(1).kind = Kind::Singleton;
-    let waits = "shop/web-1: waiting for shop-web-1 to be removed, because it is a singleton";
-    assert!(world.plan().to_string().contains(waits), "{}", world.plan());
-    world.desired.removals.replicas = 1;
-    let plan = world.plan();
+    let mut sim = Simulation::settled(state(1));
+    sim.spec(1).replica_id = "rep_9".parse().unwrap();
+    sim.spec(1).name = "shop-web-9".to_owned();
+    sim.spec(1).kind = Kind::Singleton;
+    let expected_hold = "shop/web-1: waiting for shop-web-1 to be removed, because it is a singleton";
+    assert!(sim.plan().to_string().contains(expected_hold), "{}", sim.plan());
+    sim.desired.removals.replicas = 1;
+    let plan = sim.plan();
     assert_eq!(plan.steps[1].needs, [plan.steps[0].item.clone()]);
-    world.execute(plan, &mut |action| {
+    sim.execute(plan, &mut |action| {
         matches!(action, reconcile::Action::Stop { .. }).then_some(StepErrorKind::Retry)
     });
-    assert_eq!(world.containers().len(), 1, "two at a time");
-    world.wait(Duration::from_secs(60));
-    world.settle();
-    assert_eq!(world.container("rep_9").state, ContainerState::Running);
+    assert_eq!(sim.containers().len(), 1, "two at a time");
+    sim.wait(Duration::from_secs(60));
+    sim.settle();
+    assert_eq!(sim.container("rep_9").state, ContainerState::Running);
 }
 
 #[test]
 fn next_singleton_is_created_early_and_started_after_its_predecessor_is_removed() {
-    let mut world = World::settled(state(1));
+    let mut sim = Simulation::settled(state(1));
     let mut next = replica(9);
     next.kind = Kind::Singleton;
     next.desired = DesiredRun::Stopped;
-    next.service_id = world.spec(1).service_id.clone();
+    next.service_id = sim.spec(1).service_id.clone();
     next.image.reference = "nginx:2".to_owned();
-    world.desired.replicas.push(next);
-    check(
-        &world,
+    sim.desired.replicas.push(next);
+    assert_plan(
+        &sim,
         "replicas:
            + image nginx:2: pull
            + shop/web-9: create container shop-web-9",
     );
-    world.settle();
-    assert_eq!(world.container("rep_1").state, ContainerState::Running);
-    world.desired.replicas[1].desired = DesiredRun::Running;
-    check(
-        &world,
+    sim.settle();
+    assert_eq!(sim.container("rep_1").state, ContainerState::Running);
+    sim.desired.replicas[1].desired = DesiredRun::Running;
+    assert_plan(
+        &sim,
         "deferred:
            ! shop/web-9: waiting for shop-web-1 to be removed, because it is a singleton",
     );
-    world.desired.replicas.remove(0);
-    world.desired.removals.replicas = 1;
-    let plan = world.plan();
+    sim.desired.replicas.remove(0);
+    sim.desired.removals.replicas = 1;
+    let plan = sim.plan();
     assert_eq!(plan.steps[1].needs, [plan.steps[0].item.clone()], "{plan}");
-    world.settle();
-    assert_eq!((world.containers().len(), world.container("rep_9").state), (1, ContainerState::Running));
+    sim.settle();
+    assert_eq!((sim.containers().len(), sim.container("rep_9").state), (1, ContainerState::Running));
 }
 
 #[test]
 fn r35_a_network_is_removed_when_the_last_container_has_left_it() {
-    let mut world = World::settled(state(1));
-    world.desired.networks = vec![network(2)];
-    world.desired.removals.networks = 1;
-    world.spec(1).networks[0].network_id = "net_2".parse().unwrap();
-    world.spec(1).spec_hash = "h2".to_owned();
-    check(
-        &world,
+    let mut sim = Simulation::settled(state(1));
+    sim.desired.networks = vec![network(2)];
+    sim.desired.removals.networks = 1;
+    sim.spec(1).networks[0].network_id = "net_2".parse().unwrap();
+    sim.spec(1).spec_hash = "h2".to_owned();
+    assert_plan(
+        &sim,
         "networks:
            + network muster-shop-2: create muster-shop-2
          replicas:
@@ -451,39 +451,39 @@ fn r35_a_network_is_removed_when_the_last_container_has_left_it() {
          no longer needed:
            - network muster-shop-1: remove muster-shop-1",
     );
-    world.settle();
-    check(&world, "nothing to do");
-    assert_eq!(world.networks().managed.len(), 1);
+    sim.settle();
+    assert_plan(&sim, "nothing to do");
+    assert_eq!(sim.networks().managed.len(), 1);
 }
 
 #[test]
 fn outdated_files_are_rewritten_and_unreferenced_ones_removed() {
     let mut desired = state(1);
     desired.files = vec![file(1), file(2)];
-    let mut world = World::settled(desired);
-    world.files().insert("fil_1".parse().unwrap(), FileStatus::Outdated);
-    world.container("rep_1").files.insert("fil_2".parse().unwrap());
-    world.desired.files.remove(1);
-    check(
-        &world,
+    let mut sim = Simulation::settled(desired);
+    sim.files().insert("fil_1".parse().unwrap(), FileStatus::Outdated);
+    sim.container("rep_1").files.insert("fil_2".parse().unwrap());
+    sim.desired.files.remove(1);
+    assert_plan(
+        &sim,
         "files:
            + file fil_1: write",
     );
-    world.container("rep_1").files.clear();
-    world.settle();
-    assert_eq!(world.files().len(), 1);
+    sim.container("rep_1").files.clear();
+    sim.settle();
+    assert_eq!(sim.files().len(), 1);
 }
 
 #[test]
 fn duplicate_container_is_removed_and_the_current_one_kept() {
-    let mut world = World::settled(state(1));
+    let mut sim = Simulation::settled(state(1));
     let mut duplicate = container(&replica(1), "double");
     duplicate.name = "older".to_owned();
     duplicate.spec_hash = "h0".to_owned();
     duplicate.state = ContainerState::Running;
-    world.containers().insert(0, duplicate);
-    check(
-        &world,
+    sim.containers().insert(0, duplicate);
+    assert_plan(
+        &sim,
         "replicas:
            - shop/web-1 (older): stop, remove",
     );
@@ -491,13 +491,13 @@ fn duplicate_container_is_removed_and_the_current_one_kept() {
 
 #[test]
 fn step_in_progress_is_not_planned_again() {
-    let mut world = World::new(state(1));
-    let plan = world.plan();
+    let mut sim = Simulation::new(state(1));
+    let plan = sim.plan();
     for step in &plan.steps[..2] {
-        world.retries.begin(&step.item);
+        sim.retries.begin(&step.item);
     }
-    check(
-        &world,
+    assert_plan(
+        &sim,
         "deferred:
            ! network muster-shop-1: in progress
            ! image nginx:1: in progress

@@ -16,7 +16,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use reconcile::{Action, ContainerState, FileStatus, Plan, StepErrorKind};
-use world::{World, container, file, network, replica, state, volume};
+use world::{Simulation, container, file, network, replica, state, volume};
 
 /// A random replica: its desired state and its container's state, if any.
 #[derive(Debug, Clone)]
@@ -58,7 +58,7 @@ fn replica_case() -> impl Strategy<Value = ReplicaCase> {
 /// The random networks, volume, file and image of a host.
 #[derive(Debug, Clone)]
 struct ResourceCase {
-    wanted_network: bool,
+    network_desired: bool,
     network_exists: bool,
     other_network: bool,
     volume: Option<VolumeState>,
@@ -80,7 +80,7 @@ fn resource_case() -> impl Strategy<Value = ResourceCase> {
             wanted_network,
             file_status,
         )| ResourceCase {
-            wanted_network: wanted_network || file,
+            network_desired: wanted_network || file,
             network_exists,
             other_network,
             volume,
@@ -92,14 +92,14 @@ fn resource_case() -> impl Strategy<Value = ResourceCase> {
     )
 }
 
-fn world() -> impl Strategy<Value = World> {
+fn any_simulation() -> impl Strategy<Value = Simulation> {
     (vec(replica_case(), 0..6), resource_case()).prop_map(|(cases, resources)| build(&cases, &resources))
 }
 
-fn build(cases: &[ReplicaCase], resources: &ResourceCase) -> World {
+fn build(cases: &[ReplicaCase], resources: &ResourceCase) -> Simulation {
     let mut desired = state(0);
     desired.removals = Removals { replicas: 99, volumes: 99, networks: 99, ..Removals::default() };
-    if !resources.wanted_network {
+    if !resources.network_desired {
         desired.networks = vec![network(2)];
     }
     if let Some(state) = resources.volume {
@@ -113,52 +113,52 @@ fn build(cases: &[ReplicaCase], resources: &ResourceCase) -> World {
     if resources.file {
         desired.files.push(file(1));
     }
-    let mut world = World::new(desired);
+    let mut sim = Simulation::new(desired);
     if resources.network_exists || cases.iter().any(|case| case.existing.is_some() && case.attached) {
-        world.networks().managed.insert("net_1".to_owned(), "muster-shop-1".to_owned());
+        sim.networks().managed.insert("net_1".to_owned(), "muster-shop-1".to_owned());
     }
     if resources.other_network {
-        world.networks().managed.insert("net_7".to_owned(), "muster-shop-7".to_owned());
+        sim.networks().managed.insert("net_7".to_owned(), "muster-shop-7".to_owned());
     }
-    world.networks().foreign.extend(["foreign".to_owned(), "bridge".to_owned()]);
-    world.volumes().foreign.insert("foreign".to_owned());
+    sim.networks().foreign.extend(["foreign".to_owned(), "bridge".to_owned()]);
+    sim.volumes().foreign.insert("foreign".to_owned());
     if resources.volume_exists {
-        world.volumes().managed.insert("vol_1".to_owned(), "muster-data-1".to_owned());
+        sim.volumes().managed.insert("vol_1".to_owned(), "muster-data-1".to_owned());
     }
-    world.files().extend(resources.file_status.map(|observed| ("fil_1".parse().unwrap(), observed)));
-    world.actual.images.extend(resources.image_exists.then(|| "nginx:1".to_owned()));
+    sim.files().extend(resources.file_status.map(|observed| ("fil_1".parse().unwrap(), observed)));
+    sim.actual.images.extend(resources.image_exists.then(|| "nginx:1".to_owned()));
     for (index, case) in cases.iter().enumerate() {
-        add(&mut world, u32::try_from(index).unwrap() + 1, case);
+        add_replica(&mut sim, u32::try_from(index).unwrap() + 1, case);
     }
-    world
+    sim
 }
 
-fn add(world: &mut World, number: u32, case: &ReplicaCase) {
+fn add_replica(sim: &mut Simulation, number: u32, case: &ReplicaCase) {
     let mut spec = replica(number);
-    spec.networks[0].network_id = world.desired.networks[0].id.clone();
+    spec.networks[0].network_id = sim.desired.networks[0].id.clone();
     if case.singleton {
         spec.kind = Kind::Singleton;
         spec.service_id = format!("svc_{number}").parse().unwrap();
     }
     if let Some(state) = case.existing {
-        let mut one = container(&spec, &format!("old{number}"));
-        one.state = state;
+        let mut entry = container(&spec, &format!("old{number}"));
+        entry.state = state;
         if case.other_hash {
-            one.spec_hash = "h0".to_owned();
+            entry.spec_hash = "h0".to_owned();
         }
         if case.attached {
-            one.networks.insert("muster-shop-1".to_owned(), None);
+            entry.networks.insert("muster-shop-1".to_owned(), None);
         }
-        world.containers().push(one);
+        sim.containers().push(entry);
     }
     if let Some(desired_run) = case.desired {
         spec.desired = desired_run;
         // Depend only on a replica that should run; any other dependency would block forever.
-        let before = world.desired.replicas.last().filter(|before| before.desired == DesiredRun::Running);
+        let before = sim.desired.replicas.last().filter(|before| before.desired == DesiredRun::Running);
         if let (Some(before), true) = (before, case.depends) {
             spec.depends_on.push(before.replica_id.clone());
         }
-        world.desired.replicas.push(spec);
+        sim.desired.replicas.push(spec);
     }
 }
 
@@ -183,7 +183,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn state_11_executing_a_plan_converges(mut world in world()) {
+    fn state_11_executing_a_plan_converges(mut world in any_simulation()) {
         world.settle();
         let plan = world.plan();
         prop_assert!(plan.is_satisfied(), "{plan}");
@@ -193,7 +193,7 @@ proptest! {
     }
 
     #[test]
-    fn state_8_actions_never_target_unmanaged_objects(world in world()) {
+    fn state_8_actions_never_target_unmanaged_objects(world in any_simulation()) {
         let mut ours: BTreeSet<String> = world.desired.replicas.iter().map(|spec| spec.name.clone()).collect();
         for one in world.actual.containers.known().unwrap() {
             ours.extend([one.id.clone(), one.name.clone()]);
@@ -206,7 +206,7 @@ proptest! {
     }
 
     #[test]
-    fn state_5_no_destructive_action_without_a_fresh_state_and_no_removal_with_adopt(mut world in world()) {
+    fn state_5_no_destructive_action_without_a_fresh_state_and_no_removal_with_adopt(mut world in any_simulation()) {
         world.fresh = false;
         for action in actions(&world.plan()) {
             prop_assert!(!action.is_destructive(), "{action:?}");
@@ -226,7 +226,7 @@ proptest! {
     }
 
     #[test]
-    fn r33_removals_stay_within_the_budget(mut world in world(), budget in 0_u32..3) {
+    fn r33_removals_stay_within_the_budget(mut world in any_simulation(), budget in 0_u32..3) {
         world.desired.removals = Removals { replicas: budget, ..Removals::default() };
         let listed: BTreeSet<_> = world.desired.replicas.iter().map(|spec| spec.replica_id.clone()).collect();
         let unlisted: BTreeSet<String> = world.actual.containers.known().unwrap().iter()
@@ -243,7 +243,7 @@ proptest! {
 
     /// STATE-10: faults delay convergence but do not prevent it.
     #[test]
-    fn state_10_converges_despite_intermittent_failures(mut world in world(), seed in any::<u64>()) {
+    fn state_10_converges_despite_intermittent_failures(mut world in any_simulation(), seed in any::<u64>()) {
         let mut random = fastrand::Rng::with_seed(seed);
         for _ in 0..30 {
             let plan = world.plan();
@@ -268,9 +268,9 @@ fn generator_covers_every_action_kind() {
     let mut kinds: BTreeSet<String> = BTreeSet::new();
     let mut observed: Vec<Discriminant<Action>> = Vec::new();
     for _ in 0..300 {
-        let mut world = world().new_tree(&mut runner).unwrap().current();
+        let mut sim = any_simulation().new_tree(&mut runner).unwrap().current();
         for failures in 0..2 {
-            let plan = world.plan();
+            let plan = sim.plan();
             for action in actions(&plan) {
                 if !observed.contains(&discriminant(action)) {
                     observed.push(discriminant(action));
@@ -278,8 +278,8 @@ fn generator_covers_every_action_kind() {
                 }
             }
             if failures == 0 {
-                world.execute(plan, &mut |action| action.is_destructive().then_some(StepErrorKind::Retry));
-                world.wait(Duration::from_secs(60));
+                sim.execute(plan, &mut |action| action.is_destructive().then_some(StepErrorKind::Retry));
+                sim.wait(Duration::from_secs(60));
             }
         }
     }
@@ -288,6 +288,6 @@ fn generator_covers_every_action_kind() {
 
 #[test]
 fn empty_state_on_empty_host_needs_no_steps() {
-    let world = World::new(DesiredState::empty("epoch", 1));
-    assert_eq!(world.plan().to_string(), "nothing to do\n");
+    let sim = Simulation::new(DesiredState::empty("epoch", 1));
+    assert_eq!(sim.plan().to_string(), "nothing to do\n");
 }

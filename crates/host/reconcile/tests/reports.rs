@@ -10,31 +10,31 @@ use host_proto::desired::{DesiredRun, RestartPolicy};
 use host_proto::report::{HealthState, ItemState, ReplicaReport, ReplicaState};
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{Action, Actual, ContainerState, Details, Item, Phase, Run, StepErrorKind};
-use world::{World, state};
+use world::{Simulation, state};
 
-fn replica_reports(world: &World, crashes: &CrashLoopDetector) -> Vec<ReplicaReport> {
-    let plan = world.plan();
+fn replica_reports(sim: &Simulation, crashes: &CrashLoopDetector) -> Vec<ReplicaReport> {
+    let plan = sim.plan();
     let context = ReportContext {
-        desired: Some(&world.desired),
-        actual: &world.actual,
+        desired: Some(&sim.desired),
+        actual: &sim.actual,
         plan: &plan,
-        retries: &world.retries,
+        retries: &sim.retries,
         crashes,
-        now: world.now,
+        now: sim.now,
     };
     reports(&context).unwrap()
 }
 
-fn states(world: &World) -> Vec<ReplicaState> {
-    replica_reports(world, &CrashLoopDetector::default()).into_iter().map(|report| report.state).collect()
+fn states(sim: &Simulation) -> Vec<ReplicaState> {
+    replica_reports(sim, &CrashLoopDetector::default()).into_iter().map(|report| report.state).collect()
 }
 
 #[test]
 fn connect_3_reports_include_missing_and_unlisted_replicas() {
-    let mut world = World::settled(state(2));
-    world.desired.replicas[0] = world::replica(3);
-    world.container("rep_2").health = HealthState::Healthy;
-    let reported = replica_reports(&world, &CrashLoopDetector::default());
+    let mut sim = Simulation::settled(state(2));
+    sim.desired.replicas[0] = world::replica(3);
+    sim.container("rep_2").health = HealthState::Healthy;
+    let reported = replica_reports(&sim, &CrashLoopDetector::default());
     let summary: Vec<_> = reported.iter().map(|report| (report.replica_id.as_str(), report.state)).collect();
     assert_eq!(
         summary,
@@ -51,24 +51,24 @@ fn connect_3_reports_include_missing_and_unlisted_replicas() {
 
 #[test]
 fn r29_no_reports_while_the_engine_is_unavailable() {
-    let mut world = World::settled(state(1));
-    world.actual = Actual::unknown("no answer");
-    let plan = world.plan();
+    let mut sim = Simulation::settled(state(1));
+    sim.actual = Actual::unknown("no answer");
+    let plan = sim.plan();
     let crashes = CrashLoopDetector::default();
     let context = ReportContext {
         desired: None,
-        actual: &world.actual,
+        actual: &sim.actual,
         plan: &plan,
-        retries: &world.retries,
+        retries: &sim.retries,
         crashes: &crashes,
-        now: world.now,
+        now: sim.now,
     };
     assert_eq!(reports(&context), None);
 }
 
 #[test]
 fn maps_container_state_and_health_to_replica_state() {
-    let mut world = World::settled(state(1));
+    let mut sim = Simulation::settled(state(1));
     for (observed, health, expected) in [
         (ContainerState::Running, HealthState::Starting, ReplicaState::Starting),
         (ContainerState::Running, HealthState::Unhealthy, ReplicaState::Unhealthy),
@@ -78,46 +78,46 @@ fn maps_container_state_and_health_to_replica_state() {
         (ContainerState::Removing, HealthState::None, ReplicaState::Removing),
         (ContainerState::Dead, HealthState::None, ReplicaState::Failed),
     ] {
-        world.container("rep_1").state = observed;
-        world.container("rep_1").health = health;
-        assert_eq!(states(&world), [expected], "{observed:?}");
+        sim.container("rep_1").state = observed;
+        sim.container("rep_1").health = health;
+        assert_eq!(states(&sim), [expected], "{observed:?}");
     }
 }
 
 #[test]
 fn reports_engine_errors_including_failed_pulls() {
-    let mut world = World::new(state(1));
-    let plan = world.plan();
-    world.execute(plan, &mut |action| {
+    let mut sim = Simulation::new(state(1));
+    let plan = sim.plan();
+    sim.execute(plan, &mut |action| {
         matches!(action, Action::PullImage { .. }).then_some(StepErrorKind::Retry)
     });
-    let report = replica_reports(&world, &CrashLoopDetector::default()).remove(0);
+    let report = replica_reports(&sim, &CrashLoopDetector::default()).remove(0);
     assert_eq!(
         (report.state, report.last_error.as_deref()),
         (ReplicaState::Failed, Some("image nginx:1: cannot pull"))
     );
-    world.wait(Duration::from_secs(60));
-    let plan = world.plan();
-    world.execute(plan, &mut |action| matches!(action, Action::Start { .. }).then_some(StepErrorKind::Retry));
-    let report = replica_reports(&world, &CrashLoopDetector::default()).remove(0);
+    sim.wait(Duration::from_secs(60));
+    let plan = sim.plan();
+    sim.execute(plan, &mut |action| matches!(action, Action::Start { .. }).then_some(StepErrorKind::Retry));
+    let report = replica_reports(&sim, &CrashLoopDetector::default()).remove(0);
     assert_eq!((report.state, report.last_error.as_deref()), (ReplicaState::Failed, Some("cannot start")));
-    let items = world.plan().items(&world.retries, world.now);
+    let items = sim.plan().items(&sim.retries, sim.now);
     assert_eq!((items.len(), items[0].state, items[0].attempts), (1, ItemState::Failed, 1));
     assert!(items[0].retry_in_ms.unwrap() > 0);
 }
 
 #[test]
 fn network_creation_error_is_reported_on_its_replicas() {
-    let mut world = World::new(state(1));
-    let plan = world.plan();
-    world.execute(plan, &mut |action| {
+    let mut sim = Simulation::new(state(1));
+    let plan = sim.plan();
+    sim.execute(plan, &mut |action| {
         matches!(action, Action::CreateNetwork { .. }).then_some(StepErrorKind::Retry)
     });
-    let name = world.desired.networks[0].name.clone();
+    let name = sim.desired.networks[0].name.clone();
     // Both during the backoff and during the retry.
     for waited in [0, 60] {
-        world.wait(Duration::from_secs(waited));
-        let report = replica_reports(&world, &CrashLoopDetector::default()).remove(0);
+        sim.wait(Duration::from_secs(waited));
+        let report = replica_reports(&sim, &CrashLoopDetector::default()).remove(0);
         assert_eq!(report.state, ReplicaState::Failed, "after {waited} s");
         let error = report.last_error.unwrap();
         assert!(error.starts_with(&format!("network {name}: cannot")), "{error}");
@@ -126,52 +126,52 @@ fn network_creation_error_is_reported_on_its_replicas() {
 
 #[test]
 fn waiting_replica_is_held_and_in_progress_one_is_creating() {
-    let mut world = World::new(state(2));
-    world.desired.replicas[1].depends_on = vec!["rep_1".parse().unwrap()];
-    assert_eq!(states(&world), [ReplicaState::Creating, ReplicaState::Held]);
-    world.retries.begin(&Item::Image("nginx:1".to_owned()));
-    let reported = replica_reports(&world, &CrashLoopDetector::default());
+    let mut sim = Simulation::new(state(2));
+    sim.desired.replicas[1].depends_on = vec!["rep_1".parse().unwrap()];
+    assert_eq!(states(&sim), [ReplicaState::Creating, ReplicaState::Held]);
+    sim.retries.begin(&Item::Image("nginx:1".to_owned()));
+    let reported = replica_reports(&sim, &CrashLoopDetector::default());
     assert_eq!(reported[0].state, ReplicaState::Creating);
     assert_eq!(reported[1].held_reason.as_deref(), Some("waiting for shop/web-1 to be ready"));
 }
 
 #[test]
 fn r30_unstoppable_container_is_stuck() {
-    let mut world = World::settled(state(1));
-    world.desired.replicas[0].desired = DesiredRun::Absent;
+    let mut sim = Simulation::settled(state(1));
+    sim.desired.replicas[0].desired = DesiredRun::Absent;
     for _ in 0..3 {
-        let plan = world.plan();
-        world.execute(plan, &mut |_| Some(StepErrorKind::Retry));
-        world.wait(Duration::from_secs(60));
+        let plan = sim.plan();
+        sim.execute(plan, &mut |_| Some(StepErrorKind::Retry));
+        sim.wait(Duration::from_secs(60));
     }
-    assert_eq!(states(&world), [ReplicaState::Stuck]);
-    world.retries.begin(&Item::Replica("rep_1".parse().unwrap()));
+    assert_eq!(states(&sim), [ReplicaState::Stuck]);
+    sim.retries.begin(&Item::Replica("rep_1".parse().unwrap()));
 }
 
 #[test]
 fn three_restarts_within_a_minute_are_a_crash_loop_until_stable() {
-    let mut world = World::settled(state(1));
+    let mut sim = Simulation::settled(state(1));
     let mut crashes = CrashLoopDetector::default();
     let mut observed = Vec::new();
     for restarts in [7, 8, 9, 10, 10, 10, 11] {
-        world.container("rep_1").details = Some(Details { restarts, ..Details::default() });
-        crashes.observe(world.now, &world.actual);
-        observed.push(replica_reports(&world, &crashes)[0].state);
-        world.wait(Duration::from_secs(5));
+        sim.container("rep_1").details = Some(Details { restarts, ..Details::default() });
+        crashes.observe(sim.now, &sim.actual);
+        observed.push(replica_reports(&sim, &crashes)[0].state);
+        sim.wait(Duration::from_secs(5));
     }
     let (running, looping) = (ReplicaState::Running, ReplicaState::Restarting);
     assert_eq!(observed, [running, running, running, looping, looping, running, looping]);
-    world.wait(Duration::from_secs(120));
-    world.container("rep_1").details = Some(Details { restarts: 12, ..Details::default() });
-    crashes.observe(world.now, &world.actual);
-    assert_eq!(replica_reports(&world, &crashes)[0].state, running, "one in two minutes");
+    sim.wait(Duration::from_secs(120));
+    sim.container("rep_1").details = Some(Details { restarts: 12, ..Details::default() });
+    crashes.observe(sim.now, &sim.actual);
+    assert_eq!(replica_reports(&sim, &crashes)[0].state, running, "one in two minutes");
 }
 
 #[test]
 fn state_10_step_runs_after_its_dependencies_and_is_skipped_if_they_fail() {
-    let mut world = World::new(state(2));
-    world.desired.replicas[1].image.reference = "other:1".to_owned();
-    let mut run = Run::new(world.plan());
+    let mut sim = Simulation::new(state(2));
+    sim.desired.replicas[1].image.reference = "other:1".to_owned();
+    let mut run = Run::new(sim.plan());
     assert_eq!(run.next(Phase::Replicas, |_| true).map(|step| step.title).as_deref(), Some("image nginx:1"));
     let other = run.next(Phase::Replicas, |_| true).unwrap();
     assert_eq!(other.title, "image other:1");
@@ -194,8 +194,8 @@ fn state_10_step_runs_after_its_dependencies_and_is_skipped_if_they_fail() {
 
 #[test]
 fn exit_code_0_is_reported_and_final_only_for_a_container_that_completed() {
-    let mut world = World::settled(state(1));
-    world.spec(1).restart.policy = RestartPolicy::UnlessCompleted;
+    let mut sim = Simulation::settled(state(1));
+    sim.spec(1).restart.policy = RestartPolicy::UnlessCompleted;
     for (code, completed, reported, is_started) in [
         (0, Some(true), Some(0), false),
         (0, Some(false), None, true),
@@ -203,21 +203,21 @@ fn exit_code_0_is_reported_and_final_only_for_a_container_that_completed() {
         (143, Some(false), Some(143), true),
         (143, None, Some(143), true),
     ] {
-        let container = world.container("rep_1");
+        let container = sim.container("rep_1");
         container.state = ContainerState::Exited;
         container.exit_code = Some(code);
         container.details = completed.map(|completed| Details { completed, ..Details::default() });
         let found =
-            (replica_reports(&world, &CrashLoopDetector::default())[0].exit_code, !world.plan().is_idle());
+            (replica_reports(&sim, &CrashLoopDetector::default())[0].exit_code, !sim.plan().is_idle());
         assert_eq!(found, (reported, is_started), "{code} {completed:?}");
     }
 }
 
 #[test]
 fn a_stopped_container_reports_the_address_that_it_will_take() {
-    let mut world = World::settled(state(1));
-    assert!(replica_reports(&world, &CrashLoopDetector::default())[0].other_ips.is_empty());
-    world.container("rep_1").networks.values_mut().for_each(|ip| *ip = None);
-    let assigned = std::net::IpAddr::V4(world.spec(1).networks[0].ip);
-    assert_eq!(replica_reports(&world, &CrashLoopDetector::default())[0].other_ips, [assigned]);
+    let mut sim = Simulation::settled(state(1));
+    assert!(replica_reports(&sim, &CrashLoopDetector::default())[0].other_ips.is_empty());
+    sim.container("rep_1").networks.values_mut().for_each(|ip| *ip = None);
+    let assigned = std::net::IpAddr::V4(sim.spec(1).networks[0].ip);
+    assert_eq!(replica_reports(&sim, &CrashLoopDetector::default())[0].other_ips, [assigned]);
 }

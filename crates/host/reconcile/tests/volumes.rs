@@ -4,59 +4,59 @@ mod world;
 
 use host_proto::desired::{DesiredRun, VolumeState};
 use reconcile::Observed;
-use world::{World, check, state, volume};
+use world::{Simulation, assert_plan, state, volume};
 
 #[test]
 fn r43_volume_is_deleted_only_when_confirmed_and_unused() {
     let mut desired = state(1);
     desired.volumes.push(volume(1));
-    let mut world = World::settled(desired);
-    world.container("rep_1").volumes.insert("muster-data-1".to_owned());
-    world.desired.volumes[0].state = VolumeState::Delete;
+    let mut sim = Simulation::settled(desired);
+    sim.container("rep_1").volumes.insert("muster-data-1".to_owned());
+    sim.desired.volumes[0].state = VolumeState::Delete;
     let listed =
-        std::mem::replace(&mut world.actual.volumes, Observed::Unknown("the engine is busy".to_owned()));
-    check(
-        &world,
+        std::mem::replace(&mut sim.actual.volumes, Observed::Unknown("the engine is busy".to_owned()));
+    assert_plan(
+        &sim,
         "deferred:
            ! volume muster-data-1: unknown: the engine is busy",
     );
-    world.actual.volumes = listed;
+    sim.actual.volumes = listed;
     let refused = "deferred:
         ! volume muster-data-1: not removed: the desired state announced fewer removals";
-    check(&world, refused);
-    assert_eq!(world.plan().refused.volumes, 1);
-    world.desired.removals.volumes = 1;
-    check(
-        &world,
+    assert_plan(&sim, refused);
+    assert_eq!(sim.plan().refused.volumes, 1);
+    sim.desired.removals.volumes = 1;
+    assert_plan(
+        &sim,
         "deferred:
            ! volume muster-data-1: not deleted: the confirmation does not name this volume",
     );
-    world.desired.volumes[0].delete_confirmation = Some("vol_1".to_owned());
-    check(
-        &world,
+    sim.desired.volumes[0].delete_confirmation = Some("vol_1".to_owned());
+    assert_plan(
+        &sim,
         "deferred:
            ! volume muster-data-1: waiting for shop-web-1 to be removed",
     );
-    world.spec(1).desired = DesiredRun::Absent;
-    check(
-        &world,
+    sim.spec(1).desired = DesiredRun::Absent;
+    assert_plan(
+        &sim,
         "replicas:
            - shop/web-1: stop within 10 s, remove
          no longer needed:
            - volume muster-data-1: delete muster-data-1 and its data",
     );
-    world.settle();
-    assert!(world.volumes().managed.is_empty());
+    sim.settle();
+    assert!(sim.volumes().managed.is_empty());
 }
 
 #[test]
 fn a_volume_that_the_state_does_not_list_any_more_is_kept() {
     let mut desired = state(0);
     desired.volumes.push(volume(1));
-    let mut world = World::settled(desired);
-    world.desired.volumes.clear();
-    world.desired.removals.volumes = 9;
-    check(&world, "nothing to do");
+    let mut sim = Simulation::settled(desired);
+    sim.desired.volumes.clear();
+    sim.desired.removals.volumes = 9;
+    assert_plan(&sim, "nothing to do");
 }
 
 /// After a control plane restore, redeploying something newer than the backup gives it new ids.
@@ -64,27 +64,27 @@ fn a_volume_that_the_state_does_not_list_any_more_is_kept() {
 fn state_7_volume_is_not_created_beside_an_orphan_of_the_same_name() {
     let mut desired = state(0);
     desired.volumes.push(volume(1));
-    let mut world = World::settled(desired);
-    world.desired.volumes = vec![volume(2)];
-    check(
-        &world,
+    let mut sim = Simulation::settled(desired);
+    sim.desired.volumes = vec![volume(2)];
+    assert_plan(
+        &sim,
         "deferred:
            ! volume muster-data-2: this host has muster-data-1, an earlier volume of this name that is unknown to the control \
          plane and may hold the data. Copy what you need, remove it with docker volume rm, and deploy again",
     );
     // If the control plane lists both, as while one is being deleted, there is no conflict.
-    world.desired.volumes.push(volume(1));
-    check(
-        &world,
+    sim.desired.volumes.push(volume(1));
+    assert_plan(
+        &sim,
         "volumes:
            + volume muster-data-2: create muster-data-2",
     );
-    world.settle();
-    world.volumes().managed.remove("vol_2");
-    world.desired.volumes.pop();
-    world.volumes().managed.remove("vol_1");
-    check(
-        &world,
+    sim.settle();
+    sim.volumes().managed.remove("vol_2");
+    sim.desired.volumes.pop();
+    sim.volumes().managed.remove("vol_1");
+    assert_plan(
+        &sim,
         "volumes:
            + volume muster-data-2: create muster-data-2",
     );
@@ -94,8 +94,8 @@ fn state_7_volume_is_not_created_beside_an_orphan_of_the_same_name() {
 fn only_unlisted_volumes_are_reported_as_orphaned() {
     let mut desired = state(0);
     desired.volumes = vec![volume(1), volume(2)];
-    let mut world = World::settled(desired);
-    world.desired.volumes.pop();
-    let orphans = reconcile::volumes::orphaned(&world.desired, &world.actual, 10).unwrap();
+    let mut sim = Simulation::settled(desired);
+    sim.desired.volumes.pop();
+    let orphans = reconcile::volumes::orphaned(&sim.desired, &sim.actual, 10).unwrap();
     assert_eq!(orphans.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["muster-data-2"]);
 }

@@ -17,13 +17,13 @@ use tar::{Builder, EntryType, Header};
 use crate::{Blobs, Origin};
 
 /// Maximum context size, in bytes.
-const MAX_CONTEXT: u64 = 1 << 30;
+const MAX_CONTEXT_BYTES: u64 = 1 << 30;
 /// Maximum size of a Dockerfile or ignore file, in bytes.
-const MAX_TEXT: u64 = 1 << 20;
+const MAX_TEXT_BYTES: u64 = 1 << 20;
 /// A file of this size gets blobs of its own.
-const LARGE_FILE: u64 = 256 << 10;
+const LARGE_FILE_BYTES: u64 = 256 << 10;
 /// A blob may end before a small file once it has this size.
-const MIN_BLOB: usize = 128 << 10;
+const MIN_BLOB_BYTES: usize = 128 << 10;
 
 /// Reads the local files of builds.
 #[derive(Default)]
@@ -63,11 +63,12 @@ impl Packer {
         for context in build.local_contexts() {
             let root = origin.locate(project, context);
             origin.check(&root).map_err(with_path(&root))?;
-            let own = dockerfile
+            let dockerfile_ignore = dockerfile
                 .iter()
                 .filter(|_| *context == build.context)
                 .map(|it| it.with_added_extension("dockerignore"));
-            let ignore_file = own.chain([root.join(".dockerignore")]).find(|it| origin.has_file(it));
+            let ignore_file =
+                dockerfile_ignore.chain([root.join(".dockerignore")]).find(|it| origin.has_file(it));
             let rules =
                 ignore_file.as_deref().map(|it| read_text(origin, it)).transpose()?.unwrap_or_default();
             let key = (root.canonicalize().map_err(with_path(&root))?, rules);
@@ -75,12 +76,12 @@ impl Packer {
                 let ignore = Ignore::parse(&key.1)
                     .map_err(|error| io::Error::other(format!(".dockerignore: {error}")))?;
                 let chunks =
-                    Chunks { blobs: &mut self.blobs, list: Vec::new(), pending: Vec::new(), total: 0 };
+                    Chunks { blobs: &mut self.blobs, hashes: Vec::new(), pending: Vec::new(), total: 0 };
                 let mut archive = Builder::new(chunks);
                 pack(origin, &mut archive, &root, Path::new(""), &ignore)?;
                 let mut chunks = archive.into_inner()?;
-                chunks.cut();
-                self.packed.insert(key.clone(), chunks.list);
+                chunks.finish_blob();
+                self.packed.insert(key.clone(), chunks.hashes);
             }
             files.contexts.insert(context.clone(), self.packed[&key].clone());
         }
@@ -96,9 +97,9 @@ fn read_text(origin: &Origin, path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     origin
         .open(path)
-        .and_then(|it| it.take(MAX_TEXT + 1).read_to_end(&mut bytes))
+        .and_then(|it| it.take(MAX_TEXT_BYTES + 1).read_to_end(&mut bytes))
         .map_err(with_path(path))?;
-    if bytes.len() as u64 > MAX_TEXT {
+    if bytes.len() as u64 > MAX_TEXT_BYTES {
         return Err(with_path(path)(io::Error::other("larger than 1 MiB")));
     }
     crate::files::decode(&bytes, &path.display().to_string()).map_err(|it| io::Error::other(it.to_string()))
@@ -135,16 +136,17 @@ fn pack(
             header.set_entry_type(EntryType::Symlink);
             archive.append_link(&mut header, &name, fs::read_link(&path).map_err(with_path(&path))?)?;
         } else if meta.is_file() && !excluded {
-            let (chunks, is_large) = (archive.get_mut(), meta.len() >= LARGE_FILE);
-            if chunks.total + meta.len() > MAX_CONTEXT {
+            let (chunks, is_large) = (archive.get_mut(), meta.len() >= LARGE_FILE_BYTES);
+            if chunks.total + meta.len() > MAX_CONTEXT_BYTES {
                 return Err(with_path(&path)(io::Error::other(
                     "the context exceeds 1 GiB here; list large directories in .dockerignore",
                 )));
             }
             if is_large
-                || (chunks.pending.len() >= MIN_BLOB && Sha256::digest(name.as_os_str().as_bytes())[0] < 16)
+                || (chunks.pending.len() >= MIN_BLOB_BYTES
+                    && Sha256::digest(name.as_os_str().as_bytes())[0] < 16)
             {
-                chunks.cut();
+                chunks.finish_blob();
             }
             // A file that changes size meanwhile must not corrupt the archive.
             let content =
@@ -152,7 +154,7 @@ fn pack(
             header.set_size(meta.len());
             archive.append_data(&mut header, &name, content)?;
             if is_large {
-                archive.get_mut().cut();
+                archive.get_mut().finish_blob();
             }
         }
     }
@@ -162,17 +164,17 @@ fn pack(
 /// Collects an archive as blobs.
 struct Chunks<'a> {
     blobs: &'a mut Blobs,
-    list: Vec<String>,
+    hashes: Vec<String>,
     pending: Vec<u8>,
     total: u64,
 }
 
 impl Chunks<'_> {
-    fn cut(&mut self) {
+    fn finish_blob(&mut self) {
         if !self.pending.is_empty() {
             let sha256 = hex::encode(Sha256::digest(&self.pending));
             self.blobs.insert(sha256.clone(), std::mem::take(&mut self.pending));
-            self.list.push(sha256);
+            self.hashes.push(sha256);
         }
     }
 }
@@ -183,7 +185,7 @@ impl Write for Chunks<'_> {
         self.pending.extend_from_slice(&bytes[..length]);
         self.total += length as u64;
         if self.pending.len() == MAX_BLOB {
-            self.cut();
+            self.finish_blob();
         }
         Ok(length)
     }

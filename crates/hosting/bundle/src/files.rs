@@ -13,16 +13,17 @@ use hosting_api::services::{Deploy, TextFile};
 use crate::{Error, Kind, Options, Origin};
 
 /// Default file names, in Docker Compose's order of precedence.
-const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const DEFAULT_FILE_NAMES: [&str; 4] =
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 /// Names of the override file that is merged over the default file.
-const OVERRIDES: [&str; 4] = [
+const OVERRIDE_FILE_NAMES: [&str; 4] = [
     "compose.override.yml",
     "compose.override.yaml",
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 ];
 /// The server's size limit for a secret or config.
-const MAX_CONTENT: u64 = 512 << 10;
+const MAX_CONTENT_BYTES: u64 = 512 << 10;
 
 /// The inputs of a deployment.
 pub struct Sources {
@@ -112,9 +113,9 @@ impl<'a> Project<'a> {
 }
 
 /// The files of `--file`, else those of `COMPOSE_FILE`, else the default ones.
-fn compose_files(start: &Path, args: &Options, variables: &Variables<'_>) -> Result<Vec<PathBuf>, Error> {
-    if !args.files.is_empty() {
-        return Ok(args.files.clone());
+fn compose_files(start: &Path, options: &Options, variables: &Variables<'_>) -> Result<Vec<PathBuf>, Error> {
+    if !options.files.is_empty() {
+        return Ok(options.files.clone());
     }
     let Some(list) = variables.setting("COMPOSE_FILE") else {
         return find_default_files(variables.origin, start);
@@ -131,20 +132,23 @@ fn find_default_files(origin: &Origin, start: &Path) -> Result<Vec<PathBuf>, Err
     let mut prefix = start.strip_prefix(".").unwrap_or(start).to_owned();
     for directory in absolute_start.ancestors() {
         let existing = |name: &&&str| origin.has_file(&directory.join(**name));
-        if let Some(name) = NAMES.iter().find(existing) {
-            let override_file = OVERRIDES.iter().find(existing);
+        if let Some(name) = DEFAULT_FILE_NAMES.iter().find(existing) {
+            let override_file = OVERRIDE_FILE_NAMES.iter().find(existing);
             return Ok([name].into_iter().chain(override_file).map(|name| prefix.join(name)).collect());
         }
         if let Origin::Checkout(_) = origin {
             return Err(Error::new(
                 Kind::NotFound,
-                format!("no {} found in /{}", NAMES[0], origin.display_path(start)),
+                format!("no {} found in /{}", DEFAULT_FILE_NAMES[0], origin.display_path(start)),
             ));
         }
         prefix.push("..");
     }
-    Err(Error::new(Kind::NotFound, format!("no {} found in this directory or its parents", NAMES[0]))
-        .hint("Specify the Compose file with --file."))
+    Err(Error::new(
+        Kind::NotFound,
+        format!("no {} found in this directory or its parents", DEFAULT_FILE_NAMES[0]),
+    )
+    .hint("Specify the Compose file with --file."))
 }
 
 /// The project directory, against which paths in Compose files are resolved.
@@ -218,9 +222,9 @@ struct Variables<'a> {
 
 impl Variables<'_> {
     /// Adds the variables of the env files. Those already known keep their values.
-    fn load(&mut self, args: &Options, directory: &Path) -> Result<(), Error> {
+    fn load(&mut self, options: &Options, directory: &Path) -> Result<(), Error> {
         let mut values = BTreeMap::new();
-        for path in env_files(self.origin, args, directory) {
+        for path in env_files(self.origin, options, directory) {
             let env = compose::Fallback(self.origin, &self.from_files);
             dotenv::parse_into(&read_text(self.origin, &path)?, dotenv::Format::Standard, &env, &mut values)
                 .map_err(|error| {
@@ -255,9 +259,9 @@ impl Lookup for Origin {
 }
 
 /// The files of `--env-file`, else those of `COMPOSE_ENV_FILES`, else `.env` unless `COMPOSE_DISABLE_ENV_FILE` is true.
-fn env_files(origin: &Origin, args: &Options, directory: &Path) -> Vec<PathBuf> {
-    if !args.env_file.is_empty() {
-        return args.env_file.clone();
+fn env_files(origin: &Origin, options: &Options, directory: &Path) -> Vec<PathBuf> {
+    if !options.env_file.is_empty() {
+        return options.env_file.clone();
     }
     if let Some(list) = origin.variable("COMPOSE_ENV_FILES").filter(|list| !list.is_empty()) {
         return list.split(',').filter(|path| !path.is_empty()).map(PathBuf::from).collect();
@@ -316,7 +320,7 @@ struct ProjectReader<'a> {
 }
 
 impl ProjectReader<'_> {
-    fn finish(&self, project: Option<&str>, args: &Options) -> Result<Sources, Error> {
+    fn finish(&self, project: Option<&str>, options: &Options) -> Result<Sources, Error> {
         let mut deploy =
             Deploy { files: self.files.to_vec(), profiles: self.profiles.clone(), ..Deploy::default() };
         let references = self.with_input(project, compose::references);
@@ -335,12 +339,13 @@ impl ProjectReader<'_> {
         });
         let mut names = self.variables.used.borrow().clone();
         names.extend(secret_variables);
-        let builds = self.builds(&parsed.services, args);
+        let builds = self.builds(&parsed.services, options);
         for source in builds.values().flat_map(|it| it.secrets.values()) {
             match source {
                 SecretSource::Variable(name) => drop(names.insert(name.clone())),
                 SecretSource::File(path) => {
-                    let bytes = read_file(self.texts.origin, &self.texts.path(path), path, MAX_CONTENT)?;
+                    let bytes =
+                        read_file(self.texts.origin, &self.texts.path(path), path, MAX_CONTENT_BYTES)?;
                     deploy.secret_files.insert(path.clone(), STANDARD.encode(bytes));
                 }
                 SecretSource::Stored(_) => {}
@@ -363,14 +368,15 @@ impl ProjectReader<'_> {
     }
 
     /// The services to build. One that names an image is pulled if its source is not on this machine.
-    fn builds(&self, services: &[compose::Service], args: &Options) -> BTreeMap<String, compose::Build> {
+    fn builds(&self, services: &[compose::Service], options: &Options) -> BTreeMap<String, compose::Build> {
         let has_source = |it: &compose::Build| {
             let origin = self.texts.origin;
             crate::build_context::dockerfile(origin, self.texts.directory, it)
                 .is_none_or(|path| origin.exists(&path))
         };
         let should_build = |it: &compose::Build| {
-            it.should_build(args.build, args.no_build) && (!it.has_image || args.build || has_source(it))
+            it.should_build(options.build, options.no_build)
+                && (!it.has_image || options.build || has_source(it))
         };
         services
             .iter()
@@ -412,7 +418,7 @@ impl ProjectReader<'_> {
         let path = self.texts.path(&reference.path);
         let limit = match reference.kind {
             ReferenceKind::EnvFile => compose::MAX_TEXT as u64,
-            ReferenceKind::Secret | ReferenceKind::Config => MAX_CONTENT,
+            ReferenceKind::Secret | ReferenceKind::Config => MAX_CONTENT_BYTES,
         };
         let label = self.texts.origin.display_path(&path);
         if !reference.required && !self.texts.origin.exists(&path) {

@@ -74,8 +74,8 @@ impl Error {
         Self { hint: Some(hint.into()), ..self }
     }
 
-    fn at(self, place: &str) -> Self {
-        Self { message: format!("{place}: {}", self.message), ..self }
+    fn at(self, location: &str) -> Self {
+        Self { message: format!("{location}: {}", self.message), ..self }
     }
 }
 

@@ -14,9 +14,9 @@ use tar::{Builder, EntryType, Header};
 use crate::{Blobs, Error, Kind, Origin};
 
 /// Maximum number of files per mount source.
-const MAX_FILES: u64 = 100_000;
+const MAX_FILE_COUNT: u64 = 100_000;
 /// Maximum total size of file names in a request, in bytes.
-const MAX_LISTED: usize = 6 << 20;
+const MAX_LISTED_BYTES: usize = 6 << 20;
 /// A directory that contains only these files counts as empty.
 const PLACEHOLDERS: [&str; 4] = [".gitkeep", ".keep", ".gitignore", ".DS_Store"];
 
@@ -24,7 +24,7 @@ const PLACEHOLDERS: [&str; 4] = [".gitkeep", ".keep", ".gitignore", ".DS_Store"]
 #[derive(Default)]
 pub(crate) struct Packed {
     pub(crate) uploads: BTreeMap<String, Upload>,
-    /// The files, links and excluded paths of each, as far as they fit in a request.
+    /// The files, links and excluded paths of each source, as far as they fit in a request.
     pub(crate) files: BTreeMap<String, Vec<String>>,
     pub(crate) blobs: Blobs,
 }
@@ -77,7 +77,7 @@ pub(crate) fn pack(
         }
         packed.uploads.insert(source.clone(), packer.upload);
         listed += packer.files.iter().map(|it| it.len() + 3).sum::<usize>();
-        packed.files.extend((listed <= MAX_LISTED).then(|| (source.clone(), packer.files)));
+        packed.files.extend((listed <= MAX_LISTED_BYTES).then(|| (source.clone(), packer.files)));
     }
     Ok(packed)
 }
@@ -97,7 +97,7 @@ impl Packer<'_> {
         self.excluded.iter().any(|it| Path::new(&bind::subpath(relative)).starts_with(it))
     }
 
-    fn list(&mut self, name: &str) {
+    fn record_file(&mut self, name: &str) {
         self.files.push(name.strip_prefix("root/").unwrap_or_default().to_owned());
     }
 
@@ -107,7 +107,7 @@ impl Packer<'_> {
             let mut marker = Header::new_gnu();
             marker.set_entry_type(EntryType::Fifo);
             marker.set_size(0);
-            self.list(name);
+            self.record_file(name);
             return self.archive.append_data(&mut marker, name, io::empty());
         }
         let path = self.directory.join(relative);
@@ -121,10 +121,10 @@ impl Packer<'_> {
         let meta = meta.map_err(with_path)?;
         // Leaves room for this entry's headers and the end of the archive.
         if self.archive.get_ref().len() as u64 + meta.len() + (16 << 10) > MAX_UPLOAD as u64
-            || self.upload.files >= MAX_FILES
+            || self.upload.files >= MAX_FILE_COUNT
         {
             return Err(io::Error::other(format!(
-                "it exceeds the limit of {} MiB and {MAX_FILES} files",
+                "it exceeds the limit of {} MiB and {MAX_FILE_COUNT} files",
                 MAX_UPLOAD >> 20
             )));
         }
@@ -164,7 +164,7 @@ impl Packer<'_> {
             self.origin.warn(&format!("{relative} is a socket, FIFO or device and is not uploaded"));
             return Ok(());
         }
-        self.list(name);
+        self.record_file(name);
         self.upload.files += 1;
         Ok(())
     }

@@ -94,10 +94,10 @@ pub struct Builder {
 }
 
 /// Reads `x-muster.build`.
-pub(super) fn builder(at: Option<Cursor>, problems: &mut Problems<'_>) -> Builder {
-    let Some(at) = at else { return Builder::default() };
-    at.check_keys(&["host", "registry"], problems);
-    let mut text = |key| at.get(key).filter(|it| !it.is_off()).and_then(|it| it.text(problems));
+pub(super) fn builder(cursor: Option<Cursor>, problems: &mut Problems<'_>) -> Builder {
+    let Some(cursor) = cursor else { return Builder::default() };
+    cursor.check_keys(&["host", "registry"], problems);
+    let mut text = |key| cursor.get(key).filter(|it| !it.is_off()).and_then(|it| it.text(problems));
     let (host, registry) = (text("host"), text("registry").map(|it| it.trim_end_matches('/').to_owned()));
     let is_valid = |prefix: &String| {
         prefix.split('/').next().is_some_and(is_registry)
@@ -105,7 +105,7 @@ pub(super) fn builder(at: Option<Cursor>, problems: &mut Problems<'_>) -> Builde
     };
     if let Some(prefix) = registry.as_ref().filter(|it| !is_valid(it)) {
         problems.error(
-            &at,
+            &cursor,
             format!("invalid registry {}; write one like registry.example.com/team", quoted(prefix)),
         );
     }
@@ -119,7 +119,7 @@ pub(super) fn read(
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<Build> {
-    let at = service.get("build").filter(|it| !it.is_null())?;
+    let cursor = service.get("build").filter(|it| !it.is_null())?;
     let text =
         |key| service.get(key).filter(|it| !it.is_off()).and_then(|it| it.node.text().map(str::to_owned));
     let by_default = match (text("image"), text("pull_policy").as_deref()) {
@@ -128,12 +128,12 @@ pub(super) fn read(
     };
     let mut build = Build { has_image: text("image").is_some(), by_default, ..Build::default() };
     build.recipe.platform = text("platform");
-    if !at.is_map() {
-        build.context = location(&at, problems)?;
+    if !cursor.is_map() {
+        build.context = location(&cursor, problems)?;
         return Some(build);
     }
-    build.context = problems.origin(at.place).resolve(".");
-    for (key, value) in at.entries(problems) {
+    build.context = problems.origin(cursor.position).resolve(".");
+    for (key, value) in cursor.entries(problems) {
         let recipe = &mut build.recipe;
         match key.as_str() {
             _ if value.is_null() || value.node.text() == Some("") => {}
@@ -166,19 +166,19 @@ pub(super) fn read(
         }
     }
     if build.dockerfile_inline.is_some() && (build.dockerfile.is_some() || is_remote(&build.context)) {
-        problems.error(&at, "dockerfile_inline needs a local context and conflicts with dockerfile");
+        problems.error(&cursor, "dockerfile_inline needs a local context and conflicts with dockerfile");
     }
     Some(build)
 }
 
-fn location(at: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
-    let text = at.text(problems)?;
-    if is_remote(&text) { Some(text) } else { at.file_path(problems) }
+fn location(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
+    let text = cursor.text(problems)?;
+    if is_remote(&text) { Some(text) } else { cursor.file_path(problems) }
 }
 
 /// A name without a value takes the variable of that name, if it is set.
-fn args(at: &Cursor, context: &Context<'_>, problems: &mut Problems<'_>) -> BTreeMap<String, Secret> {
-    let pairs = environment::pairs(at, problems).into_iter().filter(|(name, ..)| !name.is_empty());
+fn args(cursor: &Cursor, context: &Context<'_>, problems: &mut Problems<'_>) -> BTreeMap<String, Secret> {
+    let pairs = environment::pairs(cursor, problems).into_iter().filter(|(name, ..)| !name.is_empty());
     let valued = pairs.filter_map(|(name, value, item)| {
         let value = value.or_else(|| context.variable(&name, &item, problems))?;
         Some((name, Secret::new(value)))
@@ -187,12 +187,12 @@ fn args(at: &Cursor, context: &Context<'_>, problems: &mut Problems<'_>) -> BTre
 }
 
 fn build_secrets(
-    at: &Cursor,
+    cursor: &Cursor,
     declared: Option<&Cursor>,
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, SecretSource> {
     let mut secrets = BTreeMap::new();
-    for item in at.items(problems) {
+    for item in cursor.items(problems) {
         let source = if item.is_map() { item.require("source", problems) } else { Some(item.clone()) };
         let Some(name) = source.and_then(|it| it.text(problems)) else { continue };
         let Some(definition) = declared.and_then(|it| it.get(&name)) else {
@@ -206,9 +206,9 @@ fn build_secrets(
     secrets
 }
 
-fn cache_from(at: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
+fn cache_from(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
     let mut images = Vec::new();
-    for item in at.one_or_many(problems) {
+    for item in cursor.one_or_many(problems) {
         let Some(text) = item.text(problems) else { continue };
         match text.split(',').find_map(|it| it.strip_prefix("ref=")).unwrap_or(&text) {
             image if image.contains('=') => problems.warn(&item, "ignored: only images can be cache sources"),
@@ -218,23 +218,23 @@ fn cache_from(at: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
     images
 }
 
-fn extra_hosts(at: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
-    let hosts = networks::extra_hosts(at, problems).into_iter().map(|host| match host.address {
+fn extra_hosts(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
+    let hosts = networks::extra_hosts(cursor, problems).into_iter().map(|host| match host.address {
         HostAddress::Ip(ip) => format!("{}:{ip}", host.name),
         HostAddress::Gateway => format!("{}:host-gateway", host.name),
     });
     hosts.collect()
 }
 
-fn additional_contexts(at: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, String> {
+fn additional_contexts(cursor: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, String> {
     let mut contexts = BTreeMap::new();
-    for (name, value, item) in environment::pairs(at, problems) {
+    for (name, value, item) in environment::pairs(cursor, problems) {
         match value.unwrap_or_default() {
             url if is_remote(&url) => drop(contexts.insert(name, url)),
             other if other.starts_with("service:") || other.contains("://") => {
                 problems.warn(&item, "ignored: a context must be a directory, a git URL or docker-image://");
             }
-            path => drop(contexts.insert(name, problems.origin(item.place).resolve(&path))),
+            path => drop(contexts.insert(name, problems.origin(item.position).resolve(&path))),
         }
     }
     contexts

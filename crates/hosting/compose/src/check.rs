@@ -26,31 +26,31 @@ pub(super) struct Declarations {
 pub(super) fn project(
     name: String,
     services: BTreeMap<String, Option<ParsedService>>,
-    mut known: Declarations,
+    mut declarations: Declarations,
     problems: &mut Problems<'_>,
 ) -> Option<Project> {
     let names: BTreeMap<&str, bool> =
-        services.iter().map(|(name, read)| (name.as_str(), read.is_some())).collect();
+        services.iter().map(|(name, service)| (name.as_str(), service.is_some())).collect();
     let enabled: Vec<&ParsedService> = services.values().flatten().collect();
     let mut used = Used::default();
-    for used_by in enabled.iter().flat_map(|read| &read.uses) {
-        used.add(used_by, &known, &names, problems);
+    for used_by in enabled.iter().flat_map(|service| &service.uses) {
+        used.add(used_by, &declarations, &names, problems);
     }
     check_cycles(&enabled, problems);
     check_port_conflicts(&enabled, problems);
     check_conditions(&enabled, problems);
     let default = NetworkSpec { name: DEFAULT.to_owned(), ..NetworkSpec::default() };
-    known.networks.entry(DEFAULT.to_owned()).or_insert(default);
-    check_static_addresses(&enabled, &known, problems);
+    declarations.networks.entry(DEFAULT.to_owned()).or_insert(default);
+    check_static_addresses(&enabled, &declarations, problems);
     let mut list = Vec::new();
-    for ParsedService { name, at, mut spec, allow_host_paths, explicit_order, restart_with, .. } in
+    for ParsedService { name, cursor, mut spec, allow_host_paths, explicit_order, restart_with, .. } in
         services.into_values().flatten()
     {
         // Drop optional dependencies on absent services.
         spec.depends_on.retain(|dependency| used.services.contains(&dependency.service));
         spec.container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
         for mount in &mut spec.container.mounts {
-            bind_relative_volume(mount, &known);
+            bind_relative_volume(mount, &declarations);
         }
         if !explicit_order {
             spec.update.order = spec.default_order();
@@ -62,11 +62,11 @@ pub(super) fn project(
             allow_host_paths,
             explicit_order,
             restart_with,
-            file: problems.file_name(at.place),
-            line: at.place.line,
+            file: problems.file_name(cursor.position),
+            line: cursor.position.line,
         });
     }
-    let Declarations { networks, mut volumes, secrets, configs } = known;
+    let Declarations { networks, mut volumes, secrets, configs } = declarations;
     let data = VolumeSpec { name: bind::DATA_VOLUME.to_owned(), ..VolumeSpec::default() };
     volumes.insert(data.name.clone(), data);
     used.volumes = list.iter().flat_map(|service| service.spec.volumes()).map(str::to_owned).collect();
@@ -99,9 +99,9 @@ pub(super) fn project(
 }
 
 /// A named volume that binds a relative path is a relative bind mount.
-fn bind_relative_volume(mount: &mut Mount, known: &Declarations) {
+fn bind_relative_volume(mount: &mut Mount, declarations: &Declarations) {
     if let MountSource::Volume { volume, .. } = &mount.source
-        && let Some(volume) = known.volumes.get(volume)
+        && let Some(volume) = declarations.volumes.get(volume)
         && let Some(path) = super::files::bound_path(volume).filter(|path| !path.starts_with('/'))
     {
         let path = format!("{path}/{}", mount.subpath.as_deref().unwrap_or_default());
@@ -112,16 +112,20 @@ fn bind_relative_volume(mount: &mut Mount, known: &Declarations) {
 }
 
 /// Checks that each static address is in its network's subnet and belongs to one service.
-fn check_static_addresses(services: &[&ParsedService], known: &Declarations, problems: &mut Problems<'_>) {
+fn check_static_addresses(
+    services: &[&ParsedService],
+    declarations: &Declarations,
+    problems: &mut Problems<'_>,
+) {
     let mut owners = BTreeMap::new();
-    for read in services {
-        for attachment in &read.spec.container.networks {
+    for service in services {
+        for attachment in &service.spec.container.networks {
             let (Some(address), Some(network)) =
-                (attachment.ipv4_address, known.networks.get(&attachment.network))
+                (attachment.ipv4_address, declarations.networks.get(&attachment.network))
             else {
                 continue;
             };
-            let problem = match owners.insert((&network.name, address), &read.name) {
+            let problem = match owners.insert((&network.name, address), &service.name) {
                 Some(other) => {
                     Some(format!("{address} is taken by {}; choose another address", quoted(other)))
                 }
@@ -129,9 +133,12 @@ fn check_static_addresses(services: &[&ParsedService], known: &Declarations, pro
                 None if network.subnet.is_none() && problems.has_errors() => None,
                 None => networks::address_problem(address, network),
             };
-            let at = read.at.get("networks").and_then(|at| at.get(&network.name)?.get("ipv4_address"));
-            if let (Some(problem), Some(at)) = (problem, at) {
-                problems.error(&at, problem);
+            let cursor = service
+                .cursor
+                .get("networks")
+                .and_then(|cursor| cursor.get(&network.name)?.get("ipv4_address"));
+            if let (Some(problem), Some(cursor)) = (problem, cursor) {
+                problems.error(&cursor, problem);
             }
         }
     }
@@ -151,18 +158,18 @@ impl Used {
     fn add(
         &mut self,
         used: &Use,
-        known: &Declarations,
+        declarations: &Declarations,
         services: &BTreeMap<&str, bool>,
         problems: &mut Problems<'_>,
     ) {
-        let Use { kind, name, at } = used;
-        let (is_known, section, into) = match kind {
+        let Use { kind, name, cursor } = used;
+        let (is_known, section, used_names) = match kind {
             UseKind::Network => {
-                (name == DEFAULT || known.networks.contains_key(name), "networks", &mut self.networks)
+                (name == DEFAULT || declarations.networks.contains_key(name), "networks", &mut self.networks)
             }
-            UseKind::Volume => (known.volumes.contains_key(name), "volumes", &mut self.volumes),
-            UseKind::Secret => (known.secrets.contains_key(name), "secrets", &mut self.secrets),
-            UseKind::Config => (known.configs.contains_key(name), "configs", &mut self.configs),
+            UseKind::Volume => (declarations.volumes.contains_key(name), "volumes", &mut self.volumes),
+            UseKind::Secret => (declarations.secrets.contains_key(name), "secrets", &mut self.secrets),
+            UseKind::Config => (declarations.configs.contains_key(name), "configs", &mut self.configs),
             UseKind::Service { is_required } => {
                 match services.get(name.as_str()) {
                     Some(true) => {
@@ -170,7 +177,7 @@ impl Used {
                     }
                     Some(false) if *is_required => {
                         problems.error(
-                            at,
+                            cursor,
                             format!(
                                 "the service {} is disabled by its profiles; enable one with --profile",
                                 quoted(name)
@@ -178,7 +185,7 @@ impl Used {
                         );
                     }
                     None if *is_required => {
-                        problems.error(at, format!("undefined service {}", quoted(name)));
+                        problems.error(cursor, format!("undefined service {}", quoted(name)));
                     }
                     Some(false) | None => {}
                 }
@@ -186,10 +193,12 @@ impl Used {
             }
         };
         if is_known {
-            into.insert(name.clone());
+            used_names.insert(name.clone());
         } else {
-            problems
-                .error(at, format!("{} is undefined; declare it in the top-level {section}", quoted(name)));
+            problems.error(
+                cursor,
+                format!("{} is undefined; declare it in the top-level {section}", quoted(name)),
+            );
         }
     }
 }
@@ -198,13 +207,17 @@ impl Used {
 /// one.
 fn check_cycles(services: &[&ParsedService], problems: &mut Problems<'_>) {
     let mut remaining: BTreeMap<&str, &&ParsedService> =
-        services.iter().map(|read| (read.name.as_str(), read)).collect();
+        services.iter().map(|service| (service.name.as_str(), service)).collect();
     loop {
-        let is_blocked = |read: &ParsedService| {
-            read.spec.depends_on.iter().any(|dependency| remaining.contains_key(dependency.service.as_str()))
+        let is_blocked = |service: &ParsedService| {
+            service
+                .spec
+                .depends_on
+                .iter()
+                .any(|dependency| remaining.contains_key(dependency.service.as_str()))
         };
         let free: Vec<&str> =
-            remaining.iter().filter(|(_, read)| !is_blocked(read)).map(|(name, _)| *name).collect();
+            remaining.iter().filter(|(_, service)| !is_blocked(service)).map(|(name, _)| *name).collect();
         if free.is_empty() {
             break;
         }
@@ -214,8 +227,9 @@ fn check_cycles(services: &[&ParsedService], problems: &mut Problems<'_>) {
     }
     let Some(first) = remaining.keys().next().copied() else { return };
     let (mut chain, mut current) = (vec![first], first);
-    while let Some(next) = remaining.get(current).and_then(|read| {
-        read.spec
+    while let Some(next) = remaining.get(current).and_then(|service| {
+        service
+            .spec
             .depends_on
             .iter()
             .map(|dependency| dependency.service.as_str())
@@ -228,36 +242,38 @@ fn check_cycles(services: &[&ParsedService], problems: &mut Problems<'_>) {
         }
         current = next;
     }
-    let place =
-        remaining.get(chain[0]).map(|read| read.at.get("depends_on").unwrap_or_else(|| read.at.clone()));
-    if let Some(at) = place {
-        problems.error(&at, format!("dependency cycle: {}", chain.join(", ")));
+    let cycle_cursor = remaining
+        .get(chain[0])
+        .map(|service| service.cursor.get("depends_on").unwrap_or_else(|| service.cursor.clone()));
+    if let Some(cursor) = cycle_cursor {
+        problems.error(&cursor, format!("dependency cycle: {}", chain.join(", ")));
     }
 }
 
 /// Checks that each host port belongs to one service. Services pinned to different hosts cannot conflict.
 fn check_port_conflicts(services: &[&ParsedService], problems: &mut Problems<'_>) {
     let mut by_port: BTreeMap<u16, Vec<(&ParsedService, &Port)>> = BTreeMap::new();
-    for read in services {
-        for (port, at) in read.ports.iter().filter(|(port, _)| port.host != 0) {
+    for service in services {
+        for (port, cursor) in service.ports.iter().filter(|(port, _)| port.host != 0) {
             let others = by_port.entry(port.host).or_default();
-            let hosts =
-                |other: &ParsedService| (other.spec.placement.host.clone(), read.spec.placement.host.clone());
+            let hosts = |other: &ParsedService| {
+                (other.spec.placement.host.clone(), service.spec.placement.host.clone())
+            };
             let collides = |(other, taken): &&(&ParsedService, &Port)| {
                 let on_different_hosts = matches!(hosts(other), (Some(a), Some(b)) if a != b);
                 taken.collides(port) && !on_different_hosts
             };
             if let Some((other, _)) = others.iter().find(collides) {
                 let owner =
-                    if other.name == read.name { "this service".to_owned() } else { quoted(&other.name) };
+                    if other.name == service.name { "this service".to_owned() } else { quoted(&other.name) };
                 problems.error(
-                    at,
+                    cursor,
                     format!("host port {}/{} is already used by {owner}", port.host, port.protocol),
                 );
                 // One error is enough for a range.
                 break;
             }
-            others.push((read, port));
+            others.push((service, port));
         }
     }
 }
@@ -265,21 +281,22 @@ fn check_port_conflicts(services: &[&ParsedService], problems: &mut Problems<'_>
 /// Checks that the target of each `service_healthy` dependency has a health check.
 fn check_conditions(services: &[&ParsedService], problems: &mut Problems<'_>) {
     let by_name: BTreeMap<&str, &&ParsedService> =
-        services.iter().map(|read| (read.name.as_str(), read)).collect();
-    for read in services {
-        for dependency in read.spec.depends_on.iter().filter(|one| one.condition == Condition::Healthy) {
+        services.iter().map(|service| (service.name.as_str(), service)).collect();
+    for service in services {
+        for dependency in service.spec.depends_on.iter().filter(|one| one.condition == Condition::Healthy) {
             let Some(other) = by_name.get(dependency.service.as_str()) else { continue };
-            let at = read.at.get("depends_on").and_then(|at| at.get(&dependency.service));
-            let Some(at) = at else { continue };
+            let cursor = service.cursor.get("depends_on").and_then(|cursor| cursor.get(&dependency.service));
+            let Some(cursor) = cursor else { continue };
             match &other.spec.container.health {
                 Some(health) if health.check == hosting_model::service::Check::None => {
-                    problems.error(&at, format!("the health check of {} is disabled", quoted(&other.name)));
+                    problems
+                        .error(&cursor, format!("the health check of {} is disabled", quoted(&other.name)));
                 }
                 Some(_) => {}
                 None => {
                     let text =
                         "has no healthcheck; unless its image defines one, it counts as healthy once running";
-                    problems.warn(&at, format!("{} {text}", quoted(&other.name)));
+                    problems.warn(&cursor, format!("{} {text}", quoted(&other.name)));
                 }
             }
         }
@@ -287,21 +304,21 @@ fn check_conditions(services: &[&ParsedService], problems: &mut Problems<'_>) {
 }
 
 /// `container_name:`, which replicas cannot share.
-pub(super) fn container_name(at: &Cursor, draft: &Draft, problems: &mut Problems<'_>) {
-    let Some(value) = at.get("container_name").filter(|value| !value.is_null()) else { return };
+pub(super) fn container_name(cursor: &Cursor, draft: &Draft, problems: &mut Problems<'_>) {
+    let Some(value) = cursor.get("container_name").filter(|value| !value.is_null()) else { return };
     if let Some((2.., _)) = draft.replicas {
         problems.error(&value, "several replicas cannot share a container name; remove it");
     }
 }
 
 /// Checks a service for contradictory resource limits.
-pub(super) fn limits(at: &Cursor, draft: &Draft, problems: &mut Problems<'_>) {
+pub(super) fn limits(cursor: &Cursor, draft: &Draft, problems: &mut Problems<'_>) {
     let resources = &draft.container.resources;
     match (resources.memory_bytes, resources.memory_swap_bytes) {
         (Some(memory), Some(swap)) if swap < memory => {
-            problems.error(at, "memswap_limit is below mem_limit; it is memory and swap together");
+            problems.error(cursor, "memswap_limit is below mem_limit; it is memory and swap together");
         }
-        (None, Some(_)) => problems.error(at, "memswap_limit needs mem_limit"),
+        (None, Some(_)) => problems.error(cursor, "memswap_limit needs mem_limit"),
         _ => {}
     }
     let reserve = draft.placement.reserve;
@@ -309,6 +326,6 @@ pub(super) fn limits(at: &Cursor, draft: &Draft, problems: &mut Problems<'_>) {
         |reserved: Option<u64>, limit: Option<u64>| matches!((reserved, limit), (Some(a), Some(b)) if a > b);
     if above(reserve.memory_bytes, resources.memory_bytes) || above(reserve.cpu_millis, resources.cpu_millis)
     {
-        problems.error(at, "the reservation exceeds the limit");
+        problems.error(cursor, "the reservation exceeds the limit");
     }
 }

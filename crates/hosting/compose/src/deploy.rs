@@ -8,10 +8,10 @@ use super::walk::{Cursor, quoted};
 use super::{MAX_SERVICES, engine, keys, security};
 
 /// `deploy:`
-pub(super) fn read(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
-    const KNOWN: [&str; 7] =
+pub(super) fn read(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    const KNOWN_KEYS: [&str; 7] =
         ["mode", "endpoint_mode", "replicas", "resources", "restart_policy", "update_config", "placement"];
-    for (key, value) in at.entries(problems) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "mode" => mode(&value, draft, problems),
@@ -37,25 +37,25 @@ pub(super) fn read(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) 
                     }
                 }
             }
-            _ => unsupported(&value, &key, keys::DEPLOY, &KNOWN, problems),
+            _ => unsupported(&value, &key, keys::DEPLOY, &KNOWN_KEYS, problems),
         }
     }
 }
 
-fn mode(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
-    let Some(text) = at.text(problems) else { return };
+fn mode(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    let Some(text) = cursor.text(problems) else { return };
     draft.one_shot = text.ends_with("-job");
     match text.strip_suffix("-job").unwrap_or(&text) {
         "" | "replicated" => {}
         "global" => draft.is_global = true,
-        _ => problems.error(at, format!("invalid mode {}; use replicated or global", quoted(&text))),
+        _ => problems.error(cursor, format!("invalid mode {}; use replicated or global", quoted(&text))),
     }
 }
 
 /// Swarm's constraints on host names and labels. `x-muster.placement` takes precedence.
-fn constraints(at: &Cursor, placement: &mut Placement, problems: &mut Problems<'_>) {
+fn constraints(cursor: &Cursor, placement: &mut Placement, problems: &mut Problems<'_>) {
     let mut terms = Vec::new();
-    for item in at.items(problems) {
+    for item in cursor.items(problems) {
         let Some(text) = item.text(problems) else { continue };
         let operator = if text.contains("!=") { "!=" } else { "==" };
         let (key, value) =
@@ -73,22 +73,22 @@ fn constraints(at: &Cursor, placement: &mut Placement, problems: &mut Problems<'
     if !terms.is_empty() && placement.selector.is_none() {
         match model::Selector::parse(&terms.join(",")) {
             Ok(selector) => placement.selector = Some(selector.to_string()),
-            Err(error) => problems.error(at, format!("invalid label constraint: {error}")),
+            Err(error) => problems.error(cursor, format!("invalid label constraint: {error}")),
         }
     }
 }
 
 /// `deploy.replicas` and `scale`.
-pub(super) fn replicas(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
-    let Some(count) = at.number_u32(MAX_REPLICAS, problems) else { return };
+pub(super) fn replicas(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    let Some(count) = cursor.number_u32(MAX_REPLICAS, problems) else { return };
     if draft.replicas.as_ref().is_some_and(|(other, _)| *other != count) {
-        problems.error(at, "scale: and deploy.replicas are different numbers; keep one of them");
+        problems.error(cursor, "scale: and deploy.replicas are different numbers; keep one of them");
     }
-    draft.replicas = Some((count, at.clone()));
+    draft.replicas = Some((count, cursor.clone()));
 }
 
-fn resources(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
-    for (key, value) in at.entries(problems) {
+fn resources(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "limits" => security::deploy_limits(&value, &mut draft.container, problems),
@@ -118,8 +118,8 @@ fn reservation(key: &str, value: &Cursor, draft: &mut Draft, problems: &mut Prob
 }
 
 /// `restart:`
-pub(super) fn restart(at: &Cursor, problems: &mut Problems<'_>) -> Option<Restart> {
-    let text = at.text(problems)?;
+pub(super) fn restart(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Restart> {
+    let text = cursor.text(problems)?;
     let (policy, retries) = text.split_once(':').map_or((text.as_str(), None), |(a, b)| (a, Some(b)));
     match (policy, retries) {
         ("always" | "unless-stopped" | "any", None) => Some(Restart::Always),
@@ -133,15 +133,15 @@ pub(super) fn restart(at: &Cursor, problems: &mut Problems<'_>) -> Option<Restar
                 "{} is not one of no, always, unless-stopped, on-failure and on-failure:3",
                 quoted(&text)
             );
-            problems.error(at, text);
+            problems.error(cursor, text);
             None
         }
     }
 }
 
-fn restart_policy(at: &Cursor, problems: &mut Problems<'_>) -> Restart {
+fn restart_policy(cursor: &Cursor, problems: &mut Problems<'_>) -> Restart {
     let (mut policy, mut max_retries) = (Restart::Always, None);
-    for (key, value) in at.entries(problems) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "condition" => match value.text(problems).as_deref() {
@@ -162,16 +162,16 @@ fn restart_policy(at: &Cursor, problems: &mut Problems<'_>) -> Restart {
         (Restart::OnFailure { .. }, Some((number, _))) => {
             Restart::OnFailure { max_retries: (number > 0).then_some(number) }
         }
-        (Restart::Always, Some((_, at))) => {
-            problems.warn(&at, "only applies with condition: on-failure");
+        (Restart::Always, Some((_, cursor))) => {
+            problems.warn(&cursor, "only applies with condition: on-failure");
             policy
         }
         (policy, _) => policy,
     }
 }
 
-fn update_config(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
-    for (key, value) in at.entries(problems) {
+fn update_config(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "order" => match value.text(problems).as_deref() {
@@ -192,18 +192,18 @@ fn update_config(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
 }
 
 /// `depends_on:`: names, or a map of names to conditions.
-pub(super) fn depends_on(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
-    if has_too_many(at, problems) {
+pub(super) fn depends_on(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    if has_too_many(cursor, problems) {
         return;
     }
-    if at.is_list() {
-        for item in at.items(problems) {
+    if cursor.is_list() {
+        for item in cursor.items(problems) {
             let Some(service) = item.text(problems) else { continue };
             draft.uses.push(add_dependency(&service, Condition::Started, true, &item, &mut draft.depends_on));
         }
         return;
     }
-    for (service, item) in at.entries(problems) {
+    for (service, item) in cursor.entries(problems) {
         let (mut condition, mut is_required) = (Some(Condition::Started), true);
         for (key, value) in item.entries(problems) {
             match key.as_str() {
@@ -224,34 +224,34 @@ pub(super) fn depends_on(at: &Cursor, draft: &mut Draft, problems: &mut Problems
 }
 
 /// `links:`: the start order. Their aliases are added in `link`.
-pub(super) fn links(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
-    if has_too_many(at, problems) {
+pub(super) fn links(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    if has_too_many(cursor, problems) {
         return;
     }
-    for item in at.items(problems) {
+    for item in cursor.items(problems) {
         let Some(text) = item.text(problems) else { continue };
         let name = text.split(':').next().unwrap_or(&text);
         draft.uses.push(add_dependency(name, Condition::Started, true, &item, &mut draft.depends_on));
     }
 }
 
-pub(super) fn has_too_many(at: &Cursor, problems: &mut Problems<'_>) -> bool {
-    let has_too_many = at.node.items().len().max(at.node.entries().len()) > MAX_SERVICES;
+pub(super) fn has_too_many(cursor: &Cursor, problems: &mut Problems<'_>) -> bool {
+    let has_too_many = cursor.node.items().len().max(cursor.node.entries().len()) > MAX_SERVICES;
     if has_too_many {
-        problems.error(at, format!("a project has at most {MAX_SERVICES} services"));
+        problems.error(cursor, format!("a project has at most {MAX_SERVICES} services"));
     }
     has_too_many
 }
 
-fn condition(at: &Cursor, problems: &mut Problems<'_>) -> Option<Condition> {
-    let text = at.text(problems)?;
+fn condition(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Condition> {
+    let text = cursor.text(problems)?;
     match text.as_str() {
         "service_started" => Some(Condition::Started),
         "service_healthy" => Some(Condition::Healthy),
         "service_completed_successfully" => Some(Condition::Completed),
         _ => {
             let known = "service_started, service_healthy or service_completed_successfully";
-            problems.error(at, format!("invalid condition {}; use {known}", quoted(&text)));
+            problems.error(cursor, format!("invalid condition {}; use {known}", quoted(&text)));
             None
         }
     }
@@ -262,12 +262,12 @@ pub(super) fn add_dependency(
     service: &str,
     condition: Condition,
     is_required: bool,
-    at: &Cursor,
+    cursor: &Cursor,
     list: &mut Vec<Dependency>,
 ) -> Use {
     match list.binary_search_by(|other| other.service.as_str().cmp(service)) {
         Ok(index) => list[index].condition = list[index].condition.max(condition),
         Err(index) => list.insert(index, Dependency { service: service.to_owned(), condition }),
     }
-    Use { kind: UseKind::Service { is_required }, name: service.to_owned(), at: at.clone() }
+    Use { kind: UseKind::Service { is_required }, name: service.to_owned(), cursor: cursor.clone() }
 }

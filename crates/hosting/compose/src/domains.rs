@@ -11,11 +11,11 @@ const KEYS: [&str; 7] = ["name", "port", "https", "protocol", "strip_path", "tim
 
 /// The domains of a service whose other keys have been read.
 pub(super) fn read(service: &Cursor, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Vec<Domain> {
-    let at = service.get("x-muster").and_then(|it| it.get("domains"));
-    let Some(at) = at.filter(|it| !it.is_null()) else { return Vec::new() };
-    let items = if at.is_map() { vec![at.clone()] } else { at.one_or_many(problems) };
+    let cursor = service.get("x-muster").and_then(|it| it.get("domains"));
+    let Some(cursor) = cursor.filter(|it| !it.is_null()) else { return Vec::new() };
+    let items = if cursor.is_map() { vec![cursor.clone()] } else { cursor.one_or_many(problems) };
     if items.len() > MAX_DOMAINS {
-        problems.error(&at, format!("a service can have at most {MAX_DOMAINS} domains"));
+        problems.error(&cursor, format!("a service can have at most {MAX_DOMAINS} domains"));
     }
     let mut domains: Vec<Domain> = Vec::new();
     for item in items.iter().take(MAX_DOMAINS) {
@@ -30,10 +30,10 @@ pub(super) fn read(service: &Cursor, spec: &ServiceSpec, problems: &mut Problems
     domains
 }
 
-fn entry(at: &Cursor, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Option<Domain> {
-    let (name, options) = match at.is_map() {
-        true => (at.require("name", problems)?, at.entries(problems)),
-        false => (at.clone(), Vec::new()),
+fn entry(cursor: &Cursor, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Option<Domain> {
+    let (name, options) = match cursor.is_map() {
+        true => (cursor.require("name", problems)?, cursor.entries(problems)),
+        false => (cursor.clone(), Vec::new()),
     };
     let mut domain =
         domain::parse(&name.text(problems)?).map_err(|reason| problems.error(&name, reason)).ok()?;
@@ -53,5 +53,5 @@ fn entry(at: &Cursor, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Option
             _ => super::service::unsupported(value, key, &[], &KEYS, problems),
         }
     }
-    domain::bind(domain, port, spec).map_err(|reason| problems.error(at, reason)).ok()
+    domain::bind(domain, port, spec).map_err(|reason| problems.error(cursor, reason)).ok()
 }

@@ -220,7 +220,7 @@ mod tests {
             .collect()
     }
 
-    fn one(text: &str) -> String {
+    fn single_value(text: &str) -> String {
         let values = read(text);
         assert_eq!(values.len(), 1, "{text}");
         values[0].1.clone()
@@ -257,7 +257,7 @@ mod tests {
             ("# c\n\n  A=b", "b"),
             ("HOST\n", "outer"),
         ] {
-            assert_eq!(one(text), value, "{text:?}");
+            assert_eq!(single_value(text), value, "{text:?}");
         }
         assert_eq!(read("NONE\n"), vec![]);
         assert_eq!(read("A=1\nB=${A}2\n")[1].1, "12");

@@ -23,7 +23,7 @@ const CONFIG: Table = &[
 
 const HOST_CONFIG: Table = &[
     ("annotations", "Annotations", pairs),
-    ("cgroup", "CgroupnsMode", |at, problems| mode(at, &["host", "private"], problems)),
+    ("cgroup", "CgroupnsMode", |cursor, problems| mode(cursor, &["host", "private"], problems)),
     ("cgroup_parent", "CgroupParent", text),
     ("cpu_count", "CpuCount", integer::<0, { i64::MAX }>),
     ("cpu_percent", "CpuPercent", integer::<0, 100>),
@@ -37,22 +37,22 @@ const HOST_CONFIG: Table = &[
     ("dns", "Dns", addresses),
     ("dns_opt", "DnsOptions", texts),
     ("dns_search", "DnsSearch", texts),
-    ("gpus", "DeviceRequests", |at, problems| device_requests(at, Some("gpu"), problems)),
+    ("gpus", "DeviceRequests", |cursor, problems| device_requests(cursor, Some("gpu"), problems)),
     ("group_add", "GroupAdd", texts),
-    ("ipc", "IpcMode", |at, problems| {
-        mode(at, &["host", "private", "shareable", "none", SERVICE, CONTAINER], problems)
+    ("ipc", "IpcMode", |cursor, problems| {
+        mode(cursor, &["host", "private", "shareable", "none", SERVICE, CONTAINER], problems)
     }),
-    ("isolation", "Isolation", |at, problems| mode(at, &["default"], problems)),
+    ("isolation", "Isolation", |cursor, problems| mode(cursor, &["default"], problems)),
     ("mem_swappiness", "MemorySwappiness", integer::<-1, 100>),
     ("network_mode", "NetworkMode", network_mode),
     ("oom_kill_disable", "OomKillDisable", flag),
     ("oom_score_adj", "OomScoreAdj", integer::<-1000, 1000>),
-    ("pid", "PidMode", |at, problems| mode(at, &["host", SERVICE, CONTAINER], problems)),
+    ("pid", "PidMode", |cursor, problems| mode(cursor, &["host", SERVICE, CONTAINER], problems)),
     ("privileged", "Privileged", flag),
     ("runtime", "Runtime", text),
     ("storage_opt", "StorageOpt", pairs),
     ("userns_mode", "UsernsMode", text),
-    ("uts", "UTSMode", |at, problems| mode(at, &["host"], problems)),
+    ("uts", "UTSMode", |cursor, problems| mode(cursor, &["host"], problems)),
 ];
 
 const BLKIO: Table = &[
@@ -61,8 +61,8 @@ const BLKIO: Table = &[
     ("device_write_bps", "BlkioDeviceWriteBps", rates),
     ("device_write_iops", "BlkioDeviceWriteIOps", rates),
     ("weight", "BlkioWeight", integer::<0, 1000>),
-    ("weight_device", "BlkioWeightDevice", |at, problems| {
-        per_device(at, "Weight", integer::<0, 1000>, problems)
+    ("weight_device", "BlkioWeightDevice", |cursor, problems| {
+        per_device(cursor, "Weight", integer::<0, 1000>, problems)
     }),
 ];
 
@@ -77,23 +77,23 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
 /// Reads a service key and returns whether this module handles it.
 pub(super) fn read(
     key: &str,
-    at: &Cursor,
+    cursor: &Cursor,
     engine: &mut EngineOverrides,
     problems: &mut Problems<'_>,
 ) -> bool {
     let find = |table: Table| table.iter().find(|(name, ..)| *name == key);
     match (key, find(CONFIG), find(HOST_CONFIG)) {
-        _ if at.is_off() && key != "cpuset" => return keys().any(|known| known == key),
+        _ if cursor.is_off() && key != "cpuset" => return keys().any(|known| known == key),
         (_, Some((_, field, convert)), _) => {
-            engine.config.extend(convert(at, problems).map(|value| ((*field).to_owned(), value)))
+            engine.config.extend(convert(cursor, problems).map(|value| ((*field).to_owned(), value)))
         }
-        (_, _, Some((_, field, convert))) => add(engine, field, convert(at, problems)),
-        ("platform", ..) => engine.platform = at.text(problems),
-        ("devices", ..) => devices(at, engine, problems),
+        (_, _, Some((_, field, convert))) => add(engine, field, convert(cursor, problems)),
+        ("platform", ..) => engine.platform = cursor.text(problems),
+        ("devices", ..) => devices(cursor, engine, problems),
         ("blkio_config", ..) => {
-            at.check_keys(&BLKIO.iter().map(|(key, ..)| *key).collect::<Vec<_>>(), problems);
+            cursor.check_keys(&BLKIO.iter().map(|(key, ..)| *key).collect::<Vec<_>>(), problems);
             for (key, field, convert) in BLKIO {
-                add(engine, field, at.get(key).and_then(|at| convert(&at, problems)));
+                add(engine, field, cursor.get(key).and_then(|cursor| convert(&cursor, problems)));
             }
         }
         _ => return false,
@@ -116,74 +116,76 @@ fn list(items: impl Iterator<Item = impl Into<Value>>) -> Option<Value> {
     (!items.is_empty()).then_some(Value::Array(items))
 }
 
-fn text(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
-    at.text(problems).map(Value::from)
+fn text(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
+    cursor.text(problems).map(Value::from)
 }
 
-fn texts(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
+fn texts(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
     list(
-        at.one_or_many(problems)
+        cursor
+            .one_or_many(problems)
             .iter()
             .filter_map(|item| item.text(problems))
             .filter(|text| !text.is_empty()),
     )
 }
 
-fn addresses(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
-    let all = texts(at, problems)?;
+fn addresses(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
+    let all = texts(cursor, problems)?;
     for text in
         all.as_array()?.iter().filter_map(Value::as_str).filter(|text| text.parse::<IpAddr>().is_err())
     {
-        problems.error(at, format!("invalid DNS server {}; write an IP address", quoted(text)));
+        problems.error(cursor, format!("invalid DNS server {}; write an IP address", quoted(text)));
     }
     Some(all)
 }
 
-fn flag(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
-    at.boolean(problems).map(Value::from)
+fn flag(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
+    cursor.boolean(problems).map(Value::from)
 }
 
 /// A map of strings, from a map or a list of `NAME=value`.
-pub(super) fn pairs(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
-    let pairs = environment::pairs(at, problems).into_iter();
+pub(super) fn pairs(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
+    let pairs = environment::pairs(cursor, problems).into_iter();
     let map: Map<_, _> = pairs.map(|(name, value, _)| (name, value.unwrap_or_default().into())).collect();
     (!map.is_empty()).then_some(map.into())
 }
 
-fn integer<const MIN: i64, const MAX: i64>(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
-    let text = at.numeric_text(problems)?;
+fn integer<const MIN: i64, const MAX: i64>(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
+    let text = cursor.numeric_text(problems)?;
     let number = text.parse::<i64>().ok().filter(|number| (MIN..=MAX).contains(number));
     if number.is_none() {
-        problems.error(at, format!("must be a whole number from {MIN} to {MAX}, not {}", quoted(&text)));
+        problems.error(cursor, format!("must be a whole number from {MIN} to {MAX}, not {}", quoted(&text)));
     }
     number.map(Value::from)
 }
 
 /// One of `allowed`, in which `NAME` stands for any name.
-fn mode(at: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Option<Value> {
-    let text = at.text(problems)?;
+fn mode(cursor: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Option<Value> {
+    let text = cursor.text(problems)?;
     let named =
         text.split_once(':').filter(|(_, name)| !name.is_empty()).map(|(kind, _)| format!("{kind}:NAME"));
     if !allowed.contains(&named.as_deref().unwrap_or(&text)) {
-        problems.error(at, format!("unsupported mode {}; use one of: {}", quoted(&text), allowed.join(", ")));
+        problems
+            .error(cursor, format!("unsupported mode {}; use one of: {}", quoted(&text), allowed.join(", ")));
         return None;
     }
     Some(text.into())
 }
 
 /// The engine's default bridge corresponds to the project's default network.
-fn network_mode(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
-    mode(at, &["bridge", "default", "host", "none", SERVICE, CONTAINER], problems)
+fn network_mode(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
+    mode(cursor, &["bridge", "default", "host", "none", SERVICE, CONTAINER], problems)
         .filter(|mode| mode != "bridge" && mode != "default")
 }
 
-fn rates(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
-    per_device(at, "Rate", |at, problems| at.bytes(problems).map(Value::from), problems)
+fn rates(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
+    per_device(cursor, "Rate", |cursor, problems| cursor.bytes(problems).map(Value::from), problems)
 }
 
-fn per_device(at: &Cursor, field: &str, convert: Convert, problems: &mut Problems<'_>) -> Option<Value> {
+fn per_device(cursor: &Cursor, field: &str, convert: Convert, problems: &mut Problems<'_>) -> Option<Value> {
     let key = field.to_ascii_lowercase();
-    list(at.items(problems).iter().filter_map(|item| {
+    list(cursor.items(problems).iter().filter_map(|item| {
         item.check_keys(&["path", &key], problems);
         let path = item.require("path", problems)?.text(problems)?;
         let value = convert(&item.require(&key, problems)?, problems)?;
@@ -192,9 +194,9 @@ fn per_device(at: &Cursor, field: &str, convert: Convert, problems: &mut Problem
 }
 
 /// `devices`: `source[:target][:permissions]`, the same as a map, or the name of a CDI device.
-fn devices(at: &Cursor, engine: &mut EngineOverrides, problems: &mut Problems<'_>) {
+fn devices(cursor: &Cursor, engine: &mut EngineOverrides, problems: &mut Problems<'_>) {
     const KEYS: [&str; 3] = ["source", "target", "permissions"];
-    for item in at.items(problems) {
+    for item in cursor.items(problems) {
         let [source, mut target, mut permissions] = if item.is_map() {
             item.check_keys(&KEYS, problems);
             KEYS.map(|key| item.get(key)?.text(problems))
@@ -221,18 +223,19 @@ fn devices(at: &Cursor, engine: &mut EngineOverrides, problems: &mut Problems<'_
 
 /// `gpus`, which implies a capability, and `deploy.resources.reservations.devices`.
 pub(super) fn device_requests(
-    at: &Cursor,
+    cursor: &Cursor,
     implied: Option<&str>,
     problems: &mut Problems<'_>,
 ) -> Option<Value> {
     const FIELDS: Table =
         &[("driver", "Driver", text), ("device_ids", "DeviceIDs", texts), ("options", "Options", pairs)];
-    if let (Some("all"), Some(capability)) = (at.node.text(), implied) {
+    if let (Some("all"), Some(capability)) = (cursor.node.text(), implied) {
         return Some(json!([{"Count": -1, "Capabilities": [[capability]]}]));
     }
-    list(at.items(problems).iter().filter_map(|item| {
+    list(cursor.items(problems).iter().filter_map(|item| {
         item.check_keys(&["capabilities", "count", "device_ids", "driver", "options"], problems);
-        let mut capabilities = item.get("capabilities").map(|at| at.texts(problems)).unwrap_or_default();
+        let mut capabilities =
+            item.get("capabilities").map(|cursor| cursor.texts(problems)).unwrap_or_default();
         capabilities.extend(implied.map(str::to_owned));
         let fields = FIELDS
             .iter()

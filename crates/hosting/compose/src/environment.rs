@@ -1,4 +1,4 @@
-//! `environment:`, `env_file:` and `labels:`, which share one syntax.
+//! Parses `environment`, `labels`, `env_file` and `label_file`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -61,8 +61,10 @@ pub(super) fn read(
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, String> {
-    let (mut own, mut unset) = (BTreeMap::new(), Vec::new());
-    for (name, value, item) in service.get("environment").map(|at| pairs(&at, problems)).unwrap_or_default() {
+    let (mut inline, mut unset) = (BTreeMap::new(), Vec::new());
+    for (name, value, item) in
+        service.get("environment").map(|cursor| pairs(&cursor, problems)).unwrap_or_default()
+    {
         // An empty entry, as left by `- ${DEBUG:+VERBOSE=1}`.
         if name.is_empty() && value.is_none() {
             continue;
@@ -73,20 +75,20 @@ pub(super) fn read(
         }
         match value.or_else(|| context.variable(&name, &item, problems)) {
             Some(value) if !charge_budget(value.len(), &item, context, problems) => break,
-            Some(value) => drop(own.insert(name, value)),
+            Some(value) => drop(inline.insert(name, value)),
             // As in Compose, a bare name passes the variable through, or unsets it if it is undefined.
             None => {
-                own.remove(&name);
+                inline.remove(&name);
                 unset.push(name);
             }
         }
     }
     let mut values =
-        from_files(service.get("env_file"), Some(&Fallback(context.env, &own)), context, problems);
+        from_files(service.get("env_file"), Some(&Fallback(context.env, &inline)), context, problems);
     for name in unset {
         values.remove(&name);
     }
-    values.extend(own);
+    values.extend(inline);
     if values.len() > MAX_PAIRS {
         problems.error(service, format!("a service has at most {MAX_PAIRS} variables"));
     }
@@ -100,12 +102,12 @@ pub(super) fn labels(
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, String> {
     let files = service.get("label_file");
-    let at = files.clone().unwrap_or_else(|| service.clone());
+    let cursor = files.clone().unwrap_or_else(|| service.clone());
     let loaded = from_files(files, None, context, problems);
-    let loaded = loaded.into_iter().map(|(name, value)| (name, Some(value), at.clone()));
+    let loaded = loaded.into_iter().map(|(name, value)| (name, Some(value), cursor.clone()));
     let mut labels = BTreeMap::new();
     for (name, value, item) in
-        loaded.chain(service.get("labels").map(|at| pairs(&at, problems)).unwrap_or_default())
+        loaded.chain(service.get("labels").map(|cursor| pairs(&cursor, problems)).unwrap_or_default())
     {
         if name.starts_with("muster.") {
             problems.error(&item, "labels that begin with muster. are reserved; choose another name");
@@ -129,7 +131,7 @@ fn from_files(
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, String> {
     let (mut values, mut seen) = (BTreeMap::new(), std::collections::BTreeSet::new());
-    for item in list.map(|at| at.one_or_many(problems)).unwrap_or_default() {
+    for item in list.map(|cursor| cursor.one_or_many(problems)).unwrap_or_default() {
         let Some(file) = env_file(&item, problems).filter(|file| seen.insert(file.path.clone())) else {
             continue;
         };
@@ -147,8 +149,8 @@ fn from_files(
 
 /// Compose reads an unquoted scalar as a typed value and prints it again, which turns `1.10` into `1.1`. Muster keeps
 /// the text. The warning leaves the value out, as it may be a secret.
-fn warn_if_compose_rewrites(at: &Cursor, problems: &mut Problems<'_>) {
-    let Value::Scalar(scalar) = &at.node.value else { return };
+fn warn_if_compose_rewrites(cursor: &Cursor, problems: &mut Problems<'_>) {
+    let Value::Scalar(scalar) = &cursor.node.value else { return };
     let is_date = |text: &str| {
         let parts: Vec<_> = text.split(['T', 't', ' ']).next().unwrap_or(text).split('-').collect();
         matches!(parts[..], [year, month, day] if year.len() == 4 && year.parse::<u16>().is_ok()
@@ -159,20 +161,20 @@ fn warn_if_compose_rewrites(at: &Cursor, problems: &mut Problems<'_>) {
         ResolvedScalar::Bool(value) if value.to_string() != scalar.text => "boolean",
         ResolvedScalar::Int(value) if value.to_string() != scalar.text || value > u64::MAX.into() => "number",
         ResolvedScalar::Float(value) if value.to_string() != scalar.text || has_exponent(value) => "number",
-        ResolvedScalar::Text(text) if !scalar.is_text && is_date(text) => "date",
+        ResolvedScalar::Text(text) if !scalar.is_string && is_date(text) => "date",
         _ => return,
     };
     problems.warn(
-        at,
+        cursor,
         format!("kept as typed, but Docker Compose would reformat it as a {kind}; quote the value"),
     );
 }
 
 /// Parses a map, or a list of `NAME=value`. A bare name has no value.
-pub(super) fn pairs(at: &Cursor, problems: &mut Problems<'_>) -> Vec<(String, Option<String>, Cursor)> {
-    if at.is_list() {
+pub(super) fn pairs(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<(String, Option<String>, Cursor)> {
+    if cursor.is_list() {
         let mut pairs = Vec::new();
-        for item in at.items(problems) {
+        for item in cursor.items(problems) {
             let Some(text) = item.text(problems) else { continue };
             let (name, value) = match text.split_once('=') {
                 Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
@@ -182,7 +184,7 @@ pub(super) fn pairs(at: &Cursor, problems: &mut Problems<'_>) -> Vec<(String, Op
         }
         return pairs;
     }
-    let entries = at.entries(problems).into_iter();
+    let entries = cursor.entries(problems).into_iter();
     let pair = |(name, value): (String, Cursor)| {
         if value.is_null() {
             return Some((name, None, value));
@@ -195,11 +197,11 @@ pub(super) fn pairs(at: &Cursor, problems: &mut Problems<'_>) -> Vec<(String, Op
 }
 
 /// Charges bytes to the project's environment size budget, since every service can reference the same file.
-fn charge_budget(bytes: usize, at: &Cursor, context: &Context<'_>, problems: &mut Problems<'_>) -> bool {
+fn charge_budget(bytes: usize, cursor: &Cursor, context: &Context<'_>, problems: &mut Problems<'_>) -> bool {
     let spent = context.env_bytes.get().saturating_add(bytes);
     context.env_bytes.set(spent);
     if spent > MAX_EXPANDED {
-        problems.error(at, format!("the variables of all services exceed {} MiB", MAX_EXPANDED >> 20));
+        problems.error(cursor, format!("the variables of all services exceed {} MiB", MAX_EXPANDED >> 20));
     }
     spent <= MAX_EXPANDED
 }
@@ -242,7 +244,7 @@ fn contents(
             let usage = referenced.entry(file.path.clone()).or_default();
             // Point errors at the first reference that requires the file.
             if usage.location.is_empty() || file.required && !usage.required {
-                usage.location = problems.format_place(item.place);
+                usage.location = problems.format_position(item.position);
             }
             usage.required |= file.required;
             return None;

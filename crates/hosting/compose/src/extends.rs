@@ -59,7 +59,7 @@ impl File {
             Cursor::root(Arc::clone(root))
                 .get("services")
                 .iter()
-                .flat_map(|at| at.entries(problems))
+                .flat_map(|cursor| cursor.entries(problems))
                 .collect()
         });
         Self { path, services, source }
@@ -81,14 +81,18 @@ impl Resolver<'_, '_> {
         if let Some(done) = self.resolved.get(&key) {
             return Some(Arc::clone(done));
         }
-        let own = file.services.get(name)?;
-        let Some(extends) = own.get("extends") else { return Some(Arc::clone(&own.node)) };
-        let mut service = merge::without(&own.node, &["extends"]);
+        let definition = file.services.get(name)?;
+        let Some(extends) = definition.get("extends") else { return Some(Arc::clone(&definition.node)) };
+        let mut service = merge::without(&definition.node, &["extends"]);
         self.chain.push(key.clone());
         if let Some(base) = self.base(file, &extends, problems) {
-            let base = self.loader.tags.strip(&base, &file.source.get(name).unwrap_or(own).node);
-            service =
-                merge::merged(&base, &service, &mut vec!["services".to_owned(), name.to_owned()], problems);
+            let base = self.loader.tags.strip(&base, &file.source.get(name).unwrap_or(definition).node);
+            service = merge::merge_nodes(
+                &base,
+                &service,
+                &mut vec!["services".to_owned(), name.to_owned()],
+                problems,
+            );
         }
         self.chain.pop();
         self.loader.extended_nodes += service.weight();
@@ -103,8 +107,8 @@ impl Resolver<'_, '_> {
         } else {
             extends.text(problems)?
         };
-        let file = match extends.get("file").filter(|at| !at.is_null()) {
-            Some(at) => self.open(&at, problems)?,
+        let file = match extends.get("file").filter(|cursor| !cursor.is_null()) {
+            Some(cursor) => self.open(&cursor, problems)?,
             None => Rc::clone(file),
         };
         let error = if self.chain.contains(&(file.path.clone(), name.clone())) {
@@ -122,18 +126,18 @@ impl Resolver<'_, '_> {
         None
     }
 
-    fn open(&mut self, at: &Cursor, problems: &mut Problems<'_>) -> Option<Rc<File>> {
-        let path = origin::clean(&at.file_path(problems)?);
+    fn open(&mut self, cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Rc<File>> {
+        let path = origin::clean(&cursor.file_path(problems)?);
         if let Some(file) = self.files.get(&path) {
             return Some(Rc::clone(file));
         }
         let origin = Origin {
             name: path.clone().into(),
             directory: origin::parent(&path),
-            ..problems.origin(at.place)
+            ..problems.origin(cursor.position)
         };
-        let documents = self.loader.open(origin, at, problems)?;
-        let root = documents.iter().fold(merge::map(at.place, Vec::new()), |root, document| {
+        let documents = self.loader.open(origin, cursor, problems)?;
+        let root = documents.iter().fold(merge::map(cursor.position, Vec::new()), |root, document| {
             self.loader.tags.overlay(&root, document, problems)
         });
         let file = Rc::new(File::new(path.clone(), &root, documents.last()?, problems));

@@ -9,10 +9,10 @@ use super::walk::{Cursor, quoted};
 use super::{Config, ConfigSource, Secret, SecretSource, keys};
 
 /// Parses a top-level secret.
-pub(super) fn secret(name: &str, at: &Cursor, problems: &mut Problems<'_>) -> Option<Secret> {
-    check_name(name, at, problems);
-    let sources = sources(at, &["file", "environment", "external"], problems);
-    let source = match one_source(at, sources, problems)? {
+pub(super) fn secret(name: &str, cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Secret> {
+    check_name(name, cursor, problems);
+    let sources = sources(cursor, &["file", "environment", "external"], problems);
+    let source = match one_source(cursor, sources, problems)? {
         Source::File(path) => SecretSource::File(path),
         Source::Variable(variable, _) => SecretSource::Variable(variable),
         Source::Stored(stored) => SecretSource::Stored(stored.unwrap_or_else(|| name.to_owned())),
@@ -24,19 +24,19 @@ pub(super) fn secret(name: &str, at: &Cursor, problems: &mut Problems<'_>) -> Op
 /// Parses a top-level config.
 pub(super) fn config(
     name: &str,
-    at: &Cursor,
+    cursor: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<Config> {
-    check_name(name, at, problems);
-    let sources = sources(at, &["file", "environment", "content"], problems);
-    let source = match one_source(at, sources, problems)? {
+    check_name(name, cursor, problems);
+    let sources = sources(cursor, &["file", "environment", "content"], problems);
+    let source = match one_source(cursor, sources, problems)? {
         Source::File(path) => ConfigSource::File(path),
         Source::Content(content) => ConfigSource::Content(content),
-        Source::Variable(variable, at) => match context.variable(&variable, &at, problems) {
+        Source::Variable(variable, cursor) => match context.variable(&variable, &cursor, problems) {
             Some(value) => ConfigSource::Content(value),
             None => {
-                problems.error(&at, format!("the variable {} is not set", quoted(&variable)));
+                problems.error(&cursor, format!("the variable {} is not set", quoted(&variable)));
                 return None;
             }
         },
@@ -46,33 +46,40 @@ pub(super) fn config(
 }
 
 /// Whether a network or volume is external, and its name outside the project if it has one.
-pub(super) fn external_name(key: &str, at: &Cursor, problems: &mut Problems<'_>) -> (bool, Option<String>) {
-    let external =
-        at.get("external").filter(|at| !at.is_null() && (at.is_map() || at.boolean(problems) == Some(true)));
-    let named = at.get("name").or_else(|| external.as_ref()?.get("name")).filter(|at| !at.is_off());
-    let name = named.and_then(|at| at.text(problems).inspect(|name| check_name(name, &at, problems)));
+pub(super) fn external_name(
+    key: &str,
+    cursor: &Cursor,
+    problems: &mut Problems<'_>,
+) -> (bool, Option<String>) {
+    let external = cursor
+        .get("external")
+        .filter(|cursor| !cursor.is_null() && (cursor.is_map() || cursor.boolean(problems) == Some(true)));
+    let named =
+        cursor.get("name").or_else(|| external.as_ref()?.get("name")).filter(|cursor| !cursor.is_off());
+    let name =
+        named.and_then(|cursor| cursor.text(problems).inspect(|name| check_name(name, &cursor, problems)));
     (external.is_some(), name.or_else(|| external.map(|_| key.to_owned())))
 }
 
 /// Parses a top-level volume.
 pub(super) fn volume(
     name: &str,
-    at: &Cursor,
+    cursor: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> VolumeSpec {
-    check_name(name, at, problems);
+    check_name(name, cursor, problems);
     if bind::is_bind_volume(name) {
-        problems.error(at, "this name is reserved for relative bind mounts; rename the volume");
+        problems.error(cursor, "this name is reserved for relative bind mounts; rename the volume");
     }
-    let (external, engine_name) = external_name(name, at, problems);
+    let (external, engine_name) = external_name(name, cursor, problems);
     let origin = if external { VolumeOrigin::External } else { VolumeOrigin::Named };
     let mut spec = VolumeSpec {
         name: name.to_owned(),
         engine_name: engine_name.map(|name| (origin, name)),
         ..VolumeSpec::default()
     };
-    for (key, value) in at.entries(problems) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "name" | "external" => {}
@@ -93,9 +100,9 @@ pub(super) fn volume(
             ),
         }
     }
-    let device = at.get("driver_opts").and_then(|options| options.get("device"));
-    if let (Some(path), Some(at)) = (bound_path(&spec), device) {
-        let path = super::mounts::bind_source(path, &at, context, problems);
+    let device = cursor.get("driver_opts").and_then(|options| options.get("device"));
+    if let (Some(path), Some(cursor)) = (bound_path(&spec), device) {
+        let path = super::mounts::bind_source(path, &cursor, context, problems);
         spec.options.extend(path.map(|path| ("device".to_owned(), path)));
     }
     spec
@@ -115,10 +122,10 @@ enum Source {
     Content(String),
 }
 
-fn sources(at: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<Source> {
+fn sources(cursor: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<Source> {
     let mut sources = Vec::new();
     let mut stored_name = None;
-    for (key, value) in at.entries(problems) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "name" => stored_name = value.text(problems),
@@ -148,18 +155,18 @@ fn sources(at: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<So
     sources
 }
 
-fn one_source(at: &Cursor, mut sources: Vec<Source>, problems: &mut Problems<'_>) -> Option<Source> {
+fn one_source(cursor: &Cursor, mut sources: Vec<Source>, problems: &mut Problems<'_>) -> Option<Source> {
     match sources.len() {
         1 => sources.pop(),
         0 => {
-            let is_refused = ["external", "content", "driver"].iter().any(|key| at.get(key).is_some());
+            let is_refused = ["external", "content", "driver"].iter().any(|key| cursor.get(key).is_some());
             if !is_refused {
-                problems.error(at, "missing source; set file or environment");
+                problems.error(cursor, "missing source; set file or environment");
             }
             None
         }
         _ => {
-            problems.error(at, "has more than one source; keep one");
+            problems.error(cursor, "has more than one source; keep one");
             None
         }
     }

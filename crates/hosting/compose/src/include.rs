@@ -28,7 +28,7 @@ pub(super) fn load(
         let project = project(loader, &item, problems)?;
         let resources = merge::without(&project, &["name", "version", "include", "x-muster"]);
         // Of two includes that define the same thing, the earlier one wins.
-        all = merge::merged(&resources, &all, &mut Vec::new(), problems);
+        all = merge::merge_nodes(&resources, &all, &mut Vec::new(), problems);
     }
     Some(all)
 }
@@ -48,22 +48,22 @@ fn project(loader: &mut Loader<'_>, item: &Cursor, problems: &mut Problems<'_>) 
         Some(directory) => directory.file_path(problems)?,
         None => origin::parent(&first.file_path(problems)?),
     };
-    let mut origin = Origin { directory, ..problems.origin(item.place) };
+    let mut origin = Origin { directory, ..problems.origin(item.position) };
     add_variables(loader, item, &mut origin, problems)?;
-    let mut root = merge::map(item.place, Vec::new());
-    for at in &paths {
-        let path = origin::clean(&at.file_path(problems)?);
+    let mut root = merge::map(item.position, Vec::new());
+    for cursor in &paths {
+        let path = origin::clean(&cursor.file_path(problems)?);
         if loader.including.contains(&path) {
             let chain = loader.including.join(" -> ");
-            problems.error(at, format!("include cycle: {chain} -> {path}; remove one of the includes"));
+            problems.error(cursor, format!("include cycle: {chain} -> {path}; remove one of the includes"));
             return None;
         }
         if loader.including.len() >= MAX_DEPTH {
-            problems.error(at, format!("includes are nested more than {MAX_DEPTH} deep; flatten them"));
+            problems.error(cursor, format!("includes are nested more than {MAX_DEPTH} deep; flatten them"));
             return None;
         }
         loader.including.push(path.clone());
-        for document in loader.open(Origin { name: path.into(), ..origin.clone() }, at, problems)? {
+        for document in loader.open(Origin { name: path.into(), ..origin.clone() }, cursor, problems)? {
             root = loader.apply(&root, &document, problems)?;
         }
         loader.including.pop();
@@ -79,7 +79,7 @@ fn add_variables(
     problems: &mut Problems<'_>,
 ) -> Option<()> {
     let named = item.get("env_file").map(|files| files.one_or_many(problems)).unwrap_or_default();
-    let mut paths: Vec<String> = named.iter().filter_map(|at| at.file_path(problems)).collect();
+    let mut paths: Vec<String> = named.iter().filter_map(|cursor| cursor.file_path(problems)).collect();
     if named.is_empty() {
         paths.push(origin.resolve(".env"));
     }

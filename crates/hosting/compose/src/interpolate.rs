@@ -9,7 +9,7 @@ use super::Lookup;
 /// Maximum nesting depth of modifiers.
 const MAX_DEPTH: usize = 32;
 /// Maximum length of a variable name.
-const MAX_NAME: usize = 256;
+const MAX_NAME_LEN: usize = 256;
 
 /// Interpolation state.
 pub(super) struct Interpolator<'a> {
@@ -22,7 +22,7 @@ pub(super) struct Interpolator<'a> {
 
 /// A token of the input: literal text or a variable reference.
 #[derive(Debug, PartialEq, Eq)]
-enum Part<'t> {
+enum Token<'t> {
     Text(&'t str),
     Dollar,
     Variable { name: &'t str, modifier: Modifier<'t> },
@@ -64,11 +64,11 @@ impl Interpolator<'_> {
         }
         let mut out = String::new();
         let mut rest = text;
-        while let Some((part, after)) = next(rest)? {
+        while let Some((part, after)) = next_token(rest)? {
             match part {
-                Part::Text(text) => self.write(&mut out, text)?,
-                Part::Dollar => self.write(&mut out, "$")?,
-                Part::Variable { name, modifier } => {
+                Token::Text(text) => self.write(&mut out, text)?,
+                Token::Dollar => self.write(&mut out, "$")?,
+                Token::Variable { name, modifier } => {
                     let value = self.value(name, modifier, depth)?;
                     self.write(&mut out, &value)?;
                 }
@@ -123,34 +123,34 @@ fn too_long() -> String {
 }
 
 /// Returns the next token and the remaining input, or `None` at the end.
-fn next(text: &str) -> Result<Option<(Part<'_>, &str)>, String> {
+fn next_token(text: &str) -> Result<Option<(Token<'_>, &str)>, String> {
     let Some(dollar) = text.find('$') else {
-        return Ok((!text.is_empty()).then_some((Part::Text(text), "")));
+        return Ok((!text.is_empty()).then_some((Token::Text(text), "")));
     };
     if dollar > 0 {
         let (before, after) = text.split_at(dollar);
-        return Ok(Some((Part::Text(before), after)));
+        return Ok(Some((Token::Text(before), after)));
     }
     let after = &text[1..];
     if let Some(after) = after.strip_prefix('$') {
-        return Ok(Some((Part::Dollar, after)));
+        return Ok(Some((Token::Dollar, after)));
     }
     if after.starts_with('{') {
         return braced(text).map(Some);
     }
-    match name(after) {
-        ("", _) => Ok(Some((Part::Dollar, after))),
+    match split_name(after) {
+        ("", _) => Ok(Some((Token::Dollar, after))),
         (name, after) => {
-            Ok(Some((Part::Variable { name: check_name_length(name)?, modifier: Modifier::Value }, after)))
+            Ok(Some((Token::Variable { name: check_name_length(name)?, modifier: Modifier::Value }, after)))
         }
     }
 }
 
 /// Parses a reference that begins with `${`.
-fn braced(text: &str) -> Result<(Part<'_>, &str), String> {
+fn braced(text: &str) -> Result<(Token<'_>, &str), String> {
     let end = closing_brace(text).ok_or_else(|| format!("{} has no closing brace", excerpt(text)))?;
     let (inner, after) = (&text[2..end], &text[end + 1..]);
-    let (name, operation) = name(inner);
+    let (name, operation) = split_name(inner);
     if name.is_empty() {
         return Err(format!("{} has no variable name; write $$ for a literal dollar sign", excerpt(text)));
     }
@@ -171,7 +171,7 @@ fn braced(text: &str) -> Result<(Part<'_>, &str), String> {
             ));
         }
     };
-    Ok((Part::Variable { name: check_name_length(name)?, modifier }, after))
+    Ok((Token::Variable { name: check_name_length(name)?, modifier }, after))
 }
 
 /// Finds the brace that closes the leading `${`. As in Compose, braces nest, the character after an opening one is
@@ -195,7 +195,7 @@ fn closing_brace(text: &str) -> Option<usize> {
     last
 }
 
-fn name(text: &str) -> (&str, &str) {
+fn split_name(text: &str) -> (&str, &str) {
     let is_name = |index: usize, byte: u8| {
         byte.is_ascii_alphabetic() || byte == b'_' || (index > 0 && byte.is_ascii_digit())
     };
@@ -204,8 +204,8 @@ fn name(text: &str) -> (&str, &str) {
 }
 
 fn check_name_length(name: &str) -> Result<&str, String> {
-    if name.len() > MAX_NAME {
-        return Err(format!("a variable name exceeds {MAX_NAME} characters"));
+    if name.len() > MAX_NAME_LEN {
+        return Err(format!("a variable name exceeds {MAX_NAME_LEN} characters"));
     }
     Ok(name)
 }

@@ -16,56 +16,57 @@ const MAX_JOBS: usize = 100;
 
 /// Reads the jobs of a service.
 pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, JobSpec> {
-    let Some(at) = service.get("x-muster").and_then(|it| it.get("jobs")) else { return BTreeMap::new() };
-    let entries = at.entries(problems);
+    let Some(cursor) = service.get("x-muster").and_then(|it| it.get("jobs")) else { return BTreeMap::new() };
+    let entries = cursor.entries(problems);
     if entries.len() > MAX_JOBS {
-        problems.error(&at, format!("a service has at most {MAX_JOBS} jobs"));
+        problems.error(&cursor, format!("a service has at most {MAX_JOBS} jobs"));
         return BTreeMap::new();
     }
-    let jobs = entries.into_iter().map(|(name, at)| {
-        check_name(&name, &at, problems);
-        (name, job(&at, problems))
+    let jobs = entries.into_iter().map(|(name, cursor)| {
+        check_name(&name, &cursor, problems);
+        (name, job(&cursor, problems))
     });
     jobs.collect()
 }
 
-fn job(at: &Cursor, problems: &mut Problems<'_>) -> JobSpec {
-    at.check_keys(
+fn job(cursor: &Cursor, problems: &mut Problems<'_>) -> JobSpec {
+    cursor.check_keys(
         &["command", "pre_deploy", "schedule", "timezone", "overlap", "catch_up", "timeout"],
         problems,
     );
-    let get = |key| at.get(key).filter(|it| !it.is_null() && it.node.text() != Some(""));
+    let get = |key| cursor.get(key).filter(|it| !it.is_null() && it.node.text() != Some(""));
     let job = JobSpec {
         command: get("command").and_then(|it| process::command(&it, problems)),
         timeout_ms: get("timeout").and_then(|it| it.duration_ms(problems)).unwrap_or(DEFAULT_TIMEOUT_MS),
         pre_deploy: get("pre_deploy").and_then(|it| it.boolean(problems)).unwrap_or(false),
         schedule: get("schedule").and_then(|it| it.text(problems)),
         timezone: get("timezone").and_then(|it| it.text(problems)),
-        overlap: choice(get("overlap"), &Overlap::ALL.map(|it| (it.as_str(), it)), problems)
+        overlap: parse_choice(get("overlap"), &Overlap::ALL.map(|it| (it.as_str(), it)), problems)
             .unwrap_or_default(),
-        catch_up: choice(get("catch_up"), &[("latest", true), ("none", false)], problems).unwrap_or(true),
+        catch_up: parse_choice(get("catch_up"), &[("latest", true), ("none", false)], problems)
+            .unwrap_or(true),
     };
-    if let Some(at) = get("timeout").filter(|_| !(1..=MAX_TIMEOUT_MS).contains(&job.timeout_ms)) {
-        problems.error(&at, "must be longer than 0s and at most 168h");
+    if let Some(cursor) = get("timeout").filter(|_| !(1..=MAX_TIMEOUT_MS).contains(&job.timeout_ms)) {
+        problems.error(&cursor, "must be longer than 0s and at most 168h");
     }
     if let Some(Err(error)) = job.schedule.as_ref().map(|it| Schedule::parse(it, job.timezone.as_deref())) {
         let key = if matches!(error, InvalidSchedule::Zone(_)) { "timezone" } else { "schedule" };
-        problems.error(get(key).as_ref().unwrap_or(at), error.to_string());
+        problems.error(get(key).as_ref().unwrap_or(cursor), error.to_string());
     }
     job
 }
 
-pub(super) fn choice<T: Copy>(
-    at: Option<Cursor>,
+pub(super) fn parse_choice<T: Copy>(
+    cursor: Option<Cursor>,
     choices: &[(&str, T)],
     problems: &mut Problems<'_>,
 ) -> Option<T> {
-    let at = at?;
-    let text = at.text(problems)?;
+    let cursor = cursor?;
+    let text = cursor.text(problems)?;
     let found = choices.iter().find(|(name, _)| *name == text).map(|(_, value)| *value);
     if found.is_none() {
         let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
-        problems.error(&at, format!("invalid value {}; use one of {}", quoted(&text), names.join(", ")));
+        problems.error(&cursor, format!("invalid value {}; use one of {}", quoted(&text), names.join(", ")));
     }
     found
 }

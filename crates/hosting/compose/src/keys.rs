@@ -106,7 +106,7 @@ pub(super) const MOUNT: Table = &[("consistency", Ignore)];
 pub(super) const RESOURCES: Table = &[("generic_resources", Warn("ignored: it only applies to Swarm"))];
 
 /// Supported service keys, for typo suggestions.
-pub(super) const KNOWN: [&str; 47] = [
+pub(super) const KNOWN_SERVICE_KEYS: [&str; 47] = [
     "build",
     "cap_add",
     "cap_drop",

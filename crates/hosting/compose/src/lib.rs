@@ -52,7 +52,7 @@ pub const MAX_TEXT: usize = 1 << 20;
 /// Maximum number of files per project.
 pub const MAX_FILES: usize = 16;
 /// Maximum number of files per project, including those loaded by `include` and `extends`.
-const MAX_LOADED: u16 = 512;
+const MAX_LOADED_FILES: u16 = 512;
 /// Maximum number of services per project.
 pub const MAX_SERVICES: usize = 200;
 /// Maximum number of published ports per service.
@@ -202,7 +202,7 @@ pub struct Reference {
 /// The purpose of a referenced file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReferenceKind {
-    /// Environment variables, for [`Input::env_files`].
+    /// A text file for [`Input::env_files`], such as an env or label file.
     EnvFile,
     /// The content of a secret.
     Secret,
@@ -231,8 +231,8 @@ pub fn references(input: &Input<'_>) -> Result<Vec<Reference>, Vec<Problem>> {
     let mut list: BTreeSet<Reference> = recorder.into_references().into_iter().collect();
     let root = read::tree(input, &mut problems);
     let file = |path: &str, kind, keys: [&str; 2]| {
-        let at = keys.iter().try_fold(root.clone()?, |at, key| at.get(key))?;
-        let location = problems.format_place(at.get("file")?.place);
+        let cursor = keys.iter().try_fold(root.clone()?, |cursor, key| cursor.get(key))?;
+        let location = problems.format_position(cursor.get("file")?.position);
         Some(Reference { path: path.to_owned(), kind, required: true, location })
     };
     list.extend(project.secrets.iter().filter_map(|secret| match &secret.source {

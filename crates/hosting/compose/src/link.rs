@@ -17,40 +17,41 @@ type Services = BTreeMap<String, Option<ParsedService>>;
 pub(super) fn services(
     project: &str,
     services: &mut Services,
-    known: &mut Declarations,
+    declarations: &mut Declarations,
     problems: &mut Problems<'_>,
 ) {
     namespaces(project, services, problems);
     let mut pending = BTreeMap::new();
     let (mut joined, mut awaited, mut aliases) = (Vec::new(), Vec::new(), Vec::new());
-    for read in services.values_mut().flatten() {
-        joined.extend(read.spec.container.engine.joined_services().map(str::to_owned));
-        awaited.extend(read.spec.depends_on.iter().cloned());
-        aliases.extend(read.at.get("links").iter().flat_map(|links| links.texts(problems)));
-        pending.insert(read.name.clone(), volume_sources(read, problems));
+    for service in services.values_mut().flatten() {
+        joined.extend(service.spec.container.engine.joined_services().map(str::to_owned));
+        awaited.extend(service.spec.depends_on.iter().cloned());
+        aliases.extend(service.cursor.get("links").iter().flat_map(|links| links.texts(problems)));
+        pending.insert(service.name.clone(), volume_sources(service, problems));
     }
-    for read in services.values_mut().flatten() {
-        if joined.contains(&read.name) {
-            read.spec.update.order = Order::StopFirst;
-            read.explicit_order = true;
+    for service in services.values_mut().flatten() {
+        if joined.contains(&service.name) {
+            service.spec.update.order = Order::StopFirst;
+            service.explicit_order = true;
         }
         let is_awaited =
-            |condition| awaited.iter().any(|it| it.service == read.name && it.condition == condition);
-        read.spec.one_shot |= is_awaited(Condition::Completed);
-        read.spec.container.restart = match read.spec.container.restart {
-            Restart::Always | Restart::UnlessCompleted if read.spec.one_shot => Restart::Never,
+            |condition| awaited.iter().any(|it| it.service == service.name && it.condition == condition);
+        service.spec.one_shot |= is_awaited(Condition::Completed);
+        service.spec.container.restart = match service.spec.container.restart {
+            Restart::Always | Restart::UnlessCompleted if service.spec.one_shot => Restart::Never,
             Restart::UnlessCompleted if is_awaited(Condition::Healthy) => Restart::Always,
             other => other,
         };
-        let own = aliases.iter().filter_map(|link| link.strip_prefix(&read.name)?.strip_prefix(':'));
-        networks::add_aliases(&read.name, own, &mut read.spec.container);
+        let link_aliases =
+            aliases.iter().filter_map(|link| link.strip_prefix(&service.name)?.strip_prefix(':'));
+        networks::add_aliases(&service.name, link_aliases, &mut service.spec.container);
     }
     // Sources first, so that mounts pass along a chain.
     while let Some(name) = pending.iter().find_map(|(name, sources)| {
         sources.iter().all(|(source, _)| !pending.contains_key(source)).then(|| name.clone())
     }) {
         for (source, read_only) in pending.remove(&name).unwrap_or_default() {
-            copy_mounts(services, &source, &name, read_only, known, problems);
+            copy_mounts(services, &source, &name, read_only, declarations, problems);
         }
     }
 }
@@ -58,30 +59,30 @@ pub(super) fn services(
 /// Turns `container:NAME` into `service:NAME` where the container is the project's own, and starts that service first.
 fn namespaces(project: &str, services: &mut Services, problems: &mut Problems<'_>) {
     let mut by_container = BTreeMap::new();
-    for read in services.values().flatten() {
-        let Some(at) = read.at.get("container_name").filter(|at| !at.is_off()) else {
+    for service in services.values().flatten() {
+        let Some(cursor) = service.cursor.get("container_name").filter(|cursor| !cursor.is_off()) else {
             by_container
-                .entry(format!("container:{project}-{}-1", read.name))
-                .or_insert_with(|| read.name.clone());
+                .entry(format!("container:{project}-{}-1", service.name))
+                .or_insert_with(|| service.name.clone());
             continue;
         };
-        let mode = format!("container:{}", at.node.text().unwrap_or_default());
-        if let Some(other) = by_container.insert(mode, read.name.clone()) {
-            problems.warn(&at, format!("service {other} has the same container name; make it unique"));
+        let mode = format!("container:{}", cursor.node.text().unwrap_or_default());
+        if let Some(other) = by_container.insert(mode, service.name.clone()) {
+            problems.warn(&cursor, format!("service {other} has the same container name; make it unique"));
         }
     }
-    for read in services.values_mut().flatten() {
+    for service in services.values_mut().flatten() {
         for (key, field) in [("network_mode", "NetworkMode"), ("pid", "PidMode"), ("ipc", "IpcMode")] {
-            let Some(at) = read.at.get(key) else { continue };
-            let mode = at.node.text().unwrap_or_default();
+            let Some(cursor) = service.cursor.get(key) else { continue };
+            let mode = cursor.node.text().unwrap_or_default();
             if let Some(name) = by_container.get(mode).map(String::as_str).or(mode.strip_prefix("service:")) {
-                engine::add(&mut read.spec.container.engine, field, json!(format!("service:{name}")));
-                read.uses.push(deploy::add_dependency(
+                engine::add(&mut service.spec.container.engine, field, json!(format!("service:{name}")));
+                service.uses.push(deploy::add_dependency(
                     name,
                     Condition::Started,
                     true,
-                    &at,
-                    &mut read.spec.depends_on,
+                    &cursor,
+                    &mut service.spec.depends_on,
                 ));
             }
         }
@@ -89,13 +90,13 @@ fn namespaces(project: &str, services: &mut Services, problems: &mut Problems<'_
 }
 
 /// The services that `volumes_from` names, and whether each is mounted read-only.
-fn volume_sources(read: &mut ParsedService, problems: &mut Problems<'_>) -> Vec<(String, bool)> {
+fn volume_sources(service: &mut ParsedService, problems: &mut Problems<'_>) -> Vec<(String, bool)> {
     let mut sources = Vec::new();
-    let list = read.at.get("volumes_from").filter(|at| !deploy::has_too_many(at, problems));
-    for item in list.map(|at| at.items(problems)).unwrap_or_default() {
+    let list = service.cursor.get("volumes_from").filter(|cursor| !deploy::has_too_many(cursor, problems));
+    for item in list.map(|cursor| cursor.items(problems)).unwrap_or_default() {
         let Some(text) = item.text(problems) else { continue };
         if let Some(container) = text.strip_prefix("container:") {
-            engine::add(&mut read.spec.container.engine, "VolumesFrom", json!([container]));
+            engine::add(&mut service.spec.container.engine, "VolumesFrom", json!([container]));
             continue;
         }
         let (name, mode) = text.split_once(':').unwrap_or((&text, "rw"));
@@ -103,12 +104,12 @@ fn volume_sources(read: &mut ParsedService, problems: &mut Problems<'_>) -> Vec<
             &item,
             "volumes that only the image declares are not shared; list them under that service's volumes",
         );
-        read.uses.push(deploy::add_dependency(
+        service.uses.push(deploy::add_dependency(
             name,
             Condition::Started,
             true,
             &item,
-            &mut read.spec.depends_on,
+            &mut service.spec.depends_on,
         ));
         sources.push((name.to_owned(), mode.split(',').any(|option| option == "ro")));
     }
@@ -120,7 +121,7 @@ fn copy_mounts(
     from: &str,
     to: &str,
     read_only: bool,
-    known: &mut Declarations,
+    declarations: &mut Declarations,
     problems: &mut Problems<'_>,
 ) {
     let Some(Some(source)) = services.get_mut(from) else { return };
@@ -133,8 +134,8 @@ fn copy_mounts(
             _ => format!("_{:x}_", u32::from(c)),
         };
         let name = format!("shared.{from}{}", target.chars().map(escape).collect::<String>());
-        known.volumes.insert(name.clone(), VolumeSpec { name: name.clone(), ..VolumeSpec::default() });
-        source.uses.push(Use { kind: UseKind::Volume, name: name.clone(), at: source.at.clone() });
+        declarations.volumes.insert(name.clone(), VolumeSpec { name: name.clone(), ..VolumeSpec::default() });
+        source.uses.push(Use { kind: UseKind::Volume, name: name.clone(), cursor: source.cursor.clone() });
         source.spec.container.mounts.push(Mount::new(
             target.clone(),
             MountSource::Volume { volume: name, no_copy: false },
@@ -142,15 +143,16 @@ fn copy_mounts(
         ));
     }
     let shared = source.spec.container.mounts.clone();
-    let Some(Some(read)) = services.get_mut(to) else { return };
-    let own = &mut read.spec.container.mounts;
+    let Some(Some(service)) = services.get_mut(to) else { return };
+    let target_mounts = &mut service.spec.container.mounts;
     for mount in shared.into_iter().filter(|mount| !matches!(mount.source, MountSource::Tmpfs { .. })) {
-        if own.iter().any(|other| other.target == mount.target) {
+        if target_mounts.iter().any(|other| other.target == mount.target) {
             continue;
         }
-        if own.len() >= mounts::MAX_MOUNTS {
-            return problems.error(&read.at, format!("a service has at most {} mounts", mounts::MAX_MOUNTS));
+        if target_mounts.len() >= mounts::MAX_MOUNTS {
+            return problems
+                .error(&service.cursor, format!("a service has at most {} mounts", mounts::MAX_MOUNTS));
         }
-        own.push(Mount { read_only: mount.read_only || read_only, ..mount });
+        target_mounts.push(Mount { read_only: mount.read_only || read_only, ..mount });
     }
 }

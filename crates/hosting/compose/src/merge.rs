@@ -58,12 +58,12 @@ enum Key {
 
 impl Tags {
     pub(super) fn add(&mut self, tags: Vec<(Position, String)>, problems: &mut Problems<'_>) {
-        for (place, tag) in tags {
+        for (position, tag) in tags {
             match tag.as_str() {
-                "!reset" => drop(self.0.insert(place, Tag::Reset)),
-                "!override" => drop(self.0.insert(place, Tag::Override)),
+                "!reset" => drop(self.0.insert(position, Tag::Reset)),
+                "!override" => drop(self.0.insert(position, Tag::Override)),
                 // The tag is not shown: it is often an unquoted password.
-                _ => problems.warn_at(place, "", "unknown YAML tag is ignored; use !reset or !override, or quote a value that starts with !"),
+                _ => problems.warn_at(position, "", "unknown YAML tag is ignored; use !reset or !override, or quote a value that starts with !"),
             }
         }
     }
@@ -106,13 +106,13 @@ impl Tags {
     ) -> Arc<Node> {
         let base = self.strip(base, document);
         without_resets(document, self)
-            .map(|over| merged(&base, &over, &mut Vec::new(), problems))
+            .map(|over| merge_nodes(&base, &over, &mut Vec::new(), problems))
             .unwrap_or(base)
     }
 }
 
-pub(super) fn map(place: Position, entries: Vec<Entry>) -> Arc<Node> {
-    Arc::new(Node::new(place, Value::Map(entries)))
+pub(super) fn map(position: Position, entries: Vec<Entry>) -> Arc<Node> {
+    Arc::new(Node::new(position, Value::Map(entries)))
 }
 
 /// A map without some of its keys.
@@ -124,7 +124,7 @@ pub(super) fn without(node: &Node, keys: &[&str]) -> Arc<Node> {
 }
 
 /// Merges `over` onto `base`.
-pub(super) fn merged(
+pub(super) fn merge_nodes(
     base: &Arc<Node>,
     over: &Arc<Node>,
     path: &mut Vec<String>,
@@ -173,8 +173,8 @@ fn merge_entries(
         };
         path.push(entry.key.chars().take(64).collect());
         let base = known.get(entry.key.as_str()).map(|entry| &entry.value);
-        let value =
-            base.map_or_else(|| Arc::clone(&later.value), |base| merged(base, &later.value, path, problems));
+        let value = base
+            .map_or_else(|| Arc::clone(&later.value), |base| merge_nodes(base, &later.value, path, problems));
         entries.push(Entry { key: entry.key.clone(), position: later.position, value });
         path.pop();
     }
@@ -289,13 +289,13 @@ fn normalize(node: &Arc<Node>, rule: Rule) -> Arc<Node> {
 
 /// Converts a list to map entries. The last entry for a key wins.
 fn unique(items: &[Arc<Node>], entry: impl Fn(&Arc<Node>) -> Option<Entry>) -> Vec<Entry> {
-    let mut places: HashMap<String, usize> = HashMap::new();
+    let mut index_by_key: HashMap<String, usize> = HashMap::new();
     let mut entries: Vec<Entry> = Vec::new();
     for entry in items.iter().filter_map(entry) {
-        match places.get(&entry.key) {
+        match index_by_key.get(&entry.key) {
             Some(index) => entries[*index] = entry,
             None => {
-                places.insert(entry.key.clone(), entries.len());
+                index_by_key.insert(entry.key.clone(), entries.len());
                 entries.push(entry);
             }
         }
@@ -304,7 +304,7 @@ fn unique(items: &[Arc<Node>], entry: impl Fn(&Arc<Node>) -> Option<Entry>) -> V
 }
 
 fn merge_keyed(base: &Arc<Node>, old: &[Arc<Node>], new: &[Arc<Node>], key: Key) -> Arc<Node> {
-    let mut places: HashMap<String, usize> = HashMap::new();
+    let mut index_by_key: HashMap<String, usize> = HashMap::new();
     let mut items: Vec<Arc<Node>> = Vec::new();
     for item in old.iter().chain(new) {
         let key = match key {
@@ -312,10 +312,10 @@ fn merge_keyed(base: &Arc<Node>, old: &[Arc<Node>], new: &[Arc<Node>], key: Key)
             Key::Target => mounts::merge_key(item),
             Key::File => file_key(item),
         };
-        match key.as_ref().and_then(|key| places.get(key)) {
+        match key.as_ref().and_then(|key| index_by_key.get(key)) {
             Some(index) => items[*index] = Arc::clone(item),
             None => {
-                places.extend(key.map(|key| (key, items.len())));
+                index_by_key.extend(key.map(|key| (key, items.len())));
                 items.push(Arc::clone(item));
             }
         }
@@ -348,10 +348,10 @@ fn is_null(node: &Node) -> bool {
     matches!(node.value, Value::Scalar(_)) && node.is_null_or_empty()
 }
 
-fn text_node(place: Position, text: &str) -> Arc<Node> {
-    Arc::new(Node::new(place, Value::Scalar(Scalar { text: text.to_owned(), is_text: true })))
+fn text_node(position: Position, text: &str) -> Arc<Node> {
+    Arc::new(Node::new(position, Value::Scalar(Scalar { text: text.to_owned(), is_string: true })))
 }
 
-fn null_node(place: Position) -> Arc<Node> {
-    Arc::new(Node::new(place, Value::Scalar(Scalar { text: String::new(), is_text: false })))
+fn null_node(position: Position) -> Arc<Node> {
+    Arc::new(Node::new(position, Value::Scalar(Scalar { text: String::new(), is_string: false })))
 }

@@ -19,7 +19,8 @@ pub(super) const MAX_MOUNTS: usize = 200;
 const SECRETS_DIR: &str = "/run/secrets";
 
 const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
-const SELINUX: &str = "SELinux relabeling is not applied; label the path on the host if it enforces SELinux";
+const SELINUX_WARNING: &str =
+    "SELinux relabeling is not applied; label the path on the host if it enforces SELinux";
 
 /// Collects a service's mounts by target.
 #[derive(Debug, Default)]
@@ -37,26 +38,26 @@ enum Mounted {
 }
 
 impl Mounts {
-    fn add(&mut self, at: &Cursor, mount: Mount, problems: &mut Problems<'_>) {
-        self.insert(at, &mount.target.clone(), Mounted::Mount(mount), problems);
+    fn add(&mut self, cursor: &Cursor, mount: Mount, problems: &mut Problems<'_>) {
+        self.insert(cursor, &mount.target.clone(), Mounted::Mount(mount), problems);
     }
 
     /// As in Compose, the last mount for a target wins.
-    fn insert(&mut self, at: &Cursor, target: &str, mounted: Mounted, problems: &mut Problems<'_>) {
+    fn insert(&mut self, cursor: &Cursor, target: &str, mounted: Mounted, problems: &mut Problems<'_>) {
         match values::absolute_path(target) {
-            Ok(target) if target == "/" => problems.error(at, "cannot be mounted at the container root"),
+            Ok(target) if target == "/" => problems.error(cursor, "cannot be mounted at the container root"),
             Ok(target) => {
-                if let Some((_, earlier)) = self.targets.insert(target, (mounted, at.clone())) {
+                if let Some((_, earlier)) = self.targets.insert(target, (mounted, cursor.clone())) {
                     problems.warn_serious(&earlier, "ignored: a later mount has the same target");
                 }
             }
-            Err(reason) => problems.error(at, format!("the target {reason}")),
+            Err(reason) => problems.error(cursor, format!("the target {reason}")),
         }
     }
 
     pub(super) fn finish(self, draft: &mut Draft, problems: &mut Problems<'_>) {
-        if let Some((_, at)) = self.targets.values().nth(MAX_MOUNTS) {
-            return problems.error(at, format!("a service has at most {MAX_MOUNTS} mounts"));
+        if let Some((_, cursor)) = self.targets.values().nth(MAX_MOUNTS) {
+            return problems.error(cursor, format!("a service has at most {MAX_MOUNTS} mounts"));
         }
         let container = &mut draft.container;
         for (target, (mounted, _)) in self.targets {
@@ -75,12 +76,13 @@ impl Mounts {
 }
 
 /// `use_api_socket:`
-pub(super) fn api_socket(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
-    if at.boolean(problems) == Some(true) {
-        problems.warn_serious(at, "mounts the Docker socket, but does not copy your registry credentials");
+pub(super) fn api_socket(cursor: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+    if cursor.boolean(problems) == Some(true) {
+        problems
+            .warn_serious(cursor, "mounts the Docker socket, but does not copy your registry credentials");
         let path = "/var/run/docker.sock".to_owned();
         mounts.add(
-            at,
+            cursor,
             Mount::new(path.clone(), MountSource::HostPath { path, create: false }, false),
             problems,
         );
@@ -88,12 +90,17 @@ pub(super) fn api_socket(at: &Cursor, mounts: &mut Mounts, problems: &mut Proble
 }
 
 /// `volumes:`
-pub(super) fn volumes(at: &Cursor, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
-    for item in at.items(problems) {
+pub(super) fn volumes(
+    cursor: &Cursor,
+    context: &Context<'_>,
+    mounts: &mut Mounts,
+    problems: &mut Problems<'_>,
+) {
+    for item in cursor.items(problems) {
         if item.is_map() {
-            long(&item, context, mounts, problems);
+            parse_long_syntax(&item, context, mounts, problems);
         } else if let Some(text) = item.text(problems) {
-            short(&item, &text, context, mounts, problems);
+            parse_short_syntax(&item, &text, context, mounts, problems);
         }
     }
 }
@@ -112,7 +119,13 @@ pub(super) fn merge_key(item: &Node) -> Option<String> {
 }
 
 /// `source:target[:options]`
-fn short(item: &Cursor, text: &str, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+fn parse_short_syntax(
+    item: &Cursor,
+    text: &str,
+    context: &Context<'_>,
+    mounts: &mut Mounts,
+    problems: &mut Problems<'_>,
+) {
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, options) = match parts.as_slice() {
         [target] => ("", *target, ""),
@@ -136,7 +149,7 @@ fn short(item: &Cursor, text: &str, context: &Context<'_>, mounts: &mut Mounts, 
             "rw" => raw.read_only = false,
             "cached" | "delegated" | "consistent" => {}
             "nocopy" => raw.no_copy = true,
-            "z" | "Z" => problems.warn(item, SELINUX),
+            "z" | "Z" => problems.warn(item, SELINUX_WARNING),
             _ if PROPAGATIONS.contains(&option) => raw.propagation = Some(option.to_owned()),
             _ => problems
                 .warn(item, format!("unknown option {} is ignored, as in Docker Compose", quoted(option))),
@@ -149,8 +162,8 @@ fn short(item: &Cursor, text: &str, context: &Context<'_>, mounts: &mut Mounts, 
     }
 }
 
-fn long(item: &Cursor, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
-    const KNOWN: [&str; 7] = ["type", "source", "target", "read_only", "bind", "volume", "tmpfs"];
+fn parse_long_syntax(item: &Cursor, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+    const KNOWN_KEYS: [&str; 7] = ["type", "source", "target", "read_only", "bind", "volume", "tmpfs"];
     let mut raw = RawMount::default();
     let mut kind = None;
     for (key, value) in item.entries(problems) {
@@ -163,7 +176,7 @@ fn long(item: &Cursor, context: &Context<'_>, mounts: &mut Mounts, problems: &mu
             "bind" => bind_options(&value, &mut raw, problems),
             "volume" => volume_options(&value, &mut raw, problems),
             "tmpfs" => (raw.size_bytes, raw.mode) = tmpfs_options(&value, problems),
-            _ => unsupported(&value, &key, keys::MOUNT, &KNOWN, problems),
+            _ => unsupported(&value, &key, keys::MOUNT, &KNOWN_KEYS, problems),
         }
     }
     match kind.as_deref() {
@@ -200,13 +213,13 @@ struct RawMount {
     mode: Option<u32>,
 }
 
-fn bind_options(at: &Cursor, raw: &mut RawMount, problems: &mut Problems<'_>) {
+fn bind_options(cursor: &Cursor, raw: &mut RawMount, problems: &mut Problems<'_>) {
     raw.create = true;
-    for (key, value) in at.entries(problems) {
+    for (key, value) in cursor.entries(problems) {
         let text = value.node.text().unwrap_or_default();
         match key.as_str() {
             "create_host_path" => raw.create = value.boolean(problems).unwrap_or(false),
-            "selinux" => problems.warn(&value, SELINUX),
+            "selinux" => problems.warn(&value, SELINUX_WARNING),
             "propagation" if PROPAGATIONS.contains(&text) => raw.propagation = Some(text.to_owned()),
             "propagation" => problems.error(&value, format!("must be one of: {}", PROPAGATIONS.join(", "))),
             "recursive" if text == "enabled" => {}
@@ -216,8 +229,8 @@ fn bind_options(at: &Cursor, raw: &mut RawMount, problems: &mut Problems<'_>) {
     }
 }
 
-fn volume_options(at: &Cursor, raw: &mut RawMount, problems: &mut Problems<'_>) {
-    for (key, value) in at.entries(problems) {
+fn volume_options(cursor: &Cursor, raw: &mut RawMount, problems: &mut Problems<'_>) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             "nocopy" => raw.no_copy = value.boolean(problems).unwrap_or(false),
             "subpath" => {
@@ -232,9 +245,9 @@ fn volume_options(at: &Cursor, raw: &mut RawMount, problems: &mut Problems<'_>) 
     }
 }
 
-fn tmpfs_options(at: &Cursor, problems: &mut Problems<'_>) -> (Option<u64>, Option<u32>) {
+fn tmpfs_options(cursor: &Cursor, problems: &mut Problems<'_>) -> (Option<u64>, Option<u32>) {
     let (mut size, mut mode) = (None, None);
-    for (key, value) in at.entries(problems) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             "size" => size = value.bytes(problems),
             "mode" => mode = file_mode(&value, problems),
@@ -252,7 +265,7 @@ fn volume(item: &Cursor, raw: RawMount, mounts: &mut Mounts, problems: &mut Prob
         }
         return mounts.insert(item, &format!("/{target}"), Mounted::AnonymousVolume, problems);
     }
-    mounts.uses.push(Use { kind: UseKind::Volume, name: name.clone(), at: item.clone() });
+    mounts.uses.push(Use { kind: UseKind::Volume, name: name.clone(), cursor: item.clone() });
     let source = MountSource::Volume { volume: name, no_copy };
     mounts.add(item, Mount { subpath, ..Mount::new(target, source, read_only) }, problems);
 }
@@ -293,40 +306,40 @@ fn host_path(
 /// Resolves the source of a bind mount to an absolute host path, or to a path relative to the project directory.
 pub(super) fn bind_source(
     source: &str,
-    at: &Cursor,
+    cursor: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<String> {
     if source.is_empty() || source.contains(char::is_control) {
-        problems.error(at, format!("invalid source {}; write the path to mount", quoted(source)));
+        problems.error(cursor, format!("invalid source {}; write the path to mount", quoted(source)));
         return None;
     }
     if let Some(rest) = source.strip_prefix('~') {
         let home = context.env.get("HOME");
         if home.is_none() {
-            problems.error(at, "cannot expand ~ because HOME is not set; write an absolute path");
+            problems.error(cursor, "cannot expand ~ because HOME is not set; write an absolute path");
         }
         return Some(origin::clean(&format!("{}/{rest}", home?)));
     }
-    if problems.from_pwd.contains(&at.node.position)
+    if problems.from_pwd.contains(&cursor.node.position)
         && !context.allow_host_paths
         && let Some(pwd) =
             context.env.get("PWD").filter(|pwd| pwd.starts_with('/') && source.starts_with(pwd))
     {
         return Some(origin::relative(source, &pwd, &problems.file_name(Position::default())));
     }
-    Some(problems.origin(at.node.position).resolve(source))
+    Some(problems.origin(cursor.node.position).resolve(source))
 }
 
 /// `tmpfs:`: paths, with options after a colon.
-pub(super) fn tmpfs(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
-    for item in at.one_or_many(problems) {
+pub(super) fn tmpfs(cursor: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+    for item in cursor.one_or_many(problems) {
         let Some(text) = item.text(problems) else { continue };
         let (target, options) = text.split_once(':').unwrap_or((&text, ""));
         let (mut size_bytes, mut mode, mut read_only) = (None, None, false);
         let mut is_plain = true;
         for option in options.split(',').filter(|option| !option.is_empty()) {
-            let read = match option.split_once('=') {
+            let parsed = match option.split_once('=') {
                 Some(("size", size)) if !size.ends_with('%') => {
                     values::bytes(size).map(|size| size_bytes = Some(size))
                 }
@@ -341,7 +354,7 @@ pub(super) fn tmpfs(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_
                     Ok(())
                 }
             };
-            if let Err(reason) = read {
+            if let Err(reason) = parsed {
                 problems.error(&item, reason);
             }
         }
@@ -356,30 +369,30 @@ pub(super) fn tmpfs(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_
 }
 
 /// `secrets:` of a service.
-pub(super) fn secrets(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
-    for item in at.items(problems) {
+pub(super) fn secrets(cursor: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+    for item in cursor.items(problems) {
         let Some(file) = file(&item, problems) else { continue };
         let target = match file.target {
             Some(target) if target.starts_with('/') => target,
             Some(target) => format!("{SECRETS_DIR}/{target}"),
             None => format!("{SECRETS_DIR}/{}", file.source),
         };
-        mounts.uses.push(Use { kind: UseKind::Secret, name: file.source.clone(), at: item.clone() });
+        mounts.uses.push(Use { kind: UseKind::Secret, name: file.source.clone(), cursor: item.clone() });
         let source = MountSource::Secret { secret: file.source, access: file.access };
         mounts.add(&item, Mount::new(target, source, true), problems);
     }
 }
 
 /// `configs:` of a service.
-pub(super) fn configs(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
-    for item in at.items(problems) {
+pub(super) fn configs(cursor: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+    for item in cursor.items(problems) {
         let Some(file) = file(&item, problems) else { continue };
         let target = match file.target {
             Some(target) if target.starts_with('/') => target,
             Some(target) => format!("/{target}"),
             None => format!("/{}", file.source),
         };
-        mounts.uses.push(Use { kind: UseKind::Config, name: file.source.clone(), at: item.clone() });
+        mounts.uses.push(Use { kind: UseKind::Config, name: file.source.clone(), cursor: item.clone() });
         let source = MountSource::Config { config: file.source, access: file.access };
         mounts.add(&item, Mount::new(target, source, true), problems);
     }
@@ -417,16 +430,16 @@ fn file(item: &Cursor, problems: &mut Problems<'_>) -> Option<File> {
 }
 
 /// As in Compose, a string is octal and an integer follows YAML's rules.
-fn file_mode(at: &Cursor, problems: &mut Problems<'_>) -> Option<u32> {
-    let mut text = at.text(problems)?;
-    if let Some(number) = at.yaml_integer() {
+fn file_mode(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<u32> {
+    let mut text = cursor.text(problems)?;
+    if let Some(number) = cursor.yaml_integer() {
         if !text.starts_with('0') {
             problems.warn(
-                at,
+                cursor,
                 format!("{text} is decimal and means mode 0{number:o}; an octal mode starts with 0"),
             );
         }
         text = format!("{number:o}");
     }
-    values::mode(&text).map_err(|reason| problems.error(at, reason)).ok()
+    values::mode(&text).map_err(|reason| problems.error(cursor, reason)).ok()
 }

@@ -27,15 +27,16 @@ const SERVICE_KEYS: [&str; 13] = [
 ];
 
 /// Whether host paths are allowed. Must be read before mounts.
-pub(super) fn allows_host_paths(at: Option<&Cursor>, problems: &mut Problems<'_>) -> bool {
-    let value = at.and_then(|at| at.get("allow_host_paths"));
+pub(super) fn allows_host_paths(cursor: Option<&Cursor>, problems: &mut Problems<'_>) -> bool {
+    let value = cursor.and_then(|cursor| cursor.get("allow_host_paths"));
     value.filter(|value| !value.is_null()).and_then(|value| value.boolean(problems)).unwrap_or(false)
 }
 
 /// Validates the top-level `x-muster:`.
-pub(super) fn check_top_level(at: &Cursor, problems: &mut Problems<'_>) {
+pub(super) fn check_top_level(cursor: &Cursor, problems: &mut Problems<'_>) {
     const KEYS: [&str; 3] = ["allow_host_paths", "build", "telemetry"];
-    for (key, value) in at.entries(problems).into_iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
+    for (key, value) in cursor.entries(problems).into_iter().filter(|(key, _)| !KEYS.contains(&key.as_str()))
+    {
         unsupported(&value, &key, &[], &KEYS, problems);
     }
 }
@@ -46,8 +47,8 @@ pub(super) fn telemetry(owner: &Cursor, problems: &mut Problems<'_>) -> Option<b
 }
 
 /// `x-muster:` of a service.
-pub(super) fn service(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
-    for (key, value) in at.entries(problems) {
+pub(super) fn service(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "singleton" => draft.is_singleton = value.boolean(problems).unwrap_or(false),
@@ -70,7 +71,7 @@ pub(super) fn service(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_
                 deadline => draft.deadline_ms = deadline,
             },
             "health" => {
-                draft.agent_health = health::from_agent(&value, problems).map(|health| (health, value))
+                draft.agent_health = health::read_agent_check(&value, problems).map(|health| (health, value))
             }
             "allow_host_paths" | "domains" | "jobs" | "canary" | "image_updates" | "telemetry" => {}
             _ => unsupported(&value, &key, &[], &SERVICE_KEYS, problems),
@@ -80,22 +81,23 @@ pub(super) fn service(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_
 
 /// `x-muster.image_updates` of a service: an action, or a map with `action` and `interval`.
 pub(super) fn image_updates(service: &Cursor, problems: &mut Problems<'_>) -> Option<ImageUpdates> {
-    let mut at = service.get("x-muster")?.get("image_updates").filter(|it| !it.is_off())?;
+    let mut cursor = service.get("x-muster")?.get("image_updates").filter(|it| !it.is_off())?;
     let mut updates = ImageUpdates::default();
-    if at.is_map() {
-        at.check_keys(&["action", "interval"], problems);
-        updates.interval_ms = at.get("interval").and_then(|it| it.duration_ms(problems));
+    if cursor.is_map() {
+        cursor.check_keys(&["action", "interval"], problems);
+        updates.interval_ms = cursor.get("interval").and_then(|it| it.duration_ms(problems));
         if updates.interval_ms.is_some_and(|it| !(10_000..=30 * 86_400_000).contains(&it)) {
-            problems.error(&at, "the interval must be between 10s and 720h");
+            problems.error(&cursor, "the interval must be between 10s and 720h");
         }
-        at = at.require("action", problems)?;
+        cursor = cursor.require("action", problems)?;
     }
-    updates.action = super::jobs::choice(Some(at), &Action::ALL.map(|it| (it.as_str(), it)), problems)?;
+    updates.action =
+        super::jobs::parse_choice(Some(cursor), &Action::ALL.map(|it| (it.as_str(), it)), problems)?;
     Some(updates)
 }
 
-fn placement(at: &Cursor, placement: &mut Placement, problems: &mut Problems<'_>) {
-    for (key, value) in at.entries(problems) {
+fn placement(cursor: &Cursor, placement: &mut Placement, problems: &mut Problems<'_>) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "keep_replacement" => placement.keep_replacement = value.boolean(problems).unwrap_or(false),

@@ -16,33 +16,37 @@ const MAX_NETWORKS: usize = 64;
 
 /// Attaches a service to its networks, or to the default network if it sets neither `networks` nor `network_mode`.
 pub(super) fn attach(name: &str, service: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
-    let list = service.get("networks").filter(|at| !at.node.is_null_or_empty());
+    let list = service.get("networks").filter(|cursor| !cursor.node.is_null_or_empty());
     let named: BTreeMap<String, Cursor> = match (&list, draft.container.engine.network_mode()) {
-        (Some(at), Some(_)) => return problems.error(at, "conflicts with network_mode; keep one of them"),
+        (Some(cursor), Some(_)) => {
+            return problems.error(cursor, "conflicts with network_mode; keep one of them");
+        }
         (None, Some(_)) => return,
         (None, None) => [(DEFAULT.to_owned(), service.clone())].into(),
-        (Some(at), None) if at.is_list() => {
-            at.items(problems).into_iter().filter_map(|item| Some((item.text(problems)?, item))).collect()
+        (Some(cursor), None) if cursor.is_list() => {
+            cursor.items(problems).into_iter().filter_map(|item| Some((item.text(problems)?, item))).collect()
         }
-        (Some(at), None) => at.entries(problems).into_iter().collect(),
+        (Some(cursor), None) => cursor.entries(problems).into_iter().collect(),
     };
     if named.len() > MAX_NETWORKS {
         return problems.error(service, format!("a service is on at most {MAX_NETWORKS} networks"));
     }
-    for (network, at) in named {
+    for (network, cursor) in named {
         let mut attachment = Attachment { network: network.clone(), aliases: Vec::new(), ipv4_address: None };
-        if list.is_some() && at.is_map() {
-            endpoint(&at, &mut attachment, problems);
+        if list.is_some() && cursor.is_map() {
+            endpoint(&cursor, &mut attachment, problems);
         }
         if attachment.ipv4_address.is_some() && matches!(draft.replicas, Some((2.., _))) {
-            problems
-                .error(&at, "several replicas cannot share an ipv4_address; remove it or run one replica");
+            problems.error(
+                &cursor,
+                "several replicas cannot share an ipv4_address; remove it or run one replica",
+            );
         }
-        draft.uses.push(Use { kind: UseKind::Network, name: network, at });
+        draft.uses.push(Use { kind: UseKind::Network, name: network, cursor });
         draft.container.networks.push(attachment);
     }
-    let names =
-        ["container_name", "hostname"].map(|key| service.get(key).filter(|at| !at.is_null())?.text(problems));
+    let names = ["container_name", "hostname"]
+        .map(|key| service.get(key).filter(|cursor| !cursor.is_null())?.text(problems));
     add_aliases(name, names.iter().flatten().map(String::as_str), &mut draft.container);
 }
 
@@ -61,8 +65,8 @@ pub(super) fn add_aliases<'a>(
     }
 }
 
-fn endpoint(at: &Cursor, attachment: &mut Attachment, problems: &mut Problems<'_>) {
-    for (key, value) in at.entries(problems) {
+fn endpoint(cursor: &Cursor, attachment: &mut Attachment, problems: &mut Problems<'_>) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             "aliases" => {
                 for alias in value.texts(problems) {
@@ -82,22 +86,23 @@ fn endpoint(at: &Cursor, attachment: &mut Attachment, problems: &mut Problems<'_
     }
 }
 
-fn ipv4(at: &Cursor, problems: &mut Problems<'_>) -> Option<Ipv4Addr> {
-    let text = at.text(problems).filter(|text| !text.is_empty())?;
+fn ipv4(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Ipv4Addr> {
+    let text = cursor.text(problems).filter(|text| !text.is_empty())?;
     text.parse()
         .map_err(|_| {
-            problems.error(at, format!("invalid IPv4 address {}; write one like 172.20.0.5", quoted(&text)))
+            problems
+                .error(cursor, format!("invalid IPv4 address {}; write one like 172.20.0.5", quoted(&text)))
         })
         .ok()
 }
 
 /// Parses a top-level network.
-pub(super) fn network(name: &str, at: &Cursor, problems: &mut Problems<'_>) -> NetworkSpec {
-    const KNOWN: [&str; 6] = ["driver", "driver_opts", "external", "internal", "ipam", "name"];
-    check_name(name, at, problems);
-    let (external, shared_name) = files::external_name(name, at, problems);
+pub(super) fn network(name: &str, cursor: &Cursor, problems: &mut Problems<'_>) -> NetworkSpec {
+    const KNOWN_KEYS: [&str; 6] = ["driver", "driver_opts", "external", "internal", "ipam", "name"];
+    check_name(name, cursor, problems);
+    let (external, shared_name) = files::external_name(name, cursor, problems);
     let mut spec = NetworkSpec { name: name.to_owned(), external, shared_name, ..NetworkSpec::default() };
-    for (key, value) in at.entries(problems) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "enable_ipv4" if value.is_off() => problems.warn(&value, keys::IPV4_ONLY),
@@ -125,14 +130,14 @@ pub(super) fn network(name: &str, at: &Cursor, problems: &mut Problems<'_>) -> N
                     }
                 }
             }
-            _ => unsupported(&value, &key, keys::NETWORK, &KNOWN, problems),
+            _ => unsupported(&value, &key, keys::NETWORK, &KNOWN_KEYS, problems),
         }
     }
     spec
 }
 
-fn ipam(at: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
-    for (key, value) in at.entries(problems) {
+fn ipam(cursor: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             "driver" if value.is_off() || value.node.text() == Some("default") => {}
             "driver" => problems.error(&value, "IPAM plugins are not supported; use the default driver"),
@@ -146,19 +151,19 @@ fn ipam(at: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
     }
 }
 
-fn pool(at: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
-    let subnet = at.get("subnet").and_then(|at| at.text(problems)).unwrap_or_default();
+fn pool(cursor: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
+    let subnet = cursor.get("subnet").and_then(|cursor| cursor.text(problems)).unwrap_or_default();
     if subnet.is_empty() || subnet.contains(':') || spec.subnet.is_some() {
-        return problems.warn(at, "ignored: only the first IPv4 subnet of a network is used");
+        return problems.warn(cursor, "ignored: only the first IPv4 subnet of a network is used");
     }
     let Some((base, prefix)) = cidr(&subnet) else {
         return problems.error(
-            at,
+            cursor,
             format!("invalid subnet {}; write one like 172.20.0.0/24, from /8 to /30", quoted(&subnet)),
         );
     };
     spec.subnet = Some(format!("{}/{prefix}", Ipv4Addr::from(base)));
-    for (key, value) in at.entries(problems) {
+    for (key, value) in cursor.entries(problems) {
         match key.as_str() {
             "subnet" => {}
             "gateway" => spec.gateway = ipv4(&value, problems),
@@ -166,7 +171,7 @@ fn pool(at: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
         }
     }
     if spec.gateway.is_some_and(|gateway| !is_host_of(gateway, base, prefix)) {
-        problems.error(at, format!("the gateway is outside the subnet; choose an address in {subnet}"));
+        problems.error(cursor, format!("the gateway is outside the subnet; choose an address in {subnet}"));
     }
 }
 
@@ -195,16 +200,16 @@ pub(super) fn address_problem(address: Ipv4Addr, network: &NetworkSpec) -> Optio
 }
 
 /// `extra_hosts:`: a list of `name:address` or `name=address`, or a map.
-pub(super) fn extra_hosts(at: &Cursor, problems: &mut Problems<'_>) -> Vec<ExtraHost> {
+pub(super) fn extra_hosts(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<ExtraHost> {
     let mut pairs: Vec<(String, String, Cursor)> = Vec::new();
-    if at.is_map() {
-        for (name, value) in at.entries(problems) {
-            for one in value.one_or_many(problems) {
-                pairs.extend(one.text(problems).map(|address| (name.clone(), address, one)));
+    if cursor.is_map() {
+        for (name, value) in cursor.entries(problems) {
+            for entry in value.one_or_many(problems) {
+                pairs.extend(entry.text(problems).map(|address| (name.clone(), address, entry)));
             }
         }
     } else {
-        for item in at.items(problems) {
+        for item in cursor.items(problems) {
             let Some(text) = item.text(problems) else { continue };
             match text.split_once('=').or_else(|| text.split_once(':')) {
                 Some((name, address)) => pairs.extend(

@@ -21,10 +21,14 @@ struct RawPort<'t> {
 }
 
 /// Returns the published ports of a service, each with its source location.
-pub(super) fn read(at: &Cursor, problems: &mut Problems<'_>) -> Vec<(Port, Cursor)> {
+pub(super) fn read(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<(Port, Cursor)> {
     let mut ports: BTreeMap<Port, (Port, Cursor)> = BTreeMap::new();
-    for item in at.items(problems) {
-        for mut port in if item.is_map() { long(&item, problems) } else { short(&item, problems) } {
+    for item in cursor.items(problems) {
+        for mut port in if item.is_map() {
+            parse_long_syntax(&item, problems)
+        } else {
+            parse_short_syntax(&item, problems)
+        } {
             // The same port on `0.0.0.0` and on `::` is one port on every address.
             let key = Port { host_ip: port.host_ip.filter(|ip| !ip.is_unspecified()), ..port };
             if ports.get(&key).is_some_and(|(other, _)| *other != port) {
@@ -44,9 +48,9 @@ pub(super) fn read(at: &Cursor, problems: &mut Problems<'_>) -> Vec<(Port, Curso
 }
 
 /// `expose:` as the Engine API's `ExposedPorts`. It opens nothing, but reverse proxies read it.
-pub(super) fn exposed(at: &Cursor, problems: &mut Problems<'_>) -> Option<serde_json::Value> {
+pub(super) fn exposed(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<serde_json::Value> {
     let mut ports = serde_json::Map::new();
-    for item in at.items(problems) {
+    for item in cursor.items(problems) {
         let Some(text) = item.text(problems) else { continue };
         let raw = split_short(&text);
         match range(raw.container).and_then(|range| Ok((range, protocol(raw.protocol)?))) {
@@ -91,12 +95,12 @@ pub(super) fn merge_key(item: &Node) -> Option<String> {
     Some(format!("{host_ip}|{host}|{container}|{}", protocol.unwrap_or("tcp")))
 }
 
-fn short(item: &Cursor, problems: &mut Problems<'_>) -> Vec<Port> {
+fn parse_short_syntax(item: &Cursor, problems: &mut Problems<'_>) -> Vec<Port> {
     let Some(text) = item.text(problems) else { return Vec::new() };
     validate(&split_short(&text), item, problems)
 }
 
-fn long(item: &Cursor, problems: &mut Problems<'_>) -> Vec<Port> {
+fn parse_long_syntax(item: &Cursor, problems: &mut Problems<'_>) -> Vec<Port> {
     let mut texts: [Option<String>; 4] = [const { None }; 4];
     const FIELDS: [&str; 4] = ["host_ip", "published", "target", "protocol"];
     for (key, value) in item.entries(problems) {

@@ -11,12 +11,12 @@ pub use model::document::Severity;
 use model::document::tree::Position;
 
 /// Maximum number of errors reported.
-const MAX_PROBLEMS: usize = 200;
+const MAX_ERRORS: usize = 200;
 
 /// Maximum number of warnings for each priority below `Priority::Serious`.
 const MAX_WARNINGS: usize = 100;
 /// Maximum number of serious warnings. Only bounds the output for hostile files.
-const MAX_SERIOUS: usize = 2000;
+const MAX_SERIOUS_WARNINGS: usize = 2000;
 
 /// The order of warnings. Each priority has its own limit, so many of one never hide those of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,7 +70,7 @@ impl fmt::Display for Problem {
 
 /// Collects, deduplicates and limits problems.
 pub(super) struct Problems<'a> {
-    /// Indexed by the file number of a `Place`.
+    /// Indexed by the file number of a `Position`.
     files: Vec<Origin<'a>>,
     list: Vec<(Position, Problem)>,
     reported: HashSet<(Position, String)>,
@@ -96,29 +96,29 @@ impl<'a> Problems<'a> {
         }
     }
 
-    pub(super) fn error(&mut self, at: &Cursor, text: impl Into<String>) {
-        self.push(at.place, &at.path, None, text.into());
+    pub(super) fn error(&mut self, cursor: &Cursor, text: impl Into<String>) {
+        self.push(cursor.position, &cursor.path, None, text.into());
     }
 
-    pub(super) fn warn(&mut self, at: &Cursor, text: impl Into<String>) {
-        self.push(at.place, &at.path, Some(Priority::Normal), text.into());
+    pub(super) fn warn(&mut self, cursor: &Cursor, text: impl Into<String>) {
+        self.push(cursor.position, &cursor.path, Some(Priority::Normal), text.into());
     }
 
-    pub(super) fn error_at(&mut self, place: Position, path: &str, text: impl Into<String>) {
-        self.push(place, path, None, text.into());
+    pub(super) fn error_at(&mut self, position: Position, path: &str, text: impl Into<String>) {
+        self.push(position, path, None, text.into());
     }
 
-    pub(super) fn warn_at(&mut self, place: Position, path: &str, text: impl Into<String>) {
-        self.push(place, path, Some(Priority::Normal), text.into());
+    pub(super) fn warn_at(&mut self, position: Position, path: &str, text: impl Into<String>) {
+        self.push(position, path, Some(Priority::Normal), text.into());
     }
 
-    pub(super) fn warn_serious(&mut self, at: &Cursor, text: impl Into<String>) {
-        self.push(at.place, &at.path, Some(Priority::Serious), text.into());
+    pub(super) fn warn_serious(&mut self, cursor: &Cursor, text: impl Into<String>) {
+        self.push(cursor.position, &cursor.path, Some(Priority::Serious), text.into());
     }
 
-    pub(super) fn warn_unset(&mut self, place: Position, path: &str, name: &str) {
+    pub(super) fn warn_unset(&mut self, position: Position, path: &str, name: &str) {
         self.push(
-            place,
+            position,
             path,
             Some(Priority::Low),
             format!("the variable {name} is not set and becomes empty"),
@@ -146,35 +146,36 @@ impl<'a> Problems<'a> {
 
     /// Whether the error limit is reached, so that callers can skip building expensive messages.
     pub(super) fn is_full(&self) -> bool {
-        self.listed.get(&None).is_some_and(|count| *count >= MAX_PROBLEMS)
+        self.listed.get(&None).is_some_and(|count| *count >= MAX_ERRORS)
     }
 
     /// Registers a file that `include` or `extends` names, and returns its number. `None` when there are too many.
     pub(super) fn add_file(&mut self, origin: Origin<'a>) -> Option<u16> {
-        let number = u16::try_from(self.files.len()).ok().filter(|number| *number < super::MAX_LOADED)?;
+        let number =
+            u16::try_from(self.files.len()).ok().filter(|number| *number < super::MAX_LOADED_FILES)?;
         self.files.push(origin);
         Some(number)
     }
 
-    pub(super) fn origin(&self, place: Position) -> Origin<'a> {
-        self.files.get(usize::from(place.file)).cloned().unwrap_or_default()
+    pub(super) fn origin(&self, position: Position) -> Origin<'a> {
+        self.files.get(usize::from(position.file)).cloned().unwrap_or_default()
     }
 
-    pub(super) fn file_name(&self, place: Position) -> String {
-        self.origin(place).name.into_owned()
+    pub(super) fn file_name(&self, position: Position) -> String {
+        self.origin(position).name.into_owned()
     }
 
     /// Formats a position as `compose.yaml:3:5`.
-    pub(super) fn format_place(&self, place: Position) -> String {
-        format!("{}:{}:{}", self.file_name(place), place.line, place.column)
+    pub(super) fn format_position(&self, position: Position) -> String {
+        format!("{}:{}:{}", self.file_name(position), position.line, position.column)
     }
 
-    /// Adds a warning of this priority, or else an error.
-    fn push(&mut self, place: Position, path: &str, warning: Option<Priority>, text: String) {
+    /// Adds a warning with the given priority, or an error if `warning` is `None`.
+    fn push(&mut self, position: Position, path: &str, warning: Option<Priority>, text: String) {
         self.errors += usize::from(warning.is_none());
         let (severity, limit) = match warning {
-            None => (Severity::Error, MAX_PROBLEMS),
-            Some(Priority::Serious) => (Severity::Warning, MAX_SERIOUS),
+            None => (Severity::Error, MAX_ERRORS),
+            Some(Priority::Serious) => (Severity::Warning, MAX_SERIOUS_WARNINGS),
             Some(Priority::Normal | Priority::Low) => (Severity::Warning, MAX_WARNINGS),
         };
         let listed = self.listed.entry(warning).or_default();
@@ -183,14 +184,14 @@ impl<'a> Problems<'a> {
             return;
         }
         // Report a value only once, even if an anchor or `extends` copies it into many services.
-        if !self.reported.insert((place, text.clone())) {
+        if !self.reported.insert((position, text.clone())) {
             return;
         }
         *listed += 1;
         let priority = warning.unwrap_or(Priority::Normal);
-        let Position { line, column, .. } = place;
+        let Position { line, column, .. } = position;
         let problem = Problem {
-            file: self.file_name(place),
+            file: self.file_name(position),
             line,
             column,
             path: path.to_owned(),
@@ -198,12 +199,13 @@ impl<'a> Problems<'a> {
             priority,
             text,
         };
-        self.list.push((place, problem));
+        self.list.push((position, problem));
     }
 
     /// Returns the problems in file and line order. If there are no errors, sorts by priority first.
     pub(super) fn into_list(mut self) -> Vec<Problem> {
-        self.list.sort_by_key(|(place, problem)| ((self.errors == 0).then_some(problem.priority), *place));
+        self.list
+            .sort_by_key(|(position, problem)| ((self.errors == 0).then_some(problem.priority), *position));
         let mut list: Vec<Problem> = self.list.into_iter().map(|(_, problem)| problem).collect();
         if self.dropped > 0 {
             list.push(Problem {

@@ -38,11 +38,12 @@ pub(super) fn read(key: &str, value: &Cursor, draft: &mut Draft, problems: &mut 
 }
 
 /// Parses the service's image reference.
-pub(super) fn image(at: &Cursor, problems: &mut Problems<'_>) -> Option<ImageRef> {
-    let is_built = at.get("build").is_some_and(|build| !build.is_null());
-    let Some(value) = at.get("image").filter(|value| !(value.is_null() || is_built && value.is_off())) else {
+pub(super) fn image(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<ImageRef> {
+    let is_built = cursor.get("build").is_some_and(|build| !build.is_null());
+    let Some(value) = cursor.get("image").filter(|value| !(value.is_null() || is_built && value.is_off()))
+    else {
         if !is_built {
-            problems.error(at, "has no image");
+            problems.error(cursor, "has no image");
         }
         return None;
     };
@@ -53,26 +54,26 @@ pub(super) fn image(at: &Cursor, problems: &mut Problems<'_>) -> Option<ImageRef
 }
 
 /// Parses a string that is split into words, or a list of words. An empty value clears the image's default.
-pub(super) fn command(at: &Cursor, problems: &mut Problems<'_>) -> Option<Vec<String>> {
-    if at.is_list() {
-        return Some(at.texts(problems));
+pub(super) fn command(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<Vec<String>> {
+    if cursor.is_list() {
+        return Some(cursor.texts(problems));
     }
-    let text = at.text(problems)?;
+    let text = cursor.text(problems)?;
     let (words, operator) = shell::words(&text)
-        .map_err(|reason| problems.error(at, format!("{}: {reason}", quoted(&text))))
+        .map_err(|reason| problems.error(cursor, format!("{}: {reason}", quoted(&text))))
         .ok()?;
     if let Some(operator) = operator {
         let fix = "write [\"sh\", \"-c\", \"…\"] to use a shell";
         problems.warn_serious(
-            at,
+            cursor,
             format!("everything from {operator} on is dropped, as in Docker Compose; {fix}"),
         );
     }
     Some(words)
 }
 
-fn user(at: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
-    let text = at.text(problems)?;
+fn user(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
+    let text = cursor.text(problems)?;
     let is_part = |part: &str| {
         part.len() <= 64
             && part
@@ -83,15 +84,15 @@ fn user(at: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
     let is_user = parts.by_ref().take(2).all(is_part) && parts.next().is_none();
     if !is_user {
         problems.error(
-            at,
+            cursor,
             format!("{} is not a valid user: a name or number, with a group after a colon", quoted(&text)),
         );
     }
     Some(text)
 }
 
-fn signal(at: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
-    let text = at.text(problems)?.to_ascii_uppercase();
+fn signal(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
+    let text = cursor.text(problems)?.to_ascii_uppercase();
     if text.parse::<u8>().is_ok_and(|number| (1..=64).contains(&number)) {
         return Some(text);
     }
@@ -103,26 +104,25 @@ fn signal(at: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
             .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || matches!(byte, b'+' | b'-'));
     if !is_known {
         problems.error(
-            at,
+            cursor,
             format!("{} is not a valid signal; write SIGTERM or a number from 1 to 64", quoted(&name)),
         );
     }
     Some(name)
 }
 
-fn pull(at: &Cursor, problems: &mut Problems<'_>) -> Pull {
-    let text = at.text(problems).unwrap_or_default();
+fn pull(cursor: &Cursor, problems: &mut Problems<'_>) -> Pull {
+    let text = cursor.text(problems).unwrap_or_default();
     match text.as_str() {
         "missing" | "if_not_present" | "build" => {}
         "always" => return Pull::Always,
         "never" => return Pull::Never,
         _ if matches!(text.as_str(), "daily" | "weekly" | "refresh") || text.starts_with("every_") => {
-            problems.warn(at, "treated as always: hosts do not track the age of images");
+            problems.warn(cursor, "treated as always: hosts do not track the age of images");
             return Pull::Always;
         }
-        _ => {
-            problems.error(at, format!("invalid pull policy {}; use always, missing or never", quoted(&text)))
-        }
+        _ => problems
+            .error(cursor, format!("invalid pull policy {}; use always, missing or never", quoted(&text))),
     }
     Pull::Missing
 }

@@ -38,31 +38,31 @@ pub(super) fn project(
     let sections = sections(&root, problems);
     let name = project_name(input, sections.name.as_ref(), problems);
     let mut services = services(input, sections.services.as_ref(), &context, problems);
-    let entries_of = |at: Option<&Cursor>, problems: &mut Problems<'_>| {
-        at.map(|at| at.entries(problems)).unwrap_or_default()
+    let entries_of = |cursor: Option<&Cursor>, problems: &mut Problems<'_>| {
+        cursor.map(|cursor| cursor.entries(problems)).unwrap_or_default()
     };
-    let mut known = check::Declarations::default();
-    for (name, at) in entries_of(sections.networks.as_ref(), problems) {
-        known.networks.insert(name.clone(), networks::network(&name, &at, problems));
+    let mut declarations = check::Declarations::default();
+    for (name, cursor) in entries_of(sections.networks.as_ref(), problems) {
+        declarations.networks.insert(name.clone(), networks::network(&name, &cursor, problems));
     }
-    for (name, at) in entries_of(sections.volumes.as_ref(), problems) {
-        known.volumes.insert(name.clone(), files::volume(&name, &at, &context, problems));
+    for (name, cursor) in entries_of(sections.volumes.as_ref(), problems) {
+        declarations.volumes.insert(name.clone(), files::volume(&name, &cursor, &context, problems));
     }
-    for (name, at) in entries_of(sections.secrets.as_ref(), problems) {
-        known.secrets.insert(name.clone(), files::secret(&name, &at, problems));
+    for (name, cursor) in entries_of(sections.secrets.as_ref(), problems) {
+        declarations.secrets.insert(name.clone(), files::secret(&name, &cursor, problems));
     }
-    for (name, at) in entries_of(sections.configs.as_ref(), problems) {
-        known.configs.insert(name.clone(), files::config(&name, &at, &context, problems));
+    for (name, cursor) in entries_of(sections.configs.as_ref(), problems) {
+        declarations.configs.insert(name.clone(), files::config(&name, &cursor, &context, problems));
     }
-    super::link::services(name.as_deref().unwrap_or_default(), &mut services, &mut known, problems);
-    let mut project = check::project(name?, services, known, problems)?;
+    super::link::services(name.as_deref().unwrap_or_default(), &mut services, &mut declarations, problems);
+    let mut project = check::project(name?, services, declarations, problems)?;
     project.builder = build::builder(extension.and_then(|it| it.get("build")), problems);
     let telemetry = crate::muster::telemetry(&root, problems).unwrap_or(false);
     for service in &mut project.services {
-        let at = sections.services.as_ref()?.get(&service.name)?;
+        let cursor = sections.services.as_ref()?.get(&service.name)?;
         service.spec.container.telemetry =
-            crate::muster::telemetry(&at, problems).unwrap_or(telemetry).then_some(TelemetryRole::Source);
-        service.build = build::read(&at, sections.secrets.as_ref(), &context, problems);
+            crate::muster::telemetry(&cursor, problems).unwrap_or(telemetry).then_some(TelemetryRole::Source);
+        service.build = build::read(&cursor, sections.secrets.as_ref(), &context, problems);
         let default_name = format!("{}-{}", project.name, service.name).to_ascii_lowercase().parse();
         if let (Some(Build { has_image: false, .. }), Ok(image)) = (&service.build, default_name) {
             service.spec.container.image = image;
@@ -72,38 +72,39 @@ pub(super) fn project(
 }
 
 fn sections(root: &Cursor, problems: &mut Problems<'_>) -> Sections {
-    const KNOWN: [&str; 7] = ["name", "services", "networks", "volumes", "secrets", "configs", "x-muster"];
+    const KNOWN_KEYS: [&str; 7] =
+        ["name", "services", "networks", "volumes", "secrets", "configs", "x-muster"];
     let mut sections = Sections::default();
-    for (key, at) in root.entries(problems) {
+    for (key, cursor) in root.entries(problems) {
         match key.as_str() {
-            "name" => sections.name = Some(at),
-            "services" => sections.services = Some(at),
-            "networks" => sections.networks = Some(at),
-            "volumes" => sections.volumes = Some(at),
-            "secrets" => sections.secrets = Some(at),
-            "configs" => sections.configs = Some(at),
-            "x-muster" => crate::muster::check_top_level(&at, problems),
-            _ => unsupported(&at, &key, keys::TOP, &KNOWN, problems),
+            "name" => sections.name = Some(cursor),
+            "services" => sections.services = Some(cursor),
+            "networks" => sections.networks = Some(cursor),
+            "volumes" => sections.volumes = Some(cursor),
+            "secrets" => sections.secrets = Some(cursor),
+            "configs" => sections.configs = Some(cursor),
+            "x-muster" => crate::muster::check_top_level(&cursor, problems),
+            _ => unsupported(&cursor, &key, keys::TOP, &KNOWN_KEYS, problems),
         }
     }
     sections
 }
 
-fn project_name(input: &Input<'_>, at: Option<&Cursor>, problems: &mut Problems<'_>) -> Option<String> {
+fn project_name(input: &Input<'_>, cursor: Option<&Cursor>, problems: &mut Problems<'_>) -> Option<String> {
     if let Some(name) = input.project {
         if !is_name(name) {
             problems.project_error(invalid_name_message(name));
         }
         return Some(name.to_owned());
     }
-    let Some(at) = at.filter(|at| !at.is_null()) else {
+    let Some(cursor) = cursor.filter(|cursor| !cursor.is_null()) else {
         problems.project_error("the project has no name; write name: at the top of the file");
         return None;
     };
-    let raw_name = at.text(problems)?;
+    let raw_name = cursor.text(problems)?;
     let name = super::declared_name(input).filter(|name| is_name(name));
     if name.is_none() {
-        problems.error(at, invalid_name_message(&raw_name));
+        problems.error(cursor, invalid_name_message(&raw_name));
     }
     name
 }
@@ -111,11 +112,11 @@ fn project_name(input: &Input<'_>, at: Option<&Cursor>, problems: &mut Problems<
 /// Parses the services. Those disabled by their profiles are `None`.
 fn services(
     input: &Input<'_>,
-    at: Option<&Cursor>,
+    cursor: Option<&Cursor>,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, Option<ParsedService>> {
-    let entries = at.map(|at| at.entries(problems)).unwrap_or_default();
+    let entries = cursor.map(|cursor| cursor.entries(problems)).unwrap_or_default();
     if entries.is_empty() && !problems.has_errors() {
         problems.project_error("the files have no services");
     }
@@ -126,19 +127,20 @@ fn services(
         return services;
     }
     let mut profiles = BTreeSet::new();
-    for (name, at) in entries {
-        check_name(&name, &at, problems);
-        let own = own_profiles(&at, problems);
-        let read = is_enabled(&own, input.profiles).then(|| service(&name, &at, context, problems));
-        services.insert(name, read.flatten());
-        profiles.extend(own);
+    for (name, cursor) in entries {
+        check_name(&name, &cursor, problems);
+        let declared = service_profiles(&cursor, problems);
+        let parsed =
+            is_enabled(&declared, input.profiles).then(|| service(&name, &cursor, context, problems));
+        services.insert(name, parsed.flatten());
+        profiles.extend(declared);
     }
-    unknown_profiles(input.profiles, &profiles, problems);
-    let is_off = !services.is_empty() && services.values().all(Option::is_none);
-    if let Some(at) = at.filter(|_| is_off && !problems.has_errors()) {
+    check_profiles_exist(input.profiles, &profiles, problems);
+    let all_disabled = !services.is_empty() && services.values().all(Option::is_none);
+    if let Some(cursor) = cursor.filter(|_| all_disabled && !problems.has_errors()) {
         let names: Vec<_> = profiles.iter().map(|name| quoted(name)).collect();
         let text = format!("every service has a profile; enable one with --profile: {}", names.join(", "));
-        problems.error(at, text);
+        problems.error(cursor, text);
     }
     services
 }
@@ -147,24 +149,24 @@ fn services(
 pub(super) fn profiles(input: &Input<'_>) -> BTreeSet<String> {
     let mut problems = Problems::new(input.files);
     let services = read::tree(input, &mut problems).and_then(|root| root.get("services"));
-    let entries = services.map(|at| at.entries(&mut problems)).unwrap_or_default();
-    entries.iter().flat_map(|(_, at)| own_profiles(at, &mut problems)).collect()
+    let entries = services.map(|cursor| cursor.entries(&mut problems)).unwrap_or_default();
+    entries.iter().flat_map(|(_, cursor)| service_profiles(cursor, &mut problems)).collect()
 }
 
-fn own_profiles(at: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
-    let own = at.get("profiles").map(|at| at.one_or_many(problems)).unwrap_or_default();
-    own.iter().filter_map(|item| item.text(problems)).collect()
+fn service_profiles(cursor: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
+    let declared = cursor.get("profiles").map(|cursor| cursor.one_or_many(problems)).unwrap_or_default();
+    declared.iter().filter_map(|item| item.text(problems)).collect()
 }
 
-fn is_enabled(own: &[String], active: &[String]) -> bool {
+fn is_enabled(declared: &[String], active: &[String]) -> bool {
     // In Compose, selecting no profile selects the empty profile.
-    own.is_empty()
-        || (active.is_empty() && own.iter().any(String::is_empty))
-        || own.iter().any(|profile| active.iter().any(|enabled| enabled == profile || enabled == "*"))
+    declared.is_empty()
+        || (active.is_empty() && declared.iter().any(String::is_empty))
+        || declared.iter().any(|profile| active.iter().any(|enabled| enabled == profile || enabled == "*"))
 }
 
 /// Rejects profiles that no service declares, which would otherwise silently enable nothing.
-fn unknown_profiles(active: &[String], known: &BTreeSet<String>, problems: &mut Problems<'_>) {
+fn check_profiles_exist(active: &[String], known: &BTreeSet<String>, problems: &mut Problems<'_>) {
     for profile in active.iter().filter(|it| *it != "*" && !known.contains(*it)) {
         let available = match known.is_empty() {
             true => "no profiles are defined".to_owned(),

@@ -14,7 +14,7 @@ use super::merge::{self, Tags};
 use super::origin::Origin;
 use super::problem::Problems;
 use super::walk::{Cursor, quoted};
-use super::{Fallback, Input, Lookup, MAX_EXPANDED, MAX_FILES, MAX_LOADED, MAX_TEXT, extends, include};
+use super::{Fallback, Input, Lookup, MAX_EXPANDED, MAX_FILES, MAX_LOADED_FILES, MAX_TEXT, extends, include};
 
 /// Maximum number of YAML documents per file.
 const MAX_DOCUMENTS: usize = 32;
@@ -30,7 +30,7 @@ pub(super) struct Loader<'a> {
     texts: &'a dyn Lookup,
     nodes: Budget,
     /// How many more bytes may be read or produced by interpolation.
-    bytes: usize,
+    remaining_bytes: usize,
     /// Unset variables that were already reported.
     reported: BTreeSet<String>,
 }
@@ -83,7 +83,7 @@ impl<'a> Loader<'a> {
             extended_nodes: 0,
             texts,
             nodes: Budget::default(),
-            bytes: MAX_EXPANDED,
+            remaining_bytes: MAX_EXPANDED,
             reported: BTreeSet::new(),
         }
     }
@@ -96,75 +96,85 @@ impl<'a> Loader<'a> {
         problems: &mut Problems<'_>,
     ) -> Option<Arc<Node>> {
         let included = include::load(self, document, problems)?;
-        let own = self.tags.overlay(&included, document, problems);
-        let own = extends::resolve(self, &own, document, problems)?;
-        Some(merge::merged(&self.tags.strip(base, document), &own, &mut Vec::new(), problems))
+        let current = self.tags.overlay(&included, document, problems);
+        let current = extends::resolve(self, &current, document, problems)?;
+        Some(merge::merge_nodes(&self.tags.strip(base, document), &current, &mut Vec::new(), problems))
     }
 
-    /// The text of a file that `at` names; empty if it is missing and not required.
+    /// Returns the text of the file that `cursor` references, or an empty string if it is missing and not required.
     pub(super) fn text(
         &mut self,
         path: &str,
         is_required: bool,
-        at: &Cursor,
+        cursor: &Cursor,
         problems: &mut Problems<'_>,
     ) -> Option<String> {
         let Some(text) = self.texts.get(path).or_else(|| (!is_required).then(String::new)) else {
-            problems.error(at, not_found(path));
+            problems.error(cursor, not_found(path));
             return None;
         };
-        self.charge_budget(text.len(), at, problems).then_some(text)
+        self.charge_budget(text.len(), cursor, problems).then_some(text)
     }
 
     /// Counts text against the limit, and returns whether it fits.
-    pub(super) fn charge_budget(&mut self, bytes: usize, at: &Cursor, problems: &mut Problems<'_>) -> bool {
-        self.bytes = self.bytes.saturating_sub(bytes);
-        if self.bytes == 0 {
+    pub(super) fn charge_budget(
+        &mut self,
+        bytes: usize,
+        cursor: &Cursor,
+        problems: &mut Problems<'_>,
+    ) -> bool {
+        self.remaining_bytes = self.remaining_bytes.saturating_sub(bytes);
+        if self.remaining_bytes == 0 {
             problems.error(
-                at,
+                cursor,
                 format!("the files exceed {} MiB in total; split the project", MAX_EXPANDED >> 20),
             );
         }
-        self.bytes > 0
+        self.remaining_bytes > 0
     }
 
-    /// The documents of a Compose file that `at` names.
+    /// Returns the documents of the Compose file that `cursor` references.
     pub(super) fn open<'f>(
         &mut self,
         origin: Origin<'f>,
-        at: &Cursor,
+        cursor: &Cursor,
         problems: &mut Problems<'f>,
     ) -> Option<Vec<Arc<Node>>> {
-        if at.node.text().is_some_and(|path| path.contains("://") || path.starts_with("git@")) {
-            problems.error(at, "remote Compose files are not supported; download the file and use its path");
+        if cursor.node.text().is_some_and(|path| path.contains("://") || path.starts_with("git@")) {
+            problems
+                .error(cursor, "remote Compose files are not supported; download the file and use its path");
             return None;
         }
-        let text = self.text(&origin.name, true, at, problems)?;
+        let text = self.text(&origin.name, true, cursor, problems)?;
         let Some(number) = problems.add_file(origin) else {
             problems.error(
-                at,
-                format!("include and extends load more than {MAX_LOADED} files; split the project"),
+                cursor,
+                format!("include and extends load more than {MAX_LOADED_FILES} files; split the project"),
             );
             return None;
         };
         self.documents(&text, number, problems)
     }
 
-    /// The documents of a text, interpolated.
+    /// Parses and interpolates the YAML documents in `text`.
     fn documents(&mut self, text: &str, file: u16, problems: &mut Problems<'_>) -> Option<Vec<Arc<Node>>> {
         let start = Position { file, line: 0, column: 0 };
         let (roots, tags) = parse(text, file, &mut self.nodes)
             .map_err(|error| problems.error_at(error.position, "", error.reason))
             .ok()?;
-        let stray = roots.iter().find(|root| !matches!(root.value, Value::Map(_)));
-        if roots.is_empty() || stray.is_some() {
-            problems.error_at(stray.map_or(start, |root| root.position), "", "must be a map with services:");
+        let non_map = roots.iter().find(|root| !matches!(root.value, Value::Map(_)));
+        if roots.is_empty() || non_map.is_some() {
+            problems.error_at(
+                non_map.map_or(start, |root| root.position),
+                "",
+                "must be a map with services:",
+            );
             return None;
         }
         self.tags.add(tags, problems);
         let variables = problems.origin(start).variables;
         let env = Fallback(self.env, &*variables);
-        let interpolator = Interpolator { env: &env, unset: BTreeSet::new(), budget: self.bytes };
+        let interpolator = Interpolator { env: &env, unset: BTreeSet::new(), budget: self.remaining_bytes };
         let mut pass = InterpolationPass {
             interpolator,
             reported: &mut self.reported,
@@ -173,7 +183,7 @@ impl<'a> Loader<'a> {
             path: Vec::new(),
         };
         let documents = roots.iter().map(|root| pass.root(root)).collect();
-        self.bytes = pass.interpolator.budget;
+        self.remaining_bytes = pass.interpolator.budget;
         Some(documents)
     }
 }
@@ -187,12 +197,9 @@ pub(super) fn not_found(path: &str) -> String {
 type Parsed = (Vec<Arc<Node>>, Vec<(Position, String)>);
 
 fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseError> {
-    let place = Position { file, line: 0, column: 0 };
+    let position = Position { file, line: 0, column: 0 };
     if text.len() > MAX_TEXT {
-        return Err(ParseError {
-            position: place,
-            reason: format!("the file exceeds {} MiB", MAX_TEXT >> 20),
-        });
+        return Err(ParseError { position, reason: format!("the file exceeds {} MiB", MAX_TEXT >> 20) });
     }
     // YAML reads all three line endings as a line feed.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
@@ -201,7 +208,7 @@ fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseErro
         // Earlier documents become blank lines, which keeps the line numbers.
         let lines = (0..).zip(text.split_inclusive('\n'));
         let rest: String = lines.map(|(index, line)| if index < skipped { "\n" } else { line }).collect();
-        let (Yaml { root, second, tags }, remaining) = go_yaml::parse(&rest, |text| {
+        let (Yaml { root, second_document: second, tags }, remaining) = go_yaml::parse(&rest, |text| {
             let mut remaining = budget.clone();
             Ok((yaml::parse(text, file, &mut remaining)?, remaining))
         })
@@ -215,16 +222,16 @@ fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseErro
         }
     }
     Err(ParseError {
-        position: place,
+        position,
         reason: format!("more than {MAX_DOCUMENTS} YAML documents; combine some of them"),
     })
 }
 
 /// Adds a hint to a syntax error whose cause is invisible in an editor.
 fn with_hint(text: &str, error: &ParseError) -> ParseError {
-    let near =
+    let nearby_lines =
         (1..=error.position.line).zip(text.lines()).filter(|(number, _)| number + 1 >= error.position.line);
-    let hints = near.filter_map(|(number, line)| {
+    let hints = nearby_lines.filter_map(|(number, line)| {
         if line.contains('\u{a0}') {
             return Some(format!("; replace the no-break space in line {number} with a space"));
         }
@@ -252,9 +259,9 @@ struct InterpolationPass<'a, 'f> {
 impl InterpolationPass<'_, '_> {
     /// Top-level extensions only exist to be aliased, and each alias is followed where it is used.
     fn root(&mut self, root: &Node) -> Arc<Node> {
-        let read =
+        let used_entries =
             root.entries().iter().filter(|entry| !entry.key.starts_with("x-") || entry.key == "x-muster");
-        merge::map(root.position, read.map(|entry| self.entry(entry)).collect())
+        merge::map(root.position, used_entries.map(|entry| self.entry(entry)).collect())
     }
 
     fn entry(&mut self, entry: &Entry) -> Entry {
@@ -265,8 +272,8 @@ impl InterpolationPass<'_, '_> {
     }
 
     fn node(&mut self, node: &Arc<Node>) -> Arc<Node> {
-        if let Some(done) = self.cache.get(&Arc::as_ptr(node)) {
-            return Arc::clone(done);
+        if let Some(cached) = self.cache.get(&Arc::as_ptr(node)) {
+            return Arc::clone(cached);
         }
         let interpolated = match &node.value {
             Value::Scalar(scalar) => self.scalar(node, scalar),
@@ -304,7 +311,7 @@ impl InterpolationPass<'_, '_> {
             }
         }
         // An empty variable yields an empty string, not null.
-        Arc::new(Node::new(node.position, Value::Scalar(Scalar { text, is_text: true })))
+        Arc::new(Node::new(node.position, Value::Scalar(Scalar { text, is_string: true })))
     }
 }
 

@@ -57,7 +57,7 @@ const CAPABILITIES: [&str; 42] = [
 ];
 
 /// Capabilities that allow a container escape.
-const DANGEROUS: [&str; 9] = [
+const DANGEROUS_CAPABILITIES: [&str; 9] = [
     "ALL",
     "BPF",
     "DAC_READ_SEARCH",
@@ -90,9 +90,9 @@ const ULIMITS: [&str; 16] = [
 ];
 
 /// `cap_add:` and `cap_drop:`.
-pub(super) fn capabilities(at: &Cursor, is_added: bool, problems: &mut Problems<'_>) -> BTreeSet<String> {
+pub(super) fn capabilities(cursor: &Cursor, is_added: bool, problems: &mut Problems<'_>) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for item in at.items(problems) {
+    for item in cursor.items(problems) {
         let Some(text) = item.text(problems) else { continue };
         let upper = text.to_ascii_uppercase();
         let name = upper.strip_prefix("CAP_").unwrap_or(&upper);
@@ -100,7 +100,7 @@ pub(super) fn capabilities(at: &Cursor, is_added: bool, problems: &mut Problems<
             problems.error(&item, format!("{} is not a Linux capability", quoted(&text)));
             continue;
         }
-        if is_added && DANGEROUS.contains(&name) && name != "MKNOD" {
+        if is_added && DANGEROUS_CAPABILITIES.contains(&name) && name != "MKNOD" {
             problems.warn_serious(&item, format!("with {name} the container can take over its host"));
         }
         names.insert(name.to_owned());
@@ -110,13 +110,13 @@ pub(super) fn capabilities(at: &Cursor, is_added: bool, problems: &mut Problems<
 
 /// `security_opt:`
 pub(super) fn options(
-    at: &Cursor,
+    cursor: &Cursor,
     context: &Context<'_>,
     container: &mut ContainerSpec,
     problems: &mut Problems<'_>,
 ) {
     let ContainerSpec { security, engine, .. } = container;
-    for item in at.items(problems) {
+    for item in cursor.items(problems) {
         let Some(text) = item.text(problems) else { continue };
         let (name, value) = text.split_once(['=', ':']).unwrap_or((&text, "true"));
         match (name, value, values::boolean(value)) {
@@ -145,10 +145,10 @@ pub(super) fn options(
 }
 
 /// `sysctls:`. Only namespaced settings are accepted; the engine would reject the others at start.
-pub(super) fn sysctls(at: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, String> {
+pub(super) fn sysctls(cursor: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, String> {
     const NAMESPACED: [&str; 4] = ["net.", "fs.mqueue.", "kernel.shm", "kernel.msg"];
     let mut settings = BTreeMap::new();
-    for (name, value, item) in environment::pairs(at, problems) {
+    for (name, value, item) in environment::pairs(cursor, problems) {
         let is_namespaced = NAMESPACED.iter().any(|prefix| name.starts_with(prefix))
             || matches!(name.as_str(), "kernel.sem" | "kernel.domainname");
         match value {
@@ -165,9 +165,9 @@ pub(super) fn sysctls(at: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<Stri
 }
 
 /// `ulimits:`: a single value, or soft and hard limits.
-pub(super) fn ulimits(at: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, Ulimit> {
+pub(super) fn ulimits(cursor: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, Ulimit> {
     let mut limits = BTreeMap::new();
-    for (name, value) in at.entries(problems) {
+    for (name, value) in cursor.entries(problems) {
         if !ULIMITS.contains(&name.as_str()) {
             problems.error(&value, format!("{} is not a ulimit name such as nofile", quoted(&name)));
             continue;
@@ -199,25 +199,27 @@ pub(super) fn ulimits(at: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<Stri
     limits
 }
 
-fn limit(at: &Cursor, problems: &mut Problems<'_>) -> Option<i64> {
-    let text = at.numeric_text(problems)?;
+fn limit(cursor: &Cursor, problems: &mut Problems<'_>) -> Option<i64> {
+    let text = cursor.numeric_text(problems)?;
     match text.trim().parse::<i64>() {
         Ok(number) if number >= -1 => Some(number),
         Ok(_) | Err(_) => {
-            problems.error(at, format!("{} is not a valid limit: a number, or -1 for none", quoted(&text)));
+            problems
+                .error(cursor, format!("{} is not a valid limit: a number, or -1 for none", quoted(&text)));
             None
         }
     }
 }
 
 /// `logging:`. Rotation alone adjusts the host's default driver; anything else goes to the engine as written.
-pub(super) fn logging(at: &Cursor, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
-    at.check_keys(&["driver", "options"], problems);
-    let driver = at.get("driver").filter(|at| !at.is_off()).and_then(|at| at.text(problems));
+pub(super) fn logging(cursor: &Cursor, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
+    cursor.check_keys(&["driver", "options"], problems);
+    let driver =
+        cursor.get("driver").filter(|cursor| !cursor.is_off()).and_then(|cursor| cursor.text(problems));
     let driver = driver.as_deref().unwrap_or("json-file");
     let mut is_rotation = matches!(driver, "local" | "json-file");
     let mut rotation = Logging::default();
-    for (name, option) in at.get("options").map(|at| at.entries(problems)).unwrap_or_default() {
+    for (name, option) in cursor.get("options").map(|cursor| cursor.entries(problems)).unwrap_or_default() {
         match name.as_str() {
             "max-size" => rotation.max_size_bytes = option.bytes(problems),
             "max-file" => {
@@ -230,8 +232,10 @@ pub(super) fn logging(at: &Cursor, container: &mut ContainerSpec, problems: &mut
     if is_rotation {
         container.logging = rotation;
     } else {
-        let options =
-            at.get("options").and_then(|at| engine::pairs(&at, problems)).unwrap_or_else(|| json!({}));
+        let options = cursor
+            .get("options")
+            .and_then(|cursor| engine::pairs(&cursor, problems))
+            .unwrap_or_else(|| json!({}));
         engine::add(&mut container.engine, "LogConfig", json!({"Type": driver, "Config": options}));
     }
 }
@@ -271,10 +275,10 @@ pub(super) fn memory(value: &Cursor, problems: &mut Problems<'_>) -> Option<u64>
 }
 
 /// `deploy.resources.limits`
-pub(super) fn deploy_limits(at: &Cursor, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
-    at.check_keys(&["cpus", "memory", "pids"], problems);
+pub(super) fn deploy_limits(cursor: &Cursor, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
+    cursor.check_keys(&["cpus", "memory", "pids"], problems);
     for (key, same_as) in [("cpus", "cpus"), ("memory", "mem_limit"), ("pids", "pids_limit")] {
-        if let Some(value) = at.get(key).filter(|value| !value.is_null()) {
+        if let Some(value) = cursor.get(key).filter(|value| !value.is_null()) {
             resource(same_as, &value, container, problems);
         }
     }

@@ -26,9 +26,9 @@ pub(super) struct Context<'c> {
 }
 
 impl Context<'_> {
-    /// Looks up a variable in the scope of the file that contains `at`.
-    pub(super) fn variable(&self, name: &str, at: &Cursor, problems: &Problems<'_>) -> Option<String> {
-        super::Fallback(self.env, &*problems.origin(at.place).variables).get(name)
+    /// Looks up a variable in the scope of the file that contains `cursor`.
+    pub(super) fn variable(&self, name: &str, cursor: &Cursor, problems: &Problems<'_>) -> Option<String> {
+        super::Fallback(self.env, &*problems.origin(cursor.position).variables).get(name)
     }
 }
 
@@ -37,7 +37,7 @@ impl Context<'_> {
 pub(super) struct Use {
     pub(super) kind: UseKind,
     pub(super) name: String,
-    pub(super) at: Cursor,
+    pub(super) cursor: Cursor,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub(super) struct Draft {
 /// A parsed service, with the data needed for project-wide validation.
 pub(super) struct ParsedService {
     pub(super) name: String,
-    pub(super) at: Cursor,
+    pub(super) cursor: Cursor,
     pub(super) spec: ServiceSpec,
     pub(super) allow_host_paths: bool,
     pub(super) explicit_order: bool,
@@ -81,15 +81,15 @@ pub(super) struct ParsedService {
 /// Reads one service. One with errors is still returned, so that its dependants report none of their own.
 pub(super) fn service(
     name: &str,
-    at: &Cursor,
+    cursor: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<ParsedService> {
-    let extension = at.get("x-muster");
+    let extension = cursor.get("x-muster");
     let allow_host_paths =
         context.allow_host_paths || crate::muster::allows_host_paths(extension.as_ref(), problems);
     let context = Context { allow_host_paths, ..*context };
-    let image = process::image(at, problems);
+    let image = process::image(cursor, problems);
     // A missing image has been reported; the placeholder lets the other keys be checked.
     let container = ContainerSpec::new(image.or_else(|| "none".parse().ok())?);
     let mut draft = Draft {
@@ -109,7 +109,7 @@ pub(super) fn service(
     };
     let mut mounts = Mounts::default();
     let mut published = Vec::new();
-    let entries = at.entries(problems);
+    let entries = cursor.entries(problems);
     // Read `deploy:` last, so that it overrides the legacy keys.
     let (legacy, deploy): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(key, _)| key != "deploy");
     for (key, value) in legacy.into_iter().chain(deploy) {
@@ -135,17 +135,17 @@ pub(super) fn service(
                 &value,
                 &key,
                 keys::SERVICE,
-                &engine::keys().chain(keys::KNOWN).collect::<Vec<_>>(),
+                &engine::keys().chain(keys::KNOWN_SERVICE_KEYS).collect::<Vec<_>>(),
                 problems,
             ),
         }
     }
-    draft.container.env = environment::read(at, &context, problems);
-    draft.container.labels = environment::labels(at, &context, problems);
-    networks::attach(name, at, &mut draft, problems);
+    draft.container.env = environment::read(cursor, &context, problems);
+    draft.container.labels = environment::labels(cursor, &context, problems);
+    networks::attach(name, cursor, &mut draft, problems);
     mounts.finish(&mut draft, problems);
-    check::container_name(at, &draft, problems);
-    Some(ParsedService { allow_host_paths, ..finish(name, at, draft, published, problems) })
+    check::container_name(cursor, &draft, problems);
+    Some(ParsedService { allow_host_paths, ..finish(name, cursor, draft, published, problems) })
 }
 
 /// Reads a key about the container's hostname, security, logging or resources. Returns whether it was handled.
@@ -178,26 +178,25 @@ fn read_runtime_option(key: &str, value: &Cursor, draft: &mut Draft, problems: &
 /// Derives and validates the settings that depend on several keys.
 fn finish(
     name: &str,
-    at: &Cursor,
+    cursor: &Cursor,
     mut draft: Draft,
     mut ports: Vec<(Port, Cursor)>,
     problems: &mut Problems<'_>,
 ) -> ParsedService {
-    check::limits(at, &draft, problems);
-    if let (Some(mode), Some((_, at))) = (draft.container.engine.network_mode(), ports.first()) {
+    check::limits(cursor, &draft, problems);
+    if let (Some(mode), Some((_, cursor))) = (draft.container.engine.network_mode(), ports.first()) {
         match mode.split_once(':') {
             Some((_, owner)) => {
-                problems.error(at, format!("conflicts with network_mode; publish the port on {owner}"))
+                problems.error(cursor, format!("conflicts with network_mode; publish the port on {owner}"))
             }
-            None => {
-                problems.warn_serious(at, format!("published ports are ignored with network_mode: {mode}"))
-            }
+            None => problems
+                .warn_serious(cursor, format!("published ports are ignored with network_mode: {mode}")),
         }
         ports.clear();
     }
-    if let Some((health, at)) = draft.agent_health.take() {
+    if let Some((health, cursor)) = draft.agent_health.take() {
         if draft.container.health.is_some() {
-            problems.error(&at, "conflicts with healthcheck; keep one of them");
+            problems.error(&cursor, "conflicts with healthcheck; keep one of them");
         }
         draft.container.health = Some(health);
     }
@@ -209,11 +208,11 @@ fn finish(
     } else {
         Scale::Replicas { count }
     };
-    if let (true, Some((2.., at))) = (draft.is_singleton, &draft.replicas) {
-        problems.error(at, "a singleton has one replica");
+    if let (true, Some((2.., cursor))) = (draft.is_singleton, &draft.replicas) {
+        problems.error(cursor, "a singleton has one replica");
     }
     if draft.is_singleton && draft.order == Some(Order::StartFirst) {
-        problems.error(at, "a singleton cannot be updated start_first, since two would run");
+        problems.error(cursor, "a singleton cannot be updated start_first, since two would run");
     }
     // Without an explicit order, `check` sets the default once all mounts are known.
     let (order, explicit_order) = (draft.order.unwrap_or(Order::StartFirst), draft.order.is_some());
@@ -234,17 +233,17 @@ fn finish(
         one_shot: draft.one_shot,
         host_access: false,
         image_pins: std::collections::BTreeMap::new(),
-        jobs: super::jobs::read(at, problems),
-        canary: super::canary::read(at, problems),
-        image_updates: crate::muster::image_updates(at, problems).unwrap_or_default(),
+        jobs: super::jobs::read(cursor, problems),
+        canary: super::canary::read(cursor, problems),
+        image_updates: crate::muster::image_updates(cursor, problems).unwrap_or_default(),
     };
-    spec.domains = super::domains::read(at, &spec, problems);
+    spec.domains = super::domains::read(cursor, &spec, problems);
     let is_server = !(spec.ports.is_empty() && spec.domains.is_empty());
     let default = if is_server { Restart::Always } else { Restart::UnlessCompleted };
     spec.container.restart = draft.restart.unwrap_or(default);
     ParsedService {
         name: name.to_owned(),
-        at: at.clone(),
+        cursor: cursor.clone(),
         spec,
         uses: draft.uses,
         ports,
@@ -257,7 +256,7 @@ fn finish(
 /// Handles a key that no module reads: rejects it, warns, or ignores it. Unknown keys other than `x-` extensions are
 /// errors.
 pub(super) fn unsupported(
-    at: &Cursor,
+    cursor: &Cursor,
     key: &str,
     table: &'static [(&'static str, KeyPolicy)],
     known: &[&str],
@@ -265,29 +264,29 @@ pub(super) fn unsupported(
 ) {
     match keys::lookup(table, key) {
         Some(KeyPolicy::Ignore) => {}
-        Some(KeyPolicy::Warn(_) | KeyPolicy::Reject(_)) if at.is_off() => {}
-        Some(KeyPolicy::Warn(text)) => problems.warn(at, text),
-        Some(KeyPolicy::Reject(text)) => problems.error(at, text),
+        Some(KeyPolicy::Warn(_) | KeyPolicy::Reject(_)) if cursor.is_off() => {}
+        Some(KeyPolicy::Warn(text)) => problems.warn(cursor, text),
+        Some(KeyPolicy::Reject(text)) => problems.error(cursor, text),
         None if key.starts_with("x-") && key != "x-muster" => {}
-        None if problems.is_full() => problems.error(at, "unknown key"),
+        None if problems.is_full() => problems.error(cursor, "unknown key"),
         None => {
             let others = table.iter().map(|(name, _)| *name);
             let hint = match keys::similar(key, known.iter().copied().chain(others)) {
                 Some(name) => format!("; did you mean {name}?"),
                 None => String::new(),
             };
-            problems.error(at, format!("unknown key {}{hint}", quoted(key)));
+            problems.error(cursor, format!("unknown key {}{hint}", quoted(key)));
         }
     }
 }
 
 /// Checks the name of a service, network, volume, secret or config.
-pub(super) fn check_name(name: &str, at: &Cursor, problems: &mut Problems<'_>) {
+pub(super) fn check_name(name: &str, cursor: &Cursor, problems: &mut Problems<'_>) {
     if !hosting_model::service::is_resource_name(name) {
         let rule = format!(
             "up to {} letters, digits, dots, underscores and hyphens",
-            hosting_model::service::MAX_RESOURCE_NAME
+            hosting_model::service::MAX_RESOURCE_NAME_LEN
         );
-        problems.error(at, format!("invalid name {}; use {rule}", quoted(name)));
+        problems.error(cursor, format!("invalid name {}; use {rule}", quoted(name)));
     }
 }

@@ -32,14 +32,14 @@ impl Fixture {
     }
 
     fn parse(&self, texts: &[&str]) -> Result<Project, Vec<Problem>> {
-        self.with(texts, parse)
+        self.with_input(texts, parse)
     }
 
     fn references(&self, text: &str) -> Vec<Reference> {
-        self.with(&[text], references).unwrap_or_else(|problems| panic!("{}", lines(&problems)))
+        self.with_input(&[text], references).unwrap_or_else(|problems| panic!("{}", lines(&problems)))
     }
 
-    fn with<T>(&self, texts: &[&str], read: impl Fn(&Input<'_>) -> T) -> T {
+    fn with_input<T>(&self, texts: &[&str], read: impl Fn(&Input<'_>) -> T) -> T {
         const NAMES: [&str; 4] = ["compose.yaml", "override.yaml", "third.yaml", "fourth.yaml"];
         let files: Vec<SourceFile<'_>> =
             NAMES.iter().zip(texts).map(|(name, text)| SourceFile { name, text }).collect();
@@ -72,16 +72,16 @@ fn container(lines: &str) -> ContainerSpec {
 }
 
 fn service(lines: &str) -> Service {
-    one(project(&[&web(lines)]))
+    only_service(project(&[&web_file(lines)]))
 }
 
-fn one(project: Project) -> Service {
+fn only_service(project: Project) -> Service {
     assert_eq!(project.services.len(), 1);
     project.services.into_iter().next().unwrap()
 }
 
 /// Wraps a service body in a file that declares one volume, network, secret and config.
-fn web(lines: &str) -> String {
+fn web_file(lines: &str) -> String {
     let body: String = lines.lines().map(|line| format!("    {line}\n")).collect();
     format!(
         "services:\n  web:\n    image: nginx\n{body}volumes:\n  data:\nnetworks:\n  back:\nsecrets:\n  key:\n    file: ./key\nconfigs:\n  conf:\n    content: x\n"
@@ -89,7 +89,7 @@ fn web(lines: &str) -> String {
 }
 
 /// Returns the diagnostics of an invalid project, one per line.
-fn refused(texts: &[&str]) -> String {
+fn diagnostics(texts: &[&str]) -> String {
     match Fixture::default().parse(texts) {
         Ok(project) => panic!("accepted: {project:?}"),
         Err(problems) => lines(&problems),
@@ -98,7 +98,7 @@ fn refused(texts: &[&str]) -> String {
 
 /// Returns the error messages for a service body, without file and path.
 fn errors(lines: &str) -> Vec<String> {
-    match Fixture::default().parse(&[&web(lines)]) {
+    match Fixture::default().parse(&[&web_file(lines)]) {
         Ok(_) => Vec::new(),
         Err(problems) => {
             let errors = problems.into_iter().filter(|problem| problem.severity == Severity::Error);
@@ -109,5 +109,5 @@ fn errors(lines: &str) -> Vec<String> {
 
 /// Returns the warning messages for a service body.
 fn warnings(lines: &str) -> Vec<String> {
-    project(&[&web(lines)]).warnings.into_iter().map(|problem| problem.text).collect()
+    project(&[&web_file(lines)]).warnings.into_iter().map(|problem| problem.text).collect()
 }

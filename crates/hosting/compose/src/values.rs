@@ -29,7 +29,7 @@ pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("{} is longer than a year", quoted(text)))
 }
 
-/// A year.
+/// Maximum duration: one year.
 const MAX_DURATION_MS: u64 = 366 * 24 * 3600 * 1000;
 
 /// Parses a size such as `512m`, `1.5gb` or `64KiB`. Units are powers of 1024, as in Docker; a bare number is bytes.

@@ -15,13 +15,13 @@ const MAX_QUOTED_CHARS: usize = 64;
 pub(super) struct Cursor {
     pub(super) node: Arc<Node>,
     /// Position of the key, or of the item itself in a list.
-    pub(super) place: Position,
+    pub(super) position: Position,
     pub(super) path: String,
 }
 
 impl Cursor {
     pub(super) fn root(node: Arc<Node>) -> Self {
-        Self { place: node.position, node, path: String::new() }
+        Self { position: node.position, node, path: String::new() }
     }
 
     pub(super) fn is_null(&self) -> bool {
@@ -47,7 +47,7 @@ impl Cursor {
         if !self.is_map() && !self.is_null() {
             problems.error(self, format!("must be a map of keys and values, not {}", self.kind()));
         }
-        let child = |key: &str, node: &Arc<Node>, place| self.child(key, Arc::clone(node), place);
+        let child = |key: &str, node: &Arc<Node>, position| self.child(key, Arc::clone(node), position);
         let entries = self.node.entries().iter();
         entries.map(|entry| (entry.key.clone(), child(&entry.key, &entry.value, entry.position))).collect()
     }
@@ -61,7 +61,7 @@ impl Cursor {
         items
             .map(|(index, node)| Self {
                 node: Arc::clone(node),
-                place: node.position,
+                position: node.position,
                 path: format!("{}[{index}]", self.path),
             })
             .collect()
@@ -200,10 +200,10 @@ impl Cursor {
         }
     }
 
-    fn child(&self, key: &str, node: Arc<Node>, place: Position) -> Self {
+    fn child(&self, key: &str, node: Arc<Node>, position: Position) -> Self {
         let key: String = key.chars().take(MAX_QUOTED_CHARS).collect();
         let path = if self.path.is_empty() { key } else { format!("{}.{key}", self.path) };
-        Self { node, place, path }
+        Self { node, position, path }
     }
 }
 

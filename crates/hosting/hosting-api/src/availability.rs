@@ -10,11 +10,12 @@ use crate::states;
 /// The failover timers, and the hosts that they are running for.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Failover {
-    /// Silence after which a host leaves routes and DNS.
+    /// How long a host may be unresponsive before it is removed from routes and DNS.
     pub offline_after_seconds: u64,
-    /// Time offline after which its stateless replicas start elsewhere.
+    /// How long a host may be offline before its stateless replicas fail over.
     pub failover_after_seconds: u64,
-    /// Set while mass silence holds rescheduling: when the hold expires, RFC 3339.
+    /// When the hold on rescheduling expires, RFC 3339. Set while so many hosts are unresponsive that failover is
+    /// suspended.
     #[schema(required)]
     pub held_until: Option<String>,
     /// The unresponsive hosts.
@@ -31,7 +32,7 @@ pub struct HostOutage {
     /// `silent`, `held`, `offline` or `failed_over`.
     #[schema(value_type = states::OutageStage)]
     pub state: String,
-    /// When its stateless replicas start elsewhere, RFC 3339.
+    /// When its stateless replicas fail over, RFC 3339.
     #[schema(required)]
     pub failover_at: Option<String>,
 }
@@ -62,7 +63,7 @@ pub struct Drain {
     /// `normal`, `cordoned`, `draining` or `maintenance`.
     #[schema(value_type = states::HostMode)]
     pub mode: String,
-    /// Whether everything that is to move or stop has done so.
+    /// Whether all replicas that must move or stop have done so.
     pub drained: bool,
     /// The replicas still on the host; those that cannot move come first.
     pub items: Vec<DrainItem>,

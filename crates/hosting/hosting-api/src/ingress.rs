@@ -159,7 +159,7 @@ pub struct IngressSettings {
     pub acme_directory: String,
     /// Contact address of the ACME account; may be empty.
     pub acme_email: String,
-    /// Root certificates for the directory URL; empty for the host's own.
+    /// Root certificates for the directory URL. If empty, the host's trust store is used.
     pub acme_ca_pem: String,
     /// Whether a name must reach an ingress host before the CA is contacted.
     pub dns_check: bool,
@@ -181,7 +181,7 @@ pub struct IngressChange {
     pub acme_directory: Option<String>,
     /// Contact address of the ACME account; may be empty.
     pub acme_email: Option<String>,
-    /// Root certificates for the directory URL; empty for the host's own.
+    /// Root certificates for the directory URL. If empty, the host's trust store is used.
     pub acme_ca_pem: Option<String>,
     /// Whether a name must reach an ingress host before the CA is contacted.
     pub dns_check: Option<bool>,

@@ -40,7 +40,7 @@ pub struct RegistryGrantList {
     pub items: Vec<RegistryGrant>,
 }
 
-/// The hosts and projects that get a registry credential.
+/// The hosts and projects that may use a registry credential.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegistryGrant {
     /// The credential's registry.

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A file or directory as a tar archive whose one top-level entry is `root`. A FIFO entry marks a path to leave as it is.
+/// A file or directory as a tar archive whose only top-level entry is `root`. A FIFO entry marks a path to leave
+/// unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Upload {

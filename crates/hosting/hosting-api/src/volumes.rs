@@ -162,9 +162,9 @@ pub struct BackupRetention {
     pub last: u32,
     /// The last backup of each of this many days (UTC) that have one.
     pub daily: u32,
-    /// The same for weeks.
+    /// The last backup of each of this many weeks that have one.
     pub weekly: u32,
-    /// The same for months.
+    /// The last backup of each of this many months that have one.
     pub monthly: u32,
 }
 

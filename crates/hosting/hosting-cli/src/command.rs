@@ -54,13 +54,13 @@ pub use volumes::volumes;
 
 use crate::args::deploy::DeployWaitArgs;
 
-/// `None` for a 404.
+/// Maps a 404 error to `None`.
 fn optional<T>(result: Result<T, api_base::ClientError>) -> Result<Option<T>, api_base::ClientError> {
     result.map(Some).or_else(|error| if error.status() == Some(404) { Ok(None) } else { Err(error) })
 }
 
 /// How long to wait for a deployment; `None` means no waiting.
-fn limit(wait_args: &DeployWaitArgs) -> Result<Option<Duration>, Failure> {
+fn wait_limit(wait_args: &DeployWaitArgs) -> Result<Option<Duration>, Failure> {
     let limit = timeout(wait_args)?.unwrap_or(Duration::from_mins(15));
     Ok((!wait_args.no_wait).then_some(limit))
 }

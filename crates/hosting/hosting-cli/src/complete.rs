@@ -2,12 +2,12 @@
 
 use api_base::ClientError;
 use clap_complete::ArgValueCompleter;
-use cli_base::complete::{Candidate, MAX_CANDIDATES, from_server, named};
+use cli_base::complete::{Candidate, MAX_CANDIDATES, candidates, from_server};
 use hosting_api::Client;
 
 /// The kind of resource that an argument names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Noun {
+pub(crate) enum ResourceKind {
     Deployment,
     Host,
     JoinToken,
@@ -24,30 +24,40 @@ pub(crate) enum Noun {
 }
 
 /// Completes the names of resources of this kind.
-pub(crate) fn names(noun: Noun) -> ArgValueCompleter {
+pub(crate) fn names(kind: ResourceKind) -> ArgValueCompleter {
     from_server(async move |client: api_base::Client, typed: &str| {
-        fetch_candidates(&client.into(), noun, typed).await
+        fetch_candidates(&client.into(), kind, typed).await
     })
 }
 
-async fn fetch_candidates(client: &Client, noun: Noun, typed: &str) -> Result<Vec<Candidate>, ClientError> {
-    Ok(match noun {
-        Noun::Deployment => named(client.deployments(None, Some(MAX_CANDIDATES)).await?.items, |it| {
-            (it.id.to_string(), format!("{}, {}", it.project, it.state))
-        }),
-        Noun::Host => named(client.hosts().await?.items, |it| (it.name, it.state)),
-        Noun::JoinToken => named(client.join_tokens().await?.items, |it| (it.id, it.host_name)),
-        Noun::Project => projects(client).await?,
-        Noun::Registry => named(client.registries().await?.items, |it| (it.registry, it.username)),
-        Noun::Secret => match typed.split_once('/') {
-            Some((project, _)) => named(client.secrets(project).await?.items, |it| {
+async fn fetch_candidates(
+    client: &Client,
+    kind: ResourceKind,
+    typed: &str,
+) -> Result<Vec<Candidate>, ClientError> {
+    Ok(match kind {
+        ResourceKind::Deployment => {
+            candidates(client.deployments(None, Some(MAX_CANDIDATES)).await?.items, |it| {
+                (it.id.to_string(), format!("{}, {}", it.project, it.state))
+            })
+        }
+        ResourceKind::Host => candidates(client.hosts().await?.items, |it| (it.name, it.state)),
+        ResourceKind::JoinToken => candidates(client.join_tokens().await?.items, |it| (it.id, it.host_name)),
+        ResourceKind::Project => projects(client).await?,
+        ResourceKind::Registry => {
+            candidates(client.registries().await?.items, |it| (it.registry, it.username))
+        }
+        ResourceKind::Secret => match typed.split_once('/') {
+            Some((project, _)) => candidates(client.secrets(project).await?.items, |it| {
                 (format!("{project}/{}", it.name), format!("version {}", it.version))
             }),
-            None => named(projects(client).await?, |(name, help)| (format!("{name}/"), help)),
+            None => candidates(projects(client).await?, |(name, help)| (format!("{name}/"), help)),
         },
-        Noun::Service => services(client).await?,
-        Noun::ServiceCount => named(services(client).await?, |(name, help)| (format!("{name}="), help)),
-        Noun::ProjectOrService => {
+        ResourceKind::Service => services(client).await?,
+        ResourceKind::ServiceCount => {
+            candidates(services(client).await?, |(name, help)| (format!("{name}="), help))
+        }
+        ResourceKind::ProjectOrService => {
             let mut found = services(client).await?;
             let project =
                 |(name, _): &Candidate| name.split('/').next().map(|it| (it.to_owned(), String::new()));

@@ -7,7 +7,7 @@ mod complete;
 use cli_base::args::{Connection, Global};
 use cli_base::failure::Failure;
 
-/// Connects to the server that the flags or the current context name.
+/// Creates a client for the server selected by the flags or the current context.
 fn client(connection: &Connection, global: &Global) -> Result<hosting_api::Client, Failure> {
     cli_base::context::client(connection, global).map(Into::into)
 }

@@ -35,7 +35,7 @@ const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Debounce interval: changes within it trigger a single rebuild.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Writes, and the audit entry for them.
+/// Ingress writes and their audit entry.
 pub type Changes = (Vec<IngressWrite>, Option<AuditEntry>);
 
 #[derive(Debug)]
@@ -53,13 +53,24 @@ pub struct Ingress {
     /// The latest status of each ingress host.
     reports: Mutex<BTreeMap<HostId, IngressStatus>>,
     /// The CA's suggested renewal time for each certificate.
-    suggested: Mutex<BTreeMap<CertificateId, UnixMillis>>,
+    suggested_renewals: Mutex<BTreeMap<CertificateId, UnixMillis>>,
 }
 
 impl Ingress {
     pub(crate) fn new(store: Store, sealer: Sealer, hub: Arc<Hub>, live: Arc<LiveHosts>) -> Arc<Self> {
         let (snapshot, stale, wake, watched, reports, suggested) = Default::default();
-        Arc::new(Self { store, sealer, hub, live, snapshot, stale, wake, watched, reports, suggested })
+        Arc::new(Self {
+            store,
+            sealer,
+            hub,
+            live,
+            snapshot,
+            stale,
+            wake,
+            watched,
+            reports,
+            suggested_renewals: suggested,
+        })
     }
 
     /// Background task that keeps the snapshot up to date.
@@ -102,7 +113,7 @@ impl Ingress {
             return Ok(snapshot.clone());
         }
         *lock(&self.watched) = None;
-        let suggested = lock(&self.suggested).clone();
+        let suggested = lock(&self.suggested_renewals).clone();
         let new =
             Arc::new(Box::pin(Snapshot::build(&self.store, &self.sealer, &self.live, &suggested)).await?);
         let projects = || new.rows.domains.projects.iter().map(|it| &it.project);
@@ -144,7 +155,7 @@ impl Ingress {
     }
 
     /// The names of the reachable ingress hosts whose agent or netd predates access rules.
-    pub fn outdated(&self, snapshot: &Snapshot) -> Vec<String> {
+    pub fn hosts_without_access_rules(&self, snapshot: &Snapshot) -> Vec<String> {
         self.hosts_without(snapshot, |it| it.access_rules)
     }
 
@@ -164,10 +175,10 @@ impl Ingress {
     pub(crate) async fn hold_stops(
         &self,
         step: &mut Step,
-        world: &ProjectSnapshot,
+        project: &ProjectSnapshot,
         now: UnixMillis,
     ) -> Result<(), StoreError> {
-        if !world.replicas.iter().any(|it| it.phase == Phase::Draining) {
+        if !project.replicas.iter().any(|it| it.phase == Phase::Draining) {
             return Ok(());
         }
         let snapshot = self.snapshot().await?;
@@ -182,7 +193,7 @@ impl Ingress {
                 .find(|it| snapshot.is_reachable(&it.id) && uses(&it.id))
                 .map(|it| it.name.clone())
         };
-        scheduler::ingress::hold_stops(step, world, now, used_by);
+        scheduler::ingress::hold_stops(step, project, now, used_by);
         Ok(())
     }
 }

@@ -46,8 +46,8 @@ pub struct LiveHosts {
     pub usage: Mutex<usage::Rates>,
     /// Usage over time, by host or service ID.
     pub chart: Chart<usage::Values>,
-    /// Notified when a connection ends.
-    ended: Notify,
+    /// Notified when a connection closes.
+    connection_closed: Notify,
     pub upgrade_started: Notify,
     pub stream_slots: Arc<Semaphore>,
 }
@@ -113,7 +113,7 @@ pub enum LinkCommand {
     /// Sends an `exec_open` or `tcp_open` message with the ID of a new stream.
     OpenStream(Box<ToAgent>, oneshot::Sender<Result<Stream, Reset>>),
     /// Checks whether the connection is alive.
-    Probe(oneshot::Sender<bool>),
+    Ping(oneshot::Sender<bool>),
     /// A newer connection replaced this one.
     Replaced,
     /// The host was removed.
@@ -134,7 +134,7 @@ pub struct LiveHostStatus {
     pub generation: u64,
     pub in_sync: bool,
     /// Number of replicas on the host that the server does not know.
-    pub unknown: usize,
+    pub unknown_replicas: usize,
     pub metrics: Option<Metrics>,
     /// The connected host's container engine; `None` while it is unreachable.
     pub engine: Option<DockerFacts>,
@@ -155,10 +155,10 @@ pub struct SchedulerInputs {
     pub(crate) isolated: IsolatedNetworks,
     pub(crate) drained: Drained,
     pub(crate) foreign_ports: BTreeSet<u16>,
-    pub(crate) taken: Arc<[OccupiedSubnet]>,
-    pub(crate) refused: Vec<Subnet>,
+    pub(crate) occupied_subnets: Arc<[OccupiedSubnet]>,
+    pub(crate) refused_subnets: Vec<Subnet>,
     /// Number of containers on the host that the server does not know.
-    pub(crate) unknown: usize,
+    pub(crate) unknown_replicas: usize,
 }
 
 impl Default for LiveHosts {
@@ -166,7 +166,7 @@ impl Default for LiveHosts {
         Self {
             hosts: Mutex::default(),
             started: Instant::now(),
-            ended: Notify::new(),
+            connection_closed: Notify::new(),
             upgrade_started: Notify::new(),
             stream_slots: Arc::new(Semaphore::new(MAX_STREAMS)),
             timers: Timers::default(),
@@ -186,8 +186,17 @@ impl LiveHosts {
         };
         let (generation, in_sync) =
             (entry.state.generation(), entry.link.is_some() && entry.state.is_in_sync());
-        let HostTracker { items, unknown, metrics, engine, cpu_used, skew_ms, degraded, alerts, .. } =
-            entry.state.clone();
+        let HostTracker {
+            items,
+            unknown_replicas: unknown,
+            metrics,
+            engine,
+            cpu_used,
+            skew_ms,
+            degraded,
+            alerts,
+            ..
+        } = entry.state.clone();
         LiveHostStatus {
             online: entry.is_online(self.timers),
             connected_at: entry.link.as_ref().map(|link| link.connected_at),
@@ -196,7 +205,7 @@ impl LiveHosts {
             items,
             generation,
             in_sync,
-            unknown: unknown.len(),
+            unknown_replicas: unknown.len(),
             metrics,
             engine,
             cpu_used,
@@ -231,7 +240,16 @@ impl LiveHosts {
         let entry = hosts.get(id);
         let empty = HostTracker::default();
         let host_state = entry.map_or(&empty, |entry| &entry.state);
-        let HostTracker { items, routes, isolated, drained, foreign_ports, taken, refused, .. } = host_state;
+        let HostTracker {
+            items,
+            routes,
+            isolated,
+            drained,
+            foreign_ports,
+            occupied_subnets: taken,
+            refused_subnets: refused,
+            ..
+        } = host_state;
         SchedulerInputs {
             presence: self.presence_of(entry),
             engine_down: entry.is_some_and(Entry::is_without_engine),
@@ -240,36 +258,36 @@ impl LiveHosts {
             isolated: isolated.clone(),
             drained: drained.clone(),
             foreign_ports: foreign_ports.clone(),
-            taken: taken.clone(),
-            refused: refused.clone(),
-            unknown: host_state.unknown.len(),
+            occupied_subnets: taken.clone(),
+            refused_subnets: refused.clone(),
+            unknown_replicas: host_state.unknown_replicas.len(),
         }
     }
 
     /// Records that a host's engine refused to create a network with this subnet.
-    pub(crate) fn record_refused_subnet(&self, id: &HostId, block: Subnet) {
-        self.with(id, |entry| {
-            let refused = &mut entry.state.refused;
-            refused.retain(|it| *it != block);
-            refused.push(block);
+    pub(crate) fn record_refused_subnet(&self, id: &HostId, subnet: Subnet) {
+        self.with_entry(id, |entry| {
+            let refused = &mut entry.state.refused_subnets;
+            refused.retain(|it| *it != subnet);
+            refused.push(subnet);
         });
     }
 
     /// Returns the number of replicas on a host that the server does not know.
-    pub(crate) fn unknown(&self, id: &HostId) -> usize {
-        lock(&self.hosts).get(id).map_or(0, |entry| entry.state.unknown.len())
+    pub(crate) fn unknown_replica_count(&self, id: &HostId) -> usize {
+        lock(&self.hosts).get(id).map_or(0, |entry| entry.state.unknown_replicas.len())
     }
 
     /// Returns the addresses of a host's unknown replicas.
     pub(crate) fn unknown_addresses(&self, id: &HostId) -> Vec<std::net::Ipv4Addr> {
         let hosts = lock(&self.hosts);
-        let all = hosts.get(id).into_iter().flat_map(|entry| entry.state.unknown.values().flatten());
+        let all = hosts.get(id).into_iter().flat_map(|entry| entry.state.unknown_replicas.values().flatten());
         all.filter_map(|ip| if let std::net::IpAddr::V4(ip) = ip { Some(*ip) } else { None }).collect()
     }
 
     /// Returns the volumes that a host reported beyond those in its desired state; `None` until it reports them.
-    pub(crate) fn left_volumes(&self, id: &HostId) -> Option<Arc<[OrphanedVolume]>> {
-        lock(&self.hosts).get(id)?.state.left_volumes.clone()
+    pub(crate) fn orphaned_volumes(&self, id: &HostId) -> Option<Arc<[OrphanedVolume]>> {
+        lock(&self.hosts).get(id)?.state.orphaned_volumes.clone()
     }
 
     /// How long the server has been up.
@@ -285,7 +303,7 @@ impl LiveHosts {
     /// Applies the connection rate limit. Returns whether the host may connect.
     pub fn may_connect(&self, id: &HostId) -> bool {
         let now = self.now();
-        self.with(id, |entry| {
+        self.with_entry(id, |entry| {
             let is_allowed = entry.connect_limiter.available(now) > 0;
             if is_allowed {
                 entry.connect_limiter.take(now, 1);
@@ -339,7 +357,7 @@ impl LiveHosts {
     }
 
     /// Updates a host's entry, creating it if necessary.
-    pub fn with<T>(&self, id: &HostId, change: impl FnOnce(&mut Entry) -> T) -> T {
+    pub fn with_entry<T>(&self, id: &HostId, change: impl FnOnce(&mut Entry) -> T) -> T {
         let now = self.now();
         change(lock(&self.hosts).entry(id.clone()).or_insert_with(|| Entry::new(now)))
     }
@@ -349,7 +367,7 @@ impl LiveHosts {
         let (commands, queue) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let changed = Arc::new(Notify::new());
         let LinkStart { number, connected_at, last_seen, address, engine } = link;
-        self.with(id, |entry| {
+        self.with_entry(id, |entry| {
             entry.state.engine = engine;
             let changed = changed.clone();
             let old =
@@ -366,7 +384,7 @@ impl LiveHosts {
     /// Waits until no host is connected.
     pub async fn wait_until_disconnected(&self) {
         loop {
-            let ended = self.ended.notified();
+            let ended = self.connection_closed.notified();
             if self.connected().is_empty() {
                 return;
             }
@@ -376,7 +394,7 @@ impl LiveHosts {
 
     /// Unregisters a connection whose last activity was at `last_activity`. Returns whether it was the host's newest.
     pub fn unregister_connection(&self, id: &HostId, number: u64, last_activity: Instant) -> bool {
-        let newest = self.with(id, |entry| {
+        let newest = self.with_entry(id, |entry| {
             let newest = entry.is_newest(number);
             if newest {
                 entry.link = None;
@@ -386,7 +404,7 @@ impl LiveHosts {
             newest
         });
         // `notify_one` stores a permit for a task that is about to wait.
-        self.ended.notify_one();
+        self.connection_closed.notify_one();
         newest
     }
 
@@ -403,9 +421,9 @@ impl LiveHosts {
         id: &HostId,
         reports: &'a [ReplicaReport],
     ) -> Vec<&'a ReplicaReport> {
-        self.with(id, |entry| {
-            let host_state = &entry.state.reports;
-            reports.iter().filter(|it| host_state.get(&it.replica_id) != Some(*it)).collect()
+        self.with_entry(id, |entry| {
+            let cached = &entry.state.reports;
+            reports.iter().filter(|it| cached.get(&it.replica_id) != Some(*it)).collect()
         })
     }
 
@@ -416,10 +434,10 @@ impl LiveHosts {
         assigned: &AssignedReplicas,
         changed_reports: &[ReplicaReport],
     ) {
-        self.with(id, |entry| {
-            let host_state = &mut entry.state.reports;
-            host_state.extend(changed_reports.iter().map(|it| (it.replica_id.clone(), it.clone())));
-            host_state.retain(|replica, _| assigned.contains_key(replica));
+        self.with_entry(id, |entry| {
+            let cached = &mut entry.state.reports;
+            cached.extend(changed_reports.iter().map(|it| (it.replica_id.clone(), it.clone())));
+            cached.retain(|replica, _| assigned.contains_key(replica));
         });
     }
 }

@@ -54,7 +54,7 @@ pub struct Services {
     /// The default epoch, for hosts that have none of their own (R31).
     epoch: String,
     /// What each service is waiting for, as of the last reconcile.
-    waits: Mutex<BTreeMap<ServiceId, String>>,
+    pending_reasons: Mutex<BTreeMap<ServiceId, String>>,
     /// Projects with a replica that could not be placed in the last reconcile.
     unplaced: Mutex<Unplaced>,
     /// Deployment outcomes since the server started.
@@ -127,7 +127,7 @@ impl Services {
             topology: topology::TopologyCache::default(),
             tasks: tasks::Dispatcher::default(),
             epoch,
-            waits: Mutex::default(),
+            pending_reasons: Mutex::default(),
             unplaced: Mutex::default(),
             outcomes: DeploymentOutcomes::default(),
             dirty,
@@ -143,8 +143,8 @@ impl Services {
     }
 
     /// Starts a new epoch for a host that is ahead of this database. Its generations restart, and it removes nothing
-    /// until an operator allows it (R26, R31). Generations are per host, so after a restore each affected host must
-    /// reveal this itself; one host says nothing about the others.
+    /// until an operator allows it (R26, R31). Generations are per host, so after a restore each affected host is
+    /// detected separately.
     pub async fn begin_epoch(&self, id: &HostId) -> Result<(), StoreError> {
         self.store.set_host_adopting(id.clone(), new_epoch()).await?;
         tracing::warn!(
@@ -178,7 +178,7 @@ impl Services {
     }
 
     /// Records whether a project has unplaced replicas, as evaluated after `changes` host changes.
-    fn remember_unplaced(&self, project: &ProjectId, is_unplaced: bool, changes: u64) {
+    fn set_unplaced(&self, project: &ProjectId, is_unplaced: bool, changes: u64) {
         let mut current = lock(&self.unplaced);
         current.projects.remove(project);
         match is_unplaced {
@@ -191,13 +191,13 @@ impl Services {
 
     /// Describes what a service is waiting for.
     pub fn waits_for(&self, service: &ServiceId) -> Option<String> {
-        lock(&self.waits).get(service).cloned()
+        lock(&self.pending_reasons).get(service).cloned()
     }
 
-    fn remember_waits(&self, services: &[ServiceId], waits: BTreeMap<ServiceId, String>) {
-        let mut current = lock(&self.waits);
+    fn set_pending_reasons(&self, services: &[ServiceId], pending_reasons: BTreeMap<ServiceId, String>) {
+        let mut current = lock(&self.pending_reasons);
         services.iter().for_each(|id| drop(current.remove(id)));
-        current.extend(waits);
+        current.extend(pending_reasons);
     }
 }
 

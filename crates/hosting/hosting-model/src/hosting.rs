@@ -17,7 +17,7 @@ pub use deployment::{Deployment, DeploymentId, DeploymentItem, DeploymentState, 
 pub use host::{Host, HostMode, JoinToken, JoinTokenId, JoinTokenState};
 pub use mesh::{MeshHost, MeshSettings, Segment};
 pub use project::{
-    BadSubnet, FileKind, FileVersion, NetworkPlacement, Project, RegistryCredential, Release, Service,
+    FileKind, FileVersion, InvalidSubnet, NetworkPlacement, Project, RegistryCredential, Release, Service,
     Subnet, VolumePlacement,
 };
 pub use project_snapshot::{DesiredReplicas, ProjectSnapshot};

@@ -7,9 +7,9 @@ use jiff::{Timestamp, ZonedDateTime};
 use model::UnixMillis;
 
 /// Maximum expression length, in bytes.
-const MAX_EXPRESSION: usize = 200;
+const MAX_EXPRESSION_LEN: usize = 200;
 
-/// A cron expression and the time zone that it is read in.
+/// A cron expression and the time zone that it is evaluated in.
 #[derive(Debug, Clone)]
 pub struct Schedule {
     cron: Cron,
@@ -28,8 +28,8 @@ pub enum InvalidSchedule {
 impl Schedule {
     /// Parses five fields, six with seconds first, or a nickname such as `@daily`. The default zone is UTC.
     pub fn parse(expression: &str, zone: Option<&str>) -> Result<Self, InvalidSchedule> {
-        if expression.len() > MAX_EXPRESSION {
-            return Err(InvalidSchedule::Expression(format!("longer than {MAX_EXPRESSION} bytes")));
+        if expression.len() > MAX_EXPRESSION_LEN {
+            return Err(InvalidSchedule::Expression(format!("longer than {MAX_EXPRESSION_LEN} bytes")));
         }
         // `0/15` is common in crontabs.
         let parser = CronParser::builder().sloppy_ranges(true).build();

@@ -41,7 +41,7 @@ pub const ANY_HOST: &str = "*";
 /// Maximum number of replicas per service.
 pub const MAX_REPLICAS: u32 = 1000;
 /// Maximum length of a service, network, volume, secret or config name, in bytes.
-pub const MAX_RESOURCE_NAME: usize = 100;
+pub const MAX_RESOURCE_NAME_LEN: usize = 100;
 /// Maximum length of a project name, in bytes.
 pub const MAX_NAME: usize = 55;
 
@@ -210,12 +210,13 @@ impl ServiceSpec {
         Ok(serde_json::from_str(text)?)
     }
 
-    /// The names of the volumes that its replicas share, each once.
+    /// Returns the distinct names of the volumes that the replicas share.
     pub fn volumes(&self) -> BTreeSet<&str> {
         self.container.volume_names()
     }
 
-    /// The volumes that tie its replicas to a host, each with the subpath of a relative bind mount or an empty one.
+    /// Returns the volumes that pin the replicas to a host, each with its relative bind mount subpath (empty for the
+    /// whole volume).
     pub fn claims(&self) -> impl Iterator<Item = (&str, &str)> {
         self.container.mounts.iter().filter_map(|mount| match &mount.source {
             MountSource::Volume { volume, .. }
@@ -227,7 +228,7 @@ impl ServiceSpec {
         })
     }
 
-    /// The volumes of [`claims`](Self::claims), each once.
+    /// Returns the distinct volumes in `claims`.
     pub fn shared_data_volumes(&self) -> BTreeSet<&str> {
         self.claims().map(|(volume, _)| volume).collect()
     }
@@ -248,7 +249,7 @@ impl ServiceSpec {
         matches!(self.container.telemetry, Some(TelemetryRole::Collector { .. }))
     }
 
-    /// Whether exit code 0 means that a replica has completed. A server that exits has not.
+    /// Whether exit code 0 means that a replica has completed. A long-running server never completes.
     pub fn can_complete(&self) -> bool {
         self.one_shot || (self.container.restart != Restart::Always && self.ports.is_empty())
     }
@@ -297,7 +298,7 @@ impl ContainerSpec {
         }
     }
 
-    /// Its images on all platforms, each once.
+    /// Returns the distinct images across all platforms.
     pub fn images(&self) -> impl Iterator<Item = &ImageRef> {
         std::iter::once(&self.image).chain(self.platform_images.values().filter(|it| **it != self.image))
     }
@@ -314,7 +315,9 @@ impl ContainerSpec {
             MountSource::Volume { .. } => mount.bind_subpath().is_none_or(|path| {
                 !mount.read_only && !self.uploads.get(path).is_some_and(|it| it.text_file)
             }),
-            MountSource::HostPath { path, .. } => !host_proto::desired::is_time_zone(path, mount.read_only),
+            MountSource::HostPath { path, .. } => {
+                !host_proto::desired::is_time_zone_mount(path, mount.read_only)
+            }
             _ => false,
         };
         self.mounts.iter().any(is_persistent)
@@ -337,9 +340,9 @@ pub fn shared_volumes_warning(replicas: u32, volumes: &[&str], host: Option<&str
 }
 
 /// Whether `text` is a valid service, network, volume, secret or config name: `[a-zA-Z0-9._-]+` as in Compose, at most
-/// `MAX_RESOURCE_NAME` bytes, and not only dots.
+/// `MAX_RESOURCE_NAME_LEN` bytes, and not only dots.
 pub fn is_resource_name(text: &str) -> bool {
-    text.len() <= MAX_RESOURCE_NAME
+    text.len() <= MAX_RESOURCE_NAME_LEN
         && text.bytes().any(|byte| byte != b'.')
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }

@@ -14,7 +14,7 @@ states! {
     pub enum OutageStage {
         /// It may reconnect shortly.
         Silent = "silent",
-        /// Many hosts are silent at once, so no action is taken.
+        /// Many hosts are unresponsive at the same time, so no action is taken.
         Held = "held",
         /// Its replicas are out of routes and DNS.
         Offline = "offline",
@@ -37,7 +37,7 @@ states! {
         Unknown = "unknown",
     }
 
-    /// What wrote a line in a host's log.
+    /// The source of a host log line.
     pub enum HostLogSource {
         Agent = "agent",
         Docker = "docker",
@@ -128,7 +128,7 @@ states! {
         Failed = "failed",
     }
 
-    /// Where a container wrote a log line.
+    /// The stream that a container wrote a log line to.
     pub enum OutputStream {
         Out = "out",
         Err = "err",

@@ -37,7 +37,6 @@ impl Table {
 pub trait Record: Serialize + DeserializeOwned + Clone + Send + 'static {
     const TABLE: Table;
 
-    /// Its key.
     fn id(&self) -> String;
 
     /// Its project's name.
@@ -45,23 +44,23 @@ pub trait Record: Serialize + DeserializeOwned + Clone + Send + 'static {
         ""
     }
 
-    /// Whether it has work left.
+    /// Whether the record has pending work.
     fn is_active(&self) -> bool {
         false
     }
 }
 
-/// Which documents to read.
+/// Selects the documents to read.
 #[derive(Debug, Clone)]
 pub enum Filter {
-    /// Those of one project, or of all.
+    /// Documents of one project, or of all projects.
     Project(Option<String>),
-    /// Those with work left.
+    /// Documents with pending work.
     Active,
 }
 
 impl Store {
-    /// Documents, by descending key.
+    /// Returns the matching documents, by descending key.
     pub async fn records<R: Record>(&self, filter: Filter) -> Result<Vec<R>, StoreError> {
         let (condition, value) = match filter {
             Filter::Project(Some(project)) => ("WHERE project = ?1", Some(project)),
@@ -71,7 +70,6 @@ impl Store {
         self.read(move |reader| select(&reader.conn, condition, value.as_deref())).await
     }
 
-    /// One document.
     pub async fn record<R: Record>(&self, id: &str) -> Result<Option<R>, StoreError> {
         let id = id.to_owned();
         self.read(move |reader| Ok(select(&reader.conn, "WHERE id = ?1", Some(&id))?.pop())).await

@@ -1,14 +1,14 @@
-//! Access of hosts to the blob store.
+//! Host access to the blob store.
 
 use host_proto::id::HostId;
-use store::blobs::sealed;
+use store::blobs::sealed_from_row;
 use store::sql::OptionalExtension;
 use store::{SealedSecret, StoreError};
 
 use crate::Store;
 
 impl Store {
-    /// A blob, if a replica or a build on this host needs it.
+    /// Returns a blob if a replica or a task on this host needs it.
     pub async fn content_for_host(
         &self,
         sha256: String,
@@ -20,7 +20,7 @@ impl Store {
                            WHERE b.sha256 = $1 AND r.host_id = $2
                            UNION ALL SELECT 1 FROM task_blob b JOIN task t ON t.id = b.task_id
                            WHERE b.sha256 = $1 AND t.host_id = $2)";
-            Ok(reader.conn.query_row(sql, (&sha256, host.as_str()), sealed).optional()?)
+            Ok(reader.conn.query_row(sql, (&sha256, host.as_str()), sealed_from_row).optional()?)
         })
         .await
     }

@@ -1,4 +1,4 @@
-//! Which hosts have failed over.
+//! Persists which hosts have failed over.
 
 use host_proto::id::HostId;
 use store::audit::{AuditEntry, record};

@@ -32,7 +32,7 @@ pub struct NewFile {
     pub fingerprint: [u8; 32],
     /// Length of the content in bytes.
     pub size_bytes: u64,
-    /// The content.
+    /// The sealed content.
     pub sealed: SealedSecret,
     pub created_by: String,
     pub created_at: UnixMillis,

@@ -18,7 +18,7 @@ pub struct GitSourceRow {
     pub status: String,
     /// Its credentials.
     pub sealed: SealedSecret,
-    /// Differs whenever the settings or credentials were replaced.
+    /// Changes whenever the settings or credentials are replaced.
     pub version: i64,
 }
 

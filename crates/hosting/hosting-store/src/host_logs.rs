@@ -50,7 +50,7 @@ impl Store {
             new.drain(..surplus);
             let missing = budget.missed.saturating_add(surplus as u64);
             if let Some(at) = new.first().map(|(at, _)| *at).filter(|_| missing > 0) {
-                new.insert(0, (at, json::encode(&dropped(at, missing), "log line")?));
+                new.insert(0, (at, json::encode(&dropped_marker(at, missing), "log line")?));
             }
             let mut insert =
                 db.conn.prepare_cached("INSERT INTO host_log (host_id, id, line) VALUES (?1, ?2, ?3)")?;
@@ -81,7 +81,7 @@ impl Store {
 }
 
 /// Returns the marker line for dropped lines.
-fn dropped(at: u64, count: u64) -> HostLogLine {
+fn dropped_marker(at: u64, count: u64) -> HostLogLine {
     HostLogLine {
         ts_us: at,
         level: HostLogLevel::Warn,

@@ -48,7 +48,7 @@ pub enum RemovalGuard {
 
 /// The result of removing a host.
 #[derive(Debug, Clone, PartialEq)]
-pub enum HostRemoved {
+pub enum HostRemovalOutcome {
     /// The host was removed, freeing its name, key, machine ID and addresses (R2). Includes the projects that had
     /// resources on it.
     Removed(Box<Host>, BTreeSet<ProjectId>),
@@ -119,7 +119,7 @@ impl Store {
         id: HostId,
         guard: RemovalGuard,
         entry: AuditEntry,
-    ) -> Result<HostRemoved, StoreError> {
+    ) -> Result<HostRemovalOutcome, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let host = by_id(db.conn, &id)?.ok_or(StoreError::Missing("host"))?;
             let mut statement = db.conn.prepare_cached(
@@ -128,11 +128,11 @@ impl Store {
                  UNION SELECT 'volume ' || p.name || '/' || json_extract(v.spec, '$.name') FROM volume_place v
                  JOIN project p ON p.id = v.project_id WHERE v.host_id = ?1 AND (?2 OR v.doomed = 0) ORDER BY 1",
             )?;
-            let users: Vec<String> = statement
+            let resources: Vec<String> = statement
                 .query_map((id.as_str(), guard == RemovalGuard::AnyResource), |row| row.get(0))?
                 .collect::<Result<_, _>>()?;
-            if !users.is_empty() && guard != RemovalGuard::Force {
-                return Ok(HostRemoved::InUse(users));
+            if !resources.is_empty() && guard != RemovalGuard::Force {
+                return Ok(HostRemovalOutcome::InUse(resources));
             }
             let mut projects = BTreeSet::new();
             for table in ["replica", "volume_place", "network_place"] {
@@ -150,16 +150,16 @@ impl Store {
             }
             db.conn.execute("DELETE FROM host WHERE id = ?1", [id.as_str()])?;
             audit::record(db, &entry.with(Some(audit_state(&host)), None))?;
-            Ok(HostRemoved::Removed(Box::new(host), projects))
+            Ok(HostRemovalOutcome::Removed(Box::new(host), projects))
         })
         .await
     }
 
     /// Records hosts' last contact times. May be lost in a crash.
-    pub async fn set_hosts_last_seen(&self, seen: Vec<(HostId, UnixMillis)>) -> Result<(), StoreError> {
-        self.write(Durability::WriteBehind, seen.len(), move |db| {
+    pub async fn set_hosts_last_seen(&self, last_seen: Vec<(HostId, UnixMillis)>) -> Result<(), StoreError> {
+        self.write(Durability::WriteBehind, last_seen.len(), move |db| {
             let mut update = db.conn.prepare_cached("UPDATE host SET last_seen = ?2 WHERE id = ?1")?;
-            for (id, at) in &seen {
+            for (id, at) in &last_seen {
                 update.execute((id.as_str(), at.0))?;
             }
             Ok(())

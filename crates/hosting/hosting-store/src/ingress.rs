@@ -33,7 +33,7 @@ pub struct IngressRows {
     pub rules: Vec<Rules>,
     /// The DNS provider's sealed secret.
     pub dns_secret: Option<SealedSecret>,
-    /// The TXT records that may be published, newest first.
+    /// The TXT records that may have been published, newest first.
     pub txt_records: Vec<TxtRecord>,
 }
 
@@ -69,10 +69,10 @@ impl Store {
     pub async fn ingress(&self) -> Result<IngressRows, StoreError> {
         self.read_snapshot(|reader| {
             let conn = &reader.conn;
-            let settings = all(conn, "SELECT value FROM setting WHERE name = 'ingress'", |row| json::read(row, 0, "setting"))?.pop();
+            let settings = query_all(conn, "SELECT value FROM setting WHERE name = 'ingress'", |row| json::read(row, 0, "setting"))?.pop();
             let sql = "SELECT id, names, chain_pem, issuer, acme_directory, not_before, not_after, c.created_at, key_id,
                        ciphertext FROM ingress_certificate c JOIN secret s ON s.name = c.sealed_as ORDER BY id";
-            let sealed = all(conn, sql, certificate)?.into_iter();
+            let sealed = query_all(conn, sql, certificate)?.into_iter();
             let (keys, certificates) = sealed.map(|(it, key)| ((it.id.clone(), key), it)).unzip();
             let sql = "SELECT name, cert_id, host_id, due_at, limited_until, ca_failures, check_failures, error
                        FROM acme_order ORDER BY name";
@@ -83,10 +83,10 @@ impl Store {
                 domains: domains(conn)?,
                 certificates,
                 keys,
-                orders: all(conn, sql, order)?,
-                rules: all(conn, "SELECT spec FROM domain_rules ORDER BY name, path", |row| json::read(row, 0, "access rules"))?,
-                dns_secret: all(conn, &secret, |row| Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? }))?.pop(),
-                txt_records: all(conn, "SELECT name, value, created_at FROM acme_txt_record ORDER BY created_at DESC", txt)?,
+                orders: query_all(conn, sql, order)?,
+                rules: query_all(conn, "SELECT spec FROM domain_rules ORDER BY name, path", |row| json::read(row, 0, "access rules"))?,
+                dns_secret: query_all(conn, &secret, |row| Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? }))?.pop(),
+                txt_records: query_all(conn, "SELECT name, value, created_at FROM acme_txt_record ORDER BY created_at DESC", txt)?,
             })
         })
         .await
@@ -106,7 +106,8 @@ impl Store {
     }
 }
 
-/// Fails if another project claims one of this project's domains. `adds` means that these may be its first.
+/// Fails if another project claims one of this project's domains. `adds` is set if the project may be claiming its
+/// first domains.
 pub(super) fn claim(conn: &Connection, project: &ProjectId, adds: bool) -> Result<(), StoreError> {
     if !adds
         && !conn
@@ -186,7 +187,7 @@ fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn all<T>(
+fn query_all<T>(
     conn: &Connection,
     sql: &str,
     read: impl FnMut(&Row<'_>) -> Result<T, StoreError>,
@@ -200,8 +201,8 @@ fn domains(conn: &Connection) -> Result<Domains, StoreError> {
     };
     let manual = |row: &Row<'_>| Ok((json::parsed(row, 0, "service id")?, json::read(row, 1, "domain")?));
     Ok(Domains {
-        projects: all(conn, "SELECT project_id FROM ingress_project ORDER BY project_id", project)?,
-        manual: all(conn, "SELECT service_id, spec FROM manual_domain", manual)?,
+        projects: query_all(conn, "SELECT project_id FROM ingress_project ORDER BY project_id", project)?,
+        manual: query_all(conn, "SELECT service_id, spec FROM manual_domain", manual)?,
     })
 }
 

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use host_proto::id::HostId;
 use host_proto::join::JoinError;
 use host_proto::message::Facts;
-use host_proto::server::join::{JoinCandidate, JoinVerdict, Machine, TokenRecord, decide};
+use host_proto::server::join::{JoinCandidate, JoinDecision, Machine, TokenRecord, decide};
 use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Subnet};
 use model::{Labels, TokenHash, UnixMillis};
 use serde_json::json;
@@ -154,21 +154,21 @@ fn try_join(db: &mut Db<'_>, attempt: &JoinAttempt, entry: &AuditEntry) -> Resul
         instance_id: &attempt.instance_id,
     };
     let (host, is_retry) = match decide(&record, candidate, &others) {
-        JoinVerdict::Create => match new_host(db.conn, attempt, &token)? {
+        JoinDecision::Create => match new_host(db.conn, attempt, &token)? {
             Some(host) => {
                 hosts::insert(db.conn, &host)?;
                 (host, false)
             }
             None => return Ok(JoinOutcome::Full),
         },
-        JoinVerdict::Rejoin(id) => (replace_machine(db, attempt, &id)?, false),
+        JoinDecision::Rejoin(id) => (replace_machine(db, attempt, &id)?, false),
         // The same machine is retrying after a lost response (JOIN-8).
-        JoinVerdict::Repeat(id) => (hosts::by_id(db.conn, &id)?.ok_or(StoreError::Missing("host"))?, true),
-        JoinVerdict::Refuse { error: JoinError::JoinTokenExpired, .. } => return Ok(JoinOutcome::Expired),
-        JoinVerdict::Refuse { error: JoinError::DuplicateHost, existing: Some(id) } => {
+        JoinDecision::Repeat(id) => (hosts::by_id(db.conn, &id)?.ok_or(StoreError::Missing("host"))?, true),
+        JoinDecision::Refuse { error: JoinError::JoinTokenExpired, .. } => return Ok(JoinOutcome::Expired),
+        JoinDecision::Refuse { error: JoinError::DuplicateHost, existing: Some(id) } => {
             return Ok(JoinOutcome::Duplicate(id));
         }
-        JoinVerdict::Refuse { .. } => return Ok(JoinOutcome::Invalid),
+        JoinDecision::Refuse { .. } => return Ok(JoinOutcome::Invalid),
     };
     if !is_retry {
         let used = (token.id.0, attempt.now.0, host.id.as_str());
@@ -184,17 +184,17 @@ fn try_join(db: &mut Db<'_>, attempt: &JoinAttempt, entry: &AuditEntry) -> Resul
 /// Returns the host that used a token, if it still exists.
 fn used_by(conn: &Connection, token: &JoinToken) -> Result<Option<Machine>, StoreError> {
     let Some((_, id)) = &token.used else { return Ok(None) };
-    let sql = format!("{MACHINE} WHERE id = ?1");
+    let sql = format!("{SELECT_MACHINE} WHERE id = ?1");
     json::first(&mut conn.prepare_cached(&sql)?, [id.as_str()], machine)
 }
 
 fn same_machine_or_key(conn: &Connection, attempt: &JoinAttempt) -> Result<Vec<Machine>, StoreError> {
-    let sql = format!("{MACHINE} WHERE machine_id = ?1 OR wg_public_key = ?2");
+    let sql = format!("{SELECT_MACHINE} WHERE machine_id = ?1 OR wg_public_key = ?2");
     let row = (&attempt.machine_id, &attempt.wg_public_key);
     json::rows(&mut conn.prepare_cached(&sql)?, row, machine)
 }
 
-const MACHINE: &str = "SELECT id, machine_id, wg_public_key, instance_id FROM host";
+const SELECT_MACHINE: &str = "SELECT id, machine_id, wg_public_key, instance_id FROM host";
 
 fn machine(row: &Row<'_>) -> Result<Machine, StoreError> {
     Ok(Machine {

@@ -31,7 +31,7 @@ pub use counts::{HostSummary, ServiceCounts};
 pub use deploy::NewDeployment;
 pub use files::NewFile;
 pub use host_logs::LogBudget;
-pub use hosts::{HostChange, HostRemoved, RemovalGuard};
+pub use hosts::{HostChange, HostRemovalOutcome, RemovalGuard};
 pub use join::{JoinAttempt, JoinOutcome, NewJoinToken};
 pub use links::{HostLink, HostSession};
 pub use loads::{HostLoad, HostPorts, HostRows};

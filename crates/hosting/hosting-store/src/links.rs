@@ -151,8 +151,8 @@ impl Store {
         .await
     }
 
-    /// Returns a host's next generation, which exceeds all earlier ones and `above`, the host's own (CONNECT-4).
-    /// Durable before the state is sent.
+    /// Returns a host's next generation, which exceeds all earlier ones and `above`, the generation that the host
+    /// reported (CONNECT-4). Durable before the state is sent.
     pub async fn raise_generation(&self, id: HostId, above: u64) -> Result<u64, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql =

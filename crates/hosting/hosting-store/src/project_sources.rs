@@ -55,17 +55,18 @@ pub struct Variable {
     pub updated_at: UnixMillis,
 }
 
-/// Sources that took effect come first, and among them the newest.
+/// Selects the current source: those that took effect first, then the newest.
 const CURRENT: &str =
     "FROM project_source s LEFT JOIN deployment d ON d.id = s.deployment_id WHERE s.project_id = ?1
     ORDER BY CASE WHEN d.id IS NULL OR d.state IN ('running', 'done') THEN 0 ELSE 1 END, s.id DESC LIMIT 1";
-/// A deployment without a source, such as a scaling, has that of the last successful one before it.
+/// Selects a deployment's source. A deployment without one, such as a scale operation, uses that of the last successful
+/// deployment before it.
 const OF_DEPLOYMENT: &str =
     "FROM project_source s JOIN deployment d ON d.id = s.deployment_id WHERE s.project_id = ?1
     AND (d.id = ?2 OR (d.id < ?2 AND d.state = 'done')) ORDER BY s.id DESC LIMIT 1";
 
 impl Store {
-    /// The source of a deployment, or else the project's current one.
+    /// Returns the source of a deployment, or the project's current source if `deployment` is `None`.
     pub async fn project_source(
         &self,
         project: ProjectId,
@@ -91,7 +92,7 @@ impl Store {
         .await
     }
 
-    /// Stores a source that changes no service as the current one. Durable. `entry` is recorded for changed variables.
+    /// Makes a source that changes no service the current one. Records `entry` if variables change. Durable.
     pub async fn put_project_source(
         &self,
         project: ProjectId,

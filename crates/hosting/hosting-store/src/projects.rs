@@ -74,7 +74,7 @@ impl Store {
     }
 
     /// Returns the releases of a service that were deployed successfully.
-    pub async fn good_releases(&self, service: ServiceId) -> Result<BTreeSet<ReleaseId>, StoreError> {
+    pub async fn successful_releases(&self, service: ServiceId) -> Result<BTreeSet<ReleaseId>, StoreError> {
         self.read_snapshot(move |reader| {
             let sql = "SELECT DISTINCT i.to_release FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
                        WHERE i.service_id = ?1 AND d.state = 'done' AND i.to_release IS NOT NULL";
@@ -168,8 +168,8 @@ pub(super) fn on_host(
                UNION SELECT project_id FROM adoption WHERE host_id = ?1";
     let ids: Vec<String> =
         json::rows(&mut conn.prepare_cached(sql)?, [host.as_str()], |row| Ok(row.get(0)?))?;
-    let rows = ids.iter().map(|id| load_snapshot(conn, id, Some(vault)));
-    Ok(rows.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
+    let snapshots = ids.iter().map(|id| load_snapshot(conn, id, Some(vault)));
+    Ok(snapshots.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
 }
 
 /// Loads a project without its releases' sealed parts: environment, commands, labels, health check and jobs.
@@ -251,9 +251,9 @@ fn backfill_shared(
     if !shared.is_unknown() {
         return;
     }
-    let mut placed: Vec<NetworkSpec> = networks.iter().map(|it| it.spec.clone()).collect();
-    placed.sort_by_key(|it| !it.internal);
-    let networks: Vec<NetworkSpec> = project.networks.iter().cloned().chain(placed).collect();
+    let mut placed_specs: Vec<NetworkSpec> = networks.iter().map(|it| it.spec.clone()).collect();
+    placed_specs.sort_by_key(|it| !it.internal);
+    let networks: Vec<NetworkSpec> = project.networks.iter().cloned().chain(placed_specs).collect();
     let volumes = project.volumes.iter().chain(volumes.iter().map(|it| &it.spec)).cloned();
     *shared = SharedResources::of(container, &networks, &volumes.collect::<Vec<_>>());
 }

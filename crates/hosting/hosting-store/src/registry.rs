@@ -34,9 +34,9 @@ pub struct ManifestPush {
     /// The tag to point at it.
     pub tag: Option<String>,
     pub manifest: Manifest,
-    /// Digests and sizes of what it refers to.
+    /// Digests and sizes of the blobs or manifests that it references.
     pub children: Vec<(String, u64)>,
-    /// Whether those are manifests rather than blobs.
+    /// Whether the children are manifests rather than blobs.
     pub is_index: bool,
     /// Whether a build host pushes it.
     pub by_host: bool,
@@ -152,7 +152,8 @@ impl Store {
         .await
     }
 
-    /// The tags of a repository, or without one all repositories. Sorted; `None` if the repository does not exist.
+    /// Lists a repository's tags, or all repositories if `repository` is `None`. Sorted; `None` if the repository does
+    /// not exist.
     pub async fn registry_names(
         &self,
         repository: Option<String>,
@@ -175,7 +176,8 @@ impl Store {
         .await
     }
 
-    /// The digests of the manifests and blobs that make up some tags or digests of a repository, or all of it.
+    /// Returns the digests of the manifests and blobs reachable from `references` (tags or digests), or from the whole
+    /// repository if it is `None`.
     pub async fn image_contents(
         &self,
         repository: String,
@@ -324,7 +326,8 @@ fn catalog(conn: &Connection) -> Result<Catalog, StoreError> {
     Ok(catalog)
 }
 
-/// The server can have many names, so a release counts if it names the repository in any registry but Docker Hub.
+/// Records which releases use each manifest. The server can have many names, so a release counts if it references the
+/// repository in any registry except Docker Hub.
 fn add_releases(
     conn: &Connection,
     tags: &BTreeMap<(String, String), String>,

@@ -100,7 +100,7 @@ pub(super) fn has_credential(conn: &Connection, registry: &str) -> Result<bool, 
     Ok(conn.prepare_cached("SELECT 1 FROM registry_credential WHERE registry = ?1")?.exists([registry])?)
 }
 
-/// A new credential is for every project, on the hosts that an admin added.
+/// Grants a new credential to every project, on the hosts that an admin added.
 pub(super) fn grant_default(conn: &Connection, registry: &str) -> Result<(), StoreError> {
     conn.execute(INSERT, (registry, "host", RegistryGrant::ADMIN))?;
     conn.execute(INSERT, (registry, "project", RegistryGrant::ALL))?;

@@ -78,7 +78,7 @@ impl Store {
     /// preserved, so no container is replaced. Only the leader calls this, when no older server remains.
     pub async fn seal_projects(&self, cipher: impl Cipher + 'static) -> Result<(), StoreError> {
         self.vault().set_cipher(cipher);
-        while self.read(|reader| is_any_plain(&reader.conn)).await? {
+        while self.read(|reader| has_plaintext(&reader.conn)).await? {
             let vault = self.vault();
             self.write(Durability::Durable, 1, move |db| {
                 // SQLite would leave the old text in its free pages.
@@ -100,7 +100,7 @@ impl Store {
 const PLAIN_RELEASES: &str = "SELECT spec, id FROM service_release WHERE key_id IS NULL LIMIT 500";
 const PLAIN_FILES: &str = "SELECT id, source FROM project WHERE source <> '' LIMIT 100";
 
-fn is_any_plain(conn: &Connection) -> Result<bool, StoreError> {
+fn has_plaintext(conn: &Connection) -> Result<bool, StoreError> {
     Ok(conn.prepare_cached(PLAIN_RELEASES)?.exists([])? || conn.prepare_cached(PLAIN_FILES)?.exists([])?)
 }
 

@@ -282,7 +282,7 @@ fn raise_failure(db: &Db<'_>, id: DeploymentId, reason: &str, now: UnixMillis) -
     let (id, reason) = (id.0.to_string(), reason.lines().next().unwrap_or_default());
     let text = format!("Deployment {id} of {project} failed and is rolling back: {reason}");
     let data = serde_json::json!({"deployment": id, "project": project, "reason": reason});
-    webhooks::raise(db, &Event { kind: EventKind::DeploymentFailed, text, data }, now)
+    webhooks::enqueue_event(db, &Event { kind: EventKind::DeploymentFailed, text, data }, now)
 }
 
 fn insert_network(db: &Db<'_>, placement: &NetworkPlacement) -> Result<(), StoreError> {

@@ -30,19 +30,19 @@ const MAX_LOG_READ: usize = 1 << 20;
 pub enum TaskWrite {
     /// A new task.
     Create(Box<Task>),
-    /// The host of a task may download these blobs while it runs.
+    /// Allows a task's host to download these blobs while the task runs.
     Blobs(TaskId, Vec<String>),
     /// Assigns a task to a host.
     Place(TaskId, HostId),
-    /// A queued task starts, with the sealed request for its host.
+    /// Starts a queued task, with the sealed request for its host.
     Start(TaskId, SealedSecret),
     /// Requests cancellation.
     Cancel(TaskId),
-    /// A task ends, unless it has already.
+    /// Finishes a task, unless it has already finished.
     Finish(TaskId, Outcome),
     /// Records that a service's cron job was evaluated up to now, by job name and schedule.
     Checked(ServiceId, String, String),
-    /// A service no longer has this cron job.
+    /// Removes the schedule cursor of a service's cron job.
     Unscheduled(ServiceId, String),
 }
 
@@ -67,7 +67,7 @@ pub struct TaskFilter {
     pub limit: Option<u32>,
 }
 
-/// For each service and job name: the schedule, and until when it has been evaluated.
+/// The schedule and last evaluation time of each cron job, by service and job name.
 pub type ScheduleCursors = BTreeMap<(ServiceId, String), (String, UnixMillis)>;
 
 impl Store {
@@ -104,12 +104,12 @@ impl Store {
             conditions
                 .extend(scope.map(|it| store::sql::scopes::name_condition("project", "", &it.projects)));
             let mut values = Vec::new();
-            for (test, value) in
+            for (comparison, value) in
                 [("project =", project), ("service =", service), ("name =", name), ("id <", before)]
             {
                 if let Some(value) = value {
                     values.push(value);
-                    conditions.push(format!("{test} ${}", values.len()));
+                    conditions.push(format!("{comparison} ${}", values.len()));
                 }
             }
             let (conditions, limit) = (conditions.join(" AND "), limit.unwrap_or(u32::MAX));
@@ -171,11 +171,11 @@ impl Store {
     /// Whether a host is building an image for a repository of the built-in registry.
     pub async fn host_builds_repository(&self, host: HostId, repository: String) -> Result<bool, StoreError> {
         let filter = TaskFilter { kinds: vec![TaskKind::Build], unfinished: true, ..TaskFilter::default() };
-        let wanted = (Some(host), Some(format!("{BUILT_IN_REGISTRY}/{repository}")));
-        Ok(self.tasks(filter).await?.into_iter().any(|it| (it.host_id, it.details.repository) == wanted))
+        let expected = (Some(host), Some(format!("{BUILT_IN_REGISTRY}/{repository}")));
+        Ok(self.tasks(filter).await?.into_iter().any(|it| (it.host_id, it.details.repository) == expected))
     }
 
-    /// How far the cron jobs of a project have been evaluated.
+    /// Returns the last evaluation times of a project's cron jobs.
     pub async fn schedule_cursors(&self, project: ProjectId) -> Result<ScheduleCursors, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT j.service_id, j.name, j.schedule, j.checked_at FROM job_schedule j

@@ -20,7 +20,7 @@ const COLUMNS: &str = "id, plan, cancelled, created_by, created_at, finished_at"
 pub struct Upgrade {
     pub id: u64,
     pub plan: Plan,
-    /// No further host is started.
+    /// Whether it was cancelled, so that no further host is upgraded.
     pub cancelled: bool,
     pub created_by: String,
     pub created_at: UnixMillis,
@@ -138,7 +138,7 @@ impl Store {
         .await
     }
 
-    /// Stores an upgrade's progress. `end` finishes it, with that audit entry. Durable.
+    /// Stores an upgrade's progress. If `end` is set, finishes the upgrade and records that audit entry. Durable.
     pub async fn update_upgrade(
         &self,
         id: u64,

@@ -23,7 +23,7 @@ const RULES: &[Rule] =
 /// Number of recent job runs to search for one with a result.
 const RECENT_RUNS: u32 = 20;
 
-/// Each replica's restart count and start time. A change since the last evaluation is a crash, however short.
+/// Each replica's restart count and start time. Any change since the last evaluation counts as a crash, however brief.
 type ReplicaStarts = BTreeMap<ReplicaId, (u64, String)>;
 
 /// Host availability, as it affects the host's replicas.
@@ -55,13 +55,13 @@ async fn evaluate(context: Context, starts: Arc<Mutex<ReplicaStarts>>) -> Result
         hosts.iter().map(|it| (&it.id, evaluate_host(&context.services.live, it, &mut conditions)));
     let reachability: BTreeMap<&HostId, Reachability<'_>> = reachability.collect();
     let kinds = vec![TaskKind::Backup, TaskKind::Restore];
-    let copying = store.tasks(TaskFilter { kinds, unfinished: true, ..TaskFilter::default() }).await?;
-    let copying: BTreeSet<_> =
-        copying.iter().filter_map(|it| Some((&it.project, it.host_id.as_ref()?))).collect();
+    let transfers = store.tasks(TaskFilter { kinds, unfinished: true, ..TaskFilter::default() }).await?;
+    let transfers: BTreeSet<_> =
+        transfers.iter().filter_map(|it| Some((&it.project, it.host_id.as_ref()?))).collect();
     let (before, mut after) = (lock(&starts).clone(), ReplicaStarts::new());
     for project in store.projects().await? {
-        let Some(world) = store.project(project.id.as_str()).await? else { continue };
-        after.extend(world.replicas.iter().filter_map(|it| {
+        let Some(snapshot) = store.project(project.id.as_str()).await? else { continue };
+        after.extend(snapshot.replicas.iter().filter_map(|it| {
             let report = it.report.as_ref()?;
             Some((it.id.clone(), (report.restarts, report.started_at.clone()?)))
         }));
@@ -70,15 +70,15 @@ async fn evaluate(context: Context, starts: Arc<Mutex<ReplicaStarts>>) -> Result
         let reachability = |it: &Replica| match reachability.get(&it.host_id) {
             // A backup or a restore stops containers on purpose.
             Some(Reachability::Up)
-                if copying.contains(&(&project.name, &it.host_id)) && !world.is_working(it) =>
+                if transfers.contains(&(&project.name, &it.host_id)) && !snapshot.is_working(it) =>
             {
                 Reachability::Unknown
             }
             known => known.copied().unwrap_or(Reachability::Unknown),
         };
-        for it in &world.services {
-            conditions.extend(evaluate_service(&world, it, reachability, has_restarted));
-            evaluate_jobs(store, &world, it, &mut conditions).await?;
+        for it in &snapshot.services {
+            conditions.extend(evaluate_service(&snapshot, it, reachability, has_restarted));
+            evaluate_jobs(store, &snapshot, it, &mut conditions).await?;
         }
     }
     *lock(&starts) = after;
@@ -89,8 +89,8 @@ fn evaluate_host<'a>(live: &LiveHosts, host: &'a Host, conditions: &mut Vec<Cond
     let name = &host.name;
     let condition =
         |rule, summary| Condition::new(rule, name, Owner::Host(name.clone(), host.labels.clone()), summary);
-    let (presence, snapshot) = (live.presence(&host.id), live.status(&host.id));
-    match snapshot.metrics.as_ref().filter(|_| presence == Presence::Online) {
+    let (presence, status) = (live.presence(&host.id), live.status(&host.id));
+    match status.metrics.as_ref().filter(|_| presence == Presence::Online) {
         None => conditions.push(Condition::unknown(Rule::DiskFilling, name)),
         metrics => {
             let problems = disks::problems(&disks::latest(&host.facts, metrics));
@@ -119,29 +119,30 @@ fn evaluate_host<'a>(live: &LiveHosts, host: &'a Host, conditions: &mut Vec<Cond
 }
 
 fn evaluate_service<'a>(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     reachability: impl Fn(&Replica) -> Reachability<'a>,
     has_restarted: impl Fn(&Replica) -> bool,
 ) -> Vec<Condition> {
-    let (subject, wanted) =
-        (format!("{}/{}", world.project.name, service.name), world.desired(service).count);
+    let (subject, desired) =
+        (format!("{}/{}", snapshot.project.name, service.name), snapshot.desired(service).count);
     let (mut working, mut unknown, mut failing, mut host) = (0, 0, None, None);
-    for replica in world.replicas_of(&service.id).filter(|it| it.is_active()) {
+    for replica in snapshot.replicas_of(&service.id).filter(|it| it.is_active()) {
         match reachability(replica) {
             Reachability::Unknown => unknown += 1,
             Reachability::Down(name) => host = host.or(Some(name)),
-            Reachability::Up if world.is_completed(replica) => working += 1,
-            Reachability::Up if world.is_working(replica) && !has_restarted(replica) => working += 1,
+            Reachability::Up if snapshot.is_completed(replica) => working += 1,
+            Reachability::Up if snapshot.is_working(replica) && !has_restarted(replica) => working += 1,
             Reachability::Up => failing = failing.or(Some(replica)),
         }
     }
-    if working >= wanted {
+    if working >= desired {
         return Vec::new();
     }
     // A deployment has its own deadline, and reports its own failure.
-    let is_updating = world.deployment.iter().flat_map(|it| &it.items).any(|it| it.service_id == service.id);
-    if is_updating || working + unknown >= wanted || (working == 0 && unknown > 0) {
+    let is_updating =
+        snapshot.deployment.iter().flat_map(|it| &it.items).any(|it| it.service_id == service.id);
+    if is_updating || working + unknown >= desired || (working == 0 && unknown > 0) {
         return [Rule::ServiceDown, Rule::ServiceDegraded]
             .map(|rule| Condition::unknown(rule, &subject))
             .to_vec();
@@ -153,10 +154,11 @@ fn evaluate_service<'a>(
     };
     let (rule, state) = match working {
         0 => (Rule::ServiceDown, "is down".to_owned()),
-        _ => (Rule::ServiceDegraded, format!("has {working} of {wanted} replicas working")),
+        _ => (Rule::ServiceDegraded, format!("has {working} of {desired} replicas working")),
     };
     let summary = format!("Service {subject} {state}: {reason}.");
-    let mut condition = Condition::new(rule, &subject, Owner::Project(world.project.name.clone()), summary);
+    let mut condition =
+        Condition::new(rule, &subject, Owner::Project(snapshot.project.name.clone()), summary);
     condition.cause = host.filter(|_| failing.is_none()).map(|host| (Rule::HostOffline, host.to_owned()));
     // A degraded service that goes down has not recovered.
     let degraded = (working == 0).then(|| Condition::unknown(Rule::ServiceDegraded, subject));
@@ -182,12 +184,12 @@ fn describe_failure(replica: &Replica) -> String {
 
 async fn evaluate_jobs(
     store: &Store,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     conditions: &mut Vec<Condition>,
 ) -> Result<(), StoreError> {
     let (project, release) =
-        (&world.project.name, service.current.as_ref().and_then(|id| world.releases.get(id)));
+        (&snapshot.project.name, service.current.as_ref().and_then(|id| snapshot.releases.get(id)));
     let Some(release) = release else { return Ok(()) };
     for (name, job) in &release.spec.jobs {
         if job.schedule.is_none() {
@@ -202,9 +204,9 @@ async fn evaluate_jobs(
             ..TaskFilter::default()
         };
         let (runs, subject) = (store.tasks(filter).await?, format!("{project}/{}/{name}", service.name));
-        match runs.iter().find(|it| it.has_succeeded() || failure(it).is_some()) {
+        match runs.iter().find(|it| it.has_succeeded() || describe_run_failure(it).is_some()) {
             None => conditions.push(Condition::unknown(Rule::JobFailed, subject)),
-            Some(run) => conditions.extend(failure(run).map(|description| {
+            Some(run) => conditions.extend(describe_run_failure(run).map(|description| {
                 let summary = format!("Job {subject} {description}; see muster jobs logs {}", run.id);
                 Condition::new(Rule::JobFailed, subject, Owner::Project(project.clone()), summary)
             })),
@@ -214,7 +216,7 @@ async fn evaluate_jobs(
 }
 
 /// Describes how a scheduled run failed. Manual runs are ignored, because the user who started them sees the failure.
-fn failure(run: &Task) -> Option<String> {
+fn describe_run_failure(run: &Task) -> Option<String> {
     let outcome = run.outcome.as_ref().filter(|_| run.kind == TaskKind::Cron)?;
     match (outcome.status, outcome.exit_code) {
         (Status::Failed, Some(code)) => Some(format!("failed with exit code {code}")),

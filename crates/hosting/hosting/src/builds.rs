@@ -27,7 +27,7 @@ use serde_json::json;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{HugeBody, PathPart};
+use server_base::http::request::{HugeBody, PathParam};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -54,7 +54,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 async fn start(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     HugeBody(body): HugeBody<Deploy>,
 ) -> Result<Json<TaskList>, ApiError> {
     caller.require(Role::Operator)?;
@@ -216,8 +216,8 @@ async fn stored_secret(
     project: &str,
     name: &str,
 ) -> Result<Option<String>, DeployError> {
-    let Some(world) = services.store.project(project).await? else { return Ok(None) };
-    let known = services.store.files_of(world.project.id).await?.into_iter();
+    let Some(snapshot) = services.store.project(project).await? else { return Ok(None) };
+    let known = services.store.files_of(snapshot.project.id).await?.into_iter();
     let id =
         known.filter(|it| it.kind == FileKind::Secret && it.name == name).map(|it| it.id).take(1).collect();
     let Some((id, _, sealed)) = services.store.file_contents(id).await?.into_iter().next() else {

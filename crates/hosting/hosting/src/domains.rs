@@ -25,7 +25,7 @@ use serde_json::json;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, LargeBody, Parameters, PathPart};
+use server_base::http::request::{Body, LargeBody, Parameters, PathParam};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -47,7 +47,7 @@ fn invalid(reason: impl Into<String>) -> ApiError {
     ApiError::unprocessable(None, reason)
 }
 
-fn unknown(name: &str) -> ApiError {
+fn domain_not_found(name: &str) -> ApiError {
     ApiError::not_found(format!("domain {name:?} not found; see `muster domains list`"))
 }
 
@@ -56,12 +56,13 @@ fn unknown(name: &str) -> ApiError {
     responses((status = OK, description = "By name and path.", body = DomainList)))]
 async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<DomainList>, ApiError> {
     let snapshot = context.services.ingress.snapshot().await?;
-    let mut items = views::domains(&snapshot, &context.services.ingress.outdated(&snapshot));
+    let mut items =
+        views::domains(&snapshot, &context.services.ingress.hosts_without_access_rules(&snapshot));
     items.retain(|it| caller.can_access_project(&it.project));
     Ok(Json(DomainList { items }))
 }
 
-/// Adds a domain to a service. Later deployments keep it. For operators.
+/// Adds a domain to a service. Later deployments keep it. Requires the operator role.
 #[utoipa::path(post, path = "/domains", operation_id = "add_domain", tag = "ingress", request_body = NewDomain,
     responses((status = CREATED, description = "The domain.", body = Domain)))]
 async fn add(
@@ -82,16 +83,16 @@ pub(super) async fn add_domain(
 ) -> Result<(StatusCode, Json<Domain>), ApiError> {
     let owner = format!("{}/{}", body.project, body.service);
     let missing = || ApiError::not_found(format!("service {owner:?} not found; see `muster services list`"));
-    let world = context
+    let project = context
         .store
         .project(body.project.as_str())
         .await?
         .filter(|_| caller.can_access_project(&body.project))
         .ok_or_else(missing)?;
-    let service = world.service(&body.service).ok_or_else(missing)?;
-    let new = domain_from_request(body, &world.desired(service).release.ok_or_else(missing)?.spec)
+    let service = project.service(&body.service).ok_or_else(missing)?;
+    let new = domain_from_request(body, &project.desired(service).release.ok_or_else(missing)?.spec)
         .map_err(invalid)?;
-    check_hosts(context, &world, service).await?;
+    check_hosts(context, &project, service).await?;
     let entry = caller
         .entry("domain.add", format!("domain/{new}"))
         .with(None, Some(json!({"service": owner, "domain": new})));
@@ -117,19 +118,23 @@ pub(super) async fn add_domain(
     };
     context.services.ingress.update(decide).await?;
     let snapshot = context.services.ingress.snapshot().await?;
-    let added = views::domains(&snapshot, &context.services.ingress.outdated(&snapshot))
+    let added = views::domains(&snapshot, &context.services.ingress.hosts_without_access_rules(&snapshot))
         .into_iter()
         .find(|it| it.id() == new.to_string());
     Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
 }
 
-async fn check_hosts(context: &Context, world: &ProjectSnapshot, service: &Service) -> Result<(), ApiError> {
+async fn check_hosts(
+    context: &Context,
+    project: &ProjectSnapshot,
+    service: &Service,
+) -> Result<(), ApiError> {
     let snapshot = context.services.ingress.snapshot().await?;
     let mut refusals =
         conflicts::host_conflicts(&context.store, &context.services.live, &snapshot.rows.settings, None)
             .await?;
     for host in context.store.hosts().await? {
-        if !host.facts.ingress && world.replicas_of(&service.id).any(|it| it.host_id == host.id) {
+        if !host.facts.ingress && project.replicas_of(&service.id).any(|it| it.host_id == host.id) {
             refusals.push(format!(
                 "the service runs on {}, whose agent is too old for domains; upgrade it",
                 host.name
@@ -156,7 +161,7 @@ fn domain_from_request(body: &NewDomain, spec: &ServiceSpec) -> Result<domain::D
     domain::bind(new, body.port, spec)
 }
 
-/// Removes a domain that was added through the API. For operators.
+/// Removes a domain that was added through the API. Requires the operator role.
 #[utoipa::path(delete, path = "/domains/{name}", operation_id = "remove_domain", tag = "ingress",
     params(("name" = String, Path, description = "The DNS name."),
         ("path" = Option<String>, Query, description = "The path prefix, if the domain has one.")),
@@ -164,14 +169,14 @@ fn domain_from_request(body: &NewDomain, spec: &ServiceSpec) -> Result<domain::D
 async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     query: Parameters,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
-    let old = parse(&name, query.only(&["path"])?.get("path")).map_err(|_| unknown(&name))?;
+    let old = parse(&name, query.only(&["path"])?.get("path")).map_err(|_| domain_not_found(&name))?;
     let decide = |rows: &IngressRows| {
         let claims = rows.domains.claims().into_iter().filter(|it| it.domain.key() == old.key());
-        let claim = claims.max_by_key(|it| it.manual).ok_or_else(|| unknown(&old.to_string()))?;
+        let claim = claims.max_by_key(|it| it.manual).ok_or_else(|| domain_not_found(&old.to_string()))?;
         let owner = claim.owner();
         if !claim.manual {
             return Err(ApiError::conflict(format!(
@@ -187,19 +192,19 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Retries a failed certificate order now, if the CA's rate limits allow. For operators.
+/// Retries a failed certificate order now, if the CA's rate limits allow. Requires the operator role.
 #[utoipa::path(post, path = "/domains/{name}/retry", operation_id = "retry_domain", tag = "ingress",
     params(("name" = String, Path, description = "The DNS name.")),
     responses((status = NO_CONTENT, description = "An attempt is under way.")))]
 async fn retry(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
-    let (name, now) = (domain::parse(&name).map_err(|_| unknown(&name))?.name, clock::now());
+    let (name, now) = (domain::parse(&name).map_err(|_| domain_not_found(&name))?.name, clock::now());
     let decide = |rows: &IngressRows| match rows.orders.iter().find(|it| it.name == name) {
-        _ if !rows.domains.claims().iter().any(|it| it.domain.name == name) => Err(unknown(&name)),
+        _ if !rows.domains.claims().iter().any(|it| it.domain.name == name) => Err(domain_not_found(&name)),
         None => Err(ApiError::conflict(format!("{name} has no failed order; see `muster domains list`"))),
         Some(order) if now < order.limited_until => {
             let until = clock::rfc3339(order.limited_until);
@@ -228,7 +233,7 @@ async fn show(State(context): State<Context>, _: Caller) -> Result<Json<Ingress>
     Ok(Json(views::ingress(&snapshot, &context.store.hosts().await?, &context.services.live)))
 }
 
-/// Changes ingress settings. A change of the ACME settings restarts all orders. For administrators.
+/// Changes ingress settings. A change of the ACME settings restarts all orders. Requires the admin role.
 #[utoipa::path(patch, path = "/ingress", operation_id = "change_ingress", tag = "ingress", request_body = IngressChange,
     responses((status = OK, description = "The ingress.", body = Ingress)))]
 async fn change(
@@ -265,7 +270,7 @@ async fn list_certificates(
     }))
 }
 
-/// Uploads a certificate, which is served for every domain that it covers. For administrators.
+/// Uploads a certificate, which is served for every domain that it covers. Requires the admin role.
 #[utoipa::path(post, path = "/ingress/certificates", operation_id = "upload_domain_certificate", tag = "ingress",
     request_body = CertificateUpload, responses((status = CREATED, description = "The certificate.", body = DomainCertificate)))]
 async fn upload(
@@ -287,14 +292,14 @@ async fn upload(
     Ok((StatusCode::CREATED, Json(view)))
 }
 
-/// Deletes a certificate and its key. Its domains get new ones by ACME. For administrators.
+/// Deletes a certificate and its key. Its domains get new ones by ACME. Requires the admin role.
 #[utoipa::path(delete, path = "/ingress/certificates/{id}", operation_id = "remove_domain_certificate", tag = "ingress",
     params(("id" = String, Path, description = "The certificate.")),
     responses((status = NO_CONTENT, description = "Deleted, but not revoked.")))]
 async fn remove_certificate(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     let decide = |rows: &IngressRows| {

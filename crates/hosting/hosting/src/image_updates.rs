@@ -29,21 +29,21 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
 const RULES: &[Rule] = &[Rule::ImageOutdated, Rule::ImageCheckFailed];
 const ACTION: &str = "project.update-images";
 
-/// Projects without image updates enabled, with the version checked, so that they are not loaded again.
-type Skipped = Mutex<BTreeMap<ProjectId, u64>>;
+/// Projects that have image updates disabled, with the version that was checked, so that they are not loaded again.
+type SkippedProjects = Mutex<BTreeMap<ProjectId, u64>>;
 
 pub(crate) fn start(context: &Context) {
-    let (services, skipped) = (context.services.clone(), Arc::<Skipped>::default());
+    let (services, skipped) = (context.services.clone(), Arc::<SkippedProjects>::default());
     let shared = (services.clone(), skipped.clone());
     server_base::alerts::watch(context, RULES, move || conditions(shared.clone()));
     context.supervise("image updates", &(services, skipped), |(services, skipped)| async move {
         loop {
             tokio::time::sleep(TICK_INTERVAL).await;
-            for world in subscribed(&services, &skipped).await.unwrap_or_default() {
-                if let Err(error) = update_images(&services, &world.project.id).await {
+            for snapshot in projects_with_updates(&services, &skipped).await.unwrap_or_default() {
+                if let Err(error) = update_images(&services, &snapshot.project.id).await {
                     tracing::warn!(
                         "cannot update the images of {}: {error}",
-                        world.project.name,
+                        snapshot.project.name,
                         error = error_chain(&error)
                     );
                 }
@@ -53,13 +53,16 @@ pub(crate) fn start(context: &Context) {
 }
 
 /// Returns the projects that have image updates enabled.
-async fn subscribed(services: &Services, skipped: &Skipped) -> Result<Vec<ProjectSnapshot>, StoreError> {
+async fn projects_with_updates(
+    services: &Services,
+    skipped: &SkippedProjects,
+) -> Result<Vec<ProjectSnapshot>, StoreError> {
     let (mut items, mut others) = (Vec::new(), BTreeMap::new());
     for project in services.store.projects().await? {
         let is_known = lock(skipped).get(&project.id) == Some(&project.version);
-        let world = if is_known { None } else { services.store.project(project.id.as_str()).await? };
-        match world.filter(wants_updates) {
-            Some(world) => items.push(world),
+        let snapshot = if is_known { None } else { services.store.project(project.id.as_str()).await? };
+        match snapshot.filter(wants_updates) {
+            Some(snapshot) => items.push(snapshot),
             None => drop(others.insert(project.id, project.version)),
         }
     }
@@ -68,14 +71,14 @@ async fn subscribed(services: &Services, skipped: &Skipped) -> Result<Vec<Projec
 }
 
 /// The services that are not stopped, with their current releases.
-fn tracked<'a>(world: &'a ProjectSnapshot, checks: &'a [Check]) -> Vec<(&'a Service, Tracked<'a>)> {
+fn tracked<'a>(snapshot: &'a ProjectSnapshot, checks: &'a [Check]) -> Vec<(&'a Service, Tracked<'a>)> {
     let current =
-        |it: &'a Service| Some((it, Tracked::new(world.releases.get(it.current.as_ref()?)?, checks)));
-    world.services.iter().filter_map(current).filter(|(_, it)| it.release.spec.scale.count() > 0).collect()
+        |it: &'a Service| Some((it, Tracked::new(snapshot.releases.get(it.current.as_ref()?)?, checks)));
+    snapshot.services.iter().filter_map(current).filter(|(_, it)| it.release.spec.scale.count() > 0).collect()
 }
 
-fn wants_updates(world: &ProjectSnapshot) -> bool {
-    world.releases.values().any(|it| it.spec.image_updates.action != Action::Off)
+fn wants_updates(snapshot: &ProjectSnapshot) -> bool {
+    snapshot.releases.values().any(|it| it.spec.image_updates.action != Action::Off)
 }
 
 fn message(plan: &DeploymentPlan) -> String {
@@ -84,15 +87,15 @@ fn message(plan: &DeploymentPlan) -> String {
 }
 
 async fn conditions(
-    (services, skipped): (Arc<Services>, Arc<Skipped>),
+    (services, skipped): (Arc<Services>, Arc<SkippedProjects>),
 ) -> Result<Vec<Condition>, StoreError> {
     let mut items = Vec::new();
-    for world in subscribed(&services, &skipped).await? {
-        let project = &world.project;
+    for snapshot in projects_with_updates(&services, &skipped).await? {
+        let project = &snapshot.project;
         let checks = services.store.image_checks(project.id.clone()).await?;
-        let is_changing = world.deployment.is_some()
-            || matches!(automatic_update(&services, &world, &checks).await, Ok(Some(_)));
-        for (service, tracked) in tracked(&world, &checks) {
+        let is_changing = snapshot.deployment.is_some()
+            || matches!(automatic_update(&services, &snapshot, &checks).await, Ok(Some(_)));
+        for (service, tracked) in tracked(&snapshot, &checks) {
             let (name, spec) = (&project.name, &tracked.release.spec);
             let subject = format!("{name}/{}", service.name);
             let condition = |rule, description| {
@@ -122,15 +125,16 @@ async fn conditions(
 /// Runs the checks and the deployment that are due. Reloads the project, because the previous project may have
 /// taken a long time.
 async fn update_images(services: &Services, project: &ProjectId) -> Result<(), DeployError> {
-    let Some(world) = services.store.project(project.as_str()).await? else {
+    let Some(snapshot) = services.store.project(project.as_str()).await? else {
         return Ok(());
     };
-    let is_reconnecting = world.hosts().into_iter().any(|it| services.live.presence(it) == Presence::Awaited);
-    if world.deployment.is_none() && !is_reconnecting {
-        let checks = check_images(services, &world, |it| it.is_due(clock::now())).await?;
-        if let Some(plan) = automatic_update(services, &world, &checks).await? {
+    let is_reconnecting =
+        snapshot.hosts().into_iter().any(|it| services.live.presence(it) == Presence::Awaited);
+    if snapshot.deployment.is_none() && !is_reconnecting {
+        let checks = check_images(services, &snapshot, |it| it.is_due(clock::now())).await?;
+        if let Some(plan) = automatic_update(services, &snapshot, &checks).await? {
             let entry =
-                AuditEntry::of_system(clock::now(), ACTION, format!("project/{}", world.project.name));
+                AuditEntry::system(clock::now(), ACTION, format!("project/{}", snapshot.project.name));
             services.start_planned(&plan, "image update", &message(&plan), &entry).await?;
         }
     }
@@ -140,11 +144,11 @@ async fn update_images(services: &Services, project: &ProjectId) -> Result<(), D
 /// Plans the deployment that may start without approval, if any.
 async fn automatic_update(
     services: &Services,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     checks: &[Check],
 ) -> Result<Option<DeploymentPlan>, DeployError> {
     let mut due = Vec::new();
-    for (service, tracked) in tracked(world, checks) {
+    for (service, tracked) in tracked(snapshot, checks) {
         let was_tried = |it: &Release| it.spec.image_pins.get(ANY_HOST) == tracked.available();
         if tracked.release.spec.image_updates.action == Action::Deploy
             && tracked.available().is_some()
@@ -156,42 +160,42 @@ async fn automatic_update(
     if due.is_empty() {
         return Ok(None);
     }
-    let plan = services.plan_image_update(world, &due).await?;
+    let plan = services.plan_image_update(snapshot, &due).await?;
     Ok(Some(plan).filter(|it| it.refusals.is_empty() && it.destructive.is_empty()))
 }
 
 /// Looks up the tags that are due, each once, and returns all checks of the project.
 async fn check_images(
     services: &Services,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     is_due: impl Fn(&Tracked<'_>) -> bool,
 ) -> Result<Vec<Check>, StoreError> {
-    let (id, at) = (&world.project.id, clock::now());
+    let (id, at) = (&snapshot.project.id, clock::now());
     let checks = services.store.image_checks(id.clone()).await?;
     let (mut images, mut lookups) = (BTreeSet::new(), Vec::new());
-    for (service, tracked) in tracked(world, &checks) {
+    for (service, tracked) in tracked(snapshot, &checks) {
         let image = tracked.release.spec.container.image.to_string();
         if tracked.running().is_some() && is_due(&tracked) && images.insert(image.clone()) {
             lookups.push(async move {
-                Check { result: look_up(services, world, service, &image).await, image, at }
+                Check { result: resolve_tag(services, snapshot, service, &image).await, image, at }
             });
         }
     }
     for check in futures_util::future::join_all(lookups).await {
         services.store.put_image_check(id.clone(), check).await?;
-        services.hub.projects_changed([world.project.name.clone()]);
+        services.hub.projects_changed([snapshot.project.name.clone()]);
     }
     services.store.image_checks(id.clone()).await
 }
 
 /// Resolves a tag through one of the service's hosts, which has the credential for its image.
-async fn look_up(
+async fn resolve_tag(
     services: &Services,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     image: &str,
 ) -> Result<String, String> {
-    let replica = world
+    let replica = snapshot
         .replicas_of(&service.id)
         .find(|it| it.is_active() && services.live.supports(&it.host_id, FEATURE));
     let replica = replica.ok_or("its hosts are offline, or their agents need an upgrade")?;

@@ -16,7 +16,7 @@ use serde_json::json;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathParts};
+use server_base::http::request::{Body, Parameters, PathParams};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -46,9 +46,9 @@ async fn list(
         {
             continue;
         }
-        let Some(world) = context.store.project(project.id.as_str()).await? else { continue };
-        for service in &world.services {
-            let release = service.current.as_ref().and_then(|id| world.releases.get(id));
+        let Some(snapshot) = context.store.project(project.id.as_str()).await? else { continue };
+        for service in &snapshot.services {
+            let release = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
             for (name, spec) in release.iter().flat_map(|it| &it.spec.jobs) {
                 let mut job = Job {
                     project: project.name.clone(),
@@ -88,14 +88,14 @@ async fn list(
 async fn start(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, service)): PathParts<(String, String)>,
+    PathParams((project, service)): PathParams<(String, String)>,
     Body(body): Body<RunJob>,
 ) -> Result<(StatusCode, Json<TaskJson>), ApiError> {
     caller.require(Role::Operator)?;
     let invalid = |field: &str, text: &str| Err(ApiError::unprocessable(Some(field.to_owned()), text));
-    let (world, service) = context.services.find(&project, &service).await?;
-    let object = format!("{}/{}", world.project.name, service.name);
-    let release = service.current.as_ref().and_then(|id| world.releases.get(id));
+    let (snapshot, service) = context.services.find(&project, &service).await?;
+    let object = format!("{}/{}", snapshot.project.name, service.name);
+    let release = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
     let release =
         release.ok_or_else(|| ApiError::conflict(format!("{object} has no release yet; deploy it first")))?;
     if crate::context::scope::has_host_access(release) {
@@ -114,14 +114,17 @@ async fn start(
     if !(1..=MAX_TIMEOUT_MS).contains(&timeout_ms) {
         return invalid("timeout_seconds", "the timeout must be between 1 second and 7 days");
     }
-    let unfinished =
-        TaskFilter { project: Some(world.project.name.clone()), unfinished: true, ..TaskFilter::default() };
+    let unfinished = TaskFilter {
+        project: Some(snapshot.project.name.clone()),
+        unfinished: true,
+        ..TaskFilter::default()
+    };
     if context.store.tasks(unfinished).await?.len() >= MAX_UNFINISHED {
         return Err(ApiError::conflict(format!(
             "the project has {MAX_UNFINISHED} unfinished runs; wait or cancel some"
         )));
     }
-    let names = [&world.project.name, &service.name, body.job.as_deref().unwrap_or_default()];
+    let names = [&snapshot.project.name, &service.name, body.job.as_deref().unwrap_or_default()];
     let mut task = Task::new(tasks::new_id()?, TaskKind::OneOff, names, &caller.name(), clock::now());
     task.details.timeout_ms = timeout_ms;
     task.details.command = body.command.clone().or_else(|| job?.command.clone());

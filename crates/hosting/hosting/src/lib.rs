@@ -117,7 +117,7 @@ impl Runtime {
         base.supervise("host upgrades", &self.context(base.clone()), upgrades::run);
         base.supervise("volume backups", &self.context(base.clone()), volumes::run);
         let (services, stopping) = (self.services.clone(), base.stopping.clone());
-        // It stops by itself, between two steps.
+        // The controller handles shutdown itself, between steps.
         tokio::spawn(
             base.supervisor.run("deployments", move || controller::run(services.clone(), stopping.clone())),
         );

@@ -37,31 +37,31 @@ pub struct HostingMetrics {
 impl HostingMetrics {
     /// Collects the metrics from the store and the live connections.
     pub(crate) async fn collect(services: &Services) -> Result<Self, StoreError> {
-        let (marks, live) = (services.store.host_summaries().await?, &services.live);
-        let presences: Vec<Presence> = marks.iter().map(|mark| live.presence(&mark.id)).collect();
+        let (summaries, live) = (services.store.host_summaries().await?, &services.live);
+        let presences: Vec<Presence> = summaries.iter().map(|summary| live.presence(&summary.id)).collect();
         let (mut online, mut offline, mut joining) = (0, 0, 0);
-        for (mark, presence) in marks.iter().zip(&presences) {
-            *match (presence, mark.has_connected) {
+        for (summary, presence) in summaries.iter().zip(&presences) {
+            *match (presence, summary.has_connected) {
                 (Presence::Online, _) => &mut online,
                 (_, true) => &mut offline,
                 (_, false) => &mut joining,
             } += 1;
         }
         let is_unobservable = |id| live.presence(id) != Presence::Online || live.is_without_engine(id);
-        let (mut wanted, mut ready) = (0, 0);
+        let (mut desired, mut ready) = (0, 0);
         let labels = ["working", "degraded", "failed", "stranded", "stopped"];
         let mut states = labels.map(|label| (label, 0));
-        for mark in services.store.service_counts().await?.values() {
-            let observable = mark.by_host.iter().filter(|(host, _)| !is_unobservable(host));
+        for counts in services.store.service_counts().await?.values() {
+            let observable = counts.by_host.iter().filter(|(host, _)| !is_unobservable(host));
             let working: u32 = observable.map(|(_, (_, ready))| ready).sum();
-            wanted += u64::from(mark.desired);
-            ready += u64::from(working.min(mark.desired));
-            let state = service_state(mark, working, mark.by_host.keys().all(is_unobservable));
+            desired += u64::from(counts.desired);
+            ready += u64::from(working.min(counts.desired));
+            let state = service_state(counts, working, counts.by_host.keys().all(is_unobservable));
             states.iter_mut().filter(|(label, _)| *label == state).for_each(|(_, count)| *count += 1);
         }
         let outcomes = &services.outcomes;
         let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
-        let without_engine = marks.iter().filter(|mark| live.is_without_engine(&mark.id)).count();
+        let without_engine = summaries.iter().filter(|summary| live.is_without_engine(&summary.id)).count();
         let ingress = services.ingress.snapshot().await?;
         let earliest_expiry = |(source, is_acme)| {
             let served = ingress.served().filter(|it| it.acme_directory.is_some() == is_acme);
@@ -70,10 +70,10 @@ impl HostingMetrics {
         Ok(Self {
             certificate_expiry: [("acme", true), ("uploaded", false)].map(earliest_expiry),
             hosts: [("online", online), ("offline", offline), ("joining", joining)],
-            adopting: marks.iter().filter(|mark| mark.adopting).count() as u64,
+            adopting: summaries.iter().filter(|summary| summary.adopting).count() as u64,
             without_engine: without_engine as u64,
             services: states,
-            desired: wanted,
+            desired,
             ready,
             deployments: [("done", count(&outcomes.done)), ("rolled_back", count(&outcomes.rolled_back))],
         })
@@ -82,11 +82,11 @@ impl HostingMetrics {
 
 /// Returns the state label for a service with `working` working replicas. `is_unobservable` means that none of its
 /// hosts can report.
-fn service_state(mark: &ServiceCounts, working: u32, is_unobservable: bool) -> &'static str {
-    match (mark.desired, working) {
+fn service_state(counts: &ServiceCounts, working: u32, is_unobservable: bool) -> &'static str {
+    match (counts.desired, working) {
         (0, _) => "stopped",
-        (wanted, working) if working >= wanted => "working",
-        (_, 0) if is_unobservable && !mark.by_host.is_empty() => "stranded",
+        (desired, working) if working >= desired => "working",
+        (_, 0) if is_unobservable && !counts.by_host.is_empty() => "stranded",
         (_, 0) => "failed",
         _ => "degraded",
     }
@@ -98,20 +98,20 @@ mod tests {
 
     #[test]
     fn service_state_follows_known_replica_states() {
-        let on = |wanted, hosts: &[&str]| ServiceCounts {
-            desired: wanted,
+        let service_on = |desired, hosts: &[&str]| ServiceCounts {
+            desired,
             by_host: hosts.iter().map(|host| (host.parse().unwrap(), (1, 1))).collect(),
         };
-        for (mark, working, is_unobservable, label) in [
-            (on(0, &[]), 0, true, "stopped"),
-            (on(2, &["hst_1", "hst_2"]), 2, false, "working"),
-            (on(2, &["hst_1", "hst_2"]), 1, false, "degraded"),
-            (on(2, &["hst_1"]), 0, false, "failed"),
-            (on(2, &["hst_1"]), 0, true, "stranded"),
+        for (counts, working, is_unobservable, label) in [
+            (service_on(0, &[]), 0, true, "stopped"),
+            (service_on(2, &["hst_1", "hst_2"]), 2, false, "working"),
+            (service_on(2, &["hst_1", "hst_2"]), 1, false, "degraded"),
+            (service_on(2, &["hst_1"]), 0, false, "failed"),
+            (service_on(2, &["hst_1"]), 0, true, "stranded"),
             // A service that never started serving is on no host.
-            (on(2, &[]), 0, true, "failed"),
+            (service_on(2, &[]), 0, true, "failed"),
         ] {
-            assert_eq!(service_state(&mark, working, is_unobservable), label, "{mark:?}");
+            assert_eq!(service_state(&counts, working, is_unobservable), label, "{counts:?}");
         }
     }
 }

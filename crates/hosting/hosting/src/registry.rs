@@ -38,7 +38,7 @@ pub(crate) async fn run(context: Context) {
         tokio::time::sleep(Duration::from_hours(1)).await;
         context.uploads.expire();
         let keep = RetentionPolicy { since: clock::now().before(GRACE), releases: None };
-        let entry = AuditEntry::of_system(clock::now(), "image.prune", "images");
+        let entry = AuditEntry::system(clock::now(), "image.prune", "images");
         if let Err(error) = collect(&context, keep, Some(entry)).await {
             tracing::warn!(error = %error_chain(&error), "cannot collect registry garbage");
         }

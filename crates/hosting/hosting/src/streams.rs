@@ -13,7 +13,7 @@ use model::Role;
 use server_base::auth::{PresentedSecret, is_cross_origin};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathParts;
+use server_base::http::request::PathParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 use yawc::{Options, WebSocket};
@@ -35,7 +35,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 async fn connect(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, service)): PathParts<(String, String)>,
+    PathParams((project, service)): PathParams<(String, String)>,
     mut request: Request,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
@@ -48,8 +48,8 @@ async fn connect(
     let options = Options::default()
         .without_compression()
         .with_limits(MAX_MESSAGE + 1, MAX_MESSAGE + 1)
-        .with_read_buffer_capacity(relay::BUFFER)
-        .with_write_buffer_capacity(relay::BUFFER);
+        .with_read_buffer_capacity(relay::BUFFER_BYTES)
+        .with_write_buffer_capacity(relay::BUFFER_BYTES);
     let (response, upgrade) = WebSocket::upgrade_with_options(&mut request, options)
         .map_err(|_| ApiError::parameter("upgrade", "this endpoint requires a WebSocket upgrade"))?;
     let slot = context.services.live.stream_slots.clone().try_acquire_owned().map_err(|_| {
@@ -60,7 +60,7 @@ async fn connect(
     })?;
     tokio::spawn(async move {
         if let Ok(socket) = upgrade.await {
-            relay::serve(&open::Client { context, caller, project, service }, socket).await;
+            relay::serve(&open::StreamClient { context, caller, project, service }, socket).await;
         }
         drop(slot);
     });

@@ -9,7 +9,7 @@ use model::Role;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Parameters, PathPart};
+use server_base::http::request::{Parameters, PathParam};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -67,7 +67,7 @@ async fn list(
 async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<TaskJson>, ApiError> {
     Ok(Json(json(&context, &caller, &find(&context, &id).await?).await?))
 }
@@ -80,7 +80,7 @@ async fn show(
 async fn log(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     parameters: Parameters,
 ) -> Result<Json<TaskLog>, ApiError> {
     caller.require(Role::Operator)?;
@@ -104,7 +104,7 @@ async fn log(
 async fn cancel(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<TaskJson>, ApiError> {
     caller.require(Role::Operator)?;
     let task = find(&context, &id).await?;

@@ -35,8 +35,8 @@ pub(crate) async fn settings(context: &Context) -> Result<Option<SetAppTelemetry
     opened.and_then(|it| serde_json::from_slice(&it).ok()).ok_or(StoreError::Corrupt("telemetry settings"))
 }
 
-pub(crate) fn has_collector(world: &ProjectSnapshot) -> bool {
-    world.services.iter().filter_map(|it| world.desired(it).release).any(|it| it.spec.is_collector())
+pub(crate) fn has_collector(snapshot: &ProjectSnapshot) -> bool {
+    snapshot.services.iter().filter_map(|it| snapshot.desired(it).release).any(|it| it.spec.is_collector())
 }
 
 /// Shows where projects send their telemetry, without credentials.
@@ -45,13 +45,13 @@ pub(crate) fn has_collector(world: &ProjectSnapshot) -> bool {
 async fn show(State(context): State<Context>, _: Caller) -> Result<Json<AppTelemetry>, ApiError> {
     let mut response = view(settings(&context).await?.unwrap_or_default());
     for project in context.store.projects().await? {
-        let world = context.store.project(project.id.as_str()).await?;
-        response.projects.extend(world.filter(has_collector).map(|it| it.project.name));
+        let snapshot = context.store.project(project.id.as_str()).await?;
+        response.projects.extend(snapshot.filter(has_collector).map(|it| it.project.name));
     }
     Ok(Json(response))
 }
 
-/// Changes the settings. They apply to each project at its next deployment. For administrators.
+/// Changes the telemetry settings. They apply to each project at its next deployment. Requires the admin role.
 #[utoipa::path(patch, path = "/app-telemetry", operation_id = "set_app_telemetry", tag = "services",
     request_body = SetAppTelemetry, responses((status = OK, description = "The settings.", body = AppTelemetry)))]
 async fn set(
@@ -88,7 +88,7 @@ fn apply_change(
     old: SetAppTelemetry,
     mut new: SetAppTelemetry,
 ) -> Result<SetAppTelemetry, (&'static str, &'static str)> {
-    let require = |holds: bool, field, reason| if holds { Ok(()) } else { Err((field, reason)) };
+    let require = |condition: bool, field, reason| if condition { Ok(()) } else { Err((field, reason)) };
     let parse = |text: &String| {
         Url::parse(text)
             .ok()

@@ -69,10 +69,10 @@ async fn advance(context: &Context) -> Result<bool, StoreError> {
         waves::observe(host, response, before.timeout_seconds, now, live.uptime());
     }
     // Hosts need some time to reconnect after the server starts.
-    let settled = live.uptime() >= live.timers.offline_after;
+    let is_past_startup = live.uptime() >= live.timers.offline_after;
     let readiness = |host: &HostProgress| match live.has_feature(&host.id, FEATURE) {
         Some(true) => waves::Readiness::Ready,
-        None if !settled || live.presence(&host.id) == scheduler::Presence::Online => {
+        None if !is_past_startup || live.presence(&host.id) == scheduler::Presence::Online => {
             waves::Readiness::Reconnecting
         }
         _ => waves::Readiness::Offline,
@@ -81,7 +81,7 @@ async fn advance(context: &Context) -> Result<bool, StoreError> {
     if ended || upgrade.plan != before {
         let end = ended.then(|| {
             let detail = json!({ "state": waves::outcome(&upgrade.plan, upgrade.cancelled).as_str() });
-            AuditEntry::of_system(now, "host-upgrade.end", format!("host-upgrade/{}", upgrade.id))
+            AuditEntry::system(now, "host-upgrade.end", format!("host-upgrade/{}", upgrade.id))
                 .with(None, Some(detail))
         });
         context.store.update_upgrade(upgrade.id, upgrade.plan, end).await?;

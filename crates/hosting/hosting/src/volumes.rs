@@ -27,7 +27,7 @@ use std::time::Duration;
 use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
 use host_proto::id::{HostId, TaskId};
-use host_proto::task::{JOBS, Job, Outcome, Work};
+use host_proto::task::{JOBS, Job, JobKind, Outcome};
 use hosting_model::hosting::{ProjectSnapshot, Task};
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
@@ -44,20 +44,20 @@ pub use transfer::backup_endpoint;
 
 use crate::Context;
 
-/// Where volume backups are, relative to the blob store.
+/// Directory of volume backups, relative to the blob store.
 pub const DIRECTORY: &str = "volume-backups";
 /// The name of the sealed age identity.
 const IDENTITY_SECRET: &str = "backup/age-identity";
 /// Timeout for a backup or restore on a host.
 const TIMEOUT: Duration = Duration::from_hours(24);
-const POLL_BUSY: Duration = Duration::from_millis(500);
-const POLL_IDLE: Duration = Duration::from_secs(5);
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The backup state of one server process.
 #[derive(Debug)]
 pub(crate) struct Backups {
     directory: PathBuf,
-    /// Held from checking a change against other records until it is written.
+    /// Held while a change is validated against other records and written.
     changes: Mutex<()>,
     creating_key: Mutex<()>,
     wake: Notify,
@@ -80,19 +80,21 @@ pub(crate) async fn run(context: Context) {
     if let Err(error) = identity(&context).await {
         tracing::warn!("cannot create the backup key: {}", error.detail());
     }
-    tokio::join!(advance_forever(&context), scan::run(&context));
+    tokio::join!(advance_loop(&context), scan::run(&context));
 }
 
-async fn advance_forever(context: &Context) {
+async fn advance_loop(context: &Context) {
     let mut transfers = Transfers::default();
     loop {
         let busy = advance(context, &mut transfers).await.unwrap_or_else(|error| {
             tracing::warn!("cannot advance backups: {}", error.detail());
             false
         });
-        let _ =
-            tokio::time::timeout(if busy { POLL_BUSY } else { POLL_IDLE }, context.backups.wake.notified())
-                .await;
+        let _ = tokio::time::timeout(
+            if busy { BUSY_POLL_INTERVAL } else { IDLE_POLL_INTERVAL },
+            context.backups.wake.notified(),
+        )
+        .await;
     }
 }
 
@@ -104,7 +106,7 @@ struct Transfers {
 }
 
 impl Transfers {
-    const MAX: usize = 4;
+    const MAX_CONCURRENT: usize = 4;
 
     /// Starts the transfer that a backup's state requires. A deletion first aborts the upload.
     fn ensure(&mut self, context: &Context, backup: BackupRecord) {
@@ -116,7 +118,7 @@ impl Transfers {
             {
                 task.abort();
             }
-            None if backup.retry_at <= clock::now().0 && self.running.len() < Self::MAX => {
+            None if backup.retry_at <= clock::now().0 && self.running.len() < Self::MAX_CONCURRENT => {
                 let (id, state) = (backup.id.clone(), backup.state);
                 self.running.insert(id, (state, self.tasks.spawn(backup::transfer(context.clone(), backup))));
             }
@@ -161,7 +163,12 @@ async fn identity(context: &Context) -> Result<Identity, ApiError> {
 }
 
 /// Returns the writes that dispatch a job to a host.
-fn launch(context: &Context, mut task: Task, host: &HostId, work: Work) -> Result<Vec<TaskWrite>, ApiError> {
+fn launch(
+    context: &Context,
+    mut task: Task,
+    host: &HostId,
+    work: JobKind,
+) -> Result<Vec<TaskWrite>, ApiError> {
     let timeout_ms = TIMEOUT.as_secs() * 1000;
     task.host_id = Some(host.clone());
     task.details.timeout_ms = timeout_ms;
@@ -183,7 +190,7 @@ async fn require_host(context: &Context, id: &HostId) -> Result<String, ApiError
     }
 }
 
-/// How a task ended, if it has.
+/// Returns a task's outcome, if it has finished.
 async fn outcome(context: &Context, id: &TaskId) -> Result<Option<Outcome>, StoreError> {
     Ok(context
         .store
@@ -192,15 +199,16 @@ async fn outcome(context: &Context, id: &TaskId) -> Result<Option<Outcome>, Stor
         .map_or_else(|| Some(Outcome::failed("its task has expired")), |it| it.outcome))
 }
 
-/// Why a task did not succeed.
+/// Returns the error message of a task that did not succeed.
 fn failure(outcome: Outcome) -> Option<String> {
     let failed = outcome.status != host_proto::task::Status::Succeeded;
     failed.then(|| outcome.error.unwrap_or_else(|| outcome.status.as_str().replace('_', " ")))
 }
 
 async fn project(context: &Context, name: &str) -> Result<ProjectSnapshot, ApiError> {
-    let world = context.store.project(name).await?;
-    world.ok_or_else(|| ApiError::not_found(format!("project {name:?} not found; see muster projects list")))
+    let snapshot = context.store.project(name).await?;
+    snapshot
+        .ok_or_else(|| ApiError::not_found(format!("project {name:?} not found; see muster projects list")))
 }
 
 /// Notifies consoles, the task dispatcher and the background task.

@@ -21,8 +21,8 @@ pub fn apply_rules(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute
     routes
 }
 
-/// The rules of a name for each path that has any, shortest path first. Each kind of rule comes from the longest prefix
-/// that sets it, and from the name before its wildcard.
+/// Returns a name's effective rules for each path that has any, shortest path first. Each kind of rule comes from the
+/// longest prefix that sets it, and an exact name takes precedence over its wildcard.
 pub fn effective(rules: &[Rules], name: &str) -> Vec<AccessRules> {
     let mut sets: Vec<_> = rules.iter().filter(|it| name_covers(&it.name, name)).collect();
     sets.sort_by_key(|it| (&it.access.path, it.name == name));

@@ -11,7 +11,7 @@ use host_proto::report::{ItemState, ReplicaState};
 use hosting_model::hosting::{Phase, ProjectSnapshot, Release};
 use hosting_model::service::MountSource;
 use model::UnixMillis;
-pub use plan::{Adopted, Request, plan};
+pub use plan::{AdoptionPlan, Request, plan};
 
 use crate::place::Refusal;
 use crate::step::Change;
@@ -29,24 +29,24 @@ pub(crate) enum Progress {
 }
 
 /// The original containers of an adoption that is in progress.
-pub(crate) fn pending(world: &ProjectSnapshot) -> Option<&Takeover> {
-    world.adoption.as_ref()?.pending.as_ref()
+pub(crate) fn pending(snapshot: &ProjectSnapshot) -> Option<&Takeover> {
+    snapshot.adoption.as_ref()?.pending.as_ref()
 }
 
 /// Returns what the host should do with the original containers; `None` leaves them unchanged.
-pub(crate) fn takeover(world: &ProjectSnapshot) -> Option<Takeover> {
-    let pending = pending(world)?;
-    let stop = world.services.iter().any(|it| world.desired(it).release.is_some());
-    let staying = || world.replicas.iter().filter(|it| it.is_active());
-    let created = staying().next().is_some()
-        && staying().all(|it| it.has_container() && it.state() != ReplicaState::Failed);
-    let started = !world.jobs.is_empty() || staying().any(|it| it.phase != Phase::Preparing);
-    let due = if stop { created || started } else { world.containers().next().is_none() };
+pub(crate) fn takeover(snapshot: &ProjectSnapshot) -> Option<Takeover> {
+    let pending = pending(snapshot)?;
+    let stop = snapshot.services.iter().any(|it| snapshot.desired(it).release.is_some());
+    let active = || snapshot.replicas.iter().filter(|it| it.is_active());
+    let created = active().next().is_some()
+        && active().all(|it| it.has_container() && it.state() != ReplicaState::Failed);
+    let started = !snapshot.jobs.is_empty() || active().any(|it| it.phase != Phase::Preparing);
+    let due = if stop { created || started } else { snapshot.containers().next().is_none() };
     due.then(|| Takeover { stop, ..pending.clone() })
 }
 
-fn view<'a>(world: &ProjectSnapshot, hosts: &'a [HostView]) -> Option<&'a HostView> {
-    hosts.iter().find(|view| world.adoption.as_ref().is_some_and(|it| it.host_id == view.host.id))
+fn adopted_host_view<'a>(snapshot: &ProjectSnapshot, hosts: &'a [HostView]) -> Option<&'a HostView> {
+    hosts.iter().find(|view| snapshot.adoption.as_ref().is_some_and(|it| it.host_id == view.host.id))
 }
 
 fn progress(takeover: &Takeover, stop: bool, view: &HostView) -> Progress {
@@ -71,9 +71,11 @@ fn progress(takeover: &Takeover, stop: bool, view: &HostView) -> Progress {
 }
 
 /// Whether the original containers have stopped, so that replicas can start.
-pub(crate) fn stopped(world: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Progress {
-    let Some((takeover, view)) = pending(world).zip(view(world, hosts)) else { return Progress::Done };
-    let timed_out = world.deployment.as_ref().is_some_and(|it| now >= it.created_at.after(STOP_DEADLINE));
+pub(crate) fn stopped(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Progress {
+    let Some((takeover, view)) = pending(snapshot).zip(adopted_host_view(snapshot, hosts)) else {
+        return Progress::Done;
+    };
+    let timed_out = snapshot.deployment.as_ref().is_some_and(|it| now >= it.created_at.after(STOP_DEADLINE));
     match progress(takeover, true, view) {
         Progress::Waiting if timed_out => {
             Progress::Failed("the Compose containers did not stop in time".to_owned())
@@ -85,8 +87,10 @@ pub(crate) fn stopped(world: &ProjectSnapshot, hosts: &[HostView], now: UnixMill
 
 /// Returns the suffix for a rollback reason that describes the original containers; `None` while they are still being
 /// restored.
-pub(crate) fn restored(world: &ProjectSnapshot, hosts: &[HostView]) -> Option<String> {
-    let Some((takeover, view)) = pending(world).zip(view(world, hosts)) else { return Some(String::new()) };
+pub(crate) fn restored(snapshot: &ProjectSnapshot, hosts: &[HostView]) -> Option<String> {
+    let Some((takeover, view)) = pending(snapshot).zip(adopted_host_view(snapshot, hosts)) else {
+        return Some(String::new());
+    };
     let runs =
         |id: &str| view.inventory.iter().flat_map(|it| &it.containers).any(|it| it.id == id && it.running);
     match (progress(takeover, false, view), takeover.containers.iter().find(|it| it.running && !runs(&it.id)))
@@ -101,24 +105,26 @@ pub(crate) fn restored(world: &ProjectSnapshot, hosts: &[HostView]) -> Option<St
 }
 
 /// Ends an adoption whose deployment has finished. A failed adoption is dropped once the containers are restored.
-pub(crate) fn end(world: &ProjectSnapshot, hosts: &[HostView]) -> Option<Change> {
-    let takeover = takeover(world).filter(|_| world.deployment.is_none())?;
-    let succeeded = world.services.iter().any(|it| it.current.is_some());
+pub(crate) fn end(snapshot: &ProjectSnapshot, hosts: &[HostView]) -> Option<Change> {
+    let takeover = takeover(snapshot).filter(|_| snapshot.deployment.is_none())?;
+    let succeeded = snapshot.services.iter().any(|it| it.current.is_some());
     let restored = !takeover.stop
-        && view(world, hosts).is_some_and(|it| progress(&takeover, false, it) == Progress::Done);
+        && adopted_host_view(snapshot, hosts)
+            .is_some_and(|it| progress(&takeover, false, it) == Progress::Done);
     (succeeded || restored).then_some(Change::EndAdoption { succeeded })
 }
 
-/// Everything starts on the adopted host, and a service that uses its directories in place stays there.
+/// Returns why a host is ineligible: during an adoption every replica starts on the adopted host, and a service that
+/// mounts its directories in place stays there.
 pub(crate) fn refusal(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     release: &Release,
     host: &HostView,
     hosts: &[HostView],
 ) -> Option<Refusal> {
-    let adoption = world.adoption.as_ref().filter(|it| it.host_id != host.host.id)?;
-    let adopted_host =
-        view(world, hosts).map_or_else(|| adoption.host_id.to_string(), |it| it.host.name.clone());
+    let adoption = snapshot.adoption.as_ref().filter(|it| it.host_id != host.host.id)?;
+    let adopted_host = adopted_host_view(snapshot, hosts)
+        .map_or_else(|| adoption.host_id.to_string(), |it| it.host.name.clone());
     if adoption.pending.is_some() {
         return Some(Refusal::NotNamed { wanted: adopted_host });
     }

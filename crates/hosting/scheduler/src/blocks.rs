@@ -170,71 +170,81 @@ impl HostSubnets {
 
 /// Returns a network's placement on a host, if it has a usable one.
 pub fn usable_network<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     view: &HostView,
     name: &str,
 ) -> Option<&'a NetworkPlacement> {
-    let place = existing_network(world, &view.host.id, name)?;
-    subnet_conflict(world, view, place).is_none().then_some(place)
+    let placement = existing_network(snapshot, &view.host.id, name)?;
+    subnet_conflict(snapshot, view, placement).is_none().then_some(placement)
 }
 
 /// Returns a network's placement on a host, regardless of what releases specify: changes are applied in place, so that
 /// all its users stay connected. If older versions created several, returns the one with the most replicas.
 pub fn existing_network<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     host: &HostId,
     name: &str,
 ) -> Option<&'a NetworkPlacement> {
-    let candidates = world.networks.iter().filter(|it| it.spec.name == name && it.host_id == *host);
-    candidates.min_by_key(|place| {
+    let candidates = snapshot.networks.iter().filter(|it| it.spec.name == name && it.host_id == *host);
+    candidates.min_by_key(|placement| {
         let is_attached = |it: &&Replica| {
-            it.is_active() && it.addresses.iter().any(|address| address.network_id == place.id)
+            it.is_active() && it.addresses.iter().any(|address| address.network_id == placement.id)
         };
-        (Reverse(world.replicas.iter().filter(is_attached).count()), &place.id)
+        (Reverse(snapshot.replicas.iter().filter(is_attached).count()), &placement.id)
     })
 }
 
 /// Whether a network has no external access, according to the releases of the attached replicas. While they disagree
 /// during an update, it stays open for those that need access.
-pub fn is_internal(world: &ProjectSnapshot, place: &NetworkPlacement) -> bool {
+pub fn is_internal(snapshot: &ProjectSnapshot, placement: &NetworkPlacement) -> bool {
     let attached = || {
-        world.replicas.iter().filter(|it| it.addresses.iter().any(|address| address.network_id == place.id))
+        snapshot
+            .replicas
+            .iter()
+            .filter(|it| it.addresses.iter().any(|address| address.network_id == placement.id))
     };
     let wants_internal = |replica: &Replica| {
-        let spec = world.release_of(replica)?.spec.shared.network(&place.spec.name)?;
+        let spec = snapshot.release_of(replica)?.spec.shared.network(&placement.spec.name)?;
         Some(spec.internal)
     };
     let is_running = |it: &&Replica| matches!(it.phase, Phase::Starting | Phase::Serving | Phase::Draining);
     let running: Vec<bool> = attached().filter(is_running).filter_map(wants_internal).collect();
     let flags = if running.is_empty() { attached().filter_map(wants_internal).collect() } else { running };
-    if flags.is_empty() { place.spec.internal } else { flags.into_iter().all(|it| it) }
+    if flags.is_empty() { placement.spec.internal } else { flags.into_iter().all(|it| it) }
 }
 
 /// Returns the first network on which some of a service's replicas use a different placement than new ones would, and
 /// so cannot reach them.
-pub fn split_network<'a>(world: &'a ProjectSnapshot, service: &ServiceId) -> Option<&'a str> {
-    world.replicas_of(service).filter(|it| it.is_active()).find_map(|replica| {
-        let mut places = replica.addresses.iter().filter_map(|address| {
-            let place = world.networks.iter().find(|it| it.id == address.network_id)?;
-            let preferred = existing_network(world, &place.host_id, &place.spec.name)?;
-            (preferred.id != place.id).then_some(place.spec.name.as_str())
+pub fn split_network<'a>(snapshot: &'a ProjectSnapshot, service: &ServiceId) -> Option<&'a str> {
+    snapshot.replicas_of(service).filter(|it| it.is_active()).find_map(|replica| {
+        let mut split = replica.addresses.iter().filter_map(|address| {
+            let placement = snapshot.networks.iter().find(|it| it.id == address.network_id)?;
+            let preferred = existing_network(snapshot, &placement.host_id, &placement.spec.name)?;
+            (preferred.id != placement.id).then_some(placement.spec.name.as_str())
         });
-        places.next()
+        split.next()
     })
 }
 
 /// Explains why a network must leave its subnet: the engine refuses it, or it has no containers yet and something else
 /// uses the subnet. A network with a container never moves.
-pub fn subnet_conflict(world: &ProjectSnapshot, view: &HostView, place: &NetworkPlacement) -> Option<String> {
-    let mut users =
-        world.replicas.iter().filter(|it| it.addresses.iter().any(|address| address.network_id == place.id));
-    let is_fixed = place.spec.subnet.is_some() || view.blocks.shared.values().any(|it| *it == place.subnet);
+pub fn subnet_conflict(
+    snapshot: &ProjectSnapshot,
+    view: &HostView,
+    placement: &NetworkPlacement,
+) -> Option<String> {
+    let mut users = snapshot
+        .replicas
+        .iter()
+        .filter(|it| it.addresses.iter().any(|address| address.network_id == placement.id));
+    let is_fixed =
+        placement.spec.subnet.is_some() || view.subnets.shared.values().any(|it| *it == placement.subnet);
     if is_fixed || view.presence != Presence::Online || users.clone().any(|it| it.has_container()) {
         return None;
     }
-    let taken = view.blocks.find_overlap(place.subnet);
-    let subnet = place.subnet;
-    if let Some(item) = view.items.iter().find(|it| is_refusal(it, place, taken)) {
+    let taken = view.subnets.find_overlap(placement.subnet);
+    let subnet = placement.subnet;
+    if let Some(item) = view.items.iter().find(|it| is_refusal(it, placement, taken)) {
         return Some(match (taken, &item.error) {
             (Some(taken), _) => format!("{subnet} overlaps with {taken}"),
             (None, Some(error)) => format!("{subnet}: {error}"),
@@ -245,14 +255,14 @@ pub fn subnet_conflict(world: &ProjectSnapshot, view: &HostView, place: &Network
     if users.any(|it| it.phase != Phase::Removing) {
         return None;
     }
-    let is_free = |next: Subnet| view.blocks.find_overlap(next).is_none();
-    let taken = taken.filter(|it| it.is_blocking() || view.blocks.next().is_some_and(is_free))?;
+    let is_free = |next: Subnet| view.subnets.find_overlap(next).is_none();
+    let taken = taken.filter(|it| it.is_blocking() || view.subnets.next().is_some_and(is_free))?;
     Some(format!("{subnet} overlaps with {taken}"))
 }
 
 /// Whether a host can try another subnet after one was refused.
 pub(crate) fn can_move(view: &HostView) -> bool {
-    view.blocks.refused.len() < MAX_REFUSALS && view.blocks.next().is_some()
+    view.subnets.refused.len() < MAX_REFUSALS && view.subnets.next().is_some()
 }
 
 /// Engine error messages for a subnet that another network uses: an overlapping one, and an identical one.
@@ -260,14 +270,14 @@ const OVERLAP_ERRORS: [&str; 2] = ["overlap", "failed to allocate gateway"];
 
 /// Whether a host reports that its engine failed to create a network because of the subnet, judging by the error
 /// message or by another network using it.
-fn is_refusal(item: &ItemResult, place: &NetworkPlacement, taken: Option<&OccupiedSubnet>) -> bool {
+fn is_refusal(item: &ItemResult, placement: &NetworkPlacement, taken: Option<&OccupiedSubnet>) -> bool {
     let is_subnet_error = || {
         let error = item.error.as_deref().unwrap_or_default();
         taken.is_some_and(OccupiedSubnet::is_blocking)
             || OVERLAP_ERRORS.iter().any(|message| error.contains(message))
     };
     item.section == Section::Networks
-        && item.id == place.id.as_str()
+        && item.id == placement.id.as_str()
         && matches!(item.state, ItemState::Failed | ItemState::Refused)
         && is_subnet_error()
 }

@@ -24,7 +24,7 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// A service's canary that has stages remaining.
 #[derive(Debug, Clone, Copy)]
 pub struct Canary<'a> {
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     item: &'a DeploymentItem,
     release: &'a Release,
     deployment: i64,
@@ -36,13 +36,13 @@ pub struct Canary<'a> {
 
 impl<'a> Canary<'a> {
     /// The running canary of a service.
-    pub fn of(world: &'a ProjectSnapshot, service: &ServiceId) -> Option<Self> {
-        let deployment = world.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
+    pub fn of(snapshot: &'a ProjectSnapshot, service: &ServiceId) -> Option<Self> {
+        let deployment = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
         let item = deployment.items.iter().find(|it| it.service_id == *service)?;
         let index = item.canary.iter().position(|it| !it.state.is_finished())?;
-        let release = world.releases.get(item.to.as_ref()?)?;
+        let release = snapshot.releases.get(item.to.as_ref()?)?;
         Some(Self {
-            world,
+            snapshot,
             item,
             release,
             deployment: deployment.id.0,
@@ -63,7 +63,7 @@ impl<'a> Canary<'a> {
 
     /// The new release's replicas that wait for the result.
     pub fn replicas(self) -> impl Iterator<Item = &'a Replica> {
-        let all = self.world.replicas_of(&self.item.service_id);
+        let all = self.snapshot.replicas_of(&self.item.service_id);
         all.filter(move |it| it.phase == Phase::Starting && it.release_id == self.release.id)
     }
 
@@ -107,7 +107,7 @@ impl<'a> Canary<'a> {
         format!("canary stage {} of {} ({}%)", self.index + 1, self.item.canary.len(), self.stage().percent)
     }
 
-    fn wait(&self, state: StageState) -> Option<String> {
+    fn pending_reason(&self, state: StageState) -> Option<String> {
         let (name, approve) = (self.name(), format!("muster deployments approve {}", self.deployment));
         match state {
             StageState::Soaking => Some(format!("{name} to soak")),
@@ -140,23 +140,24 @@ impl<'a> Canary<'a> {
 /// all of them have reported. Until they have, a stage can fail on its errors but cannot end otherwise.
 pub fn advance(
     step: &mut Step,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     now: UnixMillis,
     traffic: impl Fn(&str) -> (Comparison, bool),
 ) {
     if step.changes.iter().any(|it| matches!(it, Change::Deployment { .. })) {
         return;
     }
-    for canary in world.services.iter().filter_map(|it| Canary::of(world, &it.id)) {
+    for canary in snapshot.services.iter().filter_map(|it| Canary::of(snapshot, &it.id)) {
         let service_id = canary.item.service_id.clone();
         let (traffic, is_complete) = traffic(&canary.id());
         if !is_complete && !matches!(gate::compare(canary.spec, &traffic, false), Finding::Worse(_)) {
-            step.waits.insert(service_id, "the ingress hosts to report their traffic".to_owned());
+            step.pending_reasons.insert(service_id, "the ingress hosts to report their traffic".to_owned());
             continue;
         }
         let decided = canary.decide(&traffic, now);
         let state = decided.clone().unwrap_or(StageState::Failed);
-        step.waits.extend(canary.wait(state).map(|description| (service_id.clone(), description)));
+        step.pending_reasons
+            .extend(canary.pending_reason(state).map(|description| (service_id.clone(), description)));
         if let Err(failure) = decided {
             let failure = format!("{} failed: {failure}", canary.name());
             let reason = Some(format!("{}: {failure}", canary.item.service_name));

@@ -23,18 +23,19 @@ pub struct NetworkCapacity {
 
 /// Returns the capacity for a release on a host; `None` if it needs no address from the server.
 pub fn remaining_capacity(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     view: &HostView,
 ) -> Option<NetworkCapacity> {
-    let local = || world.replicas.iter().filter(|it| it.host_id == view.host.id && it.is_active());
+    let local = || snapshot.replicas.iter().filter(|it| it.host_id == view.host.id && it.is_active());
     let is_replaced = |it: &Replica| {
         it.service_id == service.id
-            && world.release_of(it).is_some_and(|it| it.container_hash != release.container_hash)
+            && snapshot.release_of(it).is_some_and(|it| it.container_hash != release.container_hash)
     };
     // A start-first update runs one replica more than it ends with.
-    let spare = local().any(is_replaced) && crate::storage::wanted_order(world, release) == Order::StartFirst;
+    let spare =
+        local().any(is_replaced) && crate::storage::desired_order(snapshot, release) == Order::StartFirst;
     let is_fixed = |network: &&NetworkSpec| {
         release
             .spec
@@ -44,19 +45,21 @@ pub fn remaining_capacity(
             .any(|it| it.network == network.name && it.ipv4_address.is_some())
     };
     let capacities = release.spec.shared.networks.iter().filter(|it| !is_fixed(it)).map(|network| {
-        let place = usable_network(world, view, &network.name);
-        let shared = view.blocks.shared.get(&network.global_name(&world.project.name)).copied();
-        let subnet = place.map(|it| it.subnet).or(shared).or(network.fixed_subnet());
+        let placement = usable_network(snapshot, view, &network.name);
+        let shared = view.subnets.shared.get(&network.global_name(&snapshot.project.name)).copied();
+        let subnet = placement.map(|it| it.subnet).or(shared).or(network.fixed_subnet());
         let size = subnet.map_or(1 << (32 - NETWORK_PREFIX), |it| it.size());
         // The first two addresses and the last are never assigned, nor is a gateway elsewhere in the subnet.
         let gateway = network.gateway.zip(subnet).is_some_and(|(ip, subnet)| ip != subnet.gateway());
         let capacity = usize::try_from(size.saturating_sub(3 + u64::from(gateway)))
             .map_or(MAX_BRIDGE_PORTS, |it| it.min(MAX_BRIDGE_PORTS));
         let is_attached = |it: &&Replica| {
-            it.addresses.iter().any(|address| place.is_some_and(|place| place.id == address.network_id))
+            it.addresses
+                .iter()
+                .any(|address| placement.is_some_and(|placement| placement.id == address.network_id))
         };
-        let used = local().filter(is_attached).filter(|it| is_wanted(world, it)).count();
-        let planned = view.blocks.planned.get(&network.name).copied().unwrap_or(0);
+        let used = local().filter(is_attached).filter(|it| is_desired(snapshot, it)).count();
+        let planned = view.subnets.planned.get(&network.name).copied().unwrap_or(0);
         let free = capacity.saturating_sub(used + planned + usize::from(spare));
         NetworkCapacity { network: network.name.clone(), capacity, free }
     });
@@ -64,10 +67,10 @@ pub fn remaining_capacity(
 }
 
 /// Whether a replica will be neither replaced nor scaled away.
-fn is_wanted(world: &ProjectSnapshot, replica: &Replica) -> bool {
-    let wanted = world.service_of(replica).and_then(|it| world.desired(it).release);
-    wanted.zip(world.release_of(replica)).is_some_and(|(wanted, own)| {
-        let has_slot = wanted.spec.scale == Scale::Global || replica.number <= wanted.spec.scale.count();
-        has_slot && wanted.container_hash == own.container_hash
+fn is_desired(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
+    let desired = snapshot.service_of(replica).and_then(|it| snapshot.desired(it).release);
+    desired.zip(snapshot.release_of(replica)).is_some_and(|(desired, own)| {
+        let has_slot = desired.spec.scale == Scale::Global || replica.number <= desired.spec.scale.count();
+        has_slot && desired.container_hash == own.container_hash
     })
 }

@@ -10,7 +10,7 @@ use hosting_model::hosting::ingress::{Certificate, DnsProvider, LETS_ENCRYPT, Or
 use model::UnixMillis;
 
 /// Maximum number of concurrent attempts.
-const MAX_OPEN: usize = 8;
+const MAX_CONCURRENT_ATTEMPTS: usize = 8;
 /// An attempt without a result after this time has failed.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_mins(10);
 /// Minutes to wait after each failure at the CA. Let's Encrypt allows five failed validations per name and hour.
@@ -18,7 +18,7 @@ const CA_BACKOFF: [u64; 4] = [5, 60, 6 * 60, 24 * 60];
 /// An operator can shorten the backoff to this, which allows at most three attempts in an hour.
 const MANUAL_BACKOFF: Duration = Duration::from_mins(30);
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(7 * 24);
-const WILDCARD: &str = "a wildcard domain needs an uploaded certificate or a DNS provider for its zone; \
+const WILDCARD_ERROR: &str = "a wildcard domain needs an uploaded certificate or a DNS provider for its zone; \
      see `muster ingress certificates upload` and `muster ingress set --dns-provider`";
 /// Top-level domains for which no public CA issues.
 const PRIVATE_TLDS: [&str; 8] =
@@ -26,7 +26,7 @@ const PRIVATE_TLDS: [&str; 8] =
 
 /// Inputs for certificate decisions.
 #[derive(Debug, Clone, Copy)]
-pub struct CertificateWorld<'a> {
+pub struct CertificateInputs<'a> {
     /// Names that are served over HTTPS.
     pub names: &'a BTreeSet<&'a str>,
     /// Stored certificates.
@@ -72,12 +72,13 @@ pub fn renew_at(certificate: &Certificate, directory: &str) -> UnixMillis {
         Some(_) => {
             let lifetime = not_after.since(not_before);
             if let Some(at) = certificate.suggested_renewal {
-                // A CA that wants each new certificate renewed at once must not cause a loop. It backdates them by up to an hour.
+                // A CA that suggests immediate renewal of each new certificate must not cause a loop. CAs backdate
+                // certificates by up to an hour.
                 let earliest = not_before.after(Duration::from_hours(2));
                 return at.max(earliest).min(not_after.before(lifetime / 10));
             }
             let jitter = certificate.id.as_str().bytes().map(u32::from).sum::<u32>() % 100;
-            // A backdated certificate must not be due on arrival.
+            // A backdated certificate must not be due for renewal as soon as it is issued.
             not_after.before((lifetime / 3 + lifetime / 5_000 * jitter).min(not_after.since(created_at) / 2))
         }
     }
@@ -86,7 +87,7 @@ pub fn renew_at(certificate: &Certificate, directory: &str) -> UnixMillis {
 /// Explains why a name cannot be ordered from a directory, if it cannot.
 pub fn unobtainable(name: &str, directory: &str, dns: Option<&DnsProvider>) -> Option<&'static str> {
     if is_foreign_wildcard(name, dns) {
-        return Some(WILDCARD);
+        return Some(WILDCARD_ERROR);
     }
     let private = name.rsplit_once('.').is_none_or(|(_, tld)| PRIVATE_TLDS.contains(&tld));
     (private && directory == LETS_ENCRYPT).then_some(
@@ -106,7 +107,7 @@ pub fn lacks_wildcard(
     now: UnixMillis,
 ) -> Option<&'static str> {
     let covered = || best(certificates, &domain.name, now).is_some_and(|it| now < it.not_after);
-    (domain.https && is_foreign_wildcard(&domain.name, dns) && !covered()).then_some(WILDCARD)
+    (domain.https && is_foreign_wildcard(&domain.name, dns) && !covered()).then_some(WILDCARD_ERROR)
 }
 
 /// The host that obtains certificates. It keeps the role while it has open attempts and is reachable.
@@ -129,36 +130,38 @@ pub fn failed(
         order.check_failures = order.check_failures.saturating_add(1);
         return order;
     }
-    let demanded = match code == CertFailure::RateLimited && retry_after.is_zero() {
+    let ca_delay = match code == CertFailure::RateLimited && retry_after.is_zero() {
         true => Duration::from_hours(1),
         false => retry_after.min(MAX_RETRY_AFTER),
     };
     let backoff = Duration::from_mins(CA_BACKOFF[(order.ca_failures as usize).min(CA_BACKOFF.len() - 1)]);
-    order.due_at = now.after(backoff.max(demanded));
-    order.limited_until = now.after(backoff.min(MANUAL_BACKOFF).max(demanded));
+    order.due_at = now.after(backoff.max(ca_delay));
+    order.limited_until = now.after(backoff.min(MANUAL_BACKOFF).max(ca_delay));
     order.ca_failures = order.ca_failures.saturating_add(1);
     order
 }
 
-impl CertificateWorld<'_> {
+impl CertificateInputs<'_> {
     /// Returns the changes to store.
     pub fn decide(&self, now: UnixMillis) -> Vec<Decision> {
         let mut decisions: Vec<_> = self.orders.iter().filter_map(|order| self.review(order, now)).collect();
         let served = |it: &Certificate| self.names.iter().any(|name| it.covers(name));
-        let dead = self
+        let expired = self
             .certificates
             .iter()
             .filter(|it| it.acme_directory.is_some() && it.not_after <= now && !served(it));
-        decisions.extend(dead.map(|it| Decision::Discard(it.id.clone())));
+        decisions.extend(expired.map(|it| Decision::Discard(it.id.clone())));
         let Some(primary) = primary(self.hosts, self.orders) else { return decisions };
         let order_of = |name: &&str| {
             let stored = self.orders.iter().find(|it| it.name == *name).cloned();
             stored.unwrap_or_else(|| Order { name: (*name).to_owned(), ..Order::default() })
         };
-        let wanted = self.names.iter().filter(|name| self.needs_order(name, now)).map(order_of);
-        let mut due: Vec<_> = wanted.filter(|it| it.attempt.is_none() && it.due_at <= now).collect();
+        let needed = self.names.iter().filter(|name| self.needs_order(name, now)).map(order_of);
+        let mut due: Vec<_> = needed.filter(|it| it.attempt.is_none() && it.due_at <= now).collect();
         due.sort_by_key(|it| it.due_at);
-        due.truncate(MAX_OPEN.saturating_sub(self.orders.iter().flat_map(|it| &it.attempt).count()));
+        due.truncate(
+            MAX_CONCURRENT_ATTEMPTS.saturating_sub(self.orders.iter().flat_map(|it| &it.attempt).count()),
+        );
         let due_at = now.after(ATTEMPT_TIMEOUT);
         decisions
             .extend(due.into_iter().map(|it| Decision::Attempt(Order { due_at, ..it }, primary.clone())));

@@ -10,7 +10,7 @@ use hosting_model::service::{ContainerSpec, Port, ServiceSpec, SharedResources, 
 /// Returns one line per difference; empty if there are none.
 pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
     let mut lines = Vec::new();
-    container(&before.container, &after.container, &mut lines);
+    diff_container(&before.container, &after.container, &mut lines);
     let (old, new) = (before.scale.count(), after.scale.count());
     if old != new {
         lines.push(format!("replicas {old} → {new}"));
@@ -42,12 +42,12 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
     let changed =
         after.jobs.iter().filter(|(name, job)| before.jobs.get(*name).is_some_and(|old| old != *job));
     lines.extend(changed.map(|(name, _)| format!("options of job {name}")));
-    shared(&before.shared, &after.shared, &mut lines);
+    diff_shared(&before.shared, &after.shared, &mut lines);
     lines
 }
 
 /// Describes changes to existing networks and volumes. Additions and removals are reported with the container.
-fn shared(before: &SharedResources, after: &SharedResources, lines: &mut Vec<String>) {
+fn diff_shared(before: &SharedResources, after: &SharedResources, lines: &mut Vec<String>) {
     for network in &after.networks {
         let name = &network.name;
         match (before.network(name).map(|it| it.internal), network.internal) {
@@ -60,11 +60,8 @@ fn shared(before: &SharedResources, after: &SharedResources, lines: &mut Vec<Str
             (Some(_) | None, _) => {}
         }
     }
-    let changed_entries =
-        |volume: &&VolumeSpec| before.volume(&volume.name).is_some_and(|old| old != *volume);
-    lines.extend(
-        after.volumes.iter().filter(changed_entries).map(|it| format!("options of the volume {}", it.name)),
-    );
+    let changed = |volume: &&VolumeSpec| before.volume(&volume.name).is_some_and(|old| old != *volume);
+    lines.extend(after.volumes.iter().filter(changed).map(|it| format!("options of the volume {}", it.name)));
 }
 
 /// Formats a domain with its container port: `https://shop.example.com → 3000`.
@@ -78,7 +75,7 @@ pub fn port(port: &Port) -> String {
     format!("{ip}{}/{} → {}", port.host, port.protocol, port.container)
 }
 
-fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<String>) {
+fn diff_container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<String>) {
     if before.image != after.image {
         lines.push(format!("image {} → {}", before.image.short(), after.image.short()));
     }
@@ -87,7 +84,7 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
         let old = before.platform_images.get(platform).filter(|old| *old != new);
         lines.extend(old.map(|old| format!("image for {platform} {} → {}", old.short(), new.short())));
     }
-    environment(before, after, lines);
+    diff_environment(before, after, lines);
     let changed =
         after.uploads.iter().filter(|(path, new)| before.uploads.get(*path).is_some_and(|old| old != *new));
     lines.extend(changed.map(|(path, new)| {
@@ -121,11 +118,11 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
     lines.extend(parts.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()));
 }
 
-fn environment(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<String>) {
+fn diff_environment(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<String>) {
     diff_sets("variable", before.env.keys(), after.env.keys(), lines);
-    let changed_entries =
+    let changed =
         before.env.iter().filter(|(name, value)| after.env.get(*name).is_some_and(|new| new != *value));
-    let names: Vec<&str> = changed_entries.map(|(name, _)| name.as_str()).collect();
+    let names: Vec<&str> = changed.map(|(name, _)| name.as_str()).collect();
     if !names.is_empty() {
         lines.push(format!("new value for {}", names.join(", ")));
     }

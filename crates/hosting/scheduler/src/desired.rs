@@ -33,7 +33,7 @@ const MAX_NETWORK_REMOVALS: u32 = 1_024;
 
 /// Inputs for computing one host's desired state.
 #[derive(Debug, Clone)]
-pub struct HostWorld<'a> {
+pub struct HostInputs<'a> {
     pub host: &'a Host,
     /// The epoch that `generation` belongs to.
     pub epoch: &'a str,
@@ -64,10 +64,10 @@ pub struct FileContent {
 }
 
 /// Computes the desired state of a host, without its hashes.
-pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
-    let mut state = DesiredState::empty(world.epoch, world.generation);
-    state.adopt = world.host.adopting;
-    state.mode = match world.host.mode {
+pub fn desired_state(inputs: &HostInputs<'_>) -> DesiredState {
+    let mut state = DesiredState::empty(inputs.epoch, inputs.generation);
+    state.adopt = inputs.host.adopting;
+    state.mode = match inputs.host.mode {
         HostMode::Normal => Mode::Normal,
         HostMode::Cordoned => Mode::Cordoned,
         HostMode::Draining => Mode::Draining,
@@ -76,17 +76,17 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
     state.gc = Gc::default();
     state.dns = Dns { domain: DOMAIN.to_owned(), ttl_s: TTL_S, ..Dns::default() };
     let mut removals = Removals {
-        replicas: saturating_u32(world.unknown),
+        replicas: saturating_u32(inputs.unknown),
         networks: MAX_NETWORK_REMOVALS,
         ..Removals::default()
     };
-    for project in world.projects {
-        add_project(world, project, &mut state, &mut removals);
+    for project in inputs.projects {
+        add_project(inputs, project, &mut state, &mut removals);
     }
     for spec in &mut state.replicas {
-        replicas::join_other_projects(world.projects, world.host, spec);
+        replicas::join_other_projects(inputs.projects, inputs.host, spec);
     }
-    shared_networks::merge(world.projects, &mut state);
+    shared_networks::merge(inputs.projects, &mut state);
     // A volume that another project uses is released, not deleted.
     let present: BTreeSet<String> = state
         .volumes
@@ -102,7 +102,7 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
     state.removals = removals;
     // Send a host only the credentials that its own images need.
     let needs = |auth: &&RegistryAuth| state.replicas.iter().any(|spec| auth.is_for(spec.image.registry()));
-    let auth = world.registries.iter().filter(needs).cloned().collect();
+    let auth = inputs.registries.iter().filter(needs).cloned().collect();
     state.registry = Registry { address: None, auth };
     state.files.sort_by(|a, b| a.id.cmp(&b.id));
     state.files.dedup_by(|a, b| a.id == b.id);
@@ -110,87 +110,94 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
 }
 
 fn add_project(
-    world: &HostWorld<'_>,
+    inputs: &HostInputs<'_>,
     project: &ProjectSnapshot,
     state: &mut DesiredState,
     removals: &mut Removals,
 ) {
-    let local: Vec<_> = project.replicas.iter().filter(|it| it.host_id == world.host.id).collect();
-    let containers = || project.containers().filter(|it| it.host_id == world.host.id);
+    let local: Vec<_> = project.replicas.iter().filter(|it| it.host_id == inputs.host.id).collect();
+    let containers = || project.containers().filter(|it| it.host_id == inputs.host.id);
     removals.replicas += saturating_u32(containers().filter(|it| it.phase == Phase::Removing).count());
     let running: Vec<_> = local.iter().copied().filter(|it| it.phase != Phase::Removing).collect();
     let used: BTreeSet<&NetworkId> =
         containers().flat_map(|it| it.addresses.iter().map(|address| &address.network_id)).collect();
-    for place in project.networks.iter().filter(|it| it.host_id == world.host.id) {
-        if used.contains(&place.id) {
-            state.networks.push(network(project, place));
+    for placement in project.networks.iter().filter(|it| it.host_id == inputs.host.id) {
+        if used.contains(&placement.id) {
+            state.networks.push(network(project, placement));
         }
     }
-    for place in project.volumes.iter().filter(|it| it.host_id == world.host.id) {
-        removals.volumes += u32::from(place.pending_deletion);
-        state.volumes.push(volume(project, place));
+    for placement in project.volumes.iter().filter(|it| it.host_id == inputs.host.id) {
+        removals.volumes += u32::from(placement.pending_deletion);
+        state.volumes.push(volume(project, placement));
     }
     for replica in &running {
         let Some(release) = project.release_of(replica) else { continue };
         let Some(service) = project.services.iter().find(|it| it.id == replica.service_id) else { continue };
         state.firewall.extend(crate::telemetry::server_rules(replica, release));
-        let mut built = replicas::replica(project, service, release, replica, world.host);
-        if world.host.mode == HostMode::Maintenance
+        let mut built = replicas::replica(project, service, release, replica, inputs.host);
+        if inputs.host.mode == HostMode::Maintenance
             && built.spec.desired == DesiredRun::Running
-            && crate::mobility::stops_now(project, service, replica)
+            && crate::mobility::can_stop_now(project, service, replica)
         {
             built.spec.desired = DesiredRun::Stopped;
         }
-        state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
+        state.files.extend(built.files.iter().filter_map(|file| content(inputs, file)));
         state.replicas.push(built.spec);
     }
-    let jobs = project.jobs.iter().filter(|it| it.replica.host_id == world.host.id && it.replica.is_active());
-    for built in jobs.filter_map(|it| replicas::job(project, it, world.host)) {
-        state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
+    let jobs =
+        project.jobs.iter().filter(|it| it.replica.host_id == inputs.host.id && it.replica.is_active());
+    for built in jobs.filter_map(|it| replicas::job(project, it, inputs.host)) {
+        state.files.extend(built.files.iter().filter_map(|file| content(inputs, file)));
         state.replicas.push(built.spec);
     }
-    if project.adoption.as_ref().is_some_and(|it| it.host_id == world.host.id) {
+    if project.adoption.as_ref().is_some_and(|it| it.host_id == inputs.host.id) {
         state.takeovers.extend(crate::adoption::takeover(project));
     }
-    routes::add(project, world.host, state, removals);
+    routes::add(project, inputs.host, state, removals);
     names::add(project, &running, &mut state.dns.records);
-    crate::stable::add(project, &world.host.id, &running, |it| Some(it.ip), &mut state.dns.service_addresses);
+    crate::stable::add(
+        project,
+        &inputs.host.id,
+        &running,
+        |it| Some(it.ip),
+        &mut state.dns.service_addresses,
+    );
 }
 
-fn content(world: &HostWorld<'_>, wanted: &replicas::FileUse) -> Option<File> {
-    let content = world.files.get(&wanted.file)?;
+fn content(inputs: &HostInputs<'_>, file_use: &replicas::FileUse) -> Option<File> {
+    let content = inputs.files.get(&file_use.file)?;
     Some(File {
-        id: wanted.id.clone(),
+        id: file_use.id.clone(),
         sha256: content.sha256.clone(),
         size_bytes: content.size_bytes,
         inline_b64: Some(content.b64.clone()),
-        mode: wanted.access.mode,
-        uid: wanted.access.uid,
-        gid: wanted.access.gid,
+        mode: file_use.access.mode,
+        uid: file_use.access.uid,
+        gid: file_use.access.gid,
         secret: content.secret,
     })
 }
 
-fn network(project: &ProjectSnapshot, place: &NetworkPlacement) -> Network {
+fn network(project: &ProjectSnapshot, placement: &NetworkPlacement) -> Network {
     Network {
-        id: place.id.clone(),
-        name: network_name(&project.project.name, place),
-        bridge: bridge(place.engine_id()),
+        id: placement.id.clone(),
+        name: network_name(&project.project.name, placement),
+        bridge: bridge(placement.engine_id()),
         project_id: project.project.id.clone(),
         project: project.project.name.clone(),
-        subnet: place.subnet.to_string(),
-        gateway: place.gateway(),
-        mtu: place.spec.mtu,
-        egress: if is_internal(project, place) { Egress::Deny } else { Egress::Allow },
+        subnet: placement.subnet.to_string(),
+        gateway: placement.gateway(),
+        mtu: placement.spec.mtu,
+        egress: if is_internal(project, placement) { Egress::Deny } else { Egress::Allow },
         trusted_interface: None,
         internal_dns: true,
     }
 }
 
 /// The engine's name for a network of a project.
-pub fn network_name(project: &str, place: &NetworkPlacement) -> String {
-    let own = || format!("muster-{project}-{}-{}", place.spec.name, id_suffix(place.id.as_str()));
-    place.spec.joined.as_ref().map_or_else(own, |it| it.name.clone())
+pub fn network_name(project: &str, placement: &NetworkPlacement) -> String {
+    let own = || format!("muster-{project}-{}-{}", placement.spec.name, id_suffix(placement.id.as_str()));
+    placement.spec.joined.as_ref().map_or_else(own, |it| it.name.clone())
 }
 
 /// Returns a replica's serialized size in a desired state.
@@ -211,25 +218,25 @@ pub fn internal_networks(state: &DesiredState) -> IsolatedNetworks {
     internal.map(|it| it.id.clone()).collect()
 }
 
-fn volume(project: &ProjectSnapshot, place: &VolumePlacement) -> Volume {
+fn volume(project: &ProjectSnapshot, placement: &VolumePlacement) -> Volume {
     Volume {
-        id: place.id.clone(),
-        name: engine_volume_name(project, place),
-        origin: place.spec.engine_name.as_ref().map(|(origin, _)| *origin),
-        uploads: uploads::volume_uploads(project, place),
-        driver: place.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
-        options: place.spec.options.clone(),
-        state: if place.pending_deletion { VolumeState::Delete } else { VolumeState::Present },
-        delete_confirmation: place.pending_deletion.then(|| place.id.to_string()),
+        id: placement.id.clone(),
+        name: engine_volume_name(project, placement),
+        origin: placement.spec.engine_name.as_ref().map(|(origin, _)| *origin),
+        uploads: uploads::volume_uploads(project, placement),
+        driver: placement.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
+        options: placement.spec.options.clone(),
+        state: if placement.pending_deletion { VolumeState::Delete } else { VolumeState::Present },
+        delete_confirmation: placement.pending_deletion.then(|| placement.id.to_string()),
         owner_service_id: None,
     }
 }
 
 /// The name that a volume has in the engine.
-pub fn engine_volume_name(project: &ProjectSnapshot, place: &VolumePlacement) -> String {
-    match &place.spec.engine_name {
+pub fn engine_volume_name(project: &ProjectSnapshot, placement: &VolumePlacement) -> String {
+    match &placement.spec.engine_name {
         Some((_, name)) => name.clone(),
-        None => volume_name(&project.project.name, &place.spec.name, &place.id),
+        None => volume_name(&project.project.name, &placement.spec.name, &placement.id),
     }
 }
 

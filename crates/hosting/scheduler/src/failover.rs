@@ -40,14 +40,14 @@ pub struct Monitor {
     timers: Timers,
     outages: BTreeMap<HostId, Outage>,
     held_until: Option<Moment>,
-    /// Earliest start of any timer: the server's start (OFF-4), or the last moment of a hold.
-    floor: Moment,
+    /// Lower bound for the start of any timer: the server's start time (OFF-4), or the end of the last hold.
+    earliest_start: Moment,
 }
 
 impl Monitor {
     /// A monitor for a server that started at `now`.
     pub fn new(timers: Timers, now: Moment) -> Self {
-        Self { timers, floor: now, ..Self::default() }
+        Self { timers, earliest_start: now, ..Self::default() }
     }
 
     /// Marks a host as failed over until it responds again.
@@ -85,17 +85,18 @@ impl Monitor {
     pub fn tick(&mut self, now: Moment, silent: &BTreeMap<HostId, Moment>, responsive: usize) {
         let Timers { offline_after, failover_after } = self.timers;
         let suspects = silent.iter().filter(|(host, _)| !self.is_failed_over(host));
-        let overdue = suspects.clone().any(|(_, since)| now >= self.floor.max(*since) + offline_after);
+        let overdue =
+            suspects.clone().any(|(_, since)| now >= self.earliest_start.max(*since) + offline_after);
         let holds = (overdue || self.held_until.is_some()) && is_mass_silence(suspects.count(), responsive);
         // If no host responds, elapsed time proves nothing, so the hold is extended.
         let running = self.held_until.filter(|_| responsive > 0);
         self.held_until = holds.then(|| running.unwrap_or(now + failover_after * HOLD_DELAYS));
         let expired = self.held_until.take_if(|until| now >= *until).is_some();
         if holds {
-            self.floor = now;
+            self.earliest_start = now;
         }
         let outage = |(host, since): (&HostId, &Moment)| {
-            let offline_at = self.floor.max(*since) + offline_after;
+            let offline_at = self.earliest_start.max(*since) + offline_after;
             let failover_at = offline_at + failover_after;
             let stage = match self.stage(host) {
                 Some(Stage::FailedOver) => Stage::FailedOver,
@@ -114,7 +115,7 @@ impl Monitor {
     }
 }
 
-/// At least three hosts and over a third of all, or two that are the majority (R82).
+/// Whether at least three hosts and over a third of all are silent, or two that are the majority (R82).
 const fn is_mass_silence(silent: usize, responsive: usize) -> bool {
     (silent >= 3 && silent * 2 > responsive) || (silent == 2 && responsive < 2)
 }

@@ -14,31 +14,31 @@ use crate::world::HostView;
 pub type Slots = BTreeMap<u32, Option<HostId>>;
 
 /// The slots of a release. `hosts` must be all hosts if it is global.
-pub fn slots(world: &ProjectSnapshot, service: &Service, release: &Release, hosts: &[HostView]) -> Slots {
+pub fn slots(snapshot: &ProjectSnapshot, service: &Service, release: &Release, hosts: &[HostView]) -> Slots {
     if release.spec.scale != Scale::Global {
         return (1..=release.spec.scale.count()).map(|number| (number, None)).collect();
     }
     let mut slots = Slots::new();
     let mut vacant = Vec::new();
     let is_needed = |view: &&HostView| {
-        !release.spec.is_collector() || crate::telemetry::needs_collector(world, &view.host.id)
+        !release.spec.is_collector() || crate::telemetry::needs_collector(snapshot, &view.host.id)
     };
     if release.spec.is_collector() && !hosts.iter().any(|it| is_needed(&it)) {
         return slots;
     }
     for view in hosts.iter().filter(is_needed).filter(|view| matches_placement(release, view)) {
-        let existing = world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id);
+        let existing = snapshot.replicas_of(&service.id).filter(|it| it.host_id == view.host.id);
         match existing.map(|it| it.number).filter(|number| !slots.contains_key(number)).min() {
             Some(number) => drop(slots.insert(number, Some(view.host.id.clone()))),
-            None if eligible(world, service, release, view) => vacant.push(&view.host.id),
+            None if eligible(snapshot, service, release, view) => vacant.push(&view.host.id),
             None => {}
         }
     }
     for host in vacant {
         let is_free = |number: &u32| {
             !slots.contains_key(number)
-                && world.replicas_of(&service.id).all(|it| it.number != *number)
-                && anonymous::volume_host(world, service, *number)
+                && snapshot.replicas_of(&service.id).all(|it| it.number != *number)
+                && anonymous::volume_host(snapshot, service, *number)
                     .is_none_or(|volume_host| volume_host == host)
         };
         let number = (1..u32::MAX).find(is_free);

@@ -110,19 +110,19 @@ pub fn hairpin_rule(network: &Network, ingress: &Ingress) -> Option<FirewallRule
 /// service is not held, because its domain is down until a replacement runs.
 pub fn hold_stops(
     step: &mut Step,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     now: UnixMillis,
     used_by: impl Fn(&Replica) -> Option<String>,
 ) {
-    for replica in world.replicas.iter().filter(|it| it.phase == Phase::Draining) {
+    for replica in snapshot.replicas.iter().filter(|it| it.phase == Phase::Draining) {
         let stop = Change::Phase { replica_id: replica.id.clone(), phase: Phase::Removing };
         if step.changes.contains(&stop)
             && now < replica.phase_since.after(RELEASE_TIMEOUT)
-            && world.replicas_of(&replica.service_id).any(|it| it.phase == Phase::Serving)
+            && snapshot.replicas_of(&replica.service_id).any(|it| it.phase == Phase::Serving)
             && let Some(host) = used_by(replica)
         {
             step.changes.retain(|it| *it != stop);
-            step.waits.insert(
+            step.pending_reasons.insert(
                 replica.service_id.clone(),
                 format!("the ingress on {host} to drain replica {}", replica.number),
             );

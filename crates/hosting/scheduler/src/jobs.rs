@@ -24,9 +24,9 @@ const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Inputs for job decisions.
 #[derive(Debug, Clone, Copy)]
-pub struct JobWorld<'a> {
-    pub world: &'a ProjectSnapshot,
-    /// Its unfinished runs, and the pre-deploy runs of its deployment's releases.
+pub struct JobInputs<'a> {
+    pub snapshot: &'a ProjectSnapshot,
+    /// The project's unfinished runs, and the pre-deploy runs of its deployment's releases.
     pub runs: &'a [Task],
     /// For each service and cron job: the schedule, and until when it has been evaluated.
     pub cursors: &'a BTreeMap<(ServiceId, String), (String, UnixMillis)>,
@@ -87,15 +87,15 @@ impl JobStep {
 }
 
 /// Computes the next job changes.
-pub fn step(jobs: &JobWorld<'_>) -> JobStep {
+pub fn step(jobs: &JobInputs<'_>) -> JobStep {
     let mut step = JobStep::default();
-    for JobContainer { task_id, replica, .. } in &jobs.world.jobs {
+    for JobContainer { task_id, replica, .. } in &jobs.snapshot.jobs {
         if replica.phase != Phase::Removing && !jobs.unfinished().any(|it| it.id == *task_id) {
             step.changes.push(JobChange::Remove(replica.id.clone()));
         }
     }
     let is_removed = |run: &&Task| {
-        let service = jobs.world.service(&run.service);
+        let service = jobs.snapshot.service(&run.service);
         // The pre-deploy job of a service's first deployment may outlive that deployment.
         run.kind != TaskKind::PreDeploy && service.is_none_or(|it| it.current.is_none())
     };
@@ -113,19 +113,19 @@ pub fn step(jobs: &JobWorld<'_>) -> JobStep {
     step
 }
 
-impl<'a> JobWorld<'a> {
+impl<'a> JobInputs<'a> {
     fn unfinished(&self) -> impl Iterator<Item = &'a Task> + Clone + use<'a> {
         self.runs.iter().filter(|it| it.outcome.is_none())
     }
 
     fn current(&self, service: &Service) -> Option<&'a Release> {
-        self.world.releases.get(service.current.as_ref()?)
+        self.snapshot.releases.get(service.current.as_ref()?)
     }
 
     /// Runs each service's pre-deploy jobs in name order, once its dependencies are deployed.
     fn pre_deploy(&self, step: &mut JobStep) {
-        let world = self.world;
-        let Some(deployment) = world.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)
+        let snapshot = self.snapshot;
+        let Some(deployment) = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)
         else {
             return;
         };
@@ -133,8 +133,8 @@ impl<'a> JobWorld<'a> {
             deployment.items.iter().any(|it| it.service_name == name && it.outcome == ItemOutcome::Waiting)
         };
         let mut pending = BTreeMap::new();
-        for service in world.services.iter().filter(|it| waiting(&it.name)) {
-            let Some(release) = world.desired(service).release else { continue };
+        for service in snapshot.services.iter().filter(|it| waiting(&it.name)) {
+            let Some(release) = snapshot.desired(service).release else { continue };
             let runs = |name: &'a str| {
                 let of_job =
                     move |it: &&Task| it.name == name && it.details.release_id.as_ref() == Some(&release.id);
@@ -169,12 +169,12 @@ impl<'a> JobWorld<'a> {
         let Some(first) = pending.values().next() else { return };
         // Old code must not see a half-migrated schema, and new code must not see the old one, so every update waits.
         // Only the jobs' dependencies go ahead, and new services, which a job may need without declaring it.
-        for service in world.services.iter().filter(|it| waiting(&it.name)) {
+        for service in snapshot.services.iter().filter(|it| waiting(&it.name)) {
             let name = service.name.as_str();
             let blocker = pending
                 .get(name)
-                .or_else(|| dependencies(world, name).into_iter().find_map(|it| pending.get(it)));
-            let needed = || pending.keys().any(|it| dependencies(world, it).contains(name));
+                .or_else(|| dependencies(snapshot, name).into_iter().find_map(|it| pending.get(it)));
+            let needed = || pending.keys().any(|it| dependencies(snapshot, it).contains(name));
             if let Some(description) =
                 blocker.or_else(|| (service.current.is_some() && !needed()).then_some(first))
             {
@@ -182,8 +182,8 @@ impl<'a> JobWorld<'a> {
             }
         }
         // A removed service is not held if its successor goes ahead, or the successor would never get its volume.
-        for service in world.services.iter().filter(|it| world.desired(it).release.is_none()) {
-            if crate::storage::successors(world, &service.id).any(|it| !step.held.contains_key(it)) {
+        for service in snapshot.services.iter().filter(|it| snapshot.desired(it).release.is_none()) {
+            if crate::storage::successors(snapshot, &service.id).any(|it| !step.held.contains_key(it)) {
                 step.held.remove(&service.id);
             }
         }
@@ -204,7 +204,7 @@ impl<'a> JobWorld<'a> {
 
     fn cron(&self, step: &mut JobStep) {
         let mut obsolete: BTreeSet<_> = self.cursors.keys().cloned().collect();
-        for service in &self.world.services {
+        for service in &self.snapshot.services {
             for (name, job) in self.current(service).iter().flat_map(|it| &it.spec.jobs) {
                 let Some(schedule) = job.cron() else { continue };
                 let key = (service.id.clone(), name.clone());
@@ -215,7 +215,7 @@ impl<'a> JobWorld<'a> {
                 // A new or changed schedule counts from now.
                 if let Some((_, last)) = self.cursors.get(&key).filter(|(known, _)| *known == text) {
                     let Some(due) = schedule.due(*last, self.now) else { continue };
-                    let outcome = self.skipped(service, (name, job), due, step);
+                    let outcome = self.skip_reason(service, (name, job), due, step);
                     let outcome = outcome.map(|cause| Outcome::new(Status::Skipped, cause));
                     step.changes.push(create(TaskKind::Cron, service, (name, job), None, outcome));
                 }
@@ -227,7 +227,7 @@ impl<'a> JobWorld<'a> {
     }
 
     /// Applies the catch-up and overlap policies to a run that is due. Returns why it is skipped.
-    fn skipped(
+    fn skip_reason(
         &self,
         service: &Service,
         (name, job): (&str, &JobSpec),
@@ -258,15 +258,16 @@ impl<'a> JobWorld<'a> {
     /// Moves a queued run towards its start.
     fn advance(&self, run: &Task, step: &mut JobStep) -> Option<JobChange> {
         let end = |status, cause: &str| Some(JobChange::Finish(run.id.clone(), Outcome::new(status, cause)));
-        let service = self.world.service(&run.service);
+        let service = self.snapshot.service(&run.service);
         let release = service.and_then(|service| match &run.details.release_id {
-            Some(id) => self.world.desired(service).release.filter(|it| it.id == *id),
+            Some(id) => self.snapshot.desired(service).release.filter(|it| it.id == *id),
             None => self.current(service),
         });
         let Some((service, release)) = service.zip(release) else {
             return end(Status::Cancelled, "its release is no longer deployed");
         };
-        if let Some(JobContainer { replica, .. }) = self.world.jobs.iter().find(|it| it.task_id == run.id) {
+        if let Some(JobContainer { replica, .. }) = self.snapshot.jobs.iter().find(|it| it.task_id == run.id)
+        {
             if let Some(host) = offline_host(self.hosts, replica) {
                 return end(Status::Failed, &format!("host {host} went offline before it started"));
             }
@@ -287,17 +288,17 @@ impl<'a> JobWorld<'a> {
             return None;
         }
         let release = for_job(release);
-        let placed = crate::place(self.world, service, &release, self.hosts, &[]);
-        match placed.host {
+        let placement = crate::place(self.snapshot, service, &release, self.hosts, &[]);
+        match placement.host {
             Some(host) => Some(JobChange::Place(run.id.clone(), host, Box::new(release))),
-            None if placed.transient => {
+            None if placement.transient => {
                 step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
                 None
             }
             None if self.hosts.is_empty() => {
                 end(Status::Failed, "no host can run jobs; add a host or upgrade its agent")
             }
-            None => end(Status::Failed, &placed.failure_reason()),
+            None => end(Status::Failed, &placement.failure_reason()),
         }
     }
 }
@@ -333,9 +334,9 @@ fn for_job(release: &Release) -> Release {
 }
 
 /// The services that a service depends on, directly or not.
-fn dependencies<'a>(world: &'a ProjectSnapshot, name: &str) -> BTreeSet<&'a str> {
+fn dependencies<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> BTreeSet<&'a str> {
     let direct = |name: &str| {
-        let release = world.service(name).and_then(|it| world.desired(it).release);
+        let release = snapshot.service(name).and_then(|it| snapshot.desired(it).release);
         release.into_iter().flat_map(|it| &it.spec.depends_on).map(|it| it.service.as_str())
     };
     let (mut visited, mut queue): (_, Vec<&str>) = (BTreeSet::new(), direct(name).collect());
@@ -348,24 +349,24 @@ fn dependencies<'a>(world: &'a ProjectSnapshot, name: &str) -> BTreeSet<&'a str>
 }
 
 /// [`crate::step`] for a project whose deployment waits for pre-deploy jobs, or fails with one.
-pub fn gated_step(world: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: UnixMillis) -> Step {
+pub fn gated_step(snapshot: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: UnixMillis) -> Step {
     let mut step = Step::default();
     if let Some((service_id, _, cause)) = jobs.failed.clone() {
-        let name = world.services.iter().find(|it| it.id == service_id).map_or("", |it| &it.name);
+        let name = snapshot.services.iter().find(|it| it.id == service_id).map_or("", |it| &it.name);
         let reason = Some(format!("{name}: {cause}"));
         step.changes.push(Change::Item { service_id, outcome: ItemOutcome::Failed(cause) });
         step.changes.push(Change::Deployment { state: DeploymentState::RollingBack, reason });
     } else if jobs.held.is_empty() {
-        step = crate::step(world, hosts, now);
+        step = crate::step(snapshot, hosts, now);
     } else {
-        let mut world = world.clone();
-        world
+        let mut snapshot = snapshot.clone();
+        snapshot
             .deployment
             .iter_mut()
             .for_each(|it| it.items.retain(|item| !jobs.held.contains_key(&item.service_id)));
-        step = crate::step(&world, hosts, now);
+        step = crate::step(&snapshot, hosts, now);
         step.changes.retain(|it| !matches!(it, Change::Deployment { state: DeploymentState::Done, .. }));
-        step.waits.extend(jobs.held.clone());
+        step.pending_reasons.extend(jobs.held.clone());
     }
     step.requeue_at = step.requeue_at.into_iter().chain(jobs.requeue_at).min();
     step

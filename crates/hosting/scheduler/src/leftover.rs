@@ -34,9 +34,9 @@ pub struct VolumeBlocked {
 }
 
 /// Looks for a leftover copy of a volume that the project has not placed. `hosts` must contain all hosts.
-pub fn find_leftover<'a>(world: &ProjectSnapshot, volume: &str, hosts: &'a [HostView]) -> Leftover<'a> {
+pub fn find_leftover<'a>(snapshot: &ProjectSnapshot, volume: &str, hosts: &'a [HostView]) -> Leftover<'a> {
     let mut candidates =
-        hosts.iter().flat_map(|view| leftovers_on(world, volume, view).map(move |it| (view, it)));
+        hosts.iter().flat_map(|view| leftovers_on(snapshot, volume, view).map(move |it| (view, it)));
     let first = candidates.next();
     if let (Some((view, one)), Some((next, other))) = (first, candidates.next()) {
         let reason = format!(
@@ -70,14 +70,14 @@ pub fn find_leftover<'a>(world: &ProjectSnapshot, volume: &str, hosts: &'a [Host
 
 /// Returns a host's leftover volumes with this name that were created for this host.
 fn leftovers_on<'a>(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     volume: &str,
     view: &'a HostView,
 ) -> impl Iterator<Item = &'a OrphanedVolume> {
-    view.left_volumes.iter().flatten().filter(move |it| {
+    view.leftover_volumes.iter().flatten().filter(move |it| {
         let matches_name =
-            it.host_id.is_none() && it.name == volume_name(&world.project.name, volume, &it.volume_id);
-        matches_name && world.volumes.iter().all(|place| place.id != it.volume_id)
+            it.host_id.is_none() && it.name == volume_name(&snapshot.project.name, volume, &it.volume_id);
+        matches_name && snapshot.volumes.iter().all(|placement| placement.id != it.volume_id)
     })
 }
 
@@ -93,7 +93,7 @@ pub fn from_other_host<'a>(
 
 /// Blocks creation while a host that may have unknown volumes has not reported them.
 fn awaiting_report(volume: &str, view: &HostView) -> Option<VolumeBlocked> {
-    let is_silent = view.left_volumes.is_none() || view.engine_down;
+    let is_silent = view.leftover_volumes.is_none() || view.engine_down;
     if !(view.host.adopting && is_silent) {
         return None;
     }
@@ -114,10 +114,10 @@ fn awaiting_report(volume: &str, view: &HostView) -> Option<VolumeBlocked> {
 
 /// Returns a release's volumes that the project has not placed, limited to local directories that are not created per
 /// host.
-pub fn new_volumes<'a>(world: &'a ProjectSnapshot, release: &'a Release) -> impl Iterator<Item = &'a str> {
+pub fn new_volumes<'a>(snapshot: &'a ProjectSnapshot, release: &'a Release) -> impl Iterator<Item = &'a str> {
     release.spec.container.mounts.iter().filter_map(|mount| {
         let MountSource::Volume { volume, .. } = &mount.source else { return None };
-        let exists = world.volumes.iter().any(|it| it.spec.name == *volume && !it.pending_deletion);
+        let exists = snapshot.volumes.iter().any(|it| it.spec.name == *volume && !it.pending_deletion);
         let kind = release.spec.shared.volume(volume).map(VolumeSpec::kind);
         let per_host = volume == hosting_model::service::bind::UPLOAD_VOLUME
             || release.spec.scale == hosting_model::service::Scale::Global;
@@ -128,15 +128,15 @@ pub fn new_volumes<'a>(world: &'a ProjectSnapshot, release: &'a Release) -> impl
 /// Returns the hosts of the existing volumes that a release would adopt. Fails if one of its volumes cannot be created
 /// yet, in which case the release cannot run anywhere.
 pub(crate) fn existing_volume_hosts<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     release: &'a Release,
     hosts: &'a [HostView],
 ) -> Result<BTreeMap<&'a str, &'a HostId>, VolumeBlocked> {
     let mut locations = BTreeMap::new();
-    for volume in new_volumes(world, release) {
-        match find_leftover(world, volume, hosts) {
+    for volume in new_volumes(snapshot, release) {
+        match find_leftover(snapshot, volume, hosts) {
             Leftover::Absent => {
-                let existing = crate::storage::existing(world, release, volume, hosts)?;
+                let existing = crate::storage::existing_volume_host(snapshot, release, volume, hosts)?;
                 locations.extend(existing.map(|view| (volume, &view.host.id)));
             }
             Leftover::Found(view, _) => drop(locations.insert(volume, &view.host.id)),

@@ -37,7 +37,7 @@ pub mod telemetry;
 pub mod world;
 
 pub use blocks::{HostSubnets, OccupiedSubnet};
-pub use desired::{FileContent, HostWorld, desired_state};
+pub use desired::{FileContent, HostInputs, desired_state};
 pub use place::{PlacementResult, Refusal, place};
 pub use step::{Change, Step, step};
 pub use world::{Drained, HostView, IsolatedNetworks, Presence, Routes};

@@ -53,7 +53,7 @@ impl Member {
         })
     }
 
-    /// Where `from` may reach this host, best first.
+    /// Returns the addresses at which `from` may reach this host, best first.
     fn endpoints(&self, from: &Self) -> Vec<SocketAddr> {
         // Hosts that the server sees at one address are behind the same NAT or proxy.
         let observed = self.observed_ip.filter(|it| Some(*it) != from.observed_ip);
@@ -77,10 +77,10 @@ impl Topology {
             hosts.iter().filter_map(|it| Some((it.host.id.clone(), Member::of(it)?))).collect();
         let mut segments: Vec<Segment> = hosts.into_iter().flat_map(|it| it.segments).collect();
         let ambiguous = ambiguous(&segments, mesh_range);
-        let mut blocks = HostSubnets::new(pool);
+        let mut subnets = HostSubnets::new(pool);
         let allocated =
             segments.iter().flat_map(|it| it.alias.into_iter().chain([it.network.subnet])).collect();
-        blocks.fleet =
+        subnets.fleet =
             Arc::new(FleetSubnets { allocated, foreign, mesh_range: Some(mesh_range), routed: Vec::new() });
         // Projects that share a network on a host each have a segment for it, and all need the same alias.
         let bridge = |it: &Segment| (it.network.host_id.clone(), it.network.subnet);
@@ -96,8 +96,8 @@ impl Topology {
             let is_unique =
                 pool.contains(subnet.base) && !ambiguous.contains(&subnet) && !fixed.contains(&key);
             if !is_unique && !aliases.contains_key(&key) {
-                let Some(alias) = blocks.next() else { continue };
-                Arc::make_mut(&mut blocks.fleet).allocated.push(alias);
+                let Some(alias) = subnets.next() else { continue };
+                Arc::make_mut(&mut subnets.fleet).allocated.push(alias);
                 aliases.insert(key.clone(), alias);
             }
             if segment.alias.is_none() {
@@ -107,10 +107,10 @@ impl Topology {
             routed.insert(id, segment.alias.unwrap_or(subnet));
         }
         if members.len() > 1 {
-            Arc::make_mut(&mut blocks.fleet).routed = routed.values().copied().chain([mesh_range]).collect();
+            Arc::make_mut(&mut subnets.fleet).routed = routed.values().copied().chain([mesh_range]).collect();
         }
         let segments = segments.into_iter().map(|it| (it.network.id.clone(), it)).collect();
-        (Self { members, segments, routed, subnets: blocks.fleet }, new)
+        (Self { members, segments, routed, subnets: subnets.fleet }, new)
     }
 
     /// The hosts whose agents support the mesh.
@@ -162,8 +162,10 @@ impl Topology {
 
     /// Whether this has all of a project's segments under their current names.
     pub fn is_current(&self, project: &ProjectSnapshot) -> bool {
-        project.networks.iter().all(|place| {
-            self.segments.get(&place.id).is_some_and(|it| it.name == place.global_name(&project.project))
+        project.networks.iter().all(|placement| {
+            self.segments
+                .get(&placement.id)
+                .is_some_and(|it| it.name == placement.global_name(&project.project))
         })
     }
 

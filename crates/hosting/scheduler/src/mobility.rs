@@ -43,9 +43,9 @@ impl fmt::Display for Pin {
 }
 
 /// What ties a replica to its `host`; `None` if it is stateless.
-pub fn pin(world: &ProjectSnapshot, replica: &Replica, host: &Host) -> Option<Pin> {
-    let spec = &world.release_of(replica)?.spec;
-    let service = world.service_of(replica)?;
+pub fn pin(snapshot: &ProjectSnapshot, replica: &Replica, host: &Host) -> Option<Pin> {
+    let spec = &snapshot.release_of(replica)?.spec;
+    let service = snapshot.service_of(replica)?;
     let claim = spec.claims().next().map(|(volume, path)| match path {
         "" => format!("volume {volume}"),
         path => format!("writable bind mount {}", bind::relative_path(path)),
@@ -54,16 +54,17 @@ pub fn pin(world: &ProjectSnapshot, replica: &Replica, host: &Host) -> Option<Pi
     let data = claim
         .or_else(|| spec.needed_host_access().into_iter().find(is_path).map(|it| it.to_string()))
         .or_else(|| {
-            anonymous::volume_host(world, service, replica.number).map(|_| "an anonymous volume".to_owned())
+            anonymous::volume_host(snapshot, service, replica.number)
+                .map(|_| "an anonymous volume".to_owned())
         });
-    let mut joined = world.releases.values().flat_map(|it| it.spec.container.engine.joined_services());
+    let mut joined = snapshot.releases.values().flat_map(|it| it.spec.container.engine.joined_services());
     let shares =
         spec.container.engine.joined_services().next().is_some() || joined.any(|it| it == service.name);
     [
         (spec.scale == Scale::Global).then_some(Pin::Global),
         spec.placement.host.is_some().then_some(Pin::Named),
         data.map(Pin::Data),
-        (spec.one_shot || world.is_completed(replica)).then_some(Pin::Job),
+        (spec.one_shot || snapshot.is_completed(replica)).then_some(Pin::Job),
         shares.then_some(Pin::Namespace),
         has_old_agent(host).then_some(Pin::OldAgent),
         (spec.scale == Scale::Singleton).then_some(Pin::Singleton),
@@ -74,32 +75,34 @@ pub fn pin(world: &ProjectSnapshot, replica: &Replica, host: &Host) -> Option<Pi
 }
 
 /// Whether maintenance stops a replica. One with another restart policy would never start again.
-pub fn is_stoppable(world: &ProjectSnapshot, replica: &Replica) -> bool {
-    world
+pub fn is_stoppable(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
+    snapshot
         .release_of(replica)
         .is_some_and(|it| matches!(it.spec.container.restart, Restart::Always | Restart::UnlessCompleted))
 }
 
 /// Whether a replica may stop for maintenance, because no running replica on its host depends on it.
-pub(crate) fn stops_now(world: &ProjectSnapshot, service: &Service, replica: &Replica) -> bool {
+pub(crate) fn can_stop_now(snapshot: &ProjectSnapshot, service: &Service, replica: &Replica) -> bool {
     let depends = |it: &Replica| {
-        world.release_of(it).is_some_and(|it| it.spec.depends_on.iter().any(|on| on.service == service.name))
+        snapshot
+            .release_of(it)
+            .is_some_and(|it| it.spec.depends_on.iter().any(|on| on.service == service.name))
     };
     let mut on_host =
-        world.replicas.iter().filter(|it| it.host_id == replica.host_id && is_stoppable(world, it));
-    is_stoppable(world, replica) && !on_host.any(|it| depends(it) && it.state().is_active())
+        snapshot.replicas.iter().filter(|it| it.host_id == replica.host_id && is_stoppable(snapshot, it));
+    is_stoppable(snapshot, replica) && !on_host.any(|it| depends(it) && it.state().is_active())
 }
 
 /// Returns the replicas and volumes that a project abandons when an operator declares a host dead (R85). Without
 /// `empty_volumes`, singletons without data are the only pinned replicas included.
 pub fn fenced<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     host: &Host,
     empty_volumes: bool,
 ) -> (Vec<&'a Replica>, Vec<&'a VolumePlacement>) {
-    let on_host = || world.replicas.iter().filter(|it| it.host_id == host.id);
-    let loses_data = on_host().any(|it| matches!(pin(world, it, host), Some(Pin::Data(_))));
-    let is_abandoned = |it: &&Replica| match pin(world, it, host) {
+    let on_host = || snapshot.replicas.iter().filter(|it| it.host_id == host.id);
+    let loses_data = on_host().any(|it| matches!(pin(snapshot, it, host), Some(Pin::Data(_))));
+    let is_abandoned = |it: &&Replica| match pin(snapshot, it, host) {
         None | Some(Pin::Singleton) => true,
         Some(Pin::Global | Pin::Named) => false,
         // A migration runs again only for a new, empty database.
@@ -108,9 +111,9 @@ pub fn fenced<'a>(
     };
     let (abandoned, remaining): (Vec<_>, Vec<_>) = on_host().partition(is_abandoned);
     let used_by = |volume: &VolumePlacement, replicas: &[&Replica]| {
-        replicas.iter().any(|it| uses(world, it, &volume.spec.name))
+        replicas.iter().any(|it| uses(snapshot, it, &volume.spec.name))
     };
-    let volumes = volumes_on(world, &host.id)
+    let volumes = volumes_on(snapshot, &host.id)
         .filter(|it| empty_volumes && used_by(it, &abandoned) && !used_by(it, &remaining))
         .collect();
     (abandoned, volumes)
@@ -118,7 +121,7 @@ pub fn fenced<'a>(
 
 /// Refuses a fence that would delete data, or abandon a stranded replica that no other host can run.
 pub fn check_fence(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     host: &Host,
     empty_volumes: bool,
     hosts: &[HostView],
@@ -130,19 +133,19 @@ pub fn check_fence(
              use muster hosts rm {name} --force"
         ));
     }
-    let (replicas, volumes) = fenced(world, host, empty_volumes);
-    let mut after = world.clone();
+    let (replicas, volumes) = fenced(snapshot, host, empty_volumes);
+    let mut after = snapshot.clone();
     after.replicas.retain(|it| !replicas.contains(&it));
     after.volumes.retain(|it| !volumes.contains(&it));
-    let stranded = replicas.iter().filter(|it| it.is_active() && pin(world, it, host).is_some());
-    for (service, release) in stranded.filter_map(|it| world.service_of(it).zip(world.release_of(it))) {
-        let placed = place(&after, service, release, hosts, &[]);
-        if placed.host.is_none() {
+    let stranded = replicas.iter().filter(|it| it.is_active() && pin(snapshot, it, host).is_some());
+    for (service, release) in stranded.filter_map(|it| snapshot.service_of(it).zip(snapshot.release_of(it))) {
+        let placement = place(&after, service, release, hosts, &[]);
+        if placement.host.is_none() {
             return Err(format!(
                 "cannot move {}/{}: {}",
-                world.project.name,
+                snapshot.project.name,
                 service.name,
-                placed.failure_reason()
+                placement.failure_reason()
             ));
         }
     }
@@ -154,14 +157,14 @@ pub(crate) fn has_old_agent(host: &Host) -> bool {
     host.facts.docker.as_ref().map_or(host.facts.wg.is_none(), |it| it.host_access.is_none())
 }
 
-fn volumes_on<'a>(world: &'a ProjectSnapshot, host: &HostId) -> impl Iterator<Item = &'a VolumePlacement> {
-    world.volumes.iter().filter(move |it| it.host_id == *host && it.spec.name != bind::UPLOAD_VOLUME)
+fn volumes_on<'a>(snapshot: &'a ProjectSnapshot, host: &HostId) -> impl Iterator<Item = &'a VolumePlacement> {
+    snapshot.volumes.iter().filter(move |it| it.host_id == *host && it.spec.name != bind::UPLOAD_VOLUME)
 }
 
-pub(crate) fn uses(world: &ProjectSnapshot, replica: &Replica, volume: &str) -> bool {
-    let mounts = world.release_of(replica).is_some_and(|it| it.spec.shared.volume(volume).is_some());
+pub(crate) fn uses(snapshot: &ProjectSnapshot, replica: &Replica, volume: &str) -> bool {
+    let mounts = snapshot.release_of(replica).is_some_and(|it| it.spec.shared.volume(volume).is_some());
     mounts
-        || world
+        || snapshot
             .service_of(replica)
             .is_some_and(|it| volume.starts_with(&format!("{}-{}:", it.name, replica.number)))
 }

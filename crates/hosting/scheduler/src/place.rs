@@ -94,7 +94,7 @@ impl fmt::Display for Refusal {
             Self::Offline => f.write_str("is offline"),
             Self::Awaited => f.write_str("has not connected since the server started"),
             Self::Cordoned => f.write_str("is cordoned"),
-            Self::NotNamed { wanted } => write!(f, "is not the required host {wanted}"),
+            Self::NotNamed { wanted: desired } => write!(f, "is not the required host {desired}"),
             Self::Labels { selector } => write!(f, "does not match the selector {selector}"),
             Self::VolumeElsewhere { volume, host } => {
                 write!(f, "does not have the volume {volume}, which is on {host}")
@@ -176,7 +176,7 @@ impl PlacementResult {
 /// local, then those with fewer replicas of the service, then those with fewer replicas overall. A requested spread
 /// takes precedence over all of these. `pending` lists the hosts of replicas that were placed earlier in the same step.
 pub fn place(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     hosts: &[HostView],
@@ -185,7 +185,7 @@ pub fn place(
     if let Some(missing) = undefined_reference(release) {
         return PlacementResult::blocked(missing);
     }
-    let volume_hosts = match leftover::existing_volume_hosts(world, release, hosts) {
+    let volume_hosts = match leftover::existing_volume_hosts(snapshot, release, hosts) {
         Ok(volume_hosts) => volume_hosts,
         Err(blocked) => {
             return PlacementResult {
@@ -206,37 +206,39 @@ pub fn place(
     for view in hosts.iter().filter(is_within) {
         let full = || {
             let NetworkCapacity { network, capacity, free } =
-                remaining_capacity(world, service, release, view)?;
+                remaining_capacity(snapshot, service, release, view)?;
             let taken = pending.iter().filter(|it| **it == view.host.id).count();
             (taken >= free).then_some(Refusal::NetworkFull { network, capacity })
         };
-        match refusal(world, service, release, view, (hosts, &volume_hosts)).or_else(full) {
+        match check_host(snapshot, service, release, view, (hosts, &volume_hosts)).or_else(full) {
             Some(refusal) => drop(refusals.insert(view.host.name.clone(), refusal)),
             None => eligible_hosts.push(view),
         }
     }
     // Any host may have existing data for a new volume.
-    let needs_all_hosts = leftover::new_volumes(world, release).next().is_some()
+    let needs_all_hosts = leftover::new_volumes(snapshot, release).next().is_some()
         || release.spec.scale == Scale::Global
-        || hosts.iter().all(|view| missing_networks(world, &release.spec.shared.networks, view) > 0);
-    let project_hosts = hosts_in_use(world);
-    let spread_counts = spread::count_replicas(world, service, release, hosts, pending);
+        || hosts.iter().all(|view| missing_networks(snapshot, &release.spec.shared.networks, view) > 0);
+    let project_hosts = hosts_in_use(snapshot);
+    let spread_counts = spread::count_replicas(snapshot, service, release, hosts, pending);
     // An image from a registry may or may not exist for other platforms.
-    let proven = platform::proven_platform(world, release, hosts);
+    let proven = platform::proven_platform(snapshot, release, hosts);
     let is_unproven =
         |view: &HostView| proven.as_ref().is_some_and(|it| !platform::is_native(&view.host, it));
     let chosen = eligible_hosts.into_iter().min_by_key(|view| {
-        let same =
-            world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id && it.is_active()).count();
+        let same = snapshot
+            .replicas_of(&service.id)
+            .filter(|it| it.host_id == view.host.id && it.is_active())
+            .count();
         let is_new_host = !project_hosts.contains(&view.host.id);
         (
-            !(spread_counts.is_none() && crate::storage::has_host_paths(world, release, &view.host.id)),
+            !(spread_counts.is_none() && crate::storage::has_host_paths(snapshot, release, &view.host.id)),
             view.mesh_failed && (is_new_host || spread_counts.is_some()),
             spread_counts.as_ref().map(|it| it.rank(view)),
             is_unproven(view),
-            missing_networks(world, &release.spec.shared.networks, view),
+            missing_networks(snapshot, &release.spec.shared.networks, view),
             is_new_host,
-            unfit_for_project(world, view),
+            unfit_for_project(snapshot, view),
             same,
             view.replicas,
             view.host.id.clone(),
@@ -255,11 +257,11 @@ pub fn place(
 }
 
 /// Returns the hosts that a project uses, ignoring what global services put on every host.
-fn hosts_in_use(world: &ProjectSnapshot) -> std::collections::BTreeSet<&HostId> {
+fn hosts_in_use(snapshot: &ProjectSnapshot) -> std::collections::BTreeSet<&HostId> {
     let is_global = |release: &Release| release.spec.scale == Scale::Global;
-    let any_global = world.releases.values().any(is_global);
-    let replicas = world.replicas.iter().filter(|it| !world.release_of(it).is_some_and(is_global));
-    let volumes = world
+    let any_global = snapshot.releases.values().any(is_global);
+    let replicas = snapshot.replicas.iter().filter(|it| !snapshot.release_of(it).is_some_and(is_global));
+    let volumes = snapshot
         .volumes
         .iter()
         .filter(|it| !it.spec.claims.is_empty() || !(any_global || bind::is_bind_volume(&it.spec.name)));
@@ -268,25 +270,25 @@ fn hosts_in_use(world: &ProjectSnapshot) -> std::collections::BTreeSet<&HostId> 
 
 /// Ranks how unsuitable a host is for the project's other services. Starting there would split the project over two
 /// hosts.
-fn unfit_for_project(world: &ProjectSnapshot, view: &HostView) -> (bool, usize) {
-    let unmet = world.releases.values().any(|release| {
-        crate::requirements::unmet(world, release, view).is_some()
-            || platform::missing(world, release, view, &[]).is_some()
+fn unfit_for_project(snapshot: &ProjectSnapshot, view: &HostView) -> (bool, usize) {
+    let unmet = snapshot.releases.values().any(|release| {
+        crate::requirements::unmet(snapshot, release, view).is_some()
+            || platform::missing_platform(snapshot, release, view, &[]).is_some()
     });
-    (unmet, missing_networks(world, &world.project.networks, view))
+    (unmet, missing_networks(snapshot, &snapshot.project.networks, view))
 }
 
 /// How many of these networks are external and not on a host.
 fn missing_networks(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     networks: &[hosting_model::service::NetworkSpec],
     view: &HostView,
 ) -> usize {
     let external = networks.iter().filter(|it| it.external);
     external
         .filter(|it| {
-            !view.blocks.shared.contains_key(&it.global_name(&world.project.name))
-                && usable_network(world, view, &it.name).is_none()
+            !view.subnets.shared.contains_key(&it.global_name(&snapshot.project.name))
+                && usable_network(snapshot, view, &it.name).is_none()
         })
         .count()
 }
@@ -309,12 +311,12 @@ pub fn admits(placement: &Placement, host: &Host) -> bool {
 
 /// Whether a host can take a replica of a release now.
 pub(crate) fn eligible(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     view: &HostView,
 ) -> bool {
-    place(world, service, release, std::slice::from_ref(view), &[]).host.is_some()
+    place(snapshot, service, release, std::slice::from_ref(view), &[]).host.is_some()
 }
 
 /// Describes a resource that a release references but does not define, so that no replica can be created. Without its
@@ -337,19 +339,19 @@ pub fn undefined_reference(release: &Release) -> Option<String> {
 }
 
 /// Returns why a host cannot take a replica of a release, or `None` if it can.
-fn refusal(
-    world: &ProjectSnapshot,
+fn check_host(
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     view: &HostView,
-    others: FleetContext<'_>,
+    fleet: FleetContext<'_>,
 ) -> Option<Refusal> {
     let host = &view.host;
     let placement = &release.spec.placement;
-    if let Some(wanted) = placement.host.as_ref().filter(|wanted| **wanted != host.name) {
-        return Some(Refusal::NotNamed { wanted: wanted.clone() });
+    if let Some(desired) = placement.host.as_ref().filter(|desired| **desired != host.name) {
+        return Some(Refusal::NotNamed { wanted: desired.clone() });
     }
-    if let Some(refusal) = crate::adoption::refusal(world, release, view, others.0) {
+    if let Some(refusal) = crate::adoption::refusal(snapshot, release, view, fleet.0) {
         return Some(refusal);
     }
     match view.presence {
@@ -364,7 +366,7 @@ fn refusal(
     if host.facts.docker.is_none() {
         return Some(Refusal::NoEngine);
     }
-    if has_old_agent(host) && is_relocating(world, service, others.0) {
+    if has_old_agent(host) && is_relocating(snapshot, service, fleet.0) {
         return Some(Refusal::AgentOutdated);
     }
     if let Some(selector) = placement.selector.as_ref().filter(|text| !selects(text, host)) {
@@ -375,20 +377,21 @@ fn refusal(
     {
         return Some(Refusal::Memory { requested, total: host.facts.memory_bytes });
     }
-    crate::requirements::unmet(world, release, view)
+    crate::requirements::unmet(snapshot, release, view)
         .or_else(|| {
-            platform::missing(world, release, view, others.0).map(|needed| Refusal::Platform { needed })
+            platform::missing_platform(snapshot, release, view, fleet.0)
+                .map(|needed| Refusal::Platform { needed })
         })
-        .or_else(|| mounts(world, service, release, view, others))
-        .or_else(|| ports(world, service, release, view))
-        .or_else(|| networks(world, release, view))
+        .or_else(|| check_mounts(snapshot, service, release, view, fleet))
+        .or_else(|| check_ports(snapshot, service, release, view))
+        .or_else(|| check_networks(snapshot, release, view))
 }
 
-fn networks(world: &ProjectSnapshot, release: &Release, view: &HostView) -> Option<Refusal> {
+fn check_networks(snapshot: &ProjectSnapshot, release: &Release, view: &HostView) -> Option<Refusal> {
     let networks = &release.spec.shared.networks;
-    let first = networks.iter().find(|it| usable_network(world, view, &it.name).is_none())?;
-    let full = view.blocks.next().is_none();
-    full.then(|| Refusal::NoSubnet { network: first.name.clone(), reason: view.blocks.exhaustion_reason() })
+    let first = networks.iter().find(|it| usable_network(snapshot, view, &it.name).is_none())?;
+    let full = view.subnets.next().is_none();
+    full.then(|| Refusal::NoSubnet { network: first.name.clone(), reason: view.subnets.exhaustion_reason() })
 }
 
 fn selects(text: &str, host: &Host) -> bool {
@@ -399,15 +402,15 @@ fn selects(text: &str, host: &Host) -> bool {
 /// All hosts, and the hosts of existing volumes that are not placed yet.
 type FleetContext<'a> = (&'a [HostView], &'a BTreeMap<&'a str, &'a HostId>);
 
-fn mounts(
-    world: &ProjectSnapshot,
+fn check_mounts(
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     view: &HostView,
     (hosts, volume_hosts): FleetContext<'_>,
 ) -> Option<Refusal> {
     for volume in release.spec.volumes() {
-        let local_volume = world
+        let local_volume = snapshot
             .volumes
             .iter()
             .find(|it| it.spec.name == volume && !it.pending_deletion && it.host_id == view.host.id);
@@ -420,22 +423,23 @@ fn mounts(
         }
     }
     for (volume, path) in release.spec.claims() {
-        let places = || world.volumes.iter().filter(|it| it.spec.name == volume && !it.pending_deletion);
-        let external = places().any(|it| matches!(it.spec.engine_name, Some((VolumeOrigin::External, _))));
+        let copies = || snapshot.volumes.iter().filter(|it| it.spec.name == volume && !it.pending_deletion);
+        let external = copies().any(|it| matches!(it.spec.engine_name, Some((VolumeOrigin::External, _))));
         if external && release.spec.placement.host.is_some() {
             continue;
         }
         // Several hosts can have a copy. The data is where this service wrote it, or else where another one did.
         let claimed = |own: bool| {
-            places().find(|it| {
+            copies().find(|it| {
                 it.spec
                     .claims
                     .iter()
                     .any(|(by, other)| bind::overlaps(path, other) && (!own || *by == service.name))
             })
         };
-        let place = claimed(true).or_else(|| claimed(false)).or_else(|| places().find(|_| path.is_empty()));
-        let volume_host = place.map(|it| &it.host_id).or_else(|| volume_hosts.get(volume).copied());
+        let data_volume =
+            claimed(true).or_else(|| claimed(false)).or_else(|| copies().find(|_| path.is_empty()));
+        let volume_host = data_volume.map(|it| &it.host_id).or_else(|| volume_hosts.get(volume).copied());
         if let Some(id) = volume_host.filter(|id| **id != view.host.id) {
             let name = hosts.iter().find(|other| other.host.id == *id);
             let host = name.map_or_else(|| id.to_string(), |it| it.host.name.clone());
@@ -453,10 +457,16 @@ pub fn allows(allowed: &[String], path: &str) -> bool {
     })
 }
 
-fn ports(world: &ProjectSnapshot, service: &Service, release: &Release, view: &HostView) -> Option<Refusal> {
+fn check_ports(
+    snapshot: &ProjectSnapshot,
+    service: &Service,
+    release: &Release,
+    view: &HostView,
+) -> Option<Refusal> {
     // Ports that this service already publishes on the host are its own, even if the host reports them as foreign.
-    let runs_on_host =
-        |other: &Service| world.replicas_of(&other.id).any(|it| it.host_id == view.host.id && it.is_active());
+    let runs_on_host = |other: &Service| {
+        snapshot.replicas_of(&other.id).any(|it| it.host_id == view.host.id && it.is_active())
+    };
     for port in &release.spec.ports {
         let key = (port.host, port.protocol.into());
         let text = format!("{}/{}", port.host, port.protocol);
@@ -464,16 +474,16 @@ fn ports(world: &ProjectSnapshot, service: &Service, release: &Release, view: &H
             return Some(Refusal::PortTaken { port: text, by: by.clone() });
         }
         let mut is_own_port = false;
-        for other in world.services.iter().filter(|other| runs_on_host(other)) {
-            let current = other.current.as_ref().and_then(|id| world.releases.get(id));
+        for other in snapshot.services.iter().filter(|other| runs_on_host(other)) {
+            let current = other.current.as_ref().and_then(|id| snapshot.releases.get(id));
             let has = |it: &Release| it.spec.ports.iter().any(|own| own.collides(port));
-            let wanted = world.desired(other).release;
-            let takes = current.is_some_and(has) || wanted.is_some_and(has);
-            if takes && other.id != service.id && wanted.is_some_and(has) {
-                let by = format!("{}/{}", world.project.name, other.name);
+            let desired = snapshot.desired(other).release;
+            let publishes = current.is_some_and(has) || desired.is_some_and(has);
+            if publishes && other.id != service.id && desired.is_some_and(has) {
+                let by = format!("{}/{}", snapshot.project.name, other.name);
                 return Some(Refusal::PortTaken { port: text, by });
             }
-            is_own_port |= takes;
+            is_own_port |= publishes;
         }
         if !is_own_port && view.foreign_ports.contains(&port.host) {
             return Some(Refusal::PortForeign { port: text });
@@ -483,10 +493,10 @@ fn ports(world: &ProjectSnapshot, service: &Service, release: &Release, view: &H
 }
 
 /// Whether a service is leaving a mesh member. It must stay in the mesh to reach its peers and to be reached.
-fn is_relocating(world: &ProjectSnapshot, service: &Service, hosts: &[HostView]) -> bool {
+fn is_relocating(snapshot: &ProjectSnapshot, service: &Service, hosts: &[HostView]) -> bool {
     let mut sources =
         hosts.iter().filter(|it| (it.failed_over || it.host.mode.is_draining()) && !has_old_agent(&it.host));
-    sources.any(|view| world.replicas_of(&service.id).any(|it| it.host_id == view.host.id))
+    sources.any(|view| snapshot.replicas_of(&service.id).any(|it| it.host_id == view.host.id))
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ fn normalized(architecture: &str) -> &str {
 /// Returns the platform of a host on which this release's image has served, unless the image is known to be
 /// multi-platform.
 pub(crate) fn proven_platform(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     release: &Release,
     hosts: &[HostView],
 ) -> Option<String> {
@@ -59,16 +59,16 @@ pub(crate) fn proven_platform(
     let same_image = |it: &Release| {
         it.spec.container.images().eq([&container.image]) && container.platform_images.is_empty()
     };
-    let mut started = world
+    let mut started = snapshot
         .replicas_of(&release.service_id)
-        .filter(|it| !it.is_pending() && world.release_of(it).is_some_and(same_image));
+        .filter(|it| !it.is_pending() && snapshot.release_of(it).is_some_and(same_image));
     started
         .find_map(|replica| host_platform(&hosts.iter().find(|view| view.host.id == replica.host_id)?.host))
 }
 
 /// The platform that a release needs and a host lacks. A host that the service names or already runs on may emulate it.
-pub(crate) fn missing(
-    world: &ProjectSnapshot,
+pub(crate) fn missing_platform(
+    snapshot: &ProjectSnapshot,
     release: &Release,
     view: &HostView,
     hosts: &[HostView],
@@ -86,11 +86,13 @@ pub(crate) fn missing(
         .engine
         .platform
         .clone()
-        .or_else(|| is_built.then(|| proven_platform(world, release, hosts))?)?;
+        .or_else(|| is_built.then(|| proven_platform(snapshot, release, hosts))?)?;
     let same_platform = |it: &Release| it.spec.container.engine.platform == container.engine.platform;
     let emulates = release.spec.placement.host.is_some()
-        || world.replicas_of(&release.service_id).any(|it| {
-            it.host_id == view.host.id && !it.is_pending() && world.release_of(it).is_some_and(same_platform)
+        || snapshot.replicas_of(&release.service_id).any(|it| {
+            it.host_id == view.host.id
+                && !it.is_pending()
+                && snapshot.release_of(it).is_some_and(same_platform)
         });
     (!emulates && !is_native(&view.host, &needed)).then_some(needed)
 }

@@ -10,7 +10,7 @@ pub const SETTLE_MS: u64 = 3_000;
 /// Uptime that an update without a health check needs on one replica before the previous release is given up.
 pub const PROBATION_MS: u64 = 10_000;
 /// How long a container may fail to be created or started before it counts as failed. Some errors are transient.
-pub const GIVE_UP_MS: u64 = 8_000;
+pub const ERROR_GRACE_MS: u64 = 8_000;
 /// Number of restarts during startup that counts as a failure.
 pub const MAX_STARTUP_RESTARTS: u64 = 3;
 /// Minimum default deadline for a new replica.
@@ -109,7 +109,7 @@ pub fn evaluate_with_uptime(
             Verdict::Failed(with_log_lines(format!("it is unhealthy: {reason}"), report))
         }
         ReplicaState::Failed => {
-            let give_up_at = add_ms(since, GIVE_UP_MS);
+            let give_up_at = add_ms(since, ERROR_GRACE_MS);
             let reason = || with_log_lines(last_error_or(report, "it failed to start"), report);
             pending_until(give_up_at.min(deadline), now, reason)
         }
@@ -118,7 +118,7 @@ pub fn evaluate_with_uptime(
         }
         ReplicaState::Exited => {
             // The engine restarts it unless its restart policy says otherwise, in which case no further report arrives.
-            let give_up_at = add_ms(since, GIVE_UP_MS);
+            let give_up_at = add_ms(since, ERROR_GRACE_MS);
             pending_until(give_up_at.min(deadline), now, || with_log_lines(exit_reason(report), report))
         }
         ReplicaState::Held => pending_until(deadline, now, || {

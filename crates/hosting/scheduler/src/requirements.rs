@@ -8,13 +8,17 @@ use crate::place::{Refusal, allows};
 use crate::world::HostView;
 
 /// The first requirement of a release that a host does not meet.
-pub(crate) fn unmet(world: &ProjectSnapshot, release: &Release, view: &HostView) -> Option<Refusal> {
+pub(crate) fn unmet(snapshot: &ProjectSnapshot, release: &Release, view: &HostView) -> Option<Refusal> {
     let spec = &release.spec;
-    let permits = view.host.facts.docker.as_ref().and_then(|it| it.host_access);
-    let unroutable = !spec.domains.is_empty() && !view.host.facts.ingress;
-    let ungated = spec.container.wait_for_server && !view.host.facts.wait_for_server;
-    let unobserved = spec.container.telemetry.is_some() && !view.host.facts.telemetry;
-    if unroutable || ungated || unobserved || (permits.is_none() && needs_newer_agent(spec, view)) {
+    let allows_host_access = view.host.facts.docker.as_ref().and_then(|it| it.host_access);
+    let lacks_ingress = !spec.domains.is_empty() && !view.host.facts.ingress;
+    let lacks_wait_for_server = spec.container.wait_for_server && !view.host.facts.wait_for_server;
+    let lacks_telemetry = spec.container.telemetry.is_some() && !view.host.facts.telemetry;
+    if lacks_ingress
+        || lacks_wait_for_server
+        || lacks_telemetry
+        || (allows_host_access.is_none() && needs_newer_agent(spec, view))
+    {
         return Some(Refusal::AgentOutdated);
     }
     let mut needs = spec.needed_host_access();
@@ -23,19 +27,21 @@ pub(crate) fn unmet(world: &ProjectSnapshot, release: &Release, view: &HostView)
         Some(HostAccess::Path(path)) if !spec.host_access => {
             return Some(Refusal::PathNotAllowed { path: path.clone() });
         }
-        Some(_) if permits.is_none() => return Some(Refusal::AgentOutdated),
-        Some(_) if !spec.host_access || permits == Some(false) => return Some(Refusal::NoHostAccess),
+        Some(_) if allows_host_access.is_none() => return Some(Refusal::AgentOutdated),
+        Some(_) if !spec.host_access || allows_host_access == Some(false) => {
+            return Some(Refusal::NoHostAccess);
+        }
         _ => {}
     }
-    for service in spec.container.engine.joined_services().filter_map(|name| world.service(name)) {
+    for service in spec.container.engine.joined_services().filter_map(|name| snapshot.service(name)) {
         let hosts: Vec<_> =
-            world.replicas_of(&service.id).filter(|it| it.is_active()).map(|it| &it.host_id).collect();
+            snapshot.replicas_of(&service.id).filter(|it| it.is_active()).map(|it| &it.host_id).collect();
         if !hosts.is_empty() && !hosts.contains(&&view.host.id) {
             return Some(Refusal::PeerElsewhere { service: service.name.clone() });
         }
     }
     spec.shared.networks.iter().find_map(|network| {
-        let reason = network_conflict(world, spec, network, view)?;
+        let reason = network_conflict(snapshot, spec, network, view)?;
         Some(Refusal::Network { network: network.name.clone(), reason })
     })
 }
@@ -56,14 +62,14 @@ fn needs_newer_agent(spec: &ServiceSpec, view: &HostView) -> bool {
 }
 
 fn network_conflict(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     spec: &ServiceSpec,
     network: &NetworkSpec,
     view: &HostView,
 ) -> Option<String> {
     const RENAME: &str = "a network cannot change in place, so give it another key under networks:";
-    let own = existing_network(world, &view.host.id, &network.name).map(|it| it.subnet);
-    let shared = view.blocks.shared.get(&network.global_name(&world.project.name)).copied();
+    let own = existing_network(snapshot, &view.host.id, &network.name).map(|it| it.subnet);
+    let shared = view.subnets.shared.get(&network.global_name(&snapshot.project.name)).copied();
     if network.external && own.zip(shared).is_some_and(|(own, shared)| own != shared) {
         return Some(format!("it already exists separately from the shared network of that name; {RENAME}"));
     }
@@ -71,7 +77,7 @@ fn network_conflict(
         (Some(existing), Some(fixed)) if existing != fixed => {
             return Some(format!("it has subnet {existing}; {RENAME}"));
         }
-        (None, Some(fixed)) => match view.blocks.conflict(fixed) {
+        (None, Some(fixed)) => match view.subnets.conflict(fixed) {
             Some(other) => {
                 return Some(format!("subnet {fixed} overlaps with {other}; choose another subnet"));
             }
@@ -81,14 +87,14 @@ fn network_conflict(
     };
     let ip = spec.container.networks.iter().find(|it| it.network == network.name)?.ipv4_address?;
     // A mesh alias keeps only the last byte of an address.
-    let others = world
+    let others = snapshot
         .services
         .iter()
-        .filter_map(|it| world.desired(it).release)
+        .filter_map(|it| snapshot.desired(it).release)
         .flat_map(|it| &it.spec.container.networks);
     let mut others = others.filter(|it| it.network == network.name).filter_map(|it| it.ipv4_address);
     if own.is_none()
-        && !view.blocks.fleet.routed.is_empty()
+        && !view.subnets.fleet.routed.is_empty()
         && let Some(other) = others.find(|it| *it != ip && it.octets()[3] == ip.octets()[3])
     {
         return Some(format!("other hosts cannot tell {ip} from {other}; give them different last bytes"));

@@ -20,7 +20,7 @@ pub const REPLACED: &str = "replaced:";
 
 /// The changes of a switch, to be written together.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Switch {
+pub struct VolumeSwitch {
     /// The new and the old volumes, renamed.
     pub volumes: Vec<VolumePlacement>,
     /// Replicas to stop and remove.
@@ -42,24 +42,27 @@ fn is_anonymous(name: &str) -> bool {
 
 /// The replicas that mount a volume.
 pub fn users<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     volume: &'a VolumePlacement,
 ) -> impl Iterator<Item = &'a Replica> {
-    world.replicas.iter().filter(|it| it.host_id == volume.host_id && uses(world, it, &volume.spec.name))
+    snapshot
+        .replicas
+        .iter()
+        .filter(|it| it.host_id == volume.host_id && uses(snapshot, it, &volume.spec.name))
 }
 
 /// Returns the services whose desired release mounts a volume, whether or not they have a replica.
-pub fn services_of<'a>(world: &'a ProjectSnapshot, name: &str) -> Vec<(&'a Service, &'a Release)> {
+pub fn services_of<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> Vec<(&'a Service, &'a Release)> {
     let owner = name.split_once(":/").and_then(|(replica, _)| replica.rsplit_once('-')).map(|it| it.0);
-    let wanted = world.services.iter().filter_map(|it| Some((it, world.desired(it).release?)));
-    wanted
+    let desired = snapshot.services.iter().filter_map(|it| Some((it, snapshot.desired(it).release?)));
+    desired
         .filter(|(it, release)| owner == Some(&it.name) || release.spec.shared.volume(name).is_some())
         .collect()
 }
 
 /// The new, empty volume that a backup of `name` is restored into.
 pub fn staged(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     name: &str,
     id: VolumeId,
     host_id: HostId,
@@ -68,13 +71,13 @@ pub fn staged(
     let engine_name = match is_anonymous(name) {
         // Agents pass a volume on to the next replica only if its name looks like one that the engine generated.
         true => crate::hash::spec_hash(id.as_str(), []),
-        false => volume_name(&world.project.name, name, &id),
+        false => volume_name(&snapshot.project.name, name, &id),
     };
     let engine_name = Some((VolumeOrigin::Named, engine_name));
     let spec = VolumeSpec { name: format!("{RESTORING}{name}"), engine_name, ..VolumeSpec::default() };
     VolumePlacement {
         id,
-        project_id: world.project.id.clone(),
+        project_id: snapshot.project.id.clone(),
         host_id,
         spec,
         pending_deletion: false,
@@ -84,42 +87,43 @@ pub fn staged(
 
 /// Plans the switch to `staged` volumes on `target`. With `empty_volumes`, services that move leave other data behind.
 pub fn switch(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     target: &HostView,
     staged: &[VolumePlacement],
     empty_volumes: bool,
-) -> Result<Switch, String> {
+) -> Result<VolumeSwitch, String> {
     let is_offline =
         |id: &HostId| hosts.iter().any(|it| it.host.id == *id && it.presence == Presence::Offline);
-    let (mut switch, mut old) = (Switch::default(), Vec::new());
+    let (mut switch, mut old) = (VolumeSwitch::default(), Vec::new());
     for new in staged {
         let name = base_name(&new.spec.name);
-        let replaced = replaced(world, name, &target.host.id, is_offline)?;
-        switch.volumes.push(promoted(world, new, replaced));
-        switch.services.extend(services_of(world, name).into_iter().map(|(it, _)| it.name.clone()));
+        let replaced = replaced(snapshot, name, &target.host.id, is_offline)?;
+        switch.volumes.push(promoted(snapshot, new, replaced));
+        switch.services.extend(services_of(snapshot, name).into_iter().map(|(it, _)| it.name.clone()));
         old.extend(replaced);
     }
     let mut replicas: Vec<&Replica> = Vec::new();
-    while let Some(replica) = old.iter().flat_map(|it| users(world, it)).find(|it| !replicas.contains(it)) {
+    while let Some(replica) = old.iter().flat_map(|it| users(snapshot, it)).find(|it| !replicas.contains(it))
+    {
         replicas.push(replica);
-        switch.services.extend(world.service_of(replica).map(|it| it.name.clone()));
+        switch.services.extend(snapshot.service_of(replica).map(|it| it.name.clone()));
         if replica.host_id != target.host.id {
-            leave_behind(world, replica, empty_volumes, &mut old)?;
+            leave_behind(snapshot, replica, empty_volumes, &mut old)?;
         }
         let list = if is_offline(&replica.host_id) { &mut switch.forget } else { &mut switch.remove };
         list.push(replica.id.clone());
     }
-    switch.volumes.extend(old.into_iter().map(|it| retired(world, it)));
-    let mut after = world.clone();
+    switch.volumes.extend(old.into_iter().map(|it| retired(snapshot, it)));
+    let mut after = snapshot.clone();
     after.volumes.retain(|it| switch.volumes.iter().all(|changed| changed.id != it.id));
     after.volumes.extend(switch.volumes.iter().cloned());
     after.replicas.retain(|it| it.host_id == target.host.id || !replicas.contains(&it));
-    for service in world.services.iter().filter(|it| switch.services.contains(&it.name)) {
-        let Some(release) = world.desired(service).release else { continue };
-        let placed = place(&after, service, release, std::slice::from_ref(target), &[]);
-        if placed.host.is_none() {
-            return Err(format!("cannot run {} there: {}", service.name, placed.failure_reason()));
+    for service in snapshot.services.iter().filter(|it| switch.services.contains(&it.name)) {
+        let Some(release) = snapshot.desired(service).release else { continue };
+        let placement = place(&after, service, release, std::slice::from_ref(target), &[]);
+        if placement.host.is_none() {
+            return Err(format!("cannot run {} there: {}", service.name, placement.failure_reason()));
         }
     }
     Ok(switch)
@@ -127,16 +131,16 @@ pub fn switch(
 
 /// The copy of a volume that a restore on `target` replaces.
 fn replaced<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     name: &str,
     target: &HostId,
     is_offline: impl Fn(&HostId) -> bool,
 ) -> Result<Option<&'a VolumePlacement>, String> {
-    let services = services_of(world, name);
+    let services = services_of(snapshot, name);
     let mut copies: Vec<_> =
-        world.volumes.iter().filter(|it| it.spec.name == name && !it.pending_deletion).collect();
+        snapshot.volumes.iter().filter(|it| it.spec.name == name && !it.pending_deletion).collect();
     if copies.is_empty() && services.is_empty() {
-        return Err(format!("project {} has no volume {name}; deploy it first", world.project.name));
+        return Err(format!("project {} has no volume {name}; deploy it first", snapshot.project.name));
     }
     let local = copies.iter().copied().find(|it| it.host_id == *target);
     if local.is_some() || services.iter().any(|(_, it)| it.spec.scale == Scale::Global) {
@@ -153,14 +157,15 @@ fn replaced<'a>(
 
 /// Adds the other volumes of a moving replica to `old`, unless that would silently drop data.
 fn leave_behind<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     replica: &Replica,
     empty_volumes: bool,
     old: &mut Vec<&'a VolumePlacement>,
 ) -> Result<(), String> {
-    let service = world.service_of(replica).map_or("", |it| &it.name);
-    let local = world.volumes.iter().filter(|it| it.host_id == replica.host_id && !it.pending_deletion);
-    for other in local.filter(|it| it.spec.name != bind::UPLOAD_VOLUME && uses(world, replica, &it.spec.name))
+    let service = snapshot.service_of(replica).map_or("", |it| &it.name);
+    let local = snapshot.volumes.iter().filter(|it| it.host_id == replica.host_id && !it.pending_deletion);
+    for other in
+        local.filter(|it| it.spec.name != bind::UPLOAD_VOLUME && uses(snapshot, replica, &it.spec.name))
     {
         if old.contains(&other) {
             continue;
@@ -173,7 +178,7 @@ fn leave_behind<'a>(
         }
         old.push(other);
     }
-    let mut access = world.release_of(replica).into_iter().flat_map(|it| it.spec.needed_host_access());
+    let mut access = snapshot.release_of(replica).into_iter().flat_map(|it| it.spec.needed_host_access());
     match access.find(|it| !empty_volumes && matches!(it, HostAccess::Path(_))) {
         Some(path) => Err(format!(
             "{service} also uses {path}, which stays behind; pass --empty-volumes to accept that"
@@ -183,12 +188,12 @@ fn leave_behind<'a>(
 }
 
 fn promoted(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     staged: &VolumePlacement,
     replaced: Option<&VolumePlacement>,
 ) -> VolumePlacement {
     let name = base_name(&staged.spec.name);
-    let claims = services_of(world, name).into_iter().flat_map(|(service, release)| {
+    let claims = services_of(snapshot, name).into_iter().flat_map(|(service, release)| {
         release
             .spec
             .claims()
@@ -204,9 +209,12 @@ fn promoted(
     VolumePlacement { spec, ..staged.clone() }
 }
 
-fn retired(world: &ProjectSnapshot, volume: &VolumePlacement) -> VolumePlacement {
+fn retired(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> VolumePlacement {
     let mut retired = volume.clone();
-    retired.spec.engine_name.get_or_insert_with(|| (VolumeOrigin::Named, engine_volume_name(world, volume)));
+    retired
+        .spec
+        .engine_name
+        .get_or_insert_with(|| (VolumeOrigin::Named, engine_volume_name(snapshot, volume)));
     retired.spec.name.insert_str(0, REPLACED);
     retired.spec.claims.clear();
     retired

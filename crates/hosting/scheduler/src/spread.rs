@@ -28,7 +28,7 @@ impl SpreadCounts<'_> {
 /// Counts a service's replicas, if it requests spreading. Only this release counts: other replicas are being replaced,
 /// and would push the new ones away from their hosts.
 pub(crate) fn count_replicas<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     service: &Service,
     release: &'a Release,
     hosts: &'a [HostView],
@@ -36,10 +36,10 @@ pub(crate) fn count_replicas<'a>(
 ) -> Option<SpreadCounts<'a>> {
     let spread = release.spec.placement.spread.as_ref()?;
     let is_same = |it: &&hosting_model::hosting::Replica| {
-        world.release_of(it).is_some_and(|other| other.container_hash == release.container_hash)
+        snapshot.release_of(it).is_some_and(|other| other.container_hash == release.container_hash)
     };
     let existing =
-        world.replicas_of(&service.id).filter(|it| it.is_active()).filter(is_same).map(|it| &it.host_id);
+        snapshot.replicas_of(&service.id).filter(|it| it.is_active()).filter(is_same).map(|it| &it.host_id);
     let mut counts = BTreeMap::new();
     for id in existing.chain(pending) {
         let view = hosts.iter().find(|view| view.host.id == *id);

@@ -30,19 +30,19 @@ fn is_translated(release: &Release, network: &str) -> bool {
 }
 
 /// The service and slot of each replica that needs a stable address on a network.
-fn needed<'a>(world: &'a ProjectSnapshot, place: &NetworkPlacement) -> BTreeSet<(&'a str, u32)> {
+fn needed<'a>(snapshot: &'a ProjectSnapshot, placement: &NetworkPlacement) -> BTreeSet<(&'a str, u32)> {
     let need = |replica: &'a Replica| {
-        world.release_of(replica).filter(|it| is_translated(it, &place.spec.name))?;
-        Some((world.service_of(replica)?.name.as_str(), slot(replica)))
+        snapshot.release_of(replica).filter(|it| is_translated(it, &placement.spec.name))?;
+        Some((snapshot.service_of(replica)?.name.as_str(), slot(replica)))
     };
-    world.replicas.iter().filter(|it| it.is_active()).filter_map(need).collect()
+    snapshot.replicas.iter().filter(|it| it.is_active()).filter_map(need).collect()
 }
 
 /// Whether `assign` may change anything, given the addresses that the project itself uses.
-pub fn is_due(world: &ProjectSnapshot, place: &NetworkPlacement, used: &BTreeSet<Ipv4Addr>) -> bool {
-    let stable = &place.spec.stable;
+pub fn is_due(snapshot: &ProjectSnapshot, placement: &NetworkPlacement, used: &BTreeSet<Ipv4Addr>) -> bool {
+    let stable = &placement.spec.stable;
     stable.ips().any(|ip| used.contains(&ip))
-        || needed(world, place).iter().any(|(service, slot)| stable.get(service, *slot).is_none())
+        || needed(snapshot, placement).iter().any(|(service, slot)| stable.get(service, *slot).is_none())
 }
 
 /// Returns the stable addresses that a network should have. `used` holds the addresses of containers and of other
@@ -52,21 +52,21 @@ pub fn is_due(world: &ProjectSnapshot, place: &NetworkPlacement, used: &BTreeSet
 /// a container that needs one. A removed service keeps its addresses until they run out, so that an old client does not
 /// reach another service.
 pub fn assign(
-    world: &ProjectSnapshot,
-    place: &NetworkPlacement,
+    snapshot: &ProjectSnapshot,
+    placement: &NetworkPlacement,
     used: &BTreeSet<Ipv4Addr>,
     now: UnixMillis,
 ) -> StableAddresses {
-    let mut stable = place.spec.stable.clone();
+    let mut stable = placement.spec.stable.clone();
     stable.services.values_mut().for_each(|slots| slots.retain(|_, ip| !used.contains(ip)));
-    let needed = needed(world, place);
+    let needed = needed(snapshot, placement);
     for (service, slot) in &needed {
         if stable.get(service, *slot).is_some() {
             continue;
         }
         let free = |stable: &StableAddresses| {
-            let assigned: BTreeSet<Ipv4Addr> = stable.ips().chain([place.gateway()]).collect();
-            candidates(place.subnet).find(|ip| !used.contains(ip) && !assigned.contains(ip))
+            let assigned: BTreeSet<Ipv4Addr> = stable.ips().chain([placement.gateway()]).collect();
+            candidates(placement.subnet).find(|ip| !used.contains(ip) && !assigned.contains(ip))
         };
         let ip = free(&stable).or_else(|| {
             stable.services.retain(|name, _| needed.iter().any(|(service, _)| service == name));
@@ -87,17 +87,17 @@ fn candidates(subnet: Subnet) -> impl Iterator<Item = Ipv4Addr> {
 
 /// Whether a container of another service may have cached the direct address of one of this service's replicas, because
 /// it was created before its network had stable addresses.
-pub fn may_be_held_directly(world: &ProjectSnapshot, release: &Release) -> bool {
+pub fn direct_address_may_be_cached(snapshot: &ProjectSnapshot, release: &Release) -> bool {
     let predates = |replica: &Replica, address: &Address| {
-        let place = world.networks.iter().find(|it| it.id == address.network_id);
-        place.is_some_and(|it| {
+        let placement = snapshot.networks.iter().find(|it| it.id == address.network_id);
+        placement.is_some_and(|it| {
             is_translated(release, &it.spec.name)
                 && it.spec.stable.since_ms.is_none_or(|since| replica.created_at.0 < since)
         })
     };
-    let others = world.replicas.iter().filter(|it| it.service_id != release.service_id && it.is_active());
+    let others = snapshot.replicas.iter().filter(|it| it.service_id != release.service_id && it.is_active());
     others
-        .filter(|it| !world.is_completed(it))
+        .filter(|it| !snapshot.is_completed(it))
         .any(|it| it.addresses.iter().any(|address| predates(it, address)))
 }
 
@@ -110,13 +110,13 @@ pub(crate) fn add(
     addresses: &mut Vec<ServiceAddress>,
 ) {
     let names: BTreeMap<_, _> = project.networks.iter().map(|it| (&it.id, &it.spec.name)).collect();
-    for place in project.networks.iter().filter(|it| it.host_id == *host) {
+    for placement in project.networks.iter().filter(|it| it.host_id == *host) {
         let ip_of = |replica: &&Replica| {
-            let is_on_network = |it: &&Address| names.get(&it.network_id) == Some(&&place.spec.name);
+            let is_on_network = |it: &&Address| names.get(&it.network_id) == Some(&&placement.spec.name);
             resolve(replica.addresses.iter().find(is_on_network)?)
         };
         for service in &project.services {
-            let Some(slots) = place.spec.stable.services.get(&service.name) else { continue };
+            let Some(slots) = placement.spec.stable.services.get(&service.name) else { continue };
             let all: Vec<_> = replicas.iter().copied().filter(|it| it.service_id == service.id).collect();
             let targets = dns_targets(&all);
             for (number, ip) in slots {
@@ -128,11 +128,11 @@ pub(crate) fn add(
                 }
                 let releases = || own.iter().filter_map(|it| project.release_of(it));
                 let is_named = |it: &&&Replica| {
-                    project.release_of(it).is_some_and(|it| is_translated(it, &place.spec.name))
+                    project.release_of(it).is_some_and(|it| is_translated(it, &placement.spec.name))
                 };
                 addresses.push(ServiceAddress {
                     ip: *ip,
-                    network_id: place.engine_id().clone(),
+                    network_id: placement.engine_id().clone(),
                     service_id: service.id.clone(),
                     replicas: own.iter().filter(is_named).filter_map(ip_of).collect(),
                     backends,

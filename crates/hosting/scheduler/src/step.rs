@@ -102,7 +102,7 @@ pub struct Step {
     /// The changes to apply.
     pub changes: Vec<Change>,
     /// Human-readable description of what each service is waiting for.
-    pub waits: BTreeMap<ServiceId, String>,
+    pub pending_reasons: BTreeMap<ServiceId, String>,
     /// When to reconcile again, unless an event occurs earlier.
     pub requeue_at: Option<UnixMillis>,
     /// None of the project's current hosts can take a new replica, so the decision is valid only if all hosts were
@@ -118,8 +118,8 @@ impl Step {
         self.requeue_at = Some(self.requeue_at.map_or(when, |current| current.min(when)));
     }
 
-    fn phase(&mut self, replica: &Replica, phase: Phase) {
-        // A replica can be dismissed both by its own service and by the one that takes over its volume.
+    fn set_phase(&mut self, replica: &Replica, phase: Phase) {
+        // A replica can be retired both by its own service and by the one that takes over its volume.
         if !self
             .changes
             .iter()
@@ -130,42 +130,43 @@ impl Step {
     }
 
     fn wait(&mut self, service: &Service, description: impl Into<String>) {
-        self.waits.entry(service.id.clone()).or_insert_with(|| description.into());
+        self.pending_reasons.entry(service.id.clone()).or_insert_with(|| description.into());
     }
 }
 
 /// Computes a project's next changes. `hosts` must include the hosts that it uses; if those are not enough, the step
 /// sets `Step::needs_all_hosts`.
-pub fn step(world: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Step {
+pub fn step(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Step {
     let mut step = Step::default();
-    let mut failed = settle::failures(world, hosts, now);
-    for service in &world.services {
-        let wanted = world.desired(service);
-        let slots = wanted.release.map(|it| slots(world, service, it, hosts)).unwrap_or_default();
-        if wanted.release.is_some_and(|it| it.spec.scale == Scale::Global) {
+    let mut failed = settle::failures(snapshot, hosts, now);
+    for service in &snapshot.services {
+        let desired = snapshot.desired(service);
+        let slots = desired.release.map(|it| slots(snapshot, service, it, hosts)).unwrap_or_default();
+        if desired.release.is_some_and(|it| it.spec.scale == Scale::Global) {
             // Any host that joins or changes may need a replica.
             step.needs_all_hosts = true;
             step.unplaced = true;
         }
-        let context = ServiceContext { world, hosts, now, service, wanted, slots };
+        let context = ServiceContext { snapshot, hosts, now, service, desired, slots };
         context.advance(&mut step, &mut failed);
     }
-    settle::deployment(world, hosts, &failed, now, &mut step);
-    step.end_if_stalled(world, hosts, now);
-    step.changes.splice(0..0, observations(world));
-    step.changes.extend(adoption::end(world, hosts));
+    settle::advance_deployment(snapshot, hosts, &failed, now, &mut step);
+    step.end_if_stalled(snapshot, hosts, now);
+    step.changes.splice(0..0, observations(snapshot));
+    step.changes.extend(adoption::end(snapshot, hosts));
     step
 }
 
 /// Records reported facts that must outlive a replica: its exact image and its anonymous volumes.
-fn observations(world: &ProjectSnapshot) -> Vec<Change> {
+fn observations(snapshot: &ProjectSnapshot) -> Vec<Change> {
     let mut changes = Vec::new();
-    for service in &world.services {
-        for replica in world.replicas_of(&service.id) {
+    for service in &snapshot.services {
+        for replica in snapshot.replicas_of(&service.id) {
             let host = &replica.host_id;
-            let volumes = anonymous::unrecorded(world, service, replica).into_iter();
+            let volumes = anonymous::unrecorded(snapshot, service, replica).into_iter();
             let volumes = volumes.map(|spec| Change::RecordVolume { host_id: host.clone(), spec });
-            let unpinned = world.release_of(replica).is_some_and(|it| it.spec.image_digest(host).is_none());
+            let unpinned =
+                snapshot.release_of(replica).is_some_and(|it| it.spec.image_digest(host).is_none());
             let image = replica.report.as_ref().and_then(|it| it.resolved_image.as_ref());
             let pin = image.filter(|_| unpinned).map(|image| Change::PinImage {
                 release_id: replica.release_id.clone(),
@@ -187,25 +188,25 @@ pub(crate) type Failures = BTreeMap<ServiceId, String>;
 
 /// The inputs for deciding about one service.
 struct ServiceContext<'a> {
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     hosts: &'a [HostView],
     now: UnixMillis,
     service: &'a Service,
-    wanted: DesiredReplicas<'a>,
+    desired: DesiredReplicas<'a>,
     slots: Slots,
 }
 
 impl ServiceContext<'_> {
     /// Whether a replica runs the desired release and is not being evicted.
     fn is_current(&self, replica: &Replica) -> bool {
-        self.runs_wanted(replica) && self.eviction(replica).is_none()
+        self.runs_desired(replica) && self.eviction(replica).is_none()
     }
 
     /// Whether a replica runs the desired container, on any host.
-    fn runs_wanted(&self, replica: &Replica) -> bool {
+    fn runs_desired(&self, replica: &Replica) -> bool {
         let hash = |release: &Release| release.container_hash.clone();
-        let (actual, wanted) = (self.world.release_of(replica).map(hash), self.wanted.release.map(hash));
-        actual.is_some() && actual == wanted
+        let (actual, desired) = (self.snapshot.release_of(replica).map(hash), self.desired.release.map(hash));
+        actual.is_some() && actual == desired
     }
 
     /// Whether a replica's number is one that the service should have.
@@ -219,24 +220,24 @@ impl ServiceContext<'_> {
             .slots
             .get(&number)
             .and_then(Option::as_ref)
-            .or_else(|| anonymous::volume_host(self.world, self.service, number));
+            .or_else(|| anonymous::volume_host(self.snapshot, self.service, number));
         let view =
             self.hosts.iter().find(|view| Some(&view.host.id) == fixed && matches_placement(release, view));
         view.map_or(self.hosts, std::slice::from_ref)
     }
 
     fn order(&self) -> Order {
-        if anonymous::in_use(self.world, self.service) {
+        if anonymous::in_use(self.snapshot, self.service) {
             return Order::StopFirst;
         }
-        self.wanted
+        self.desired
             .release
-            .map_or(Order::StopFirst, |release| crate::storage::wanted_order(self.world, release))
+            .map_or(Order::StopFirst, |release| crate::storage::desired_order(self.snapshot, release))
     }
 
     /// Returns the replicas of other services on a host that must release their data before this release starts there.
     fn predecessors(&self, release: &Release, host: &HostId) -> Vec<&Replica> {
-        let mut all = crate::storage::predecessors(self.world, release);
+        let mut all = crate::storage::predecessors(self.snapshot, release);
         all.retain(|it| it.host_id == *host);
         all
     }
@@ -252,7 +253,7 @@ impl ServiceContext<'_> {
     }
 
     fn place(&self, release: &Release) -> PlacementResult {
-        place(self.world, self.service, release, self.hosts, &[])
+        place(self.snapshot, self.service, release, self.hosts, &[])
     }
 
     /// Marks the service as failed.
@@ -266,24 +267,24 @@ impl ServiceContext<'_> {
     fn handle_subnet_conflict(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) -> bool {
         let Some(view) = self.hosts.iter().find(|view| view.host.id == replica.host_id) else { return false };
         let is_attached =
-            |place: &&NetworkPlacement| replica.addresses.iter().any(|it| it.network_id == place.id);
+            |network: &&NetworkPlacement| replica.addresses.iter().any(|it| it.network_id == network.id);
         let conflict = self
-            .world
+            .snapshot
             .networks
             .iter()
             .filter(is_attached)
-            .find_map(|it| Some((it, subnet_conflict(self.world, view, it)?)));
-        let Some((place, reason)) = conflict else { return false };
-        let reason = format!("the network {} on {}: {reason}", place.spec.name, view.host.name);
+            .find_map(|it| Some((it, subnet_conflict(self.snapshot, view, it)?)));
+        let Some((network, reason)) = conflict else { return false };
+        let reason = format!("the network {} on {}: {reason}", network.spec.name, view.host.name);
         if !can_move(view) {
             self.fail(step, failed, reason);
             return true;
         }
-        let change = Change::ReleaseSubnet { network_id: place.id.clone(), reason: reason.clone() };
+        let change = Change::ReleaseSubnet { network_id: network.id.clone(), reason: reason.clone() };
         if !step.changes.contains(&change) {
             step.changes.push(change);
         }
-        step.phase(replica, Phase::Removing);
+        step.set_phase(replica, Phase::Removing);
         step.wait(self.service, format!("a new subnet, because {reason}"));
         true
     }
@@ -297,16 +298,17 @@ impl ServiceContext<'_> {
             _ => None,
         };
         let pending: Vec<HostId> = step.changes.iter().filter_map(pending).collect();
-        let placed = place(self.world, self.service, release, self.candidates(number, release), &pending);
-        step.needs_all_hosts |= !placed.fits_current_hosts;
-        step.unplaced |= placed.host.is_none();
-        match placed.host {
+        let placement =
+            place(self.snapshot, self.service, release, self.candidates(number, release), &pending);
+        step.needs_all_hosts |= !placement.fits_current_hosts;
+        step.unplaced |= placement.host.is_none();
+        match placement.host {
             Some(host_id) => step.changes.push(Change::Add {
                 service_id: self.service.id.clone(),
                 release_id: release.id.clone(),
                 number,
                 phase: if self.predecessors(release, &host_id).is_empty()
-                    && adoption::pending(self.world).is_none()
+                    && adoption::pending(self.snapshot).is_none()
                 {
                     phase
                 } else {
@@ -314,14 +316,14 @@ impl ServiceContext<'_> {
                 },
                 host_id,
             }),
-            None if placed.transient => {
+            None if placement.transient => {
                 step.wait(
                     self.service,
-                    placed.blocked_by.unwrap_or_else(|| "its hosts to reconnect".to_owned()),
+                    placement.blocked_by.unwrap_or_else(|| "its hosts to reconnect".to_owned()),
                 );
                 step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
             }
-            None => self.fail(step, failed, placed.failure_reason()),
+            None => self.fail(step, failed, placement.failure_reason()),
         }
     }
 }

@@ -28,8 +28,8 @@ struct WritableMount<'a> {
 
 /// Returns the mounts that a release writes. Without a host, or before it is created, a private volume is identified as
 /// `project/key`.
-fn written<'a>(
-    world: &ProjectSnapshot,
+fn writable_mounts<'a>(
+    snapshot: &ProjectSnapshot,
     release: &'a Release,
     host: Option<&HostId>,
 ) -> Vec<WritableMount<'a>> {
@@ -39,14 +39,14 @@ fn written<'a>(
             MountSource::HostPath { path, .. } => (Storage::host_path(path), false),
             MountSource::Volume { volume, .. } => {
                 let declared = spec.shared.volume(volume)?;
-                let mut places =
-                    world.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
-                let place = places.find(|it| host.is_none_or(|host| it.host_id == *host));
-                let actual = place.map_or(declared, |it| &it.spec);
-                let name = match (&actual.engine_name, place) {
+                let mut placements =
+                    snapshot.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
+                let placement = placements.find(|it| host.is_none_or(|host| it.host_id == *host));
+                let actual = placement.map_or(declared, |it| &it.spec);
+                let name = match (&actual.engine_name, placement) {
                     (Some((_, name)), _) => name.clone(),
-                    (None, Some(place)) if host.is_some() => engine_volume_name(world, place),
-                    (None, _) => format!("{}/{volume}", world.project.name),
+                    (None, Some(placement)) if host.is_some() => engine_volume_name(snapshot, placement),
+                    (None, _) => format!("{}/{volume}", snapshot.project.name),
                 };
                 let storage = match actual.kind() {
                     VolumeKind::HostPath(path) if host.is_none() => Storage::host_path(path),
@@ -68,44 +68,54 @@ fn written<'a>(
 }
 
 /// What a release writes on a host. A volume that binds a host path is listed as both.
-fn written_on<'a>(world: &ProjectSnapshot, release: &'a Release, host: &HostId) -> Vec<WritableMount<'a>> {
-    let bound = written(world, release, None).into_iter();
+fn writable_mounts_on<'a>(
+    snapshot: &ProjectSnapshot,
+    release: &'a Release,
+    host: &HostId,
+) -> Vec<WritableMount<'a>> {
+    let bound = writable_mounts(snapshot, release, None).into_iter();
     let bound = bound
         .filter(|it| it.storage.volume.is_none() && matches!(it.mount.source, MountSource::Volume { .. }));
-    written(world, release, Some(host)).into_iter().chain(bound).collect()
+    writable_mounts(snapshot, release, Some(host)).into_iter().chain(bound).collect()
 }
 
-fn writes(world: &ProjectSnapshot, release: Option<&Release>, storage: &Storage) -> bool {
-    release.is_some_and(|release| written(world, release, None).iter().any(|it| it.storage.overlaps(storage)))
+fn writes(snapshot: &ProjectSnapshot, release: Option<&Release>, storage: &Storage) -> bool {
+    release.is_some_and(|release| {
+        writable_mounts(snapshot, release, None).iter().any(|it| it.storage.overlaps(storage))
+    })
 }
 
 /// Returns a service's desired release, unless it is scaled to zero.
-fn active<'a>(world: &'a ProjectSnapshot, service: &Service) -> Option<&'a Release> {
-    world.desired(service).release.filter(|it| it.spec.scale.count() > 0)
+fn active_release<'a>(snapshot: &'a ProjectSnapshot, service: &Service) -> Option<&'a Release> {
+    snapshot.desired(service).release.filter(|it| it.spec.scale.count() > 0)
 }
 
 /// Returns the services whose desired release writes this storage.
-fn wanted_writers<'a>(
-    world: &'a ProjectSnapshot,
+fn desired_writers<'a>(
+    snapshot: &'a ProjectSnapshot,
     storage: &'a Storage,
 ) -> impl Iterator<Item = &'a ServiceId> {
-    world.services.iter().filter(|it| writes(world, active(world, it), storage)).map(|it| &it.id)
+    snapshot
+        .services
+        .iter()
+        .filter(|it| writes(snapshot, active_release(snapshot, it), storage))
+        .map(|it| &it.id)
 }
 
 /// Returns the update order of a release. Start-first requires every volume to be shared deliberately, since the new
 /// replica runs beside the old one. `others` are the releases that run beside it.
 pub fn order<'a>(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     release: &Release,
     others: impl Iterator<Item = &'a Release> + Clone,
 ) -> Order {
     let others = others
         .filter(|it| it.service_id != release.service_id && it.spec.scale.count() > 0 && !it.spec.one_shot);
     let is_shared = |it: &WritableMount<'_>| {
-        it.shareable || others.clone().any(|other| writes(world, Some(other), &it.storage))
+        it.shareable || others.clone().any(|other| writes(snapshot, Some(other), &it.storage))
     };
     let may_overlap =
-        || release.spec.scale.count() > 1 || written(world, release, None).iter().all(is_shared);
+        || release.spec.scale.count() > 1 || writable_mounts(snapshot, release, None).iter().all(is_shared);
     if release.spec.update.order == Order::StartFirst && may_overlap() {
         Order::StartFirst
     } else {
@@ -114,29 +124,31 @@ pub fn order<'a>(
 }
 
 /// Like `order`, beside the currently desired releases.
-pub fn wanted_order(world: &ProjectSnapshot, release: &Release) -> Order {
-    order(world, release, world.services.iter().filter_map(|it| world.desired(it).release))
+pub fn desired_order(snapshot: &ProjectSnapshot, release: &Release) -> Order {
+    order(snapshot, release, snapshot.services.iter().filter_map(|it| snapshot.desired(it).release))
 }
 
 /// The exclusive mounts of a replica by target, each with the services that may write it too.
 pub(crate) fn sole_writer(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     replica: &Replica,
 ) -> BTreeMap<String, BTreeSet<ServiceId>> {
     let own = &release.service_id;
-    let exclusive = written(world, release, None).into_iter().filter(|it| !it.shareable).map(|it| {
-        let mut except: BTreeSet<ServiceId> = wanted_writers(world, &it.storage).cloned().collect();
-        if !except.contains(own) {
-            // The data now belongs to other services.
-            except.clear();
-        } else if release.spec.scale.count() <= 1 && wanted_order(world, release) == Order::StopFirst {
-            except.remove(own);
-        }
-        (it.mount.target.clone(), except)
-    });
-    let anonymous = crate::anonymous::inherited(world, service, replica).into_keys();
+    let exclusive =
+        writable_mounts(snapshot, release, None).into_iter().filter(|it| !it.shareable).map(|it| {
+            let mut except: BTreeSet<ServiceId> = desired_writers(snapshot, &it.storage).cloned().collect();
+            if !except.contains(own) {
+                // The data now belongs to other services.
+                except.clear();
+            } else if release.spec.scale.count() <= 1 && desired_order(snapshot, release) == Order::StopFirst
+            {
+                except.remove(own);
+            }
+            (it.mount.target.clone(), except)
+        });
+    let anonymous = crate::anonymous::inherited(snapshot, service, replica).into_keys();
     let anonymous =
         anonymous.filter(|it| release.spec.container.mounts.iter().all(|mount| mount.target != *it));
     exclusive.chain(anonymous.map(|it| (it, BTreeSet::new()))).collect()
@@ -144,38 +156,41 @@ pub(crate) fn sole_writer(
 
 /// Replicas of other services that write data which is passing to this release, as after a rename. They must be gone
 /// before it starts.
-pub(crate) fn predecessors<'a>(world: &'a ProjectSnapshot, release: &Release) -> Vec<&'a Replica> {
-    let own_mounts = written(world, release, None);
+pub(crate) fn predecessors<'a>(snapshot: &'a ProjectSnapshot, release: &Release) -> Vec<&'a Replica> {
+    let own_mounts = writable_mounts(snapshot, release, None);
     let releases_data = |replica: &&Replica| {
-        let wanted = || world.service_of(replica).and_then(|it| active(world, it));
+        let desired = || snapshot.service_of(replica).and_then(|it| active_release(snapshot, it));
         replica.service_id != release.service_id
             && own_mounts.iter().any(|it| {
-                writes(world, world.release_of(replica), &it.storage) && !writes(world, wanted(), &it.storage)
+                writes(snapshot, snapshot.release_of(replica), &it.storage)
+                    && !writes(snapshot, desired(), &it.storage)
             })
     };
-    world.replicas.iter().filter(releases_data).collect()
+    snapshot.replicas.iter().filter(releases_data).collect()
 }
 
 /// Returns the services that wait for this one to release its data.
 pub(crate) fn successors<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     service: &'a ServiceId,
 ) -> impl Iterator<Item = &'a ServiceId> {
-    let wanted = world.services.iter().filter_map(|it| active(world, it));
-    wanted
-        .filter(move |release| predecessors(world, release).iter().any(|it| it.service_id == *service))
+    let desired = snapshot.services.iter().filter_map(|it| active_release(snapshot, it));
+    desired
+        .filter(move |release| predecessors(snapshot, release).iter().any(|it| it.service_id == *service))
         .map(|it| &it.service_id)
 }
 
 /// Explains why a service cannot roll back on its own: a volume of the target release has passed to another service.
-pub fn rollback_conflict(world: &ProjectSnapshot, service: &Service, target: &Release) -> Option<String> {
-    let current = world.desired(service).release;
-    let mut regained = written(world, target, None)
+pub fn rollback_conflict(snapshot: &ProjectSnapshot, service: &Service, target: &Release) -> Option<String> {
+    let current = snapshot.desired(service).release;
+    let mut regained = writable_mounts(snapshot, target, None)
         .into_iter()
-        .filter(|it| !it.shareable && !writes(world, current, &it.storage));
+        .filter(|it| !it.shareable && !writes(snapshot, current, &it.storage));
     regained.find_map(|it| {
-        let other =
-            world.services.iter().find(|other| writes(world, world.desired(other).release, &it.storage))?;
+        let other = snapshot
+            .services
+            .iter()
+            .find(|other| writes(snapshot, snapshot.desired(other).release, &it.storage))?;
         Some(format!(
             "{}: release {} writes to {}, which now belongs to {}; deploy the earlier files instead",
             service.name, target.number, it.storage, other.name
@@ -184,15 +199,16 @@ pub fn rollback_conflict(world: &ProjectSnapshot, service: &Service, target: &Re
 }
 
 /// Whether a replica on this host writes a host path that the release writes too.
-pub(crate) fn has_host_paths(world: &ProjectSnapshot, release: &Release, host: &HostId) -> bool {
-    let local = || world.replicas.iter().filter(|it| it.host_id == *host);
-    let mut paths = written(world, release, None).into_iter().filter(|it| it.storage.volume.is_none());
-    paths.any(|path| local().any(|it| writes(world, world.release_of(it), &path.storage)))
+pub(crate) fn has_host_paths(snapshot: &ProjectSnapshot, release: &Release, host: &HostId) -> bool {
+    let local = || snapshot.replicas.iter().filter(|it| it.host_id == *host);
+    let mut paths =
+        writable_mounts(snapshot, release, None).into_iter().filter(|it| it.storage.volume.is_none());
+    paths.any(|path| local().any(|it| writes(snapshot, snapshot.release_of(it), &path.storage)))
 }
 
 /// The hosts that have a Docker volume with the `name:` of this one.
-fn holders<'a>(
-    world: &ProjectSnapshot,
+fn hosts_with_volume<'a>(
+    snapshot: &ProjectSnapshot,
     release: &Release,
     volume: &str,
     hosts: &'a [HostView],
@@ -201,9 +217,9 @@ fn holders<'a>(
         return Vec::new();
     };
     let has = |view: &&HostView| {
-        let mut places = world.volumes.iter().filter(|it| it.host_id == view.host.id);
-        let place = places.find(|it| engine_volume_name(world, it) == *name);
-        place.map_or_else(
+        let mut placements = snapshot.volumes.iter().filter(|it| it.host_id == view.host.id);
+        let placement = placements.find(|it| engine_volume_name(snapshot, it) == *name);
+        placement.map_or_else(
             || view.inventory.as_ref().is_some_and(|it| it.volumes.contains(name)),
             |it| !it.pending_deletion,
         )
@@ -212,13 +228,13 @@ fn holders<'a>(
 }
 
 /// The host whose existing Docker volume a release uses, among those that its placement allows.
-pub(crate) fn existing<'a>(
-    world: &ProjectSnapshot,
+pub(crate) fn existing_volume_host<'a>(
+    snapshot: &ProjectSnapshot,
     release: &Release,
     volume: &str,
     hosts: &'a [HostView],
 ) -> Result<Option<&'a HostView>, VolumeBlocked> {
-    let mut holders = holders(world, release, volume, hosts);
+    let mut holders = hosts_with_volume(snapshot, release, volume, hosts);
     holders.retain(|view| matches_placement(release, view));
     if holders.len() < 2 {
         return Ok(holders.pop());

@@ -64,11 +64,11 @@ pub struct HostView {
     /// Ports on which a process outside Muster listens.
     pub foreign_ports: BTreeSet<u16>,
     /// Subnet usage, for allocating networks.
-    pub blocks: HostSubnets,
+    pub subnets: HostSubnets,
     /// Number of containers on the host that the server does not know.
     pub unknown: usize,
     /// Volumes on the host that the server does not know; `None` until the host reports them.
-    pub left_volumes: Option<Vec<OrphanedVolume>>,
+    pub leftover_volumes: Option<Vec<OrphanedVolume>>,
     /// Its named volumes and foreign containers; `None` if its agent has never reported them.
     pub inventory: Option<Inventory>,
     /// Items of its desired state that are not in the `Applied` state.

@@ -8,7 +8,7 @@ use host_proto::id::HostId;
 use host_proto::message::CertFailure;
 use hosting_model::hosting::ingress::{Certificate, LETS_ENCRYPT, Order};
 use model::UnixMillis;
-use scheduler::certificates::{CertificateWorld, Decision, best, failed, renew_at, unobtainable};
+use scheduler::certificates::{CertificateInputs, Decision, best, failed, renew_at, unobtainable};
 
 const NAME: &str = "shop.test";
 const CA: &str = "https://ca.invalid";
@@ -23,7 +23,7 @@ fn host(number: u8) -> HostId {
 }
 
 fn decide(certificates: &[Certificate], orders: &[Order], hosts: &[HostId], at: i64) -> Option<Decision> {
-    CertificateWorld { names: &[NAME].into(), certificates, orders, directory: CA, dns: None, hosts }
+    CertificateInputs { names: &[NAME].into(), certificates, orders, directory: CA, dns: None, hosts }
         .decide(minute(at))
         .pop()
 }

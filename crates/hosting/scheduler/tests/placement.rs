@@ -52,9 +52,9 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         replicas: 0,
         ports: BTreeMap::new(),
         foreign_ports: BTreeSet::new(),
-        blocks: HostSubnets::new("10.208.0.0/12".parse().unwrap()),
+        subnets: HostSubnets::new("10.208.0.0/12".parse().unwrap()),
         unknown: 0,
-        left_volumes: None,
+        leftover_volumes: None,
         inventory: None,
         items: Vec::new(),
         routes: scheduler::Routes::new(),
@@ -65,7 +65,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
 
 /// A project with one service and one release.
 struct Fleet {
-    world: ProjectSnapshot,
+    snapshot: ProjectSnapshot,
     hosts: Vec<HostView>,
 }
 
@@ -89,7 +89,7 @@ impl Fleet {
             current: Some(release.id.clone()),
             created_at: UnixMillis(0),
         };
-        let world = ProjectSnapshot {
+        let snapshot = ProjectSnapshot {
             project,
             services: vec![service],
             releases: [(release.id.clone(), release)].into(),
@@ -100,19 +100,19 @@ impl Fleet {
             deployment: None,
             adoption: None,
         };
-        Self { world, hosts }
+        Self { snapshot, hosts }
     }
 
     fn release(&self) -> &Release {
-        &self.world.releases[self.world.services[0].current.as_ref().unwrap()]
+        &self.snapshot.releases[self.snapshot.services[0].current.as_ref().unwrap()]
     }
 
     /// Adds a serving replica of a release.
     fn add_serving_replica(&mut self, number: u32, release: &ReleaseId, host: usize) {
-        let last = u8::try_from(self.world.replicas.len()).unwrap();
-        self.world.replicas.push(Replica {
+        let last = u8::try_from(self.snapshot.replicas.len()).unwrap();
+        self.snapshot.replicas.push(Replica {
             id: ReplicaId::generate(1, [last; 10]),
-            service_id: self.world.services[0].id.clone(),
+            service_id: self.snapshot.services[0].id.clone(),
             release_id: release.clone(),
             host_id: self.hosts[host].host.id.clone(),
             number,
@@ -128,7 +128,7 @@ impl Fleet {
     /// Returns the names of the hosts on which one step adds replicas.
     fn added(&self) -> Vec<String> {
         let name = |id: &HostId| self.hosts.iter().find(|it| it.host.id == *id).unwrap().host.name.clone();
-        let adds = step(&self.world, &self.hosts, UnixMillis(1_000)).changes.into_iter();
+        let adds = step(&self.snapshot, &self.hosts, UnixMillis(1_000)).changes.into_iter();
         adds.filter_map(|it| match it {
             Change::Add { host_id, .. } => Some(name(&host_id)),
             _ => None,
@@ -138,7 +138,7 @@ impl Fleet {
 
     /// Returns the host for the next replica, given the hosts of replicas that were just placed.
     fn next(&self, pending: &[HostId]) -> Option<HostId> {
-        place(&self.world, &self.world.services[0], self.release(), &self.hosts, pending).host
+        place(&self.snapshot, &self.snapshot.services[0], self.release(), &self.hosts, pending).host
     }
 }
 
@@ -209,8 +209,9 @@ fn scale_up_prefers_least_used_value_even_on_new_hosts() {
     fleet.add_serving_replica(1, &release, 0);
     fleet.add_serving_replica(2, &release, 0);
     assert_eq!(fleet.added(), ["h2", "h2"]);
-    let placed = place(&fleet.world, &fleet.world.services[0], fleet.release(), &fleet.hosts[..1], &[]);
-    assert!(!placed.fits_current_hosts, "hosts that the project is not on could be chosen");
+    let placement =
+        place(&fleet.snapshot, &fleet.snapshot.services[0], fleet.release(), &fleet.hosts[..1], &[]);
+    assert!(!placement.fits_current_hosts, "hosts that the project is not on could be chosen");
 }
 
 #[test]
@@ -218,17 +219,17 @@ fn update_counts_only_new_replicas_and_stays_balanced() {
     let hosts = vec![host(1, Some("a")), host(2, Some("b")), host(3, Some("c"))];
     let mut fleet = Fleet::new(zones(), 3, hosts);
     let old = fleet.release().id.clone();
-    let new = release(&fleet.world.services[0].id, 2, zones(), 3);
+    let new = release(&fleet.snapshot.services[0].id, 2, zones(), 3);
     let id = new.id.clone();
-    fleet.world.releases.insert(id.clone(), new);
-    fleet.world.services[0].current = Some(id.clone());
+    fleet.snapshot.releases.insert(id.clone(), new);
+    fleet.snapshot.services[0].current = Some(id.clone());
     (0..3).for_each(|at| fleet.add_serving_replica(u32::try_from(at).unwrap() + 1, &old, at));
     let mut placed_on = Vec::new();
     for number in 1..=3 {
         let host = fleet.added();
         assert_eq!(host.len(), 1, "one at a time");
         let at = fleet.hosts.iter().position(|it| it.host.name == host[0]).unwrap();
-        fleet.world.replicas.retain(|it| it.number != number);
+        fleet.snapshot.replicas.retain(|it| it.number != number);
         fleet.add_serving_replica(number, &id, at);
         placed_on.extend(host);
     }
@@ -239,7 +240,7 @@ fn update_counts_only_new_replicas_and_stays_balanced() {
 fn with_volume(hosts: Vec<HostView>) -> Fleet {
     let mut fleet = Fleet::new(None, 1, hosts);
     let id = fleet.release().id.clone();
-    let spec = &mut fleet.world.releases.get_mut(&id).unwrap().spec;
+    let spec = &mut fleet.snapshot.releases.get_mut(&id).unwrap().spec;
     let source = MountSource::Volume { volume: "data".to_owned(), no_copy: false };
     spec.container.mounts = vec![Mount {
         target: "/data".to_owned(),
@@ -261,7 +262,7 @@ fn with_leftovers(mut view: HostView, seeds: &[u8]) -> HostView {
         let name = format!("muster-shop-data-{}", &text[text.len() - 6..]);
         OrphanedVolume { volume_id, name, host_id: None }
     });
-    view.left_volumes = Some(leftovers.collect());
+    view.leftover_volumes = Some(leftovers.collect());
     view
 }
 
@@ -271,8 +272,8 @@ fn adopting(mut view: HostView) -> HostView {
 }
 
 impl Fleet {
-    fn placed(&self) -> scheduler::PlacementResult {
-        place(&self.world, &self.world.services[0], self.release(), &self.hosts, &[])
+    fn placement(&self) -> scheduler::PlacementResult {
+        place(&self.snapshot, &self.snapshot.services[0], self.release(), &self.hosts, &[])
     }
 }
 
@@ -280,34 +281,34 @@ impl Fleet {
 fn r26_service_is_placed_with_its_leftover_volume() {
     let (empty, existing) = (with_leftovers(host(1, None), &[]), with_leftovers(host(2, None), &[7]));
     let mut fleet = with_volume(vec![empty, existing.clone()]);
-    let placed = fleet.placed();
-    assert_eq!(placed.host, Some(existing.host.id.clone()));
-    assert!(!placed.fits_current_hosts, "any host could have had it");
-    let message = placed.refusals["h1"].to_string();
+    let placement = fleet.placement();
+    assert_eq!(placement.host, Some(existing.host.id.clone()));
+    assert!(!placement.fits_current_hosts, "any host could have had it");
+    let message = placement.refusals["h1"].to_string();
     assert_eq!(message, "does not have the volume data, which is on h2");
     assert_eq!(fleet.added(), ["h2"]);
-    match find_leftover(&fleet.world, "data", &fleet.hosts) {
+    match find_leftover(&fleet.snapshot, "data", &fleet.hosts) {
         Leftover::Found(view, it) => {
-            assert_eq!((&*view.host.name, it), ("h2", &existing.left_volumes.unwrap()[0]));
+            assert_eq!((&*view.host.name, it), ("h2", &existing.leftover_volumes.unwrap()[0]));
         }
         other => panic!("{other:?}"),
     }
     // A same-named volume of another project, and one created for another host, are not adopted.
-    let volumes = fleet.hosts[1].left_volumes.as_mut().unwrap();
+    let volumes = fleet.hosts[1].leftover_volumes.as_mut().unwrap();
     volumes[0].name = volumes[0].name.replace("shop", "shop-data");
-    assert!(matches!(find_leftover(&fleet.world, "data", &fleet.hosts), Leftover::Absent));
+    assert!(matches!(find_leftover(&fleet.snapshot, "data", &fleet.hosts), Leftover::Absent));
     fleet.hosts[1] = with_leftovers(host(2, None), &[7]);
-    fleet.hosts[1].left_volumes.as_mut().unwrap()[0].host_id = Some(HostId::generate(1, [9; 10]));
-    assert!(matches!(find_leftover(&fleet.world, "data", &fleet.hosts), Leftover::Absent));
-    assert_eq!(fleet.placed().host, Some(fleet.hosts[0].host.id.clone()));
+    fleet.hosts[1].leftover_volumes.as_mut().unwrap()[0].host_id = Some(HostId::generate(1, [9; 10]));
+    assert!(matches!(find_leftover(&fleet.snapshot, "data", &fleet.hosts), Leftover::Absent));
+    assert_eq!(fleet.placement().host, Some(fleet.hosts[0].host.id.clone()));
 }
 
 #[test]
 fn r26_volume_is_not_created_while_leftover_data_is_ambiguous() {
     let refused = |hosts: Vec<HostView>| {
-        let placed = with_volume(hosts).placed();
-        assert_eq!(placed.host, None);
-        (placed.failure_reason(), placed.transient)
+        let placement = with_volume(hosts).placement();
+        assert_eq!(placement.host, None);
+        (placement.failure_reason(), placement.transient)
     };
     // Unknown containers may write to the volume.
     let mut existing = adopting(with_leftovers(host(2, None), &[7]));
@@ -349,17 +350,17 @@ fn r26_volume_is_not_created_while_leftover_data_is_ambiguous() {
     assert!(refused(vec![host(1, None), down]).0.starts_with("h2 has no reachable container engine"));
     // A host that reports no volumes is trusted, and a host that is not adopting has no unknown ones.
     for other in [adopting(with_leftovers(host(2, None), &[])), host(2, None)] {
-        assert!(with_volume(vec![host(1, None), other]).placed().host.is_some());
+        assert!(with_volume(vec![host(1, None), other]).placement().host.is_some());
     }
 }
 
 #[test]
 fn r26_waits_for_volume_report_without_failing() {
     let fleet = with_volume(vec![with_leftovers(host(1, None), &[]), adopting(host(2, None))]);
-    let step = step(&fleet.world, &fleet.hosts, UnixMillis(1_000));
+    let step = step(&fleet.snapshot, &fleet.hosts, UnixMillis(1_000));
     assert!(step.changes.is_empty() && step.requeue_at.is_some() && step.needs_all_hosts, "{step:?}");
-    let waits: Vec<_> = step.waits.into_values().collect();
-    assert!(waits[0].starts_with("h2 has not reported its volumes"), "{waits:?}");
+    let reasons: Vec<_> = step.pending_reasons.into_values().collect();
+    assert!(reasons[0].starts_with("h2 has not reported its volumes"), "{reasons:?}");
 }
 
 proptest! {
@@ -388,13 +389,13 @@ proptest! {
         let value = |at: usize| if over_hosts { Some(at) } else { hosts[at].0.map(usize::from) };
         let all: Vec<usize> = placed.iter().map(|it| it.index(hosts.len())).chain(pending).collect();
         let count = |at: usize| all.iter().filter(|it| value(**it) == value(at)).count();
-        let can: Vec<usize> = (0..hosts.len()).filter(|at| hosts[*at].1).collect();
+        let eligible: Vec<usize> = (0..hosts.len()).filter(|at| hosts[*at].1).collect();
         let chosen = fleet.next(&ids).map(|id| fleet.hosts.iter().position(|it| it.host.id == id).unwrap());
         match chosen {
-            None => prop_assert!(can.is_empty()),
+            None => prop_assert!(eligible.is_empty()),
             Some(at) => {
-                prop_assert!(can.contains(&at));
-                let labelled = can.iter().filter(|it| value(**it).is_some());
+                prop_assert!(eligible.contains(&at));
+                let labelled = eligible.iter().filter(|it| value(**it).is_some());
                 match (value(at), labelled.map(|it| count(*it)).min()) {
                     (Some(_), least) => prop_assert_eq!(Some(count(at)), least),
                     (None, least) => prop_assert_eq!(least, None),
@@ -427,7 +428,7 @@ fn mixed(change: impl Fn(&mut ServiceSpec)) -> Fleet {
     for (view, arch) in fleet.hosts.iter_mut().zip(["x86_64", "aarch64", "aarch64"]) {
         view.host.facts.arch = arch.to_owned();
     }
-    fleet.world.releases.values_mut().for_each(|it| change(&mut it.spec));
+    fleet.snapshot.releases.values_mut().for_each(|it| change(&mut it.spec));
     fleet
 }
 
@@ -443,8 +444,8 @@ fn a_replica_goes_only_to_a_host_of_its_platform_unless_it_names_the_host() {
     assert_eq!(with_platform("linux/386", None).added(), ["h1"]);
     assert_eq!(with_platform("linux/arm64", Some("h1")).added(), ["h1"]);
     let fleet = with_platform("linux/s390x", None);
-    let reason =
-        place(&fleet.world, &fleet.world.services[0], fleet.release(), &fleet.hosts, &[]).failure_reason();
+    let reason = place(&fleet.snapshot, &fleet.snapshot.services[0], fleet.release(), &fleet.hosts, &[])
+        .failure_reason();
     assert!(reason.contains("h1 does not run linux/s390x images"), "{reason}");
 }
 

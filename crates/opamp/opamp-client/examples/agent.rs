@@ -122,7 +122,7 @@ async fn start(arguments: Arguments) -> Result<(Client, Events), Box<dyn Error>>
     if let Some(directory) = &arguments.state_dir {
         builder = builder.storage(FileStorage::new(directory));
     }
-    Ok(enable_flows(describe(builder, &arguments)?, &arguments)?.start().await?)
+    Ok(enable_features(describe(builder, &arguments)?, &arguments)?.start().await?)
 }
 
 fn describe(mut builder: Builder, arguments: &Arguments) -> Result<Builder, Box<dyn Error>> {
@@ -150,7 +150,7 @@ fn describe(mut builder: Builder, arguments: &Arguments) -> Result<Builder, Box<
     Ok(if components.is_empty() { builder } else { builder.available_components(components) })
 }
 
-fn enable_flows(mut builder: Builder, arguments: &Arguments) -> Result<Builder, Box<dyn Error>> {
+fn enable_features(mut builder: Builder, arguments: &Arguments) -> Result<Builder, Box<dyn Error>> {
     if arguments.connection_settings || arguments.csr {
         builder = builder.accept_connection_settings().accept_other_connections(apply_other_connections);
     }

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::connections::routes::LocalSettings;
 use crate::dial::{Route, TlsSetup};
 use crate::events::{Events, Queue};
-use crate::flows::{self, Flows};
+use crate::flows::{self, OptionalFeatures};
 use crate::headers::{FixedHeaders, HeadersProvider};
 use crate::runner::Runner;
 use crate::storage::{MemoryStorage, Storage};
@@ -44,7 +44,7 @@ pub struct Builder {
     max_redirects: u32,
     gzip_requests: bool,
     builtin_resolver: bool,
-    flows: flows::Options,
+    features: flows::Options,
     allowed_hosts: Option<Vec<String>>,
 }
 
@@ -93,7 +93,7 @@ impl Builder {
             max_redirects: 5,
             gzip_requests: false,
             builtin_resolver: false,
-            flows: flows::Options::default(),
+            features: flows::Options::default(),
             allowed_hosts: None,
         }
     }
@@ -323,26 +323,30 @@ impl Builder {
         };
         let durable = storage.lock().unwrap_or_else(PoisonError::into_inner).persists_connection();
         let local = LocalSettings { route, tls: self.tls, durable };
-        let flows = Flows::start(self.flows, &mut session, local, storage.clone()).await;
-        Ok(spawn(session, flows.map_err(|reason| BuildError::Storage(io::Error::other(reason)))?, storage))
+        let features = OptionalFeatures::start(self.features, &mut session, local, storage.clone()).await;
+        Ok(spawn(session, features.map_err(|reason| BuildError::Storage(io::Error::other(reason)))?, storage))
     }
 }
 
-fn spawn(session: AgentSession, flows: Flows, storage: Arc<Mutex<dyn Storage>>) -> (Client, Events) {
+fn spawn(
+    session: AgentSession,
+    features: OptionalFeatures,
+    storage: Arc<Mutex<dyn Storage>>,
+) -> (Client, Events) {
     let (commands, commands_rx) = mpsc::unbounded_channel();
     let (uid, uid_rx) = watch::channel(session.instance_uid());
     let (running, running_rx) = watch::channel(());
     let events = Arc::new(Queue::default());
     let runner = Runner {
         session,
-        route: flows.route(),
-        flows,
+        route: features.route(),
+        features,
         storage,
         commands: commands_rx,
         events: events.clone(),
         uid,
         running,
-        clock: Instant::now(),
+        started_at: Instant::now(),
         transport_task: None,
         generation: 0,
         inputs: mpsc::channel(16),

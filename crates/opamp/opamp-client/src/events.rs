@@ -58,7 +58,7 @@ pub enum Event {
     },
 }
 
-/// An [`Event`], or a notification from one of the optional flows.
+/// An [`Event`], or a notification from an optional feature.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Notification {

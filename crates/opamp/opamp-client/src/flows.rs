@@ -1,4 +1,4 @@
-//! Starts the optional flows that the application enabled, and carries out the session's actions for them.
+//! Starts the optional features that the application enabled, and performs the session's actions for them.
 
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
@@ -19,7 +19,7 @@ use crate::{Event, Notification, Packages, Storage, packages};
 /// Default capacity of the outgoing custom message queue.
 const DEFAULT_CUSTOM_QUEUE_CAPACITY: usize = 64;
 
-/// The builder's options for the optional flows.
+/// The builder's options for the optional features.
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) connection_settings: bool,
@@ -32,12 +32,12 @@ pub(crate) struct Options {
     pub(crate) telemetry: Option<crate::OwnTelemetry>,
 }
 
-pub(crate) struct Flows {
+pub(crate) struct OptionalFeatures {
     options: Options,
     local: Arc<LocalSettings>,
     storage: Arc<Mutex<dyn Storage>>,
     /// The outcome of the last write. A candidate that is not on disk must not be tried.
-    stored: Result<(), String>,
+    last_write: Result<(), String>,
     accepted: watch::Sender<Arc<Routes>>,
     candidate: Option<Arc<Routes>>,
     on_trial: bool,
@@ -45,10 +45,10 @@ pub(crate) struct Flows {
     package_offers: watch::Sender<wire::PackagesAvailable>,
     workers: JoinSet<()>,
     pub(crate) results: mpsc::Receiver<Request>,
-    renewal_check: Moment,
+    next_renewal_check: Moment,
 }
 
-impl Flows {
+impl OptionalFeatures {
     pub(crate) async fn start(
         mut options: Options,
         session: &mut AgentSession,
@@ -101,7 +101,7 @@ impl Flows {
             options,
             local,
             storage,
-            stored: Ok(()),
+            last_write: Ok(()),
             accepted,
             candidate: None,
             on_trial: false,
@@ -109,7 +109,7 @@ impl Flows {
             package_offers,
             workers,
             results,
-            renewal_check: Moment::default(),
+            next_renewal_check: Moment::default(),
         })
     }
 
@@ -129,9 +129,9 @@ impl Flows {
     ) -> Option<Notification> {
         match action {
             Action::PersistConnection(state) => {
-                self.stored =
+                self.last_write =
                     with_storage(&self.storage, move |storage| storage.save_connection(&state)).await;
-                let reason = self.stored.clone().err()?;
+                let reason = self.last_write.clone().err()?;
                 tracing::error!(reason, "cannot store connection settings");
                 return Some(Notification::Event(Event::StorageFailed { reason }));
             }
@@ -146,7 +146,7 @@ impl Flows {
             }
             Action::SettingsReset => {
                 self.on_trial = false;
-                self.renewal_check = now;
+                self.next_renewal_check = now;
                 self.accepted.send_replace(self.candidate.take()?);
             }
             Action::SettingsResolved(status) => {
@@ -159,7 +159,7 @@ impl Flows {
                     .certificate()
                     .and_then(certificate::validity)
                     .is_some_and(|(_, until)| until > SystemTime::now());
-                self.renewal_check = now
+                self.next_renewal_check = now
                     + if valid {
                         certificate::next_check_in(state, SystemTime::now())
                     } else {
@@ -183,7 +183,7 @@ impl Flows {
         session: &mut AgentSession,
         now: Moment,
     ) {
-        if let Err(reason) = &self.stored {
+        if let Err(reason) = &self.last_write {
             return session.command(
                 now,
                 Command::SettingsPrepared(Err(format!("cannot store the settings: {reason}"))),
@@ -217,7 +217,7 @@ impl Flows {
             tracing::info!("connection settings applied");
             self.accepted.send_replace(routes);
             if reconnected {
-                self.renewal_check = now + certificate::next_check_in(state, SystemTime::now());
+                self.next_renewal_check = now + certificate::next_check_in(state, SystemTime::now());
             }
         } else {
             tracing::warn!(reason = status.error_message, "connection settings rejected");
@@ -229,11 +229,11 @@ impl Flows {
     /// When [`Self::renew`] has to run next.
     pub(crate) fn renewal_check(&self, state: &ConnectionState) -> Option<Moment> {
         let idle = state.csr.is_empty() && state.candidate.is_none();
-        (self.options.request_certificate && idle).then_some(self.renewal_check)
+        (self.options.request_certificate && idle).then_some(self.next_renewal_check)
     }
 
     pub(crate) fn instance_uid_changed(&mut self) {
-        self.renewal_check = Moment::default();
+        self.next_renewal_check = Moment::default();
     }
 
     /// Sends a CSR if one is due, or if `forced`. A pending request is never replaced.
@@ -244,10 +244,10 @@ impl Flows {
         }
         let due_in = certificate::renewal_in(state, uid, SystemTime::now());
         if !forced && !due_in.is_zero() {
-            self.renewal_check = now + due_in.min(certificate::RETRY_INTERVAL);
+            self.next_renewal_check = now + due_in.min(certificate::RETRY_INTERVAL);
             return;
         }
-        self.renewal_check = now + certificate::RETRY_INTERVAL;
+        self.next_renewal_check = now + certificate::RETRY_INTERVAL;
         match certificate::request(uid) {
             Ok(command) => session.command(now, command),
             Err(error) => tracing::error!(%error, "cannot generate a CSR"),

@@ -181,13 +181,13 @@ async fn read(route: &Route, endpoint: &Endpoint, response: Response<Incoming>) 
         let drained = Limited::new(body, MAX_DRAIN_BYTES).collect().await.is_ok();
         return Err(if drained { failure } else { log_undrained_body(failure) });
     }
-    let kind = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    if kind
-        .is_some_and(|kind| !kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(PROTOBUF))
-    {
-        let kind: String = kind.unwrap_or_default().chars().take(100).collect();
+    let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    if content_type.is_some_and(|content_type| {
+        !content_type.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(PROTOBUF)
+    }) {
+        let content_type: String = content_type.unwrap_or_default().chars().take(100).collect();
         return Err(Failure::Protocol(format!(
-            "{endpoint} returned content type {kind:?}; it is not an OpAMP server"
+            "{endpoint} returned content type {content_type:?}; it is not an OpAMP server"
         )));
     }
     let limit = route.max_message;

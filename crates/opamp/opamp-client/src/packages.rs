@@ -131,7 +131,7 @@ impl Packages {
     /// client starts. Blocks.
     pub fn installed(&self) -> std::io::Result<Vec<Package>> {
         let store = store::Store(self.directory.clone());
-        Ok(store.recover()?.iter().map(|(name, version)| store.slot(name).package(version)).collect())
+        Ok(store.recover()?.iter().map(|(name, version)| store.package_dir(name).package(version)).collect())
     }
 
     /// Replaces the default limits.

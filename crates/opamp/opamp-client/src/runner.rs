@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::connections::Prepared;
 use crate::dial::Route;
 use crate::events::{Event, Notification, Queue, RemoteConfig};
-use crate::flows::Flows;
+use crate::flows::OptionalFeatures;
 use crate::storage::{Storage, with_storage};
 use crate::ws::WsCommand;
 use crate::{http, ws};
@@ -35,7 +35,7 @@ pub(crate) enum Request {
 }
 
 pub(crate) struct Runner {
-    pub(crate) flows: Flows,
+    pub(crate) features: OptionalFeatures,
     pub(crate) session: AgentSession,
     pub(crate) route: Arc<Route>,
     pub(crate) storage: Arc<Mutex<dyn Storage>>,
@@ -44,7 +44,7 @@ pub(crate) struct Runner {
     pub(crate) uid: watch::Sender<InstanceUid>,
     /// Dropped last, which signals `Client::stop` that the runner has finished.
     pub(crate) running: watch::Sender<()>,
-    pub(crate) clock: Instant,
+    pub(crate) started_at: Instant,
     pub(crate) transport_task: Option<TransportTask>,
     pub(crate) generation: u64,
     pub(crate) inputs: (mpsc::Sender<TaggedInput>, mpsc::Receiver<TaggedInput>),
@@ -80,13 +80,13 @@ impl Runner {
         let mut abandoned = false;
         while self.process_outputs().await {
             #[cfg(feature = "own-telemetry")]
-            self.flows.update_telemetry(&self.session);
-            let renewal = self.flows.renewal_check(self.session.connection_state());
+            self.features.update_telemetry(&self.session);
+            let renewal = self.features.renewal_check(self.session.connection_state());
             let next = self.session.poll_timeout().into_iter().chain(renewal).min();
             let timer = async {
                 match next {
                     Some(moment) => {
-                        tokio::time::sleep_until(self.clock + Duration::from_millis(moment.0)).await
+                        tokio::time::sleep_until(self.started_at + Duration::from_millis(moment.0)).await
                     }
                     None => std::future::pending().await,
                 }
@@ -97,7 +97,7 @@ impl Runner {
                     abandoned = command.is_none();
                     command.unwrap_or(Request::Input(Input::Stop))
                 }
-                Some(result) = self.flows.results.recv() => result,
+                Some(result) = self.features.results.recv() => result,
                 Some((generation, input)) = self.inputs.1.recv() => {
                     if generation != self.generation {
                         continue;
@@ -109,7 +109,7 @@ impl Runner {
             self.handle_request(request);
         }
         self.abort_transport().await;
-        self.flows.stop().await;
+        self.features.stop().await;
         self.events.end();
         drop(self.running);
     }
@@ -118,15 +118,15 @@ impl Runner {
         let now = self.now();
         match request {
             Request::Input(Input::Timer) => {
-                self.flows.renew(&mut self.session, now, false);
+                self.features.renew(&mut self.session, now, false);
                 self.handle(Input::Timer);
             }
             Request::Input(input) => self.handle(input),
             Request::Custom(message, reply) => {
                 let _ = reply.send(self.session.send_custom_message(now, message));
             }
-            Request::RenewCertificate => self.flows.renew(&mut self.session, now, true),
-            Request::Prepared(prepared) => self.session.command(now, self.flows.prepared(prepared)),
+            Request::RenewCertificate => self.features.renew(&mut self.session, now, true),
+            Request::Prepared(prepared) => self.session.command(now, self.features.prepared(prepared)),
             Request::Notify(notification) => self.events.notify(notification),
         }
     }
@@ -135,7 +135,7 @@ impl Runner {
         if matches!(input, Input::Failed(_)) && self.route.endpoint.transport() == Transport::WebSocket {
             // The transport task has ended; the next one gets a new generation.
             self.transport_task = None;
-        } else if matches!(input, Input::Failed(_)) && !Arc::ptr_eq(&self.route, &self.flows.route()) {
+        } else if matches!(input, Input::Failed(_)) && !Arc::ptr_eq(&self.route, &self.features.route()) {
             // The HTTP transport task's route is stale, for example because its certificate has expired.
             self.transport_task = None;
         }
@@ -145,7 +145,7 @@ impl Runner {
 
     /// Milliseconds since the runner started, rounded up so that a fired timer is never early.
     fn now(&self) -> Moment {
-        let elapsed = self.clock.elapsed();
+        let elapsed = self.started_at.elapsed();
         Moment(u64::try_from(elapsed.as_micros().div_ceil(1000)).unwrap_or(u64::MAX))
     }
 
@@ -157,12 +157,12 @@ impl Runner {
                 Action::UseCandidateSettings | Action::UseAcceptedSettings | Action::UseLocalSettings
             );
             let now = self.now();
-            if let Some(notification) = self.flows.perform(action, &mut self.session, now).await {
+            if let Some(notification) = self.features.perform(action, &mut self.session, now).await {
                 self.events.notify(notification);
             }
             if switches {
                 self.abort_transport().await;
-                self.route = self.flows.route();
+                self.route = self.features.route();
             }
         }
         while let Some(output) = self.session.poll_output() {
@@ -190,7 +190,7 @@ impl Runner {
 
     async fn connect(&mut self) {
         self.abort_transport().await;
-        self.route = self.flows.route();
+        self.route = self.features.route();
         let (sender, receiver) = mpsc::unbounded_channel();
         let (route, inputs) = (self.route.clone(), self.inputs());
         let task = tokio::spawn(async move {
@@ -217,7 +217,7 @@ impl Runner {
     }
 
     fn spawn_http_transport(&mut self) -> TransportTask {
-        self.route = self.flows.route();
+        self.route = self.features.route();
         let (sender, mut receiver) = mpsc::unbounded_channel::<(InstanceUid, Bytes)>();
         let (route, inputs) = (self.route.clone(), self.inputs());
         let task = tokio::spawn(async move {
@@ -273,7 +273,7 @@ impl Runner {
             }
             agent::Event::FullStateRequested => Event::FullStateRequested,
             agent::Event::InstanceUidChanged { old, new } => {
-                self.flows.instance_uid_changed();
+                self.features.instance_uid_changed();
                 Event::InstanceUidChanged { old, new }
             }
             agent::Event::RestartRequested => Event::RestartRequested,

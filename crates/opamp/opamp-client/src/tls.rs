@@ -171,14 +171,14 @@ impl TrustPolicy for Trust {
             Self::Insecure => return Ok(()),
             Self::Authorities(authorities) => authorities.verify(presented),
             Self::Pins { pins, known } => {
-                pinned(pins, presented.intermediates.iter().chain(known))?.verify(presented)
+                pinned_roots(pins, presented.intermediates.iter().chain(known))?.verify(presented)
             }
         };
         verified.map_err(|error| explain(error, presented))
     }
 }
 
-fn pinned<'a>(
+fn pinned_roots<'a>(
     pins: &[[u8; 32]],
     candidates: impl Iterator<Item = &'a CertificateDer<'a>>,
 ) -> Result<TrustedRoots, rustls::Error> {
@@ -197,7 +197,7 @@ fn explain(error: rustls::Error, presented: &PresentedChain<'_>) -> rustls::Erro
     let issuer = issuer(presented.leaf).unwrap_or_else(|| "an unknown CA".to_owned());
     let name = presented.name.to_str();
     match reason {
-        reason if untrusted(reason) => certificate_error(format!(
+        reason if is_untrusted(reason) => certificate_error(format!(
             "the server's certificate was issued by {issuer}, which is not trusted; \
              if it is yours, give its certificate to the client as an additional certificate authority"
         )),
@@ -221,7 +221,7 @@ fn explain(error: rustls::Error, presented: &PresentedChain<'_>) -> rustls::Erro
 
 /// Whether the issuer is untrusted. A self-signed certificate fails with `CaUsedAsEndEntity`, which rustls exposes only
 /// through `Debug`.
-fn untrusted(reason: &CertificateError) -> bool {
+fn is_untrusted(reason: &CertificateError) -> bool {
     match reason {
         CertificateError::UnknownIssuer => true,
         CertificateError::Other(other) => format!("{other:?}").contains("CaUsedAsEndEntity"),

@@ -57,8 +57,8 @@ pub(crate) async fn run(
         let deadline = pump.deadline();
         let step = tokio::select! {
             step = poll_fn(|cx| pump.poll(cx)) => step,
-            order = commands.recv() => {
-                match order {
+            command = commands.recv() => {
+                match command {
                     Some(WsCommand::Send(payload)) => pump.outbox.push(Frame::binary(payload), true),
                     Some(WsCommand::Close) | None => pump.outbox.push(Frame::close(CloseCode::Normal, ""), false),
                 }

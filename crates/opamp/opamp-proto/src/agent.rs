@@ -74,9 +74,9 @@ pub struct AgentSession {
     /// WebSocket: parts sent since the last server message. A broken connection may have lost them.
     unconfirmed: PartSet,
     /// Plain HTTP: the unanswered request, kept for byte-identical retransmission (RETX-1).
-    unanswered: Option<EncodedMessage>,
+    pending_request: Option<EncodedMessage>,
     last_sent: Moment,
-    stopping: Option<Moment>,
+    stop_deadline: Option<Moment>,
     /// The agent's state has never been persisted.
     unsaved: bool,
     online: bool,
@@ -144,9 +144,9 @@ impl AgentSession {
             link: Link::Off,
             writing: false,
             unconfirmed: PartSet::EMPTY,
-            unanswered: None,
+            pending_request: None,
             last_sent: Moment::default(),
-            stopping: None,
+            stop_deadline: None,
             unsaved,
             online: false,
             outputs: VecDeque::new(),
@@ -188,7 +188,7 @@ impl AgentSession {
             Link::Closing { until, .. } => Some(until),
             Link::Open { .. } => self.next_heartbeat(),
         };
-        match (link, self.stopping) {
+        match (link, self.stop_deadline) {
             (Some(link), Some(stop)) if !matches!(self.link, Link::Stopped) => Some(link.min(stop)),
             (link, _) => link,
         }

@@ -60,7 +60,7 @@ pub enum Disconnect {
 
 /// An agent's session and its connection.
 #[derive(Debug)]
-pub(crate) struct Live {
+pub(crate) struct SessionState {
     pub(crate) session: ServerSession,
     /// `None` for an agent that polls.
     pub(crate) outbox: Option<Arc<Outbox>>,
@@ -76,7 +76,7 @@ pub struct Agent<H: Handler> {
     clock: Clock,
     poller: bool,
     last_seen: AtomicU64,
-    live: Mutex<Live>,
+    live: Mutex<SessionState>,
     data: H::Data,
 }
 
@@ -106,7 +106,7 @@ impl<H: Handler> Agent<H> {
             clock: new.clock,
             poller: new.outbox.is_none(),
             last_seen: AtomicU64::new(new.clock.now().0),
-            live: Mutex::new(Live { session, outbox: new.outbox, ended: false }),
+            live: Mutex::new(SessionState { session, outbox: new.outbox, ended: false }),
             data: H::Data::default(),
         }
     }
@@ -210,7 +210,7 @@ impl<H: Handler> Agent<H> {
     }
 
     /// Changes the session and wakes its connection.
-    fn update<R>(&self, update: impl FnOnce(&mut Live) -> R) -> R {
+    fn update<R>(&self, update: impl FnOnce(&mut SessionState) -> R) -> R {
         let mut live = self.lock();
         let result = update(&mut live);
         if let Some(outbox) = &live.outbox {
@@ -237,7 +237,7 @@ impl<H: Handler> Agent<H> {
         self.poller
     }
 
-    pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, Live> {
+    pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, SessionState> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

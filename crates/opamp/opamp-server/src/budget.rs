@@ -39,13 +39,13 @@ impl Reservation {
 
     /// Grows the reservation to cover a message of `total` bytes. Returns `false` if the budget is exhausted.
     pub(crate) fn grow_to(&mut self, total: usize) -> bool {
-        let wanted = total.saturating_sub(UNMETERED_BYTES);
-        if wanted <= self.bytes {
+        let metered = total.saturating_sub(UNMETERED_BYTES);
+        if metered <= self.bytes {
             return true;
         }
-        let taken = self.budget.take(wanted - self.bytes);
+        let taken = self.budget.take(metered - self.bytes);
         if taken {
-            self.bytes = wanted;
+            self.bytes = metered;
         }
         taken
     }

@@ -9,7 +9,7 @@ use opamp_proto::server::{Answer, Received, Reply, ServerSession, Transport};
 use opamp_proto::uid::InvalidUid;
 use opamp_proto::{InstanceUid, Moment, RawAgentToServer, ServerCapabilities, wire};
 
-use crate::agent::{Agent, CloseReason, Disconnect, Live, NewAgent, Peer};
+use crate::agent::{Agent, CloseReason, Disconnect, NewAgent, Peer, SessionState};
 use crate::handler::{Direction, Handler, Overload, Rejection, StatusReport};
 use crate::outbox::Outbox;
 use crate::requests::Requests;
@@ -62,7 +62,7 @@ impl<H: Handler> Channel<H> {
     }
 
     /// Returns this transport's traffic counters.
-    pub(crate) fn flow(&self) -> &Flow {
+    pub(crate) fn counters(&self) -> &Flow {
         self.shared.traffic.over(self.transport())
     }
 
@@ -173,7 +173,7 @@ impl<H: Handler> Channel<H> {
                 return Some(self.refuse(agent, refused.to_string()));
             }
         };
-        self.flow().processed(received.is_news());
+        self.counters().processed(received.is_news());
         if received.is_news() {
             drop(live);
             self.shared.handler.reported(agent, &StatusReport { message, received, first: false });
@@ -181,13 +181,18 @@ impl<H: Handler> Channel<H> {
         }
         if let Some(requests) = requests {
             drop(live);
-            return Some(self.serve(agent, *requests, received));
+            return Some(self.dispatch_requests(agent, *requests, received));
         }
         Some(self.respond(now, agent, live, received))
     }
 
     /// Passes a message's requests to the application, and responds to it.
-    fn serve(&mut self, agent: &Arc<Agent<H>>, requests: Requests, received: Received) -> Outcome {
+    fn dispatch_requests(
+        &mut self,
+        agent: &Arc<Agent<H>>,
+        requests: Requests,
+        received: Received,
+    ) -> Outcome {
         let Err(reason) = requests.dispatch(&self.shared.handler, agent, received) else {
             return self.respond(self.shared.clock.now(), agent, agent.lock(), received);
         };
@@ -212,12 +217,12 @@ impl<H: Handler> Channel<H> {
         &mut self,
         now: Moment,
         agent: &Arc<Agent<H>>,
-        mut live: MutexGuard<'_, Live>,
+        mut live: MutexGuard<'_, SessionState>,
         received: Received,
     ) -> Outcome {
         let uid = agent.instance_uid();
         if received.wants_uid {
-            live.session.rename(self.shared.agents.assign_uid(uid, || self.shared.fresh_uid()));
+            live.session.rename(self.shared.agents.assign_uid(uid, || self.shared.generate_uid()));
         }
         let response = live.session.poll_reply(now, &self.shared.settings.session);
         let wake = live.session.poll_timeout();
@@ -228,7 +233,7 @@ impl<H: Handler> Channel<H> {
         let mut reply = response.unwrap_or_else(|| acknowledge(uid).into());
         if received.interleaved {
             // DUP-7: the sender gets a new instance_uid, and the other agent keeps this one.
-            reply.answer.renamed_to = Some(self.shared.fresh_uid());
+            reply.answer.renamed_to = Some(self.shared.generate_uid());
         }
         if let Some(new) = reply.answer.renamed_to {
             self.shared.handler.renamed(&self.principal, uid, new);
@@ -262,14 +267,14 @@ impl<H: Handler> Channel<H> {
             return self.rename_reply(uid, *new);
         }
         if message.agent_disconnect {
-            // S14.
+            // S14: an agent without a session cannot disconnect.
             return bad_request(
                 uid.to_bytes(),
                 "this agent is not connected, so it cannot disconnect".into(),
             );
         }
         if wants_uid(message) {
-            let new = self.shared.agents.assign_uid(uid, || self.shared.fresh_uid());
+            let new = self.shared.agents.assign_uid(uid, || self.shared.generate_uid());
             return self.rename_reply(uid, new);
         }
         if self.count() >= self.shared.settings.max_agents_per_connection {
@@ -277,7 +282,7 @@ impl<H: Handler> Channel<H> {
             return bad_request(uid.to_bytes(), format!("a connection carries at most {limit} agents"));
         }
         if self.is_duplicate(uid).await {
-            let new = self.shared.fresh_uid();
+            let new = self.shared.generate_uid();
             self.renames.push((uid, new));
             return self.rename_reply(uid, new);
         }
@@ -343,11 +348,11 @@ impl<H: Handler> Channel<H> {
         if self.outbox.is_some() {
             self.attach(&agent);
         }
-        self.flow().processed(true);
+        self.counters().processed(true);
         self.shared.handler.passed(&agent, Direction::FromAgent, data);
         self.shared.handler.reported(&agent, &report);
         if let Some(requests) = requests {
-            return self.serve(&agent, *requests, received);
+            return self.dispatch_requests(&agent, *requests, received);
         }
         self.respond(self.shared.clock.now(), &agent, agent.lock(), received)
     }
@@ -359,7 +364,7 @@ impl<H: Handler> Channel<H> {
         agent: &Arc<Agent<H>>,
         first: &StatusReport<'_>,
     ) -> Result<Option<InstanceUid>, Rejection> {
-        let busy = |wait| Rejection::Unavailable(Overload { retry_after: Some(wait) });
+        let busy = |delay| Rejection::Unavailable(Overload { retry_after: Some(delay) });
         let _permit = self.shared.admission.enter().map_err(busy)?;
         let (handler, uid) = (&self.shared.handler, agent.instance_uid());
         let may_rename = self.renames.len() < self.shared.settings.max_agents_per_connection;
@@ -418,7 +423,7 @@ impl<H: Handler> Channel<H> {
     /// Assigns an instance_uid to an agent that sends all zeros (UID-9, UID-10).
     fn assign_first_uid(&mut self, raw: &[u8]) -> Outcome {
         let zero = Bytes::copy_from_slice(raw);
-        let new = self.shared.fresh_uid();
+        let new = self.shared.generate_uid();
         let identification = wire::AgentIdentification { new_instance_uid: new.to_bytes() };
         let response = wire::ServerToAgent {
             instance_uid: zero,

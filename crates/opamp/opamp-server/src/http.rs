@@ -44,7 +44,7 @@ where
     }
     let mut channel = Channel::new(shared, principal, peer, None);
     let hint = header_uid(&head.headers);
-    channel.flow().received(message.len());
+    channel.counters().received(message.len());
     let body = match channel.handle(&message, hint).await {
         Outcome::Response { bytes, wake: _ } => bytes,
         Outcome::BadRequest(error_response) => {
@@ -57,7 +57,7 @@ where
         }
     };
     drop(reservation);
-    channel.flow().sent(body.len());
+    channel.counters().sent(body.len());
     respond(&head.headers, body)
 }
 

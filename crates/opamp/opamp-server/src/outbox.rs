@@ -47,7 +47,7 @@ impl Commands {
 #[derive(Debug)]
 pub(crate) struct Outbox {
     runtime: Handle,
-    waiting: AtomicBool,
+    has_commands: AtomicBool,
     waker: AtomicWaker,
     commands: Mutex<Commands>,
 }
@@ -57,7 +57,7 @@ impl Outbox {
     pub(crate) fn new() -> Self {
         Self {
             runtime: Handle::current(),
-            waiting: AtomicBool::default(),
+            has_commands: AtomicBool::default(),
             waker: AtomicWaker::default(),
             commands: Mutex::default(),
         }
@@ -70,7 +70,7 @@ impl Outbox {
 
     fn change(&self, change: impl FnOnce(&mut Commands)) {
         change(&mut self.commands.lock().unwrap_or_else(PoisonError::into_inner));
-        if !self.waiting.swap(true, Ordering::AcqRel) {
+        if !self.has_commands.swap(true, Ordering::AcqRel) {
             self.waker.wake();
         }
     }
@@ -101,7 +101,7 @@ impl Outbox {
 
     /// Takes the pending commands, if any.
     pub(crate) fn take(&self) -> Option<Commands> {
-        if !self.waiting.swap(false, Ordering::AcqRel) {
+        if !self.has_commands.swap(false, Ordering::AcqRel) {
             return None;
         }
         Some(std::mem::take(&mut *self.commands.lock().unwrap_or_else(PoisonError::into_inner)))

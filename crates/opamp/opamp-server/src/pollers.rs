@@ -9,7 +9,7 @@ use crate::handler::Handler;
 use crate::server::Shared;
 
 /// Ends the sessions of polling agents that have been silent for longer than `poller_timeout`.
-pub(crate) fn sweep<H: Handler>(shared: &Arc<Shared<H>>) {
+pub(crate) fn expire_silent<H: Handler>(shared: &Arc<Shared<H>>) {
     let now = shared.clock.now();
     shared.agents.for_each(|agent| {
         let silent = now.since(agent.last_seen()) > shared.settings.poller_timeout;

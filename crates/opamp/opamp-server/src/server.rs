@@ -151,7 +151,7 @@ impl<H: Handler> Server<H> {
         self.shared.is_proxy.get_or_init(|| AssertUnwindSafe(Box::new(is_proxy)));
     }
 
-    pub(crate) const fn of(shared: Arc<Shared<H>>) -> Self {
+    pub(crate) const fn from_shared(shared: Arc<Shared<H>>) -> Self {
         Self { shared }
     }
 
@@ -219,7 +219,7 @@ impl<H: Handler> Server<H> {
 
     /// Ends the sessions of pollers that have been silent for too long. Call it every few seconds.
     pub fn sweep_pollers(&self) {
-        pollers::sweep(&self.shared);
+        pollers::expire_silent(&self.shared);
     }
 
     /// The limit on new sessions, and its metrics.
@@ -273,7 +273,7 @@ fn system_random(bytes: &mut [u8]) -> io::Result<()> {
 
 impl<H: Handler> Shared<H> {
     /// A new instance_uid (UID-17).
-    pub(crate) fn fresh_uid(&self) -> InstanceUid {
+    pub(crate) fn generate_uid(&self) -> InstanceUid {
         let mut random = [0; 10];
         if (self.random)(&mut random).is_err() {
             // Fall back to the clock. The value only needs to be unlikely to repeat.
@@ -312,7 +312,7 @@ impl<H: Handler> Shared<H> {
     }
 
     /// Registers an open WebSocket.
-    pub(crate) fn opened(&self, outbox: &Arc<Outbox>) {
+    pub(crate) fn register_socket(&self, outbox: &Arc<Outbox>) {
         self.sockets().insert(Arc::as_ptr(outbox) as usize, Arc::downgrade(outbox));
         if *self.closing.borrow() {
             outbox.close(CloseReason::GoingAway);
@@ -320,7 +320,7 @@ impl<H: Handler> Shared<H> {
     }
 
     /// Unregisters a closed WebSocket.
-    pub(crate) fn closed(&self, outbox: &Arc<Outbox>) {
+    pub(crate) fn unregister_socket(&self, outbox: &Arc<Outbox>) {
         self.sockets().remove(&(Arc::as_ptr(outbox) as usize));
     }
 

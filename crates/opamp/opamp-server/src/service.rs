@@ -64,7 +64,7 @@ impl<H: Handler> OpampService<H> {
     {
         let shared = self.shared.clone();
         let response = self.dispatch(request, peer).await;
-        if let Some(reason) = Reason::of(response.status()) {
+        if let Some(reason) = Reason::from_status(response.status()) {
             shared.traffic.refused(reason).add(1);
         }
         response
@@ -90,9 +90,9 @@ impl<H: Handler> OpampService<H> {
             Err(response) => return *response,
         };
         if transport == Transport::WebSocket
-            && let Err(wait) = self.shared.admission.check()
+            && let Err(delay) = self.shared.admission.check()
         {
-            return unavailable(wait);
+            return unavailable(delay);
         }
         let connect =
             ConnectRequest { method: request.method(), headers: request.headers(), peer: &peer, transport };
@@ -185,14 +185,14 @@ pub(crate) fn text(status: StatusCode, body: String) -> Response<Full<Bytes>> {
 }
 
 /// Formats `Retry-After` in seconds: at least one, and rounded up so that clients do not retry early.
-fn seconds(wait: Duration) -> HeaderValue {
-    HeaderValue::from(wait.as_millis().div_ceil(1000).clamp(1, u128::from(u32::MAX)) as u64)
+fn retry_after_value(delay: Duration) -> HeaderValue {
+    HeaderValue::from(delay.as_millis().div_ceil(1000).clamp(1, u128::from(u32::MAX)) as u64)
 }
 
 /// 503 with `Retry-After` (THROTTLE-6).
-pub(crate) fn unavailable(wait: Duration) -> Response<Full<Bytes>> {
+pub(crate) fn unavailable(delay: Duration) -> Response<Full<Bytes>> {
     let mut response = text(StatusCode::SERVICE_UNAVAILABLE, "the server is overloaded".into());
-    response.headers_mut().insert(header::RETRY_AFTER, seconds(wait));
+    response.headers_mut().insert(header::RETRY_AFTER, retry_after_value(delay));
     response
 }
 
@@ -208,10 +208,10 @@ fn refuse(refusal: Refusal) -> Response<Full<Bytes>> {
     match refusal {
         Refusal::Unauthorized(message) => unauthorized(message),
         Refusal::Forbidden(message) => text(StatusCode::FORBIDDEN, message),
-        Refusal::Unavailable(wait) => unavailable(wait),
-        Refusal::TooMany(wait) => {
+        Refusal::Unavailable(delay) => unavailable(delay),
+        Refusal::TooMany(delay) => {
             let mut response = text(StatusCode::TOO_MANY_REQUESTS, "too many requests".into());
-            response.headers_mut().insert(header::RETRY_AFTER, seconds(wait));
+            response.headers_mut().insert(header::RETRY_AFTER, retry_after_value(delay));
             response
         }
     }

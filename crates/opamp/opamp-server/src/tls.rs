@@ -31,7 +31,7 @@ pub(crate) struct TlsStream {
     /// Received, but not a complete message.
     partial: Vec<u8>,
     /// Decrypted, but not read.
-    plain: BytesMut,
+    plaintext: BytesMut,
     /// Encrypted, but not sent.
     unsent: BytesMut,
     peer_closed: bool,
@@ -55,8 +55,16 @@ impl TlsStream {
     ) -> io::Result<Self> {
         let tls = Box::new(UnbufferedServerConnection::new(config).map_err(io::Error::other)?);
         let (partial, plain, unsent) = Default::default();
-        let mut stream =
-            Self { tcp, tls, partial, plain, unsent, peer_closed: false, closed: false, failed: false };
+        let mut stream = Self {
+            tcp,
+            tls,
+            partial,
+            plaintext: plain,
+            unsent,
+            peer_closed: false,
+            closed: false,
+            failed: false,
+        };
         while stream.tls.is_handshaking() {
             poll_fn(|cx| stream.poll_send(cx)).await?;
             stream.tcp.readable().await?;
@@ -132,7 +140,7 @@ impl TlsStream {
                 (Ok(ConnectionState::ReadTraffic(mut traffic)), _) => {
                     while let Some(record) = traffic.next_record().transpose().map_err(io::Error::other)? {
                         used += record.discard;
-                        self.plain.extend_from_slice(record.payload);
+                        self.plaintext.extend_from_slice(record.payload);
                     }
                 }
                 // Early data can be replayed, so it is never processed.
@@ -194,14 +202,14 @@ impl AsyncRead for TlsStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        while self.plain.is_empty() && !self.peer_closed {
-            // Spares an idle connection the large stack frame.
+        while self.plaintext.is_empty() && !self.peer_closed {
+            // Checking readiness first avoids the large stack frame of `poll_receive` on an idle connection.
             ready!(self.tcp.poll_read_ready(cx))?;
             ready!(self.poll_receive(cx))?;
         }
-        let count = self.plain.len().min(buf.remaining());
-        buf.put_slice(&self.plain[..count]);
-        consume(&mut self.plain, count);
+        let count = self.plaintext.len().min(buf.remaining());
+        buf.put_slice(&self.plaintext[..count]);
+        consume(&mut self.plaintext, count);
         Poll::Ready(Ok(()))
     }
 }
@@ -218,7 +226,8 @@ impl AsyncWrite for TlsStream {
         Poll::Ready(Ok(data.len()))
     }
 
-    /// hyper's head and body share a record. Without this, hyper would copy downloads into a buffer of its own.
+    /// Writes hyper's response head and body in one record. Without vectored writes, hyper would copy downloads into
+    /// its own buffer.
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

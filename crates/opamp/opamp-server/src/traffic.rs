@@ -89,7 +89,7 @@ impl Reason {
     }
 
     /// Maps an HTTP error status to a reason.
-    pub(crate) fn of(status: StatusCode) -> Option<Self> {
+    pub(crate) fn from_status(status: StatusCode) -> Option<Self> {
         match status {
             StatusCode::UNAUTHORIZED => Some(Self::Unauthorized),
             StatusCode::FORBIDDEN => Some(Self::Forbidden),

@@ -44,7 +44,7 @@ where
         response.headers_mut().insert(http::header::ALLOW, http::HeaderValue::from_static("POST"));
         return response;
     }
-    let sink = match (upload.accept)(&crate::Server::of(shared.clone()), &head.headers) {
+    let sink = match (upload.accept)(&crate::Server::from_shared(shared.clone()), &head.headers) {
         Ok(sink) => sink,
         Err((status, message)) => return text(status, message.into()),
     };

@@ -8,7 +8,7 @@ use serde_json::Value;
 pub(super) struct RunFlags {
     flags: Vec<String>,
     /// The first three octets of the network's addresses.
-    block: String,
+    subnet_prefix: String,
 }
 
 impl RunFlags {
@@ -19,19 +19,19 @@ impl RunFlags {
             networks.and_then(|networks| networks.values().next()).context("a container on no network")?;
         let (block, _) =
             endpoint["IPAddress"].as_str().and_then(|ip| ip.rsplit_once('.')).context("no address")?;
-        Ok(Self { flags: of_container(container), block: block.to_owned() })
+        Ok(Self { flags: container_flags(container), subnet_prefix: block.to_owned() })
     }
 
     /// The flags for this round's container. Its address is taken from the end of the block, because the engine would
     /// otherwise pick the one that Muster assigns to the next replica.
     pub(super) fn flags(&self, round: u32) -> Vec<String> {
         let mut flags = self.flags.clone();
-        flags.push(format!("--ip={}.{}", self.block, 254_u32.saturating_sub(round)));
+        flags.push(format!("--ip={}.{}", self.subnet_prefix, 254_u32.saturating_sub(round)));
         flags
     }
 }
 
-fn of_container(container: &Value) -> Vec<String> {
+fn container_flags(container: &Value) -> Vec<String> {
     let (host, config) = (&container["HostConfig"], &container["Config"]);
     let mut flags = Vec::new();
     let mut flag = |name: &str, value: &str| flags.push(format!("--{name}={value}"));

@@ -53,7 +53,7 @@ async fn forward(agent: UnixStream, engine: &Path, calls: &Mutex<Calls>) -> io::
     let (mut engine_read, mut engine_write) = engine.into_split();
     let responses = async { tokio::io::copy(&mut engine_read, &mut agent_write).await.map(drop) };
     let upstream = async {
-        let (mut bytes, mut requests) = (vec![0; 16 * 1024], Requests::default());
+        let (mut bytes, mut requests) = (vec![0; 16 * 1024], RequestParser::default());
         loop {
             let count = agent_read.read(&mut bytes).await?;
             if count == 0 {
@@ -74,26 +74,26 @@ async fn forward(agent: UnixStream, engine: &Path, calls: &Mutex<Calls>) -> io::
 
 /// Parses requests from a byte stream. Bodies have a Content-Length; the agent never uses chunked encoding.
 #[derive(Debug, Default)]
-struct Requests {
+struct RequestParser {
     head: Vec<u8>,
     /// Remaining bytes of the current body.
-    body: usize,
+    body_remaining: usize,
 }
 
-impl Requests {
+impl RequestParser {
     fn read(&mut self, mut bytes: &[u8]) -> Vec<String> {
         let mut calls = Vec::new();
         while !bytes.is_empty() {
-            let skipped = self.body.min(bytes.len());
-            self.body -= skipped;
+            let skipped = self.body_remaining.min(bytes.len());
+            self.body_remaining -= skipped;
             bytes = &bytes[skipped..];
             let Some((first, rest)) = bytes.split_first() else { break };
             self.head.push(*first);
             bytes = rest;
             if self.head.ends_with(b"\r\n\r\n") {
                 let head = String::from_utf8_lossy(&self.head).into_owned();
-                self.body = length(&head);
-                calls.push(name(head.lines().next().unwrap_or_default()));
+                self.body_remaining = content_length(&head);
+                calls.push(normalize_route(head.lines().next().unwrap_or_default()));
                 self.head.clear();
             }
         }
@@ -101,7 +101,7 @@ impl Requests {
     }
 }
 
-fn length(head: &str) -> usize {
+fn content_length(head: &str) -> usize {
     let mut lengths = head.lines().filter_map(|line| {
         let (name, value) = line.split_once(':')?;
         name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse().ok())?
@@ -110,7 +110,7 @@ fn length(head: &str) -> usize {
 }
 
 /// `GET /v1.41/containers/abc/json?x HTTP/1.1` as `GET /containers/*/json`.
-fn name(line: &str) -> String {
+fn normalize_route(line: &str) -> String {
     let mut words = line.split(' ');
     let (method, path) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let path = path.split('?').next().unwrap_or_default();
@@ -136,7 +136,7 @@ mod tests {
         let expected =
             ["GET /containers/json", "POST /containers/create", "POST /containers/*/start", "GET /_ping"];
         for piece in [1, 7, stream.len()] {
-            let mut requests = Requests::default();
+            let mut requests = RequestParser::default();
             let calls: Vec<String> = stream.chunks(piece).flat_map(|bytes| requests.read(bytes)).collect();
             assert_eq!(calls, expected, "in pieces of {piece}");
         }

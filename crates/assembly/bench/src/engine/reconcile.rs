@@ -60,21 +60,21 @@ async fn watch(testbed: &Testbed, proxy: &Proxy, window: Duration) -> anyhow::Re
 }
 
 fn limits(passes: u64, cpu: [f64; 2], calls: &Calls, changed: &[PathBuf]) -> Limits {
-    let count = |wanted: &dyn Fn(&str) -> bool| {
-        calls.iter().filter(|(call, _)| wanted(call)).map(|(_, count)| *count).sum::<u64>() as f64
+    let count = |predicate: &dyn Fn(&str) -> bool| {
+        calls.iter().filter(|(call, _)| predicate(call)).map(|(_, count)| *count).sum::<u64>() as f64
     };
-    let each = |total: f64| total / passes as f64;
+    let per_pass = |total: f64| total / passes as f64;
     let mut limits = Limits::default();
     limits.record("passes", passes as f64);
     limits.record_with_limit(
         "CPU time of agent, netd and their children per pass, ms",
-        each(cpu[0] + cpu[1]),
+        per_pass(cpu[0] + cpu[1]),
         MAX_CPU_MS,
     );
-    limits.record("netd alone, ms", each(cpu[1]));
+    limits.record("netd alone, ms", per_pass(cpu[1]));
     limits.record_with_limit(
         "lists of containers per pass",
-        each(count(&|call| call == LIST_CONTAINERS)),
+        per_pass(count(&|call| call == LIST_CONTAINERS)),
         1.0,
     );
     // Round up, because the window may start with such a pass.

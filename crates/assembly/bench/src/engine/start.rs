@@ -29,21 +29,21 @@ const BASELINE_LABEL: &str = "muster-bench";
 pub(super) async fn measure(args: &EngineArgs, times: u32) -> anyhow::Result<Limits> {
     let server = Server::muster(&std::env::current_exe()?, true)?;
     let testbed = Testbed::start(server, args.docker.clone()).await?;
-    let engine = Engine::watch(args)?;
+    let engine = EngineEventStream::watch(args)?;
     let result = run_rounds(args, &testbed, engine, times).await;
     let cleanup = remove_baseline_containers(args).await;
     let (ours, docker) = result?;
     cleanup?;
     testbed.leave().await?;
     let mut limits = Limits::default();
-    let (our, their) = (percentiles(&ours), percentiles(&docker));
+    let (muster_percentiles, docker_percentiles) = (percentiles(&ours), percentiles(&docker));
     limits.record("deployments, and as many `docker run -d`", f64::from(times));
-    limits.record("request to container running, p50, s", our.0);
-    limits.record_with_limit("request to container running, p95, s", our.1, MAX_P95_SECONDS);
-    limits.record("docker run to container running, p50, s", their.0);
-    limits.record("docker run to container running, p95, s", their.1);
-    limits.record_with_limit("ratio of the p50", our.0 / their.0, MAX_RATIO);
-    limits.record_with_limit("ratio of the p95", our.1 / their.1, MAX_RATIO);
+    limits.record("request to container running, p50, s", muster_percentiles.0);
+    limits.record_with_limit("request to container running, p95, s", muster_percentiles.1, MAX_P95_SECONDS);
+    limits.record("docker run to container running, p50, s", docker_percentiles.0);
+    limits.record("docker run to container running, p95, s", docker_percentiles.1);
+    limits.record_with_limit("ratio of the p50", muster_percentiles.0 / docker_percentiles.0, MAX_RATIO);
+    limits.record_with_limit("ratio of the p95", muster_percentiles.1 / docker_percentiles.1, MAX_RATIO);
     Ok(limits)
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn measure(args: &EngineArgs, times: u32) -> anyhow::Result<Lim
 async fn run_rounds(
     args: &EngineArgs,
     testbed: &Testbed,
-    mut engine: Engine,
+    mut engine: EngineEventStream,
     times: u32,
 ) -> anyhow::Result<(Vec<f64>, Vec<f64>)> {
     let mut connection = testbed.connect().await?;
@@ -70,13 +70,13 @@ async fn run_rounds(
             // The first round also creates the project's network, and provides the replica settings to copy.
             run_flags = RunFlags::of(&inspect(args, &started.id).await?)?;
         } else {
-            ours.push(started.after(requested_at));
+            ours.push(started.seconds_since(requested_at));
         }
         let requested_at = now_ns();
         run(args, run_flags.flags(round), &round.to_string()).await?;
         let started = engine.started(BASELINE_LABEL, &round.to_string()).await?;
         if round > 0 {
-            docker.push(started.after(requested_at));
+            docker.push(started.seconds_since(requested_at));
         }
     }
     Ok((ours, docker))
@@ -89,18 +89,18 @@ struct Started {
 }
 
 impl Started {
-    fn after(&self, start_ns: u64) -> f64 {
+    fn seconds_since(&self, start_ns: u64) -> f64 {
         self.at_ns.saturating_sub(start_ns) as f64 / 1e9
     }
 }
 
 /// The engine's events.
-struct Engine {
+struct EngineEventStream {
     lines: Lines<BufReader<ChildStdout>>,
     _events: Child,
 }
 
-impl Engine {
+impl EngineEventStream {
     fn watch(args: &EngineArgs) -> anyhow::Result<Self> {
         let mut command = docker(args);
         command.args(["events", "--filter", "type=container", "--filter", "event=start"]);

@@ -101,9 +101,9 @@ impl Testbed {
         &self,
         connection: &mut Connection,
         id: &str,
-        within: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<()> {
-        connection.until_done(id, within).await.with_context(|| format!("agent output: {}", self.log_tail()))
+        connection.until_done(id, timeout).await.with_context(|| format!("agent output: {}", self.log_tail()))
     }
 
     /// Removes the containers, networks and firewall rules from this machine. Async, so that the engine socket proxy

@@ -42,7 +42,7 @@ pub(super) struct SimHost {
     started: Instant,
     counters: Arc<HostCounters>,
     state: Option<Box<DesiredState>>,
-    metrics: u64,
+    metrics_seq: u64,
     next_metrics: Instant,
 }
 
@@ -60,7 +60,7 @@ impl SimHost {
             Session::new(Settings { session_secret: None, has_previous_token: false, position: None }, 1);
         let next_metrics = started + offset;
         let mut host =
-            Self { socket, session, hello, started, counters, state: None, metrics: 0, next_metrics };
+            Self { socket, session, hello, started, counters, state: None, metrics_seq: 0, next_metrics };
         host.handle(Input::Start).await?;
         host.handle(Input::Connected).await?;
         while host.state.is_none() {
@@ -84,14 +84,14 @@ impl SimHost {
 
     /// Handles one event.
     async fn step(&mut self) -> anyhow::Result<()> {
-        let due = self.session.poll_timeout().map(|at| self.started + Duration::from_millis(at.0));
-        let due = due.map_or(self.next_metrics, |due| due.min(self.next_metrics));
+        let deadline = self.session.poll_timeout().map(|at| self.started + Duration::from_millis(at.0));
+        let deadline = deadline.map_or(self.next_metrics, |deadline| deadline.min(self.next_metrics));
         let input = tokio::select! {
             came = self.socket.next() => match came? {
                 Received::Text(text) => Input::Text(text),
                 Received::Other => Input::Activity,
             },
-            () = tokio::time::sleep_until(due) => Input::Timer,
+            () = tokio::time::sleep_until(deadline) => Input::Timer,
         };
         self.handle(input).await?;
         if self.session.is_online() && Instant::now() >= self.next_metrics {
@@ -116,9 +116,9 @@ impl SimHost {
                 }
                 Output::Ping => self.socket.ping().await?,
                 Output::Apply { state, .. } => self.apply(state),
-                Output::Probe(ping) => {
+                Output::ForwardPing(ping) => {
                     let pong = Pong { seq: ping.seq, t_us: ping.t_us, reconcile_lag_ms: Some(0) };
-                    self.session.handle(now, Input::Alive(pong));
+                    self.session.handle(now, Input::Pong(pong));
                 }
                 Output::PersistToken(_) => self.session.handle(now, Input::TokenPersisted(Ok(()))),
                 Output::Close { reason, .. } => bail!("the session ended: {reason}"),
@@ -170,8 +170,8 @@ impl SimHost {
 
     /// The metrics that a small machine's agent reports every 30 s, with every counter advanced.
     fn sample_metrics(&mut self) -> Metrics {
-        self.metrics += 1;
-        let n = self.metrics;
+        self.metrics_seq += 1;
+        let n = self.metrics_seq;
         let replicas = self.state.iter().flat_map(|state| &state.replicas).map(|spec| ReplicaMetrics {
             replica_id: spec.replica_id.clone(),
             cpu_us: 1_234_567 * n,

@@ -44,11 +44,11 @@ impl HostSocket {
     }
 
     pub(super) async fn send(&mut self, text: &str) -> anyhow::Result<()> {
-        self.frame(0x81, text.as_bytes()).await
+        self.send_frame(0x81, text.as_bytes()).await
     }
 
     pub(super) async fn ping(&mut self) -> anyhow::Result<()> {
-        self.frame(0x89, &[]).await
+        self.send_frame(0x89, &[]).await
     }
 
     /// Waits for the next frame. Cancel safe, except while answering a ping.
@@ -60,7 +60,7 @@ impl HostSocket {
                 return match first {
                     0x81 => Ok(Received::Text(String::from_utf8(payload)?)),
                     0x89 => {
-                        self.frame(0x8a, &payload).await?;
+                        self.send_frame(0x8a, &payload).await?;
                         Ok(Received::Other)
                     }
                     0x8a => Ok(Received::Other),
@@ -79,7 +79,7 @@ impl HostSocket {
         let (length, start) = match (second, rest) {
             (126, [a, b, ..]) => (u64::from(u16::from_be_bytes([*a, *b])), 4),
             (127, _) => match rest.first_chunk() {
-                Some(eight) => (u64::from_be_bytes(*eight), 10),
+                Some(bytes) => (u64::from_be_bytes(*bytes), 10),
                 None => return Ok(None),
             },
             (126, _) => return Ok(None),
@@ -91,7 +91,7 @@ impl HostSocket {
     }
 
     /// Sends a frame with a zero mask.
-    async fn frame(&mut self, first: u8, payload: &[u8]) -> anyhow::Result<()> {
+    async fn send_frame(&mut self, first: u8, payload: &[u8]) -> anyhow::Result<()> {
         let mut bytes = vec![first];
         match payload.len() {
             short @ ..126 => bytes.push(0x80 | short as u8),

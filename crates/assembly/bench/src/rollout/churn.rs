@@ -27,13 +27,13 @@ const MEAN_LIFETIME: Duration = Duration::from_secs(3000);
 struct Fleet {
     /// Whether the next unknown revision is a bad one.
     is_bad: AtomicBool,
-    good: Mutex<HashSet<Vec<u8>>>,
+    good_hashes: Mutex<HashSet<Vec<u8>>>,
     replaced: AtomicUsize,
 }
 
 impl Fleet {
     fn is_good(&self, hash: &[u8]) -> bool {
-        let mut good = self.good.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut good = self.good_hashes.lock().unwrap_or_else(PoisonError::into_inner);
         good.extend((!self.is_bad.load(Relaxed)).then(|| hash.to_vec()));
         good.contains(hash)
     }
@@ -43,7 +43,7 @@ pub(super) async fn measure(agents: usize, rounds: u32) -> anyhow::Result<()> {
     let server = Server::muster(&std::env::current_exe()?, false)?;
     let target = Target::new(&server.opamp, server.token.as_deref(), None, false)?;
     let (fleet, mut tasks) = (Arc::new(Fleet::default()), JoinSet::new());
-    for agent in load::bring_up_configurable(&target, agents).await? {
+    for agent in load::connect_configurable_agents(&target, agents).await? {
         tasks.spawn(run_agents(agent, target.clone(), fleet.clone()));
     }
     let (console, password) = server.api.as_ref().context("the server has no API")?;
@@ -56,7 +56,7 @@ pub(super) async fn measure(agents: usize, rounds: u32) -> anyhow::Result<()> {
         json!({ "config": "bench", "selector": "", "batch_percent": 100 }),
     )
     .await?;
-    until(&mut api, &mut tasks, |one| one["state"] == "done").await?;
+    until(&mut api, &mut tasks, |assignment| assignment["state"] == "done").await?;
     for revision in 2..2 + 2 * rounds {
         let (is_bad, started, replaced) = (revision % 2 == 1, Instant::now(), fleet.replaced.load(Relaxed));
         fleet.is_bad.store(is_bad, Relaxed);
@@ -67,20 +67,23 @@ pub(super) async fn measure(agents: usize, rounds: u32) -> anyhow::Result<()> {
             json!({ "revision": revision, "batch_percent": 10 }),
         )
         .await?;
-        let end = until(&mut api, &mut tasks, |one| one["state"] != "rolling").await?;
-        let (kind, stage) = (if is_bad { "bad" } else { "good" }, &end["stage"]["number"]);
+        let final_state = until(&mut api, &mut tasks, |assignment| assignment["state"] != "rolling").await?;
+        let (kind, stage) = (if is_bad { "bad" } else { "good" }, &final_state["stage"]["number"]);
         let (seconds, replaced) = (started.elapsed().as_secs(), fleet.replaced.load(Relaxed) - replaced);
-        let state = end["state"].as_str().unwrap_or_default();
+        let state = final_state["state"].as_str().unwrap_or_default();
         writeln!(
             std::io::stdout(),
             "A {kind} revision was {state} in stage {stage} after {seconds} s, while {replaced} of {agents} agents were replaced."
         )?;
-        let is_expected =
-            if is_bad { end["pause"]["kind"] == "health lost" && stage == 1 } else { state == "done" };
-        ensure!(is_expected, "the rollout ended wrongly: {end}");
+        let is_expected = if is_bad {
+            final_state["pause"]["kind"] == "health lost" && stage == 1
+        } else {
+            state == "done"
+        };
+        ensure!(is_expected, "the rollout ended wrongly: {final_state}");
         if is_bad {
             api.call("POST", "/api/v1/assignments/1/revision", json!({ "revision": revision - 1 })).await?;
-            until(&mut api, &mut tasks, |one| one["state"] != "rolling").await?;
+            until(&mut api, &mut tasks, |assignment| assignment["state"] != "rolling").await?;
         }
     }
     Ok(())

@@ -25,7 +25,7 @@ pub enum Progress<'a> {
     Table(&'a str, u64),
 }
 
-/// What was copied and verified.
+/// Summary of the copied and verified data.
 #[derive(Debug, Clone, Serialize)]
 pub struct Migrated {
     /// The database URL without its password.
@@ -36,7 +36,7 @@ pub struct Migrated {
     pub files: usize,
 }
 
-/// Why a migration failed.
+/// An error migrating an installation.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrateError {
     /// There is no SQLite database.
@@ -54,7 +54,7 @@ pub enum MigrateError {
     /// The installation cannot be located from the flags.
     #[error(transparent)]
     Locate(#[from] LocateError),
-    /// The blob store is not this installation's.
+    /// The blob store belongs to another installation, or cannot be claimed.
     #[error(transparent)]
     Claim(#[from] ClaimError),
     /// A database failed, or the target is not empty.
@@ -62,31 +62,33 @@ pub enum MigrateError {
     Store(#[from] StoreError),
 }
 
-/// Copies the SQLite database in the data directory of `to` into its empty PostgreSQL database, and the files into its
-/// blob store. The source stays as it is, apart from a marker file. Blocks.
+/// Copies the SQLite database in the data directory of `storage` into its empty PostgreSQL database, and the files into
+/// its blob store. The source is unchanged, apart from a marker file. Blocks.
 pub fn migrate_database(
-    to: &Storage,
+    storage: &Storage,
     version: &str,
     mut progress: impl FnMut(Progress<'_>),
 ) -> Result<Migrated, MigrateError> {
-    let source = to.database();
+    let source = storage.database();
     if !source.exists() {
         return Err(MigrateError::NoDatabase(source));
     }
     if is_locked(&source) {
-        return Err(MigrateError::InUse(to.data_dir.clone()));
+        return Err(MigrateError::InUse(storage.data_dir.clone()));
     }
-    let url = to.database_url.as_ref().ok_or_else(|| StoreError::InvalidUrl("it is empty".to_owned()))?;
+    let url =
+        storage.database_url.as_ref().ok_or_else(|| StoreError::InvalidUrl("it is empty".to_owned()))?;
     require_empty(url)?;
-    let failed = |error| MigrateError::Directory(to.data_dir.clone(), error);
-    let (runtime, blobs) = (super::runtime().map_err(failed)?, to.blobs()?);
-    let files = copy_files(&runtime, to, &blobs, &mut progress)?;
+    let directory_error = |error| MigrateError::Directory(storage.data_dir.clone(), error);
+    let (runtime, blobs) = (super::runtime().map_err(directory_error)?, storage.blobs()?);
+    let files = copy_files(&runtime, storage, &blobs, &mut progress)?;
     let tables = store::import(&source, url.expose(), |table, rows| progress(Progress::Table(table, rows)))?;
-    // The copy is committed. A server repairs any failure from here on, unless several start at once.
-    if let Err(error) = installation::mark(&to.data_dir, url) {
+    // The copy is committed. A failure from here on is repaired at server startup, unless several servers start at
+    // once.
+    if let Err(error) = installation::write_marker(&storage.data_dir, url) {
         tracing::warn!(error = %error_chain(&error), "cannot mark the data directory as migrated");
     }
-    let claimed = to.administer(version).map_err(MigrateError::from);
+    let claimed = storage.open_for_admin(version).map_err(MigrateError::from);
     if let Err(error) = claimed.and_then(|store| Ok(runtime.block_on(claim::claim(&blobs, &store))?)) {
         tracing::warn!(error = %error_chain(&error), "cannot mark the blob store");
     }
@@ -121,7 +123,10 @@ pub(crate) fn copy_files(
         return Ok(0);
     }
     let database = DatabaseCopy::open(&storage.database())?;
-    runtime.block_on(claim::require_not_foreign(to, database.setting(claim::INSTALLATION)?.as_deref()))?;
+    runtime.block_on(claim::require_not_foreign(
+        to,
+        database.setting(claim::INSTALLATION_SETTING)?.as_deref(),
+    ))?;
     let mut files: Vec<_> =
         database.file_blobs()?.into_iter().map(|it| (format!("{DIRECTORY}/{it}"), Some(it))).collect();
     let mut backups = Vec::new();
@@ -130,9 +135,9 @@ pub(crate) fn copy_files(
     files.extend(backups.into_iter().map(|key| (key, None)));
     let from = Backend::directory(&storage.data_dir);
     for (index, (key, sha256)) in files.iter().enumerate() {
-        let failed =
+        let copy_error =
             |source| MigrateError::Copy { key: key.clone(), location: to.location().to_string(), source };
-        runtime.block_on(copy(&from, to, key, sha256.clone())).map_err(failed)?;
+        runtime.block_on(copy(&from, to, key, sha256.clone())).map_err(copy_error)?;
         progress(Progress::File(key, index + 1, files.len()));
     }
     Ok(files.len())

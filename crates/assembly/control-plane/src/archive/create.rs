@@ -23,25 +23,25 @@ use crate::setup::KEY_ID;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupSummary {
     pub counts: Counts,
-    /// Its size in bytes.
+    /// Archive size in bytes.
     pub bytes: u64,
     /// The id of the key that its secrets are sealed with; `None` if it has no secrets.
     pub key_id: Option<String>,
 }
 
 /// Writes a backup of an installation to a new file with mode 0600, which appears only when complete. Blocks.
-pub fn backup(storage: &Storage, to: &Path, build: &str) -> Result<BackupSummary, ArchiveError> {
+pub fn backup(storage: &Storage, destination: &Path, build: &str) -> Result<BackupSummary, ArchiveError> {
     storage.check_marker()?;
     if storage.database_url.is_none() && !storage.database().exists() {
         return Err(ArchiveError::NoDatabase(storage.database()));
     }
-    if to.exists() {
-        return Err(ArchiveError::Exists(to.to_owned()));
+    if destination.exists() {
+        return Err(ArchiveError::Exists(destination.to_owned()));
     }
-    let (copy_path, part) = (with_suffix(to, ".copy"), with_suffix(to, ".part"));
+    let (copy_path, partial_path) = (with_suffix(destination, ".copy"), with_suffix(destination, ".part"));
     let attempt = || {
         let _ = fs::remove_file(&copy_path);
-        write_archive(storage, &copy_path, &part, build)
+        write_archive(storage, &copy_path, &partial_path, build)
     };
     // Garbage collection may delete a blob after the database was copied. A newer copy does not refer to it.
     let summary = attempt().or_else(|error| match &error {
@@ -51,10 +51,10 @@ pub fn backup(storage: &Storage, to: &Path, build: &str) -> Result<BackupSummary
     let _ = fs::remove_file(&copy_path);
     let summary = summary.and_then(|summary| {
         // Unlike a rename, a link never replaces a file that was created concurrently.
-        fs::hard_link(&part, to).map_err(file_error("make", to))?;
+        fs::hard_link(&partial_path, destination).map_err(file_error("make", destination))?;
         Ok(summary)
     });
-    let _ = fs::remove_file(&part);
+    let _ = fs::remove_file(&partial_path);
     summary
 }
 
@@ -67,22 +67,23 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 fn write_archive(
     storage: &Storage,
     copy_path: &Path,
-    part: &Path,
+    partial_path: &Path,
     build: &str,
 ) -> Result<BackupSummary, ArchiveError> {
-    let (runtime, blobs) = (crate::admin::runtime().map_err(file_error("write", part))?, storage.blobs()?);
-    let mut local = vec![(DATABASE, copy_path.to_owned())];
+    let (runtime, blobs) =
+        (crate::admin::runtime().map_err(file_error("write", partial_path))?, storage.blobs()?);
+    let mut local_files = vec![(DATABASE, copy_path.to_owned())];
     let copy = if storage.database_url.is_some() {
-        let store = storage.administer(build)?;
+        let store = storage.open_for_admin(build)?;
         runtime.block_on(store.backup(copy_path))?;
         DatabaseCopy::open(copy_path)?
     } else {
-        local.extend(Some((CA_FILE, storage.data_dir.join(CA_FILE))).filter(|(_, path)| path.exists()));
+        local_files.extend(Some((CA_FILE, storage.data_dir.join(CA_FILE))).filter(|(_, path)| path.exists()));
         DatabaseCopy::create(&storage.database(), copy_path)?
     };
     let mut files = Vec::new();
-    for (name, path) in &local {
-        files.push(describe(name, path).map_err(file_error("read", path))?);
+    for (name, path) in &local_files {
+        files.push(manifest_entry(name, path).map_err(file_error("read", path))?);
     }
     for sha256 in copy.file_blobs()? {
         let name = key(&sha256);
@@ -97,15 +98,16 @@ fn write_archive(
         key_id: copy.setting(KEY_ID)?,
         files,
     };
-    let mut archive = begin(part, &manifest, &local).map_err(file_error("write", part))?;
-    for entry in &manifest.files[local.len()..] {
-        append_blob(&runtime, &blobs, entry, &mut archive, manifest.made_at, part)?;
+    let mut archive =
+        begin(partial_path, &manifest, &local_files).map_err(file_error("write", partial_path))?;
+    for entry in &manifest.files[local_files.len()..] {
+        append_blob(&runtime, &blobs, entry, &mut archive, manifest.made_at, partial_path)?;
     }
-    let bytes = finish(archive).map_err(file_error("write", part))?;
+    let bytes = finish(archive).map_err(file_error("write", partial_path))?;
     Ok(BackupSummary { counts: copy.counts()?, bytes, key_id: manifest.key_id })
 }
 
-fn describe(name: &str, path: &Path) -> io::Result<Entry> {
+fn manifest_entry(name: &str, path: &Path) -> io::Result<Entry> {
     let mut file = File::open(path)?;
     let (mut digest, mut size, mut buffer) = (Sha256::new(), 0, vec![0; 64 * 1024]);
     loop {
@@ -139,35 +141,35 @@ fn append_blob(
     entry: &Entry,
     archive: &mut Archive,
     created_at: i64,
-    part: &Path,
+    partial_path: &Path,
 ) -> Result<(), ArchiveError> {
-    let failed = |error| blob_error(blobs, &entry.name, error);
+    let read_error = |error| blob_error(blobs, &entry.name, error);
     let mut header = header(entry.size, created_at);
-    header.set_path(&entry.name).map_err(file_error("write", part))?;
+    header.set_path(&entry.name).map_err(file_error("write", partial_path))?;
     header.set_cksum();
     let out = archive.get_mut();
-    out.write_all(header.as_bytes()).map_err(file_error("write", part))?;
-    let mut chunks = runtime.block_on(blobs.read(&entry.name)).map_err(failed)?;
+    out.write_all(header.as_bytes()).map_err(file_error("write", partial_path))?;
+    let mut chunks = runtime.block_on(blobs.read(&entry.name)).map_err(read_error)?;
     let (mut digest, mut size) = (Sha256::new(), 0);
-    while let Some(chunk) = runtime.block_on(chunks.try_next()).map_err(failed)? {
+    while let Some(chunk) = runtime.block_on(chunks.try_next()).map_err(read_error)? {
         digest.update(&chunk);
         size += chunk.len() as u64;
-        out.write_all(&chunk).map_err(file_error("write", part))?;
+        out.write_all(&chunk).map_err(file_error("write", partial_path))?;
     }
     if size != entry.size || hex::encode(digest.finalize()) != entry.sha256 {
-        return Err(failed(io::Error::other(
+        return Err(read_error(io::Error::other(
             "the file is corrupt; upload its package or push its image again",
         )));
     }
     // A tar entry is padded to whole blocks.
     out.write_all(&[0; 512][..(size.next_multiple_of(512) - size) as usize])
-        .map_err(file_error("write", part))
+        .map_err(file_error("write", partial_path))
 }
 
 /// Starts the archive with the manifest and the local files.
-fn begin(part: &Path, manifest: &Manifest, sources: &[(&str, PathBuf)]) -> io::Result<Archive> {
-    let _ = fs::remove_file(part);
-    let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(part)?;
+fn begin(partial_path: &Path, manifest: &Manifest, sources: &[(&str, PathBuf)]) -> io::Result<Archive> {
+    let _ = fs::remove_file(partial_path);
+    let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(partial_path)?;
     let mut archive = tar::Builder::new(GzEncoder::new(BufWriter::new(file), Compression::fast()));
     let text = serde_json::to_vec_pretty(manifest)?;
     archive.append_data(&mut header(text.len() as u64, manifest.made_at), MANIFEST, &text[..])?;

@@ -16,7 +16,7 @@ use server_base::secrets::MasterKey;
 use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
 
-use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, MAX_MANIFEST, Manifest, file_error};
+use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, MAX_MANIFEST_BYTES, Manifest, file_error};
 use crate::admin::migrate::{copy_files, has_own_blob_store, migrate_database, require_empty};
 use crate::config::{DATABASE, Storage};
 
@@ -36,15 +36,15 @@ pub struct Restored {
 }
 
 /// Restores a backup into a missing or empty directory, and from there into an empty PostgreSQL database and a blob
-/// store, if `to` has them. If a key file is given, it must match the backup. Blocks.
-pub fn restore(archive: &Path, to: &Storage, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
-    let data_dir = &to.data_dir;
+/// store, if `storage` has them. If a key file is given, it must match the backup. Blocks.
+pub fn restore(archive: &Path, storage: &Storage, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
+    let data_dir = &storage.data_dir;
     if fs::read_dir(data_dir).is_ok_and(|mut all| all.next().is_some()) {
         return Err(ArchiveError::NotEmpty(data_dir.to_owned()));
     }
-    to.database_url.iter().try_for_each(require_empty)?;
+    storage.database_url.iter().try_for_each(require_empty)?;
     let restored = extract(archive, data_dir, key_file)?;
-    if let Err(error) = move_out(to) {
+    if let Err(error) = move_to_external_storage(storage) {
         let _ = fs::remove_dir_all(data_dir);
         return Err(error);
     }
@@ -52,18 +52,18 @@ pub fn restore(archive: &Path, to: &Storage, key_file: Option<&Path>) -> Result<
 }
 
 /// Moves what belongs in PostgreSQL or the blob store out of the data directory.
-fn move_out(to: &Storage) -> Result<(), ArchiveError> {
-    if to.database_url.is_some() {
-        migrate_database(to, env!("CARGO_PKG_VERSION"), |_| {})?;
+fn move_to_external_storage(storage: &Storage) -> Result<(), ArchiveError> {
+    if storage.database_url.is_some() {
+        migrate_database(storage, env!("CARGO_PKG_VERSION"), |_| {})?;
         for suffix in ["", "-wal", "-shm", ".lock"] {
-            let _ = fs::remove_file(to.data_dir.join(format!("{DATABASE}{suffix}")));
+            let _ = fs::remove_file(storage.data_dir.join(format!("{DATABASE}{suffix}")));
         }
     } else {
-        let runtime = crate::admin::runtime().map_err(file_error("write", &to.data_dir))?;
-        copy_files(&runtime, to, &to.blobs()?, &mut |_| {})?;
+        let runtime = crate::admin::runtime().map_err(file_error("write", &storage.data_dir))?;
+        copy_files(&runtime, storage, &storage.blobs()?, &mut |_| {})?;
     }
-    if has_own_blob_store(to) {
-        let _ = fs::remove_dir_all(to.data_dir.join(DIRECTORY));
+    if has_own_blob_store(storage) {
+        let _ = fs::remove_dir_all(storage.data_dir.join(DIRECTORY));
     }
     Ok(())
 }
@@ -93,7 +93,7 @@ fn unpack(path: &Path, staging: &Path, key_file: Option<&Path>) -> Result<Restor
     let mut entries = archive.entries().map_err(|error| corrupt(error.to_string()))?;
     let unpack_error = |error: std::io::Error| corrupt(format!("cannot unpack it ({error})"));
     let first = entries.next().ok_or_else(|| corrupt("it is empty".to_owned()))?.map_err(unpack_error)?;
-    let manifest = manifest(first, path)?;
+    let manifest = read_manifest(first, path)?;
     if let (Some(key_file), Some(key_id)) = (key_file, &manifest.key_id) {
         MasterKey::load(key_file, key_id)?;
     }
@@ -106,17 +106,17 @@ fn unpack(path: &Path, staging: &Path, key_file: Option<&Path>) -> Result<Restor
         let (Some(index), true) = (index, entry.header().entry_type().is_file()) else {
             return Err(corrupt(format!("unexpected entry {:?}", String::from_utf8_lossy(&name))));
         };
-        write(&mut entry, &remaining.swap_remove(index), staging, path)?;
+        extract_file(&mut entry, &remaining.swap_remove(index), staging, path)?;
     }
     if let Some(missing) = remaining.first() {
         return Err(corrupt(format!("{} is missing", missing.name)));
     }
-    read_end(archive.into_inner()).map_err(unpack_error)?;
+    verify_trailer(archive.into_inner()).map_err(unpack_error)?;
     finish(&manifest, staging, path)
 }
 
 /// Reads to the end of the stream, so that the gzip trailer's checksum is verified.
-fn read_end(rest: impl Read) -> std::io::Result<()> {
+fn verify_trailer(rest: impl Read) -> std::io::Result<()> {
     let mut padding = Vec::new();
     rest.take(MAX_PADDING + 1).read_to_end(&mut padding)?;
     match padding.len() as u64 <= MAX_PADDING && padding.iter().all(|byte| *byte == 0) {
@@ -125,9 +125,9 @@ fn read_end(rest: impl Read) -> std::io::Result<()> {
     }
 }
 
-fn manifest(mut entry: tar::Entry<'_, impl Read>, path: &Path) -> Result<Manifest, ArchiveError> {
+fn read_manifest(mut entry: tar::Entry<'_, impl Read>, path: &Path) -> Result<Manifest, ArchiveError> {
     let corrupt = |reason: &str| ArchiveError::Corrupt { path: path.to_owned(), reason: reason.to_owned() };
-    if entry.path_bytes() != MANIFEST.as_bytes() || entry.size() > MAX_MANIFEST {
+    if entry.path_bytes() != MANIFEST.as_bytes() || entry.size() > MAX_MANIFEST_BYTES {
         return Err(corrupt("the first entry is not a manifest"));
     }
     let mut text = Vec::new();
@@ -156,17 +156,22 @@ fn manifest(mut entry: tar::Entry<'_, impl Read>, path: &Path) -> Result<Manifes
 }
 
 /// Writes one file of the archive. Its name is one of [`FILES`] or a checked blob name.
-fn write(from: &mut impl Read, entry: &Entry, staging: &Path, archive: &Path) -> Result<(), ArchiveError> {
+fn extract_file(
+    reader: &mut impl Read,
+    entry: &Entry,
+    staging: &Path,
+    archive: &Path,
+) -> Result<(), ArchiveError> {
     let corrupt = |reason: String| ArchiveError::Corrupt { path: archive.to_owned(), reason };
-    let to = staging.join(&entry.name);
-    let parent = to.parent().unwrap_or(staging);
+    let path = staging.join(&entry.name);
+    let parent = path.parent().unwrap_or(staging);
     DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(file_error("make", parent))?;
     let mode = if entry.name == DATABASE || entry.is_blob() { 0o600 } else { 0o644 };
-    let created = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&to);
-    let mut file = created.map_err(file_error("make", &to))?;
+    let created = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&path);
+    let mut file = created.map_err(file_error("make", &path))?;
     let (mut digest, mut remaining, mut buffer) = (Sha256::new(), entry.size, vec![0; 64 * 1024]);
     loop {
-        let read = from
+        let read = reader
             .read(&mut buffer)
             .map_err(|error| corrupt(format!("{} is truncated ({error})", entry.name)))?;
         if read == 0 {
@@ -176,12 +181,12 @@ fn write(from: &mut impl Read, entry: &Entry, staging: &Path, archive: &Path) ->
             .checked_sub(read as u64)
             .ok_or_else(|| corrupt(format!("{} is too large", entry.name)))?;
         digest.update(&buffer[..read]);
-        file.write_all(&buffer[..read]).map_err(file_error("write", &to))?;
+        file.write_all(&buffer[..read]).map_err(file_error("write", &path))?;
     }
     if remaining > 0 || hex::encode(digest.finalize()) != entry.sha256 {
         return Err(corrupt(format!("checksum mismatch in {}", entry.name)));
     }
-    file.sync_all().and_then(|()| File::open(parent)?.sync_all()).map_err(file_error("write", &to))
+    file.sync_all().and_then(|()| File::open(parent)?.sync_all()).map_err(file_error("write", &path))
 }
 
 fn finish(manifest: &Manifest, staging: &Path, archive: &Path) -> Result<Restored, ArchiveError> {

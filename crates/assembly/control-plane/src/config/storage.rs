@@ -1,4 +1,4 @@
-//! Settings that say where an installation is stored: the database URL and the blob store.
+//! Storage settings: the database URL and the blob store.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -67,7 +67,7 @@ fn check_names(certificate: &X509Certificate<'_>, url: &str) -> Finding {
     };
     let extension = certificate.subject_alternative_name().ok().flatten();
     let names: Vec<String> = extension
-        .map(|extension| extension.value.general_names.iter().filter_map(name).collect())
+        .map(|extension| extension.value.general_names.iter().filter_map(san_to_string).collect())
         .unwrap_or_default();
     if names.iter().any(|name| covers(name, &host)) {
         return Finding::ok(check, format!("the certificate is valid for {host}"));
@@ -80,7 +80,7 @@ fn check_names(certificate: &X509Certificate<'_>, url: &str) -> Finding {
     )
 }
 
-fn name(name: &GeneralName<'_>) -> Option<String> {
+fn san_to_string(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
         GeneralName::IPAddress(bytes) => match <[u8; 4]>::try_from(*bytes) {
@@ -93,9 +93,12 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
 
 /// RFC 9525: a wildcard matches the first label.
 fn covers(name: &str, host: &str) -> bool {
-    let rest = |text: &str| text.split_once('.').map(|(_, rest)| rest.to_ascii_lowercase());
+    let parent_domain =
+        |text: &str| text.split_once('.').map(|(_, parent_domain)| parent_domain.to_ascii_lowercase());
     match name.strip_prefix("*.") {
-        Some(domain) => rest(host).is_some_and(|rest| rest.eq_ignore_ascii_case(domain)),
+        Some(domain) => {
+            parent_domain(host).is_some_and(|parent_domain| parent_domain.eq_ignore_ascii_case(domain))
+        }
         None => name.eq_ignore_ascii_case(host),
     }
 }

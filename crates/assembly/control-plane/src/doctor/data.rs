@@ -4,7 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use server_base::blobs::claim::MARKER;
+use server_base::blobs::claim::MARKER_SETTING;
 use server_base::secrets::MasterKey;
 use store::{DatabaseCopy, StoreError};
 
@@ -12,9 +12,9 @@ use super::{DoctorOptions, Finding, shared};
 use crate::config::DATABASE;
 use crate::setup::KEY_ID;
 
-/// Below this much free space, a server is not ready.
+/// Minimum free disk space. Below it, a server is not ready.
 const MIN_FREE_BYTES: u64 = 16 * 1024 * 1024;
-/// A busy server fills this in hours.
+/// Warning threshold for free disk space. A busy server fills this in hours.
 const LOW_FREE_BYTES: u64 = 1024 * 1024 * 1024;
 
 pub(super) struct DataReport {
@@ -25,10 +25,14 @@ pub(super) struct DataReport {
 
 pub(super) fn run(options: &DoctorOptions) -> DataReport {
     let directory = &options.storage.data_dir;
-    let mut findings = vec![disk_space(directory)];
+    let mut findings = vec![check_disk_space(directory)];
     if let Some(url) = &options.storage.database_url {
         let absent = format!("data directory {} does not exist", directory.display());
-        findings.push(if directory.is_dir() { permissions(directory) } else { missing(options, &absent) });
+        findings.push(if directory.is_dir() {
+            check_permissions(directory)
+        } else {
+            missing_directory(options, &absent)
+        });
         let server_running = shared::run(options, url, &mut findings);
         return DataReport { findings, server_running };
     }
@@ -42,11 +46,11 @@ pub(super) fn run(options: &DoctorOptions) -> DataReport {
     }
     if !directory.is_dir() {
         let text = format!("data directory {} does not exist", directory.display());
-        findings.push(missing(options, &text));
+        findings.push(missing_directory(options, &text));
         findings.extend(["database", "key file"].map(|check| Finding::skipped(check, &*text)));
         return DataReport { findings, server_running: false };
     }
-    findings.push(permissions(directory));
+    findings.push(check_permissions(directory));
     let path = directory.join(DATABASE);
     if !path.exists() {
         let text = format!("no database in {} yet", directory.display());
@@ -54,12 +58,12 @@ pub(super) fn run(options: &DoctorOptions) -> DataReport {
         return DataReport { findings, server_running: false };
     }
     let server_running = is_locked(&path);
-    findings.push(database(&path, server_running));
+    findings.push(check_database(&path, server_running));
     match contents(&path) {
         Ok(contents) => {
-            findings.push(key(options, contents.key_id.as_deref()));
+            findings.push(check_key_file(options, contents.key_id.as_deref()));
             if options.storage.blob_store.is_some() || contents.marker.is_some() {
-                findings.push(shared::blobs(&options.storage, contents));
+                findings.push(shared::check_blob_store(&options.storage, contents));
             }
         }
         Err(_) => findings.push(Finding::skipped("key file", "cannot read the key ID from the database")),
@@ -71,13 +75,13 @@ fn contents(database: &Path) -> Result<shared::Contents, StoreError> {
     let copy = DatabaseCopy::open(database)?;
     Ok(shared::Contents {
         key_id: copy.setting(KEY_ID)?,
-        marker: copy.setting(MARKER)?,
+        marker: copy.setting(MARKER_SETTING)?,
         blobs: copy.file_blobs()?,
     })
 }
 
 /// A missing directory is an error if it was given explicitly. Otherwise this machine may not run a server.
-fn missing(options: &DoctorOptions, text: &str) -> Finding {
+fn missing_directory(options: &DoctorOptions, text: &str) -> Finding {
     let check = "data directory";
     if options.storage.data_dir.exists() {
         let text = format!("{} is not a directory", options.storage.data_dir.display());
@@ -98,7 +102,7 @@ fn missing(options: &DoctorOptions, text: &str) -> Finding {
 }
 
 /// Checks free space on the directory's file system, or where it would be created.
-fn disk_space(directory: &Path) -> Finding {
+fn check_disk_space(directory: &Path) -> Finding {
     let check = "disk";
     let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     let Some(ancestor) = absolute.ancestors().find(|ancestor| ancestor.exists()) else {
@@ -122,7 +126,7 @@ fn disk_space(directory: &Path) -> Finding {
     }
 }
 
-fn permissions(directory: &Path) -> Finding {
+fn check_permissions(directory: &Path) -> Finding {
     let check = "data directory";
     let location = directory.display();
     match fs::metadata(directory).map(|data| data.permissions().mode() & 0o777) {
@@ -145,7 +149,7 @@ fn permissions(directory: &Path) -> Finding {
     }
 }
 
-/// A server holds this lock as long as it runs.
+/// Returns whether the database's lock file is held. A server holds it as long as it runs.
 pub(crate) fn is_locked(database: &Path) -> bool {
     let mut name = database.as_os_str().to_owned();
     name.push(".lock");
@@ -153,7 +157,7 @@ pub(crate) fn is_locked(database: &Path) -> bool {
     matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
 }
 
-fn database(path: &Path, server_running: bool) -> Finding {
+fn check_database(path: &Path, server_running: bool) -> Finding {
     let check = "database";
     let location = path.display();
     match check_integrity(path, server_running) {
@@ -191,7 +195,7 @@ fn check_integrity(path: &Path, server_running: bool) -> Result<(Option<String>,
     Ok((copy.check()?, copy.schema()))
 }
 
-pub(super) fn key(options: &DoctorOptions, key_id: Option<&str>) -> Finding {
+pub(super) fn check_key_file(options: &DoctorOptions, key_id: Option<&str>) -> Finding {
     let check = "key file";
     let path = options.key_file.clone().unwrap_or_else(|| options.storage.data_dir.join("master.key"));
     match key_id {

@@ -8,14 +8,14 @@ use super::{DoctorOptions, Finding};
 /// Warn below this open file limit. Each WebSocket agent uses one descriptor.
 const MIN_OPEN_FILES: u64 = 4_096;
 
-pub(super) fn ports(options: &DoctorOptions, server_running: bool) -> [Finding; 2] {
+pub(super) fn check_ports(options: &DoctorOptions, server_running: bool) -> [Finding; 2] {
     [
-        port(options, "port of agents", "--opamp-listen", &options.opamp_listen, server_running),
-        port(options, "port of the console", "--listen", &options.listen, server_running),
+        check_port(options, "port of agents", "--opamp-listen", &options.opamp_listen, server_running),
+        check_port(options, "port of the console", "--listen", &options.listen, server_running),
     ]
 }
 
-fn port(
+fn check_port(
     options: &DoctorOptions,
     check: &'static str,
     flag: &str,
@@ -63,7 +63,7 @@ fn port(
     }
 }
 
-pub(super) fn descriptors() -> Finding {
+pub(super) fn check_open_file_limit() -> Finding {
     use nix::sys::resource::{Resource, getrlimit};
     let check = "descriptors";
     match getrlimit(Resource::RLIMIT_NOFILE) {

@@ -1,4 +1,4 @@
-//! Checks of what the servers of a cluster share: the PostgreSQL database, the key and the blob store.
+//! Checks of a cluster's shared resources: the PostgreSQL database, the key and the blob store.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use super::{DoctorOptions, Finding, data};
 use crate::config::{DatabaseUrl, Storage};
 use crate::setup::KEY_ID;
 
-/// Connections that one server opens.
-const CONNECTIONS: u32 = 6;
+/// Number of database connections that one server opens.
+const CONNECTIONS_PER_SERVER: u32 = 6;
 
-/// What the other checks need from the database.
+/// Database values that the other checks need.
 pub(super) struct Contents {
     pub(super) key_id: Option<String>,
     pub(super) marker: Option<String>,
@@ -25,7 +25,7 @@ pub(super) fn run(options: &DoctorOptions, url: &DatabaseUrl, findings: &mut Vec
         Ok(health) => health,
         Err(error) => {
             let advice = "check --database-url, that PostgreSQL is running, and its pg_hba.conf";
-            findings.push(Finding::failed("database", chain(&error), advice));
+            findings.push(Finding::failed("database", format_error_chain(&error), advice));
             findings.push(Finding::skipped("key file", "cannot read the key ID from the database"));
             return false;
         }
@@ -39,7 +39,7 @@ pub(super) fn run(options: &DoctorOptions, url: &DatabaseUrl, findings: &mut Vec
             ),
             false => Finding::ok("database", format!("{url} is empty; the first server creates the schema")),
         });
-        findings.extend(settings(&health));
+        findings.extend(check_settings(&health));
         findings.push(Finding::skipped("key file", "the database has no secrets yet"));
         return false;
     }
@@ -51,13 +51,13 @@ pub(super) fn run(options: &DoctorOptions, url: &DatabaseUrl, findings: &mut Vec
                 size >> 20
             );
             findings.push(Finding::ok("database", text));
-            findings.extend(settings(&health));
-            findings.push(data::key(options, contents.key_id.as_deref()));
-            findings.push(blobs(&options.storage, contents));
+            findings.extend(check_settings(&health));
+            findings.push(data::check_key_file(options, contents.key_id.as_deref()));
+            findings.push(check_blob_store(&options.storage, contents));
         }
         Err(error) => findings.push(Finding::failed(
             "database",
-            chain(&*error),
+            format_error_chain(&*error),
             "use the same version of muster as the servers",
         )),
     }
@@ -65,15 +65,15 @@ pub(super) fn run(options: &DoctorOptions, url: &DatabaseUrl, findings: &mut Vec
 }
 
 fn contents(storage: &Storage) -> Result<Contents, Box<dyn std::error::Error>> {
-    let store = storage.administer(env!("CARGO_PKG_VERSION"))?;
+    let store = storage.open_for_admin(env!("CARGO_PKG_VERSION"))?;
     let read = async {
-        let (key_id, marker) = (store.setting(KEY_ID).await?, store.setting(claim::MARKER).await?);
+        let (key_id, marker) = (store.setting(KEY_ID).await?, store.setting(claim::MARKER_SETTING).await?);
         Ok::<_, StoreError>(Contents { key_id, marker, blobs: store.file_blobs().await? })
     };
     Ok(crate::admin::runtime()?.block_on(read)?)
 }
 
-fn settings(health: &DatabaseHealth) -> Vec<Finding> {
+fn check_settings(health: &DatabaseHealth) -> Vec<Finding> {
     let check = "database settings";
     let problems = [
         (!health.fsync, "fsync is off, so a crash can lose acknowledged writes", "set fsync = on"),
@@ -83,7 +83,7 @@ fn settings(health: &DatabaseHealth) -> Vec<Finding> {
             "add sslmode=verify-full to the URL",
         ),
         (
-            (health.servers + 2) * CONNECTIONS > health.max_connections,
+            (health.servers + 2) * CONNECTIONS_PER_SERVER > health.max_connections,
             "max_connections leaves no room for another server and a backup",
             "raise max_connections",
         ),
@@ -100,8 +100,8 @@ fn settings(health: &DatabaseHealth) -> Vec<Finding> {
     findings
 }
 
-/// Whether the blob store is the one that the database uses, and has all its files.
-pub(super) fn blobs(storage: &Storage, contents: Contents) -> Finding {
+/// Checks that the blob store belongs to this database and has all its files.
+pub(super) fn check_blob_store(storage: &Storage, contents: Contents) -> Finding {
     let (check, count) = ("blob store", contents.blobs.len());
     let read = || -> Result<_, Box<dyn std::error::Error>> {
         let (backend, runtime) = (storage.blobs()?, crate::admin::runtime()?);
@@ -110,14 +110,16 @@ pub(super) fn blobs(storage: &Storage, contents: Contents) -> Finding {
         Ok((
             backend.location().to_string(),
             is_ours,
-            runtime.block_on(claim::missing(&backend, contents.blobs))?,
+            runtime.block_on(claim::count_missing(&backend, contents.blobs))?,
         ))
     };
     let advice = "pass the same --blob-store as the servers";
     match read() {
-        Err(error) => {
-            Finding::failed(check, chain(&*error), "check --blob-store, and for S3 the AWS_* variables")
-        }
+        Err(error) => Finding::failed(
+            check,
+            format_error_chain(&*error),
+            "check --blob-store, and for S3 the AWS_* variables",
+        ),
         Ok((location, true, 0)) => Finding::ok(check, format!("{location} has every file in use ({count})")),
         Ok((location, false, 0)) => {
             Finding::warning(check, format!("{location} is not the store that was last used"), advice)
@@ -134,8 +136,8 @@ pub(super) fn blobs(storage: &Storage, contents: Contents) -> Finding {
     }
 }
 
-/// An error with its causes.
-fn chain(error: &(dyn std::error::Error + 'static)) -> String {
+/// Formats an error with its causes.
+fn format_error_chain(error: &(dyn std::error::Error + 'static)) -> String {
     std::iter::successors(Some(error), |it| it.source())
         .map(ToString::to_string)
         .collect::<Vec<_>>()

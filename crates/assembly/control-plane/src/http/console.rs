@@ -22,20 +22,20 @@ pub(super) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Respo
         return ApiError::method_not_allowed().into_response();
     }
     if let Some(asset) = (!path.is_empty()).then(|| Files::get(path)).flatten() {
-        return file(path, asset, &headers);
+        return file_response(path, asset, &headers);
     }
     if path.starts_with("assets/") {
         // A page from an older build requested an asset that no longer exists; do not return HTML for it.
         return ApiError::not_found(format!("file {} not found", uri.path())).into_response();
     }
     match Files::get("index.html") {
-        Some(index) => file("index.html", index, &headers),
+        Some(index) => file_response("index.html", index, &headers),
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }
 
-fn file(path: &str, asset: EmbeddedFile, headers: &HeaderMap) -> Response {
-    let tag = format!("\"{}\"", hex::encode(&asset.metadata.sha256_hash()[..16]));
+fn file_response(path: &str, asset: EmbeddedFile, headers: &HeaderMap) -> Response {
+    let etag = format!("\"{}\"", hex::encode(&asset.metadata.sha256_hash()[..16]));
     let cache_control = match path.starts_with("assets/") {
         // Vite puts a hash of the content into these names.
         true => "public, max-age=31536000, immutable",
@@ -47,7 +47,7 @@ fn file(path: &str, asset: EmbeddedFile, headers: &HeaderMap) -> Response {
         .filter_map(|value| value.to_str().ok())
         .any(|list| {
             list.split(',')
-                .any(|candidate| candidate.trim().trim_start_matches("W/") == tag || candidate.trim() == "*")
+                .any(|candidate| candidate.trim().trim_start_matches("W/") == etag || candidate.trim() == "*")
         });
     let mut response = match is_cached {
         true => StatusCode::NOT_MODIFIED.into_response(),
@@ -55,8 +55,8 @@ fn file(path: &str, asset: EmbeddedFile, headers: &HeaderMap) -> Response {
     };
     let response_headers = response.headers_mut();
     response_headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(cache_control));
-    if let Ok(tag) = HeaderValue::try_from(tag) {
-        response_headers.insert(header::ETAG, tag);
+    if let Ok(etag) = HeaderValue::try_from(etag) {
+        response_headers.insert(header::ETAG, etag);
     }
     response_headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type(path)));
     response

@@ -68,6 +68,6 @@ async fn check_database(context: &Context) -> Result<(), String> {
             MIN_FREE_BYTES / 1024
         ));
     }
-    // The same liveness mark that is written every minute. On an idle server, nothing else would reveal failing writes.
+    // Write the liveness marker, as is done every minute. On an idle server, nothing else would reveal failing writes.
     context.fleet.store.mark_alive(clock::now()).await.map_err(unavailable)
 }

@@ -28,7 +28,7 @@ pub fn openapi_document() -> OpenApi {
 }
 
 fn describe(resources: OpenApi) -> OpenApi {
-    openapi::complete(openapi::base_document().nest(openapi::BASE, resources))
+    openapi::add_common_definitions(openapi::base_document().nest(openapi::BASE, resources))
 }
 
 /// The API's router, and the document that describes it.
@@ -50,8 +50,8 @@ fn api(context: &Context) -> (Router<Context>, OpenApi) {
 /// The router for the API and console.
 pub(crate) fn router(context: Context) -> Router {
     // Compression would buffer event and log streams.
-    let lines = NotForContentType::const_new("application/x-ndjson");
-    let compressible = DefaultPredicate::new().and(NotForContentType::SSE).and(lines);
+    let not_ndjson = NotForContentType::const_new("application/x-ndjson");
+    let compressible = DefaultPredicate::new().and(NotForContentType::SSE).and(not_ndjson);
     let (api, document) = api(&context);
     // Layers and backups are compressed already.
     let bulk = hosting::registry_endpoint().merge(hosting::backup_endpoint());
@@ -72,7 +72,7 @@ pub(crate) fn router(context: Context) -> Router {
         .layer(CompressionLayer::new().compress_when(compressible))
         .merge(leader_only(bulk))
         .layer(middleware::from_fn_with_state(context.clone(), scopes::enforce))
-        .layer(middleware::from_fn(headers::secure))
+        .layer(middleware::from_fn(headers::add_security_headers))
         .with_state(context)
 }
 

@@ -11,7 +11,7 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
-use server_base::http::caller::{Caller, ScopesAdmitted};
+use server_base::http::caller::{AllowScopedCallers, Caller};
 use server_base::http::openapi::BASE;
 use server_base::http::problem::ApiError;
 use server_base::http::request::Parameters;
@@ -22,9 +22,9 @@ use objects::Object;
 /// What a scoped caller may do on a route. The handler always checks the role too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    /// Nothing: the route concerns the whole installation.
+    /// Forbidden: the route concerns the whole installation.
     Unscoped,
-    /// Everything: the route concerns only the caller, or nothing that is stored.
+    /// Allowed: the route concerns only the caller, or no stored data.
     Open,
     /// The first path parameter names an object, which must be in the scope. Others are reported as not found.
     InScope(Object),
@@ -56,7 +56,7 @@ pub(super) async fn enforce(
     let route = parts.extensions.get::<MatchedPath>();
     let rule = route.and_then(|route| rule(method, route.as_str())).unwrap_or(Rule::Unscoped);
     if rule != Rule::Unscoped {
-        parts.extensions.insert(ScopesAdmitted);
+        parts.extensions.insert(AllowScopedCallers);
     }
     match rule {
         Rule::InScope(object) => {

@@ -103,10 +103,10 @@ impl Snapshot {
             adopting,
             without_engine,
             services,
-            desired: wanted,
+            desired,
             ready,
             deployments,
-            certificate_expiry: certificate_ends,
+            certificate_expiry,
         } = hosting;
         page.gauges("muster_hosts", "Hosts, by state", "state", hosts.iter().copied())?;
         let adopting_help = "Hosts with removals suspended until an operator allows them";
@@ -114,14 +114,14 @@ impl Snapshot {
         let no_engine_help = "Connected hosts whose container engine is not responding";
         page.gauge("muster_hosts_without_engine", no_engine_help, *without_engine as f64)?;
         page.gauges("muster_services", "Services, by state", "state", services.iter().copied())?;
-        let replicas = [("wanted", *wanted), ("ready", *ready)];
+        let replicas = [("wanted", *desired), ("ready", *ready)];
         page.gauges("muster_replicas", "Desired and ready replicas", "state", replicas)?;
         let help = "When the first certificate of a domain expires, by source";
         page.gauges(
             "muster_domain_certificate_end_seconds",
             help,
             "source",
-            certificate_ends.iter().copied(),
+            certificate_expiry.iter().copied(),
         )?;
         let help = "Finished deployments, by outcome";
         page.counters("muster_deployments", help, "outcome", deployments.iter().copied())
@@ -159,7 +159,7 @@ impl Snapshot {
             "Age of the oldest unwritten change",
             self.backlog_age.as_secs_f64(),
         )?;
-        let failing = f64::from(u8::from(self.is_failing));
+        let failing = f64::from(u8::from(self.writes_failing));
         page.gauge("muster_write_behind_failing", "1 while the database is not accepting writes", failing)?;
         let batch = &self.fleet.counters().batch;
         page.metric("muster_store_batch_seconds", "Time to write a batch of changes", batch)?;
@@ -169,7 +169,7 @@ impl Snapshot {
             "Time to enrol an agent and commit it to disk",
             enrolment,
         )?;
-        let files = [("database", self.database_bytes), ("log", self.log_bytes)];
+        let files = [("database", self.database_bytes), ("log", self.wal_bytes)];
         page.gauges("muster_database_bytes", "Size of the database files", "file", files)?;
         page.gauge("muster_disk_free_bytes", "Free space on the database disk", self.free_bytes as f64)
     }

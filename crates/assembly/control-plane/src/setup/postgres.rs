@@ -1,4 +1,4 @@
-//! The checks before a server joins a PostgreSQL cluster. A server that fails them has changed nothing.
+//! Preflight checks for joining a PostgreSQL cluster. A server that fails them has changed nothing.
 
 use fleet_store::Store;
 use server_base::secrets::MasterKey;
@@ -11,8 +11,8 @@ use crate::installation::{self, LocateError};
 /// Loads the key and checks it against the database. In an empty database, the first server's key wins.
 pub(super) async fn check(config: &Config, url: &DatabaseUrl) -> Result<MasterKey, SetupError> {
     let key = MasterKey::load_existing(&config.key_file)?;
-    let (storage, probed) = (config.storage(), url.clone());
-    if storage.database().exists() && blocking(move || installation::is_empty(&probed)).await?? {
+    let (storage, database_url) = (config.storage(), url.clone());
+    if storage.database().exists() && blocking(move || installation::is_empty(&database_url)).await?? {
         return Err(LocateError::NotMigrated {
             data_dir: config.data_dir.clone(),
             location: url.to_string(),

@@ -13,7 +13,7 @@ use tower::ServiceExt as _;
 use super::SyncError;
 
 pub(super) struct LocalApi {
-    pub(super) api: Router,
+    pub(super) router: Router,
     pub(super) caller: Caller,
 }
 
@@ -52,7 +52,8 @@ impl LocalApi {
             .uri(format!("{BASE}{path}"))
             .header(header::CONTENT_TYPE, "application/json")
             .extension(self.caller.clone());
-        let Ok(response) = self.api.clone().oneshot(request.body(Body::from(body)).map_err(temporary)?).await;
+        let Ok(response) =
+            self.router.clone().oneshot(request.body(Body::from(body)).map_err(temporary)?).await;
         let status = response.status();
         let bytes = axum::body::to_bytes(response.into_body(), usize::MAX).await.map_err(temporary)?;
         if status == StatusCode::NO_CONTENT || (status == StatusCode::NOT_FOUND && method == Method::GET) {

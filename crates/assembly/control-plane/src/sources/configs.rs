@@ -24,8 +24,8 @@ use super::{Attempt, SyncError};
 
 const MANIFEST: &str = "muster.yaml";
 /// Maximum size of one file, and of all files together, in bytes.
-const MAX_FILE: u64 = 1 << 20;
-const MAX_FILES: usize = 64 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
+const MAX_TOTAL_BYTES: usize = 64 << 20;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -56,21 +56,21 @@ struct ManifestAssignment {
 }
 
 /// A desired assignment, and the existing one if any.
-type Step = (NewAssignment, Option<Assignment>);
+type AssignmentStep = (NewAssignment, Option<Assignment>);
 
 pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Checkout) -> Result<(), SyncError> {
-    let (calls, path) = (attempt.calls, attempt.settings.path.clone());
+    let (api, path) = (attempt.api, attempt.settings.path.clone());
     let loaded = tokio::task::spawn_blocking(move || load(&checkout, &path));
     let mut configs = loaded.await.map_err(temporary)?.map_err(SyncError::Permanent)?;
     let mut exists = Vec::new();
     for (name, config) in &mut configs {
-        exists.push(check(calls, name, &mut config.contents).await?);
+        exists.push(check(api, name, &mut config.contents).await?);
     }
-    let (mut others, mut steps) = (assignments(calls).await?, Vec::<Step>::new());
+    let (mut unmatched, mut steps) = (list_assignments(api).await?, Vec::<AssignmentStep>::new());
     for ((name, config), exists) in configs.into_iter().zip(exists) {
         let revision = save(attempt, &name, config.contents, exists).await?;
         for ManifestAssignment { selector, layer, priority, batch_percent, strategy } in config.assignments {
-            let same = others
+            let index_of_match = unmatched
                 .iter()
                 .position(|it| it.config == name && it.selector == selector && it.layer == layer);
             let config = if layer { format!("layer/{name}") } else { name.clone() };
@@ -82,22 +82,22 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Checkout) -> Resu
                 batch_percent,
                 strategy,
             };
-            steps.push((desired, same.map(|index| others.remove(index))));
+            steps.push((desired, index_of_match.map(|index| unmatched.remove(index))));
         }
     }
-    let orphaned = others.iter().filter(|it| it.created_by == calls.caller.name());
+    let orphaned = unmatched.iter().filter(|it| it.created_by == api.caller.name());
     let orphaned = orphaned.map(|it| {
         format!("assignment {} of {} is no longer in {MANIFEST} and was left as it is", it.id, it.config)
     });
     attempt.status.warnings = orphaned.collect();
     let mut reasons = Vec::new();
     for step in &steps {
-        reasons.extend(effects(calls, step).await?);
+        reasons.extend(destructive_effects(api, step).await?);
     }
     attempt.require_approval(reasons)?;
     let mut started = Vec::new();
     for step in steps {
-        started.push(roll_out(calls, step).await?);
+        started.push(roll_out(api, step).await?);
     }
     attempt.status.assignments = started;
     Ok(())
@@ -110,9 +110,9 @@ fn load(checkout: &Checkout, path: &str) -> Result<BTreeMap<String, Config>, Str
         let mut text = String::new();
         let file = origin.open(&directory.join(name));
         total += file
-            .and_then(|it| it.take(MAX_FILE + 1).read_to_string(&mut text))
+            .and_then(|it| it.take(MAX_FILE_BYTES + 1).read_to_string(&mut text))
             .map_err(|error| format!("cannot read {name}: {error}"))?;
-        if text.len() as u64 > MAX_FILE || total > MAX_FILES {
+        if text.len() as u64 > MAX_FILE_BYTES || total > MAX_TOTAL_BYTES {
             return Err(format!("{name}: a file can have at most 1 MiB, and all together 64 MiB"));
         }
         Ok(text.trim_start_matches('\u{feff}').to_owned())
@@ -163,9 +163,10 @@ fn to_json(key: &str, node: &Node) -> Value {
     }
 }
 
-/// Validates a configuration's files, and returns whether it exists. A single file keeps the name that it has there.
-async fn check(calls: &LocalApi, name: &str, files: &mut [NewFile]) -> Result<bool, SyncError> {
-    let stored: Option<ConfigDetail> = calls.get(&format!("/configs/{name}")).await?;
+/// Validates a configuration's files, and returns whether it already exists. If the stored configuration has a single
+/// unnamed file, a single new file stays unnamed.
+async fn check(api: &LocalApi, name: &str, files: &mut [NewFile]) -> Result<bool, SyncError> {
+    let stored: Option<ConfigDetail> = api.get(&format!("/configs/{name}")).await?;
     if let ([file], Some([old])) = (&mut *files, stored.as_ref().map(|it| it.files.as_slice()))
         && old.name.is_empty()
     {
@@ -173,14 +174,14 @@ async fn check(calls: &LocalApi, name: &str, files: &mut [NewFile]) -> Result<bo
         file.content_type = Some(old.content_type.clone());
     }
     let request = CheckRequest { files: files.to_vec(), config: Some(name.to_owned()) };
-    let check: Check = calls.post("/configs/check", &request).await?;
+    let check: Check = api.post("/configs/check", &request).await?;
     match check.problems.iter().find(|it| it.severity == "error") {
         Some(it) => Err(SyncError::Permanent(format!("{name}: {}:{}: {}", it.file, it.line, it.message))),
         None => Ok(stored.is_some()),
     }
 }
 
-/// Returns the number of the revision with these files.
+/// Saves the files as a revision, creating the configuration if needed, and returns the revision number.
 async fn save(
     attempt: &Attempt<'_>,
     name: &str,
@@ -190,15 +191,15 @@ async fn save(
     let mut body = json!({ "message": attempt.message, "files": files });
     if exists {
         let path = format!("/configs/{name}/revisions");
-        return Ok(attempt.calls.post::<fleet_api::configs::Revision>(&path, &body).await?.number);
+        return Ok(attempt.api.post::<fleet_api::configs::Revision>(&path, &body).await?.number);
     }
     body["name"] = name.into();
-    Ok(attempt.calls.post::<ConfigDetail>("/configs", &body).await?.summary.revision)
+    Ok(attempt.api.post::<ConfigDetail>("/configs", &body).await?.summary.revision)
 }
 
-async fn assignments(calls: &LocalApi) -> Result<Vec<Assignment>, SyncError> {
+async fn list_assignments(api: &LocalApi) -> Result<Vec<Assignment>, SyncError> {
     let (mut all, mut path) = (Vec::new(), "/assignments?limit=500".to_owned());
-    while let Some(page) = calls.get::<AssignmentPage>(&path).await? {
+    while let Some(page) = api.get::<AssignmentPage>(&path).await? {
         all.extend(page.items);
         let Some(cursor) = page.next_cursor else { break };
         path = format!("/assignments?limit=500&cursor={cursor}");
@@ -211,18 +212,20 @@ fn has_ended(assignment: &Assignment) -> bool {
     matches!(assignment.state.parse(), Ok(Aborted | RolledBack | RollingBack))
 }
 
-fn needs_rollout((desired, existing): &Step) -> bool {
+fn needs_rollout((desired, existing): &AssignmentStep) -> bool {
     existing.as_ref().is_none_or(|it| {
         Some(it.revision) != desired.revision || (has_ended(it) && it.settled_revision != desired.revision)
     })
 }
 
-/// What a step would delete or stop.
-async fn effects(calls: &LocalApi, step: &Step) -> Result<Vec<String>, SyncError> {
+/// Describes the resources that a step would delete and the Collectors that it would stop.
+async fn destructive_effects(api: &LocalApi, step: &AssignmentStep) -> Result<Vec<String>, SyncError> {
     let (NewAssignment { config, revision, selector, priority, batch_percent, strategy }, existing) =
         step.clone();
     if !needs_rollout(step)
-        && existing.as_ref().is_some_and(|it| priority.is_none_or(|own| own == it.priority))
+        && existing
+            .as_ref()
+            .is_some_and(|it| priority.is_none_or(|desired_priority| desired_priority == it.priority))
     {
         return Ok(Vec::new());
     }
@@ -237,7 +240,7 @@ async fn effects(calls: &LocalApi, step: &Step) -> Result<Vec<String>, SyncError
         limit: None,
         strategy,
     };
-    let impact = calls.post::<Preview>("/assignments/preview", &request).await?.impact;
+    let impact = api.post::<Preview>("/assignments/preview", &request).await?.impact;
     let deleted = impact.deleted_resources.items.iter();
     let deleted = deleted
         .map(|it| format!("{name} deletes the Kubernetes resource {} on {}", it.detail, it.instance_uid));
@@ -247,38 +250,38 @@ async fn effects(calls: &LocalApi, step: &Step) -> Result<Vec<String>, SyncError
         .collect())
 }
 
-/// Returns the assignment and its revision.
-async fn roll_out(calls: &LocalApi, step: Step) -> Result<(String, u32), SyncError> {
+/// Creates or updates the assignment, and returns its ID and revision.
+async fn roll_out(api: &LocalApi, step: AssignmentStep) -> Result<(String, u32), SyncError> {
     let (is_needed, revision) = (needs_rollout(&step), step.0.revision.unwrap_or_default());
     let (desired, Some(existing)) = &step else {
-        return Ok((calls.post::<Assignment>("/assignments", &step.0).await?.id.clone(), revision));
+        return Ok((api.post::<Assignment>("/assignments", &step.0).await?.id.clone(), revision));
     };
     let (path, strategy) = (format!("/assignments/{}", existing.id), desired.strategy.clone());
     let (priority, batch_percent) = (desired.priority, desired.batch_percent);
     // The revision comes first, so that a higher priority does not hand the old one to more agents in the meantime.
     if is_needed {
         let change = SetRevision { revision, batch_percent, strategy: strategy.clone() };
-        calls.post::<Value>(&format!("{path}/revision"), &change).await?;
+        api.post::<Value>(&format!("{path}/revision"), &change).await?;
     }
-    let (requested, set) = (json!(strategy), json!(existing.strategy));
+    let (requested, current_strategy) = (json!(strategy), json!(existing.strategy));
     let differs = priority.is_some_and(|it| it != existing.priority)
         || batch_percent.is_some_and(|it| it != existing.batch_percent)
-        || requested.as_object().into_iter().flatten().any(|(key, value)| set[key] != *value);
+        || requested.as_object().into_iter().flatten().any(|(key, value)| current_strategy[key] != *value);
     if differs {
         let patch = AssignmentPatch { selector: None, priority, batch_percent, strategy };
-        calls.send::<Value>(Method::PATCH, &path, &patch).await?;
+        api.send::<Value>(Method::PATCH, &path, &patch).await?;
     }
     Ok((existing.id.clone(), revision))
 }
 
 /// Returns the state of a commit's rollouts.
 pub(super) async fn outcome(
-    calls: &LocalApi,
+    api: &LocalApi,
     started: &[(String, u32)],
 ) -> Result<(SourceState, Vec<String>), SyncError> {
     let (mut reasons, mut is_running, mut is_replaced) = (Vec::new(), false, false);
     for (id, revision) in started {
-        let Some(current) = calls.get::<Assignment>(&format!("/assignments/{id}")).await? else {
+        let Some(current) = api.get::<Assignment>(&format!("/assignments/{id}")).await? else {
             is_replaced = true;
             continue;
         };

@@ -15,7 +15,7 @@ use super::calls::{LocalApi, temporary};
 use super::git::Git;
 use super::settings::Credentials;
 use super::{
-    Approval, Attempt, Signal, Sources, Status, StoredSource, SyncError, configs, project, short_commit,
+    Approval, Attempt, Sources, Status, StoredSource, SyncControl, SyncError, configs, project, short_commit,
 };
 
 /// Minimum interval between polls of the repository, and of a deployment or rollout.
@@ -28,8 +28,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(60);
 struct SourceTask {
     sources: Sources,
     source: StoredSource,
-    signal: Arc<Signal>,
-    calls: LocalApi,
+    control: Arc<SyncControl>,
+    api: LocalApi,
     credentials: Credentials,
 }
 
@@ -42,16 +42,17 @@ pub(super) async fn run(sources: Sources, api: Router, source: StoredSource) {
         let _ = sources.store.set_git_source_status(source.key(), status, None).await;
         return;
     };
-    let signal = sources.signal(&source);
-    let mut task = SourceTask { sources, source, signal, calls: LocalApi { api, caller }, credentials };
+    let control = sources.sync_control(&source);
+    let mut task =
+        SourceTask { sources, source, control, api: LocalApi { router: api, caller }, credentials };
     loop {
         let requested = {
-            let mut live = lock(&task.signal.live);
-            live.is_busy = live.requested.is_some();
-            live.requested.take()
+            let mut activity = lock(&task.control.activity);
+            activity.is_busy = activity.requested.is_some();
+            activity.requested.take()
         };
         task.sync(requested).await;
-        lock(&task.signal.live).is_busy = false;
+        lock(&task.control.activity).is_busy = false;
         task.wait().await;
     }
 }
@@ -69,7 +70,7 @@ impl SourceTask {
             Ok(connected) => connected,
             Err(error) => return self.save(Status { unreachable: Some(error), ..status }).await,
         };
-        lock(&self.signal.live).checked_at = Some(clock::now());
+        lock(&self.control.activity).checked_at = Some(clock::now());
         status.unreachable = None;
         let is_new = status.commit.as_ref() != Some(&head) || status.state() == SourceState::Syncing;
         if !is_new && requested.is_none() && !status.retry {
@@ -77,7 +78,7 @@ impl SourceTask {
         }
         let Status { synced_commit, uploads, .. } = status;
         let mut status = Status { commit: Some(head.clone()), synced_commit, uploads, ..Status::default() };
-        // A retry stays failed until it gets further.
+        // A retry keeps the failed state until it has an outcome.
         if is_new {
             self.save(status.clone()).await;
         }
@@ -108,7 +109,7 @@ impl SourceTask {
         status.commit = Some(checkout.commit.clone());
         status.subject = Some(checkout.subject.clone());
         let mut attempt = Attempt {
-            calls: &self.calls,
+            api: &self.api,
             settings: &self.source.settings,
             message: format!("commit {}: {}", short_commit(&checkout.commit), checkout.subject),
             approved: if approval.commit == checkout.commit { &approval.reasons } else { &[] },
@@ -122,9 +123,9 @@ impl SourceTask {
         project::deploy(&mut attempt, request).await
     }
 
-    /// Waits for the next poll, push or request, and meanwhile watches what the commit started.
+    /// Waits for the next poll, push hook or sync request, and meanwhile watches the commit's deployment or rollouts.
     async fn wait(&mut self) {
-        let (since, signal) = (Instant::now(), self.signal.clone());
+        let (started_at, control) = (Instant::now(), self.control.clone());
         let has_failed = self.source.status.retry || self.source.status.unreachable.is_some();
         let period = match self.source.settings.poll_seconds {
             0 if has_failed => RETRY_DELAY,
@@ -134,16 +135,19 @@ impl SourceTask {
         loop {
             self.observe().await;
             tokio::time::sleep(MIN_POLL_INTERVAL).await;
-            let Some(remaining) = period.checked_sub(since.elapsed()) else { return };
-            let pause =
-                if self.is_watching() { (since.elapsed() / 10).min(MAX_WATCH_INTERVAL) } else { RETRY_DELAY };
-            if tokio::time::timeout(remaining.min(pause), signal.wake.notified()).await.is_ok() {
+            let Some(remaining) = period.checked_sub(started_at.elapsed()) else { return };
+            let pause = if self.is_watching() {
+                (started_at.elapsed() / 10).min(MAX_WATCH_INTERVAL)
+            } else {
+                RETRY_DELAY
+            };
+            if tokio::time::timeout(remaining.min(pause), control.wake.notified()).await.is_ok() {
                 return;
             }
         }
     }
 
-    /// A rollout that has stopped can be resumed, so it is still watched.
+    /// Whether to poll a deployment or rollout. A stopped rollout can be resumed, so it is still watched.
     fn is_watching(&self) -> bool {
         let status = &self.source.status;
         status.state == Some(SourceState::Deploying)
@@ -156,8 +160,8 @@ impl SourceTask {
         }
         let mut status = self.source.status.clone();
         let outcome = match &status.deployment {
-            Some(id) => project::outcome(&self.calls, id).await,
-            None => configs::outcome(&self.calls, &status.assignments).await,
+            Some(id) => project::outcome(&self.api, id).await,
+            None => configs::outcome(&self.api, &status.assignments).await,
         };
         let Ok((state, reasons)) = outcome else { return };
         status.state = Some(state);
@@ -180,7 +184,7 @@ impl SourceTask {
         let entry = (is_outcome && (status.state, &status.commit) != (old.state, &old.commit)).then(|| {
             let details =
                 json!({ "commit": status.commit, "state": status.state, "deployment": status.deployment });
-            self.calls.caller.entry("source.sync", format!("source/{name}")).with(None, Some(details))
+            self.api.caller.entry("source.sync", format!("source/{name}")).with(None, Some(details))
         });
         if status.state() == SourceState::Failed && old.state() != SourceState::Failed {
             tracing::warn!("the Git source {name} failed; see muster sources show {name}");

@@ -23,11 +23,11 @@ use super::settings::Credentials;
 /// Maximum size of a commit in bytes, both as fetched and as checked out.
 const MAX_BYTES: u64 = 512 << 20;
 /// Maximum output of a command in bytes, which bounds the number of files.
-const MAX_OUTPUT: u64 = 32 << 20;
+const MAX_OUTPUT_BYTES: u64 = 32 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_TIMEOUT: Duration = Duration::from_mins(10);
 
-const INHERITED: [&str; 5] = ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"];
+const INHERITED_ENV: [&str; 5] = ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"];
 const CONFIG: [(&str, &str); 7] = [
     ("core.hooksPath", "/dev/null"),
     ("http.followRedirects", "false"),
@@ -37,12 +37,12 @@ const CONFIG: [(&str, &str); 7] = [
     ("gc.auto", "0"),
     ("maintenance.auto", "false"),
 ];
-/// The files are named relative to the working directory, so that no path needs quoting.
-const SSH: &str = "ssh -F /dev/null -i key -o IdentitiesOnly=yes -o IdentityAgent=none -o BatchMode=yes \
+/// The SSH command. Its paths are relative to the working directory, so that none needs quoting.
+const SSH_COMMAND: &str = "ssh -F /dev/null -i key -o IdentitiesOnly=yes -o IdentityAgent=none -o BatchMode=yes \
     -o StrictHostKeyChecking=yes -o UserKnownHostsFile=known_hosts -o GlobalKnownHostsFile=/dev/null \
     -o UpdateHostKeys=no";
 
-/// A temporary directory with what `git` needs to reach one repository.
+/// A temporary directory with the files that `git` needs to access one repository.
 pub(super) struct Git<'a> {
     directory: TempDir,
     settings: &'a SourceSettings,
@@ -52,7 +52,7 @@ pub(super) struct Git<'a> {
 /// The files of a commit. They are deleted when it is dropped.
 pub(super) struct Checkout {
     _directory: TempDir,
-    /// Canonical.
+    /// Canonical path of the working tree.
     pub(super) root: PathBuf,
     pub(super) commit: String,
     pub(super) subject: String,
@@ -150,14 +150,14 @@ impl<'a> Git<'a> {
     fn command(&self) -> Command {
         let (mut command, directory) = (Command::new("git"), self.directory.path());
         command.env_clear().current_dir(directory);
-        command.envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        command.envs(INHERITED_ENV.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         command.env("HOME", directory).env("GIT_DIR", directory.join("git")).envs([
             ("LC_ALL", "C"),
             ("GIT_CONFIG_NOSYSTEM", "1"),
             ("GIT_ATTR_NOSYSTEM", "1"),
             ("GIT_TERMINAL_PROMPT", "0"),
             ("GIT_ALLOW_PROTOCOL", "https:http:ssh"),
-            ("GIT_SSH_COMMAND", SSH),
+            ("GIT_SSH_COMMAND", SSH_COMMAND),
         ]);
         let own_ca = self.settings.ca.as_ref().map(|_| directory.join("ca").into_os_string());
         command.envs(own_ca.or_else(|| std::env::var_os("SSL_CERT_FILE")).map(|it| ("GIT_SSL_CAINFO", it)));
@@ -179,7 +179,7 @@ impl<'a> Git<'a> {
         Some(STANDARD.encode(format!("{user}:{}", self.credentials.token.as_ref()?)))
     }
 
-    /// Returns the standard output.
+    /// Runs `git` and returns its standard output.
     async fn run(&self, arguments: &[&str], limit: Duration) -> Result<String, String> {
         let mut child = self.command().args(arguments).spawn().map_err(|error| {
             format!("cannot run git: {error}; the server needs Git 2.31 or newer, and ssh for SSH URLs")
@@ -195,10 +195,10 @@ impl<'a> Git<'a> {
         let (status, out, err) = ended.map_err(|error| format!("git failed: {error}"))?;
         // The process has exited, so its ID may be reused.
         group.0 = None;
-        if status.success() { Ok(out) } else { Err(self.explain(err)) }
+        if status.success() { Ok(out) } else { Err(self.describe_failure(err)) }
     }
 
-    fn explain(&self, mut text: String) -> String {
+    fn describe_failure(&self, mut text: String) -> String {
         for secret in self.basic_auth().iter().chain(&self.credentials.token) {
             text = text.replace(secret, "***");
         }
@@ -219,7 +219,7 @@ impl<'a> Git<'a> {
 async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
     let mut bytes = Vec::new();
     if let Some(pipe) = pipe
-        && pipe.take(MAX_OUTPUT).read_to_end(&mut bytes).await? as u64 == MAX_OUTPUT
+        && pipe.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await? as u64 == MAX_OUTPUT_BYTES
     {
         return Err(io::Error::other("the commit has too many files"));
     }

@@ -6,26 +6,26 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use futures_util::StreamExt as _;
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathPart;
+use server_base::http::request::PathParam;
 
 use super::Sources;
 use super::settings::Credentials;
 
 /// GitHub's payload limit.
-const MAX_PAYLOAD: usize = 25 << 20;
+const MAX_PAYLOAD_BYTES: usize = 25 << 20;
 
-/// Receives a push event. The sender proves the hook's secret with `X-Hub-Signature-256` (GitHub), `X-Gitea-Signature`
-/// or `X-Gitlab-Token`.
+/// Receives a push event. The sender authenticates with the hook's secret through `X-Hub-Signature-256` (GitHub),
+/// `X-Gitea-Signature` or `X-Gitlab-Token`.
 #[utoipa::path(post, path = "/sources/{name}/hook", operation_id = "receive_push", tag = "sources", security(()),
     params(("name" = String, Path, description = "The source's name.")),
     responses((status = NO_CONTENT, description = "The source looks for a new commit.")))]
 pub(super) async fn receive(
     State(sources): State<Sources>,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     request: Request,
 ) -> Result<StatusCode, ApiError> {
-    let refused = || ApiError::not_found("no source has this name and hook secret");
-    let source = sources.all().await?.into_iter().find(|it| it.row.name == name).ok_or_else(refused)?;
+    let not_found = || ApiError::not_found("no source has this name and hook secret");
+    let source = sources.all().await?.into_iter().find(|it| it.row.name == name).ok_or_else(not_found)?;
     let secret = Credentials::open(&sources.sealer, &source.row)?.hook_secret;
     let (parts, body) = request.into_parts();
     let mut signature = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()));
@@ -33,26 +33,26 @@ pub(super) async fn receive(
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk.map_err(|_| ApiError::malformed("the request body is incomplete"))?;
         size += chunk.len();
-        if size > MAX_PAYLOAD {
-            return Err(ApiError::too_large(MAX_PAYLOAD));
+        if size > MAX_PAYLOAD_BYTES {
+            return Err(ApiError::too_large(MAX_PAYLOAD_BYTES));
         }
         signature.update(&chunk);
     }
     let signature = hex::encode(signature.sign());
-    let proofs = [
+    let expected_headers = [
         ("x-hub-signature-256", format!("sha256={signature}")),
         ("x-gitea-signature", signature),
         ("x-gitlab-token", secret),
     ];
-    let is_given = |(header, proof): &(&str, String)| {
+    let header_matches = |(header, expected): &(&str, String)| {
         parts
             .headers
             .get(*header)
-            .is_some_and(|it| verify_slices_are_equal(it.as_bytes(), proof.as_bytes()).is_ok())
+            .is_some_and(|it| verify_slices_are_equal(it.as_bytes(), expected.as_bytes()).is_ok())
     };
-    if !proofs.iter().any(is_given) {
-        return Err(refused());
+    if !expected_headers.iter().any(header_matches) {
+        return Err(not_found());
     }
-    sources.signal(&source).wake.notify_one();
+    sources.sync_control(&source).wake.notify_one();
     Ok(StatusCode::NO_CONTENT)
 }

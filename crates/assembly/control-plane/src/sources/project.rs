@@ -1,4 +1,4 @@
-//! Deploys the Compose project of a commit, in the steps of `muster deploy`.
+//! Deploys the Compose project of a commit, using the same steps as `muster deploy`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,16 +18,16 @@ use super::calls::{LocalApi, temporary};
 use super::git::Checkout;
 use super::{Attempt, SyncError};
 
-fn base(attempt: &Attempt<'_>) -> String {
+fn project_path(attempt: &Attempt<'_>) -> String {
     format!("/projects/{}", attempt.settings.project.as_deref().unwrap_or_default())
 }
 
 /// Packs and plans the project, and stores its blobs if it may be deployed.
 pub(super) async fn prepare(attempt: &mut Attempt<'_>, checkout: Checkout) -> Result<Deploy, SyncError> {
-    let (calls, base, settings) = (attempt.calls, base(attempt), attempt.settings.clone());
-    let variables: ProjectVariableList = calls.get(&format!("{base}/variables")).await?.unwrap_or_default();
+    let (api, base, settings) = (attempt.api, project_path(attempt), attempt.settings.clone());
+    let variables: ProjectVariableList = api.get(&format!("{base}/variables")).await?.unwrap_or_default();
     let variables = variables.items.into_iter().filter_map(|it| Some((it.name, it.value?))).collect();
-    let adoption: Adoption = calls.get(&format!("{base}/adoption")).await?.unwrap_or_default();
+    let adoption: Adoption = api.get(&format!("{base}/adoption")).await?.unwrap_or_default();
     let packed = tokio::task::spawn_blocking(move || {
         let root = format!("{}/", checkout.root.display());
         pack(&checkout, &settings, variables, &adoption.paths).map_err(|it| it.to_string().replace(&root, ""))
@@ -37,12 +37,12 @@ pub(super) async fn prepare(attempt: &mut Attempt<'_>, checkout: Checkout) -> Re
     request.message = attempt.message.clone();
     request.keep_host_access = true;
 
-    let mut plan: Plan = calls.post(&format!("{base}/plan"), &request).await?;
+    let mut plan: Plan = api.post(&format!("{base}/plan"), &request).await?;
     let mut reasons = Vec::new();
     if !plan.refusals.is_empty() {
         // If allowing host access lifts the refusal, require approval.
         request.allow_host_access = true;
-        plan = calls.post(&format!("{base}/plan"), &request).await?;
+        plan = api.post(&format!("{base}/plan"), &request).await?;
         if !plan.refusals.is_empty() {
             return Err(SyncError::Temporary(plan.refusals.join("; ")));
         }
@@ -63,10 +63,10 @@ pub(super) async fn prepare(attempt: &mut Attempt<'_>, checkout: Checkout) -> Re
     attempt.require_approval(reasons)?;
 
     for hashes in blobs.keys().cloned().collect::<Vec<_>>().chunks(500) {
-        let missing: BlobList = calls.post("/blobs/missing", &BlobList { items: hashes.to_vec() }).await?;
+        let missing: BlobList = api.post("/blobs/missing", &BlobList { items: hashes.to_vec() }).await?;
         for sha256 in missing.items {
             let content = blobs.remove(&sha256).unwrap_or_default();
-            calls.call::<()>(Method::PUT, &format!("/blobs/{sha256}"), content).await?;
+            api.call::<()>(Method::PUT, &format!("/blobs/{sha256}"), content).await?;
         }
     }
     Ok(request)
@@ -95,30 +95,30 @@ fn pack(
     Ok((request, blobs, empty))
 }
 
-/// Builds what the request needs and starts its deployment.
+/// Runs the request's builds and starts its deployment.
 pub(super) async fn deploy(attempt: &mut Attempt<'_>, mut request: Deploy) -> Result<(), SyncError> {
-    let (calls, base) = (attempt.calls, base(attempt));
+    let (api, base) = (attempt.api, project_path(attempt));
     if request.build.is_some() {
-        let builds: TaskList = calls.post(&format!("{base}/builds"), &request).await?;
+        let builds: TaskList = api.post(&format!("{base}/builds"), &request).await?;
         for build in builds.items {
             request.build.get_or_insert_default().ids.push(build.id.clone());
-            wait_for_build(calls, build).await?;
+            wait_for_build(api, build).await?;
         }
         // The project can have changed during the builds.
-        let plan: Plan = calls.post(&format!("{base}/plan"), &request).await?;
+        let plan: Plan = api.post(&format!("{base}/plan"), &request).await?;
         attempt.require_approval(plan.destructive)?;
     }
-    let started: Option<Deployment> = calls.post(&format!("{base}/deployments"), &request).await?;
+    let started: Option<Deployment> = api.post(&format!("{base}/deployments"), &request).await?;
     attempt.status.deployment = started.map(|it| it.id);
     attempt.status.uploads =
         request.uploads.into_iter().filter(|(_, it)| it.files > 0).map(|(path, _)| path).collect();
     Ok(())
 }
 
-async fn wait_for_build(calls: &LocalApi, mut build: Task) -> Result<(), SyncError> {
+async fn wait_for_build(api: &LocalApi, mut build: Task) -> Result<(), SyncError> {
     while build.finished_at.is_none() {
         tokio::time::sleep(Duration::from_millis(500)).await;
-        build = calls
+        build = api
             .get(&format!("/tasks/{}", build.id))
             .await?
             .ok_or_else(|| temporary("a build was deleted"))?;
@@ -133,8 +133,8 @@ async fn wait_for_build(calls: &LocalApi, mut build: Task) -> Result<(), SyncErr
 }
 
 /// Returns the state of a commit's deployment.
-pub(super) async fn outcome(calls: &LocalApi, id: &str) -> Result<(SourceState, Vec<String>), SyncError> {
-    let deployment: Option<Deployment> = calls.get(&format!("/deployments/{id}")).await?;
+pub(super) async fn outcome(api: &LocalApi, id: &str) -> Result<(SourceState, Vec<String>), SyncError> {
+    let deployment: Option<Deployment> = api.get(&format!("/deployments/{id}")).await?;
     Ok(match deployment.and_then(|it| DeploymentState::of(&it.state)) {
         Some(DeploymentState::Running | DeploymentState::RollingBack) => (SourceState::Deploying, Vec::new()),
         Some(DeploymentState::Done) => (SourceState::Synced, Vec::new()),

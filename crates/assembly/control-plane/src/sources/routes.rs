@@ -11,7 +11,7 @@ use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::openapi::BASE;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
+use server_base::http::request::{Body, PathParam};
 use server_base::{clock, lock, random};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -46,7 +46,7 @@ async fn list(State(sources): State<Sources>, caller: Caller) -> Result<Json<Sou
 async fn show(
     State(sources): State<Sources>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<Source>, ApiError> {
     let source = find(&sources, &name).await?;
     // A requested sync that ended during that read has stored a newer status.
@@ -66,13 +66,13 @@ async fn show(
 async fn set(
     State(sources): State<Sources>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     Body(mut new): Body<SetSource>,
 ) -> Result<Json<SavedSource>, ApiError> {
     caller.require(Role::Admin)?;
     caller.require_session()?;
-    settings::complete(&name, &mut new.settings)?;
-    let _setting = sources.shared.setting.lock().await;
+    settings::validate_and_complete(&name, &mut new.settings)?;
+    let _settings_guard = sources.shared.settings_lock.lock().await;
     let (mut old, others): (Vec<_>, Vec<_>) =
         sources.all().await?.into_iter().partition(|it| it.row.name == name);
     let (old, project) = (old.pop(), &new.settings.project);
@@ -128,7 +128,7 @@ async fn set(
 async fn remove(
     State(sources): State<Sources>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     let entry = caller.entry("source.remove", format!("source/{name}"));
@@ -146,7 +146,7 @@ async fn remove(
 async fn sync(
     State(sources): State<Sources>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<Source>, ApiError> {
     caller.require(Role::Operator)?;
     let source = find(&sources, &name).await?;
@@ -162,7 +162,7 @@ async fn sync(
 async fn approve(
     State(sources): State<Sources>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     Body(body): Body<ApproveCommit>,
 ) -> Result<Json<Source>, ApiError> {
     caller.require(Role::Operator)?;
@@ -179,18 +179,18 @@ async fn approve(
     Ok(Json(request_sync(&sources, &caller, &source, Some(approval))))
 }
 
-/// A plain request does not withdraw an approval that is queued.
+/// Queues a sync. A request without an approval does not withdraw a queued approval.
 fn request_sync(
     sources: &Sources,
     caller: &Caller,
     source: &StoredSource,
     approval: Option<Approval>,
 ) -> Source {
-    let signal = sources.signal(source);
-    let mut live = lock(&signal.live);
-    live.requested = approval.or(live.requested.take()).or(Some(Approval::default()));
-    drop(live);
-    signal.wake.notify_one();
+    let control = sources.sync_control(source);
+    let mut activity = lock(&control.activity);
+    activity.requested = approval.or(activity.requested.take()).or(Some(Approval::default()));
+    drop(activity);
+    control.wake.notify_one();
     let mut response = describe(sources, caller, source);
     response.state = SourceState::Syncing.into();
     response
@@ -205,9 +205,9 @@ fn not_found(name: &str) -> ApiError {
 }
 
 fn is_busy(sources: &Sources, source: &StoredSource) -> bool {
-    let signal = sources.signal(source);
-    let live = lock(&signal.live);
-    live.is_busy || live.requested.is_some()
+    let control = sources.sync_control(source);
+    let activity = lock(&control.activity);
+    activity.is_busy || activity.requested.is_some()
 }
 
 fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source {
@@ -226,7 +226,7 @@ fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source
     }
     response.deployment = status.deployment;
     response.assignments = status.assignments.into_iter().map(|(id, _)| id).collect();
-    response.checked_at = lock(&sources.signal(source).live).checked_at.map(clock::rfc3339);
+    response.checked_at = lock(&sources.sync_control(source).activity).checked_at.map(clock::rfc3339);
     response.hook_url = format!("{}{BASE}/sources/{}/hook", sources.info.public_url, response.name);
     response
 }

@@ -33,9 +33,9 @@ impl Credentials {
 
     /// Applies the credentials of a request, and checks that they suit its URL.
     pub(super) fn update(&mut self, new: &SetSource) -> Result<(), ApiError> {
-        for (stored, given) in [(&mut self.token, &new.token), (&mut self.ssh_key, &new.ssh_key)] {
-            if let Some(given) = given.as_deref().map(str::trim) {
-                *stored = (!given.is_empty()).then(|| given.replace("\r\n", "\n"));
+        for (stored, provided) in [(&mut self.token, &new.token), (&mut self.ssh_key, &new.ssh_key)] {
+            if let Some(provided) = provided.as_deref().map(str::trim) {
+                *stored = (!provided.is_empty()).then(|| provided.replace("\r\n", "\n"));
             }
         }
         let is_ssh = is_ssh(&new.settings.url)?;
@@ -57,7 +57,7 @@ fn require(condition: bool, field: &str, text: &str) -> Result<(), ApiError> {
 }
 
 /// Checks everything but the URL and the credentials, and fills in the project's name.
-pub(super) fn complete(name: &str, settings: &mut SourceSettings) -> Result<(), ApiError> {
+pub(super) fn validate_and_complete(name: &str, settings: &mut SourceSettings) -> Result<(), ApiError> {
     const NAME: &str =
         "a name must be at most 55 lowercase letters and digits, with _ and - allowed in between";
     require(hosting_model::service::is_name(name), "name", NAME)?;
@@ -87,11 +87,11 @@ pub(super) fn complete(name: &str, settings: &mut SourceSettings) -> Result<(), 
         "the path must be relative to the repository's root, without ..",
     )?;
     require(settings.files.iter().all(is_inside), "files", "files must be relative to the path, without ..")?;
-    let is_period = matches!(settings.poll_seconds, 0 | 5..=86_400);
-    require(is_period, "poll_seconds", "the poll interval must be 5 seconds to 1 day, or 0 for none")
+    let is_valid_interval = matches!(settings.poll_seconds, 0 | 5..=86_400);
+    require(is_valid_interval, "poll_seconds", "the poll interval must be 5 seconds to 1 day, or 0 for none")
 }
 
-/// Whether a URL is for SSH rather than HTTP. Any other is refused.
+/// Validates a repository URL and returns whether it uses SSH rather than HTTP(S). Other schemes are rejected.
 fn is_ssh(url: &str) -> Result<bool, ApiError> {
     const FORMS: &str = "use https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH";
     let (scheme, authority, path) = match url.split_once("://") {
@@ -101,14 +101,14 @@ fn is_ssh(url: &str) -> Result<bool, ApiError> {
         None => url.split_once(':').map_or(("", "", ""), |(host, path)| ("ssh", host, path)),
     };
     let (user, host) = authority.split_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
-    let consists = |text: &str, others: &str| {
+    let is_safe = |text: &str, others: &str| {
         !text.is_empty()
             && !text.starts_with('-')
             && text.chars().all(|it| it.is_ascii_alphanumeric() || others.contains(it))
     };
-    require(url.len() <= 2000 && consists(host, ".-_:[]") && consists(path, "._-/~%+@"), "url", FORMS)?;
+    require(url.len() <= 2000 && is_safe(host, ".-_:[]") && is_safe(path, "._-/~%+@"), "url", FORMS)?;
     if scheme == "ssh" {
-        return require(user.is_some_and(|it| consists(it, "._-")), "url", FORMS).map(|()| true);
+        return require(user.is_some_and(|it| is_safe(it, "._-")), "url", FORMS).map(|()| true);
     }
     require(matches!(scheme, "https" | "http"), "url", FORMS)?;
     require(user.is_none(), "url", "the URL must not contain credentials; give the token separately")?;

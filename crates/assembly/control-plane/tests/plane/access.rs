@@ -9,7 +9,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 use testkit::with_deadline;
 
-use crate::world::{PASSWORD, World, agent_when, full_report};
+use crate::world::{PASSWORD, TestServer, full_report, wait_for_agent};
 
 async fn create_api_token(client: &Client, label: &str, role: &str) -> CreatedApiToken {
     let new = NewApiToken { label: label.into(), role: role.into(), expires_in: Some("90d".into()) };
@@ -27,14 +27,14 @@ fn disabled(disabled: bool) -> AccountChange {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_is_created_changed_disabled_and_removed() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
     let new = NewAccount { name: "ann".into(), role: "operator".into(), password: None };
     let ann = admin.create_user(&new).await.unwrap();
     let first = ann.password.clone().unwrap();
     assert_eq!((ann.role.as_str(), ann.disabled), ("operator", false));
     assert_eq!(status(admin.create_user(&new).await), 409);
-    let session = world.anonymous_client().with_token(Some(world.session("ann", &first).await));
+    let session = server.anonymous_client().with_token(Some(server.session("ann", &first).await));
     assert_eq!(session.session().await.unwrap().user.role, "operator");
 
     let change = AccountChange { role: Some("viewer".into()), ..AccountChange::default() };
@@ -44,9 +44,9 @@ async fn user_is_created_changed_disabled_and_removed() {
     let second = admin.change_user("ann", &change).await.unwrap().password.unwrap();
     assert_eq!(status(session.session().await), 401);
 
-    let session = world.anonymous_client().with_token(Some(world.session("ann", &second).await));
+    let session = server.anonymous_client().with_token(Some(server.session("ann", &second).await));
     let token_client =
-        world.anonymous_client().with_token(Some(create_api_token(&session, "ci", "viewer").await.token));
+        server.anonymous_client().with_token(Some(create_api_token(&session, "ci", "viewer").await.token));
     token_client.overview().await.unwrap();
     admin.change_user("ann", &disabled(true)).await.unwrap();
     assert_eq!((status(session.session().await), status(token_client.overview().await)), (401, 401));
@@ -63,15 +63,15 @@ async fn user_is_created_changed_disabled_and_removed() {
     {
         assert_eq!(status(refused), 409);
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_change_with_stale_if_match() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.session("admin", &world.first.admin_password.clone().unwrap()).await;
-    let url = world.url() + "/api/v1/users/admin";
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.session("admin", &server.first_start.admin_password.clone().unwrap()).await;
+    let url = server.url() + "/api/v1/users/admin";
     let client = reqwest::Client::new();
     let tag = async || {
         let response = client.get(&url).bearer_auth(&admin).send().await.unwrap();
@@ -88,17 +88,17 @@ async fn rejects_change_with_stale_if_match() {
     assert_eq!(refused.json::<api::Problem>().await.unwrap().kind, "urn:muster:problem:changed-meanwhile");
     assert_eq!(change(&tag().await).await.status(), StatusCode::OK);
     assert_eq!(change("*").await.status(), StatusCode::OK);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn password_change_ends_other_sessions() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
-    let other = world.user(&admin, "ann", "viewer").await;
-    let session = world.anonymous_client().with_token(Some(world.session("ann", PASSWORD).await));
-    let other = world.anonymous_client().with_token(Some(other));
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
+    let other = server.user(&admin, "ann", "viewer").await;
+    let session = server.anonymous_client().with_token(Some(server.session("ann", PASSWORD).await));
+    let other = server.anonymous_client().with_token(Some(other));
     let change =
         |current: &str, new: &str| api::session::PasswordChange { current: current.into(), new: new.into() };
     for (current, new) in
@@ -109,22 +109,22 @@ async fn password_change_ends_other_sessions() {
     session.change_password(&change(PASSWORD, "long enough, this one")).await.unwrap();
     session.session().await.unwrap();
     assert_eq!(status(other.session().await), 401);
-    world.session("ann", "long enough, this one").await;
-    world.stop().await;
+    server.session("ann", "long enough, this one").await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_token_is_limited_by_creator_and_visible_to_owner_and_admins() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
-    let ann = world.user(&admin, "ann", "operator").await;
-    let ann = world.anonymous_client().with_token(Some(ann));
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
+    let ann = server.user(&admin, "ann", "operator").await;
+    let ann = server.anonymous_client().with_token(Some(ann));
     let token = create_api_token(&ann, "ci", "operator").await;
     assert!(token.token.starts_with("muster_api_") && token.item.created_by == "ann");
-    let more = NewApiToken { label: "x".into(), role: "admin".into(), expires_in: None };
-    assert_eq!(status(ann.create_api_token(&more).await), 422);
-    let token_client = world.anonymous_client().with_token(Some(token.token.clone()));
+    let escalated = NewApiToken { label: "x".into(), role: "admin".into(), expires_in: None };
+    assert_eq!(status(ann.create_api_token(&escalated).await), 422);
+    let token_client = server.anonymous_client().with_token(Some(token.token.clone()));
     token_client
         .create_token(&api::tokens::NewToken { label: "a".into(), ..Default::default() })
         .await
@@ -132,27 +132,27 @@ async fn api_token_is_limited_by_creator_and_visible_to_owner_and_admins() {
     assert!(ann.api_tokens().await.unwrap().items.iter().any(|item| item.last_used_at.is_some()));
     assert_eq!(admin.api_tokens().await.unwrap().items.len(), 1);
 
-    let bob = world.user(&admin, "bob", "operator").await;
-    let bob = world.anonymous_client().with_token(Some(bob));
+    let bob = server.user(&admin, "bob", "operator").await;
+    let bob = server.anonymous_client().with_token(Some(bob));
     assert!(bob.api_tokens().await.unwrap().items.is_empty());
     assert_eq!(status(bob.revoke_api_token(&token.item.id).await), 404);
     ann.revoke_api_token(&token.item.id).await.unwrap();
     assert_eq!(status(token_client.overview().await), 401);
     let cookie = format!("muster_session={}", create_api_token(&ann, "c", "viewer").await.token);
-    let response = reqwest::Client::new().get(world.url() + "/api/v1/overview").header("cookie", cookie);
+    let response = reqwest::Client::new().get(server.url() + "/api/v1/overview").header("cookie", cookie);
     assert_eq!(response.send().await.unwrap().status(), StatusCode::UNAUTHORIZED);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_token_cannot_create_credentials_that_outlive_it() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
-    world.user(&admin, "ann", "viewer").await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
+    server.user(&admin, "ann", "viewer").await;
     admin.change_user("ann", &disabled(true)).await.unwrap();
     let token_client =
-        world.anonymous_client().with_token(Some(create_api_token(&admin, "ci", "admin").await.token));
+        server.anonymous_client().with_token(Some(create_api_token(&admin, "ci", "admin").await.token));
     let new = NewApiToken { label: "child".into(), role: "viewer".into(), expires_in: Some("1h".into()) };
     assert_eq!(status(token_client.create_api_token(&new).await), 403);
     let new = NewAccount { name: "eve".into(), role: "viewer".into(), password: None };
@@ -165,39 +165,40 @@ async fn api_token_cannot_create_credentials_that_outlive_it() {
     ] {
         assert_eq!(status(token_client.change_user("ann", &change).await), 403, "{change:?}");
     }
-    let own = api::session::PasswordChange { current: PASSWORD.into(), new: "long enough, this one".into() };
-    assert_eq!(status(token_client.change_password(&own).await), 403);
+    let password_change =
+        api::session::PasswordChange { current: PASSWORD.into(), new: "long enough, this one".into() };
+    assert_eq!(status(token_client.change_password(&password_change).await), 403);
     // API tokens may still revoke access.
     admin.change_user("ann", &disabled(false)).await.unwrap();
     assert!(token_client.change_user("ann", &disabled(true)).await.unwrap().disabled);
     token_client.delete_user("ann").await.unwrap();
     assert_eq!(admin.users().await.unwrap().items.len(), 1);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revoking_token_closes_only_its_streams() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
     let token = create_api_token(&admin, "watcher", "viewer").await;
-    let token_client = world.anonymous_client().with_token(Some(token.token.clone()));
+    let token_client = server.anonymous_client().with_token(Some(token.token.clone()));
     let (mut token_events, mut admin_events) =
         (token_client.events().await.unwrap(), admin.events().await.unwrap());
     admin.revoke_api_token(&token.item.id).await.unwrap();
     assert!(!with_deadline("the end of the stream", token_events.changed()).await);
-    let mut agent = world.websocket().await;
+    let mut agent = server.websocket().await;
     agent.round_trip(&full_report(1)).await;
-    agent_when(&admin, 1, "the agent", |_| true).await;
+    wait_for_agent(&admin, 1, "the agent", |_| true).await;
     assert!(with_deadline("a hint", admin_events.changed()).await);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_names_with_invisible_characters() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
     for label in ["a\u{202e}b", "a\u{200b}b", "a\u{feff}", "a\nb", "\u{2066}a", " "] {
         let new = NewApiToken { label: label.into(), role: "viewer".into(), expires_in: None };
         assert_eq!(status(admin.create_api_token(&new).await), 422, "{label:?}");
@@ -208,5 +209,5 @@ async fn rejects_names_with_invisible_characters() {
         let new = NewAccount { name: name.into(), role: "viewer".into(), password: None };
         assert_eq!(status(admin.create_user(&new).await), 422, "{name:?}");
     }
-    world.stop().await;
+    server.stop().await;
 }

@@ -3,7 +3,7 @@
 use api::problem::Problem;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 
-use crate::world::World;
+use crate::world::TestServer;
 
 struct Caller {
     client: Client,
@@ -12,11 +12,11 @@ struct Caller {
 }
 
 impl Caller {
-    async fn new(world: &World) -> Self {
-        let password = world.first.admin_password.clone().unwrap();
+    async fn new(server: &TestServer) -> Self {
+        let password = server.first_start.admin_password.clone().unwrap();
         let login = api::session::Login { username: "admin".to_owned(), password, want_token: true };
-        let token = world.anonymous_client().login(&login).await.unwrap().token.unwrap();
-        Self { client: Client::new(), base: world.url() + "/api/v1", token }
+        let token = server.anonymous_client().login(&login).await.unwrap().token.unwrap();
+        Self { client: Client::new(), base: server.url() + "/api/v1", token }
     }
 
     fn request(&self, method: &str, path: &str) -> RequestBuilder {
@@ -42,8 +42,8 @@ async fn problem(request: RequestBuilder, status: u16) -> Problem {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn error_names_invalid_query_parameter() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let caller = Caller::new(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let caller = Caller::new(&server).await;
     let long = format!("q={}", "x".repeat(5000));
     for (query, field) in [
         ("limit=0", "limit"),
@@ -64,14 +64,14 @@ async fn error_names_invalid_query_parameter() {
         let problem = problem(caller.request("GET", &format!("/agents?{query}")), 400).await;
         assert_eq!(problem.field.as_deref(), Some(field), "{query}: {}", problem.detail);
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn not_found_and_method_not_allowed_are_problem_details() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let caller = Caller::new(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let caller = Caller::new(&server).await;
     problem(caller.request("GET", "/nothing"), 404).await;
     problem(caller.request("GET", "/agents/01010101-0101-0101-0101-010101010101"), 404).await;
     problem(caller.request("DELETE", "/agents/01010101-0101-0101-0101-010101010101"), 404).await;
@@ -83,14 +83,14 @@ async fn not_found_and_method_not_allowed_are_problem_details() {
     assert_eq!(bad_uid.field.as_deref(), Some("uid"));
     let bad_id = problem(caller.request("DELETE", "/tokens/first"), 400).await;
     assert_eq!(bad_id.field.as_deref(), Some("id"));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_malformed_and_invalid_bodies_are_problem_details() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let caller = Caller::new(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let caller = Caller::new(&server).await;
     let json = |body: &str| {
         let request = caller.request("POST", "/tokens").header("content-type", "application/json");
         request.body(body.to_owned())
@@ -110,16 +110,16 @@ async fn oversized_malformed_and_invalid_bodies_are_problem_details() {
         let problem = problem(json(body), 422).await;
         assert_eq!(problem.field.as_deref(), field, "{body}: {}", problem.detail);
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn non_utf8_path_is_problem_details() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let caller = Caller::new(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let caller = Caller::new(&server).await;
     for (method, path) in [("GET", "/agents/%ff"), ("DELETE", "/agents/%ff"), ("DELETE", "/tokens/%ff")] {
         assert_eq!(problem(caller.request(method, path), 400).await.field.as_deref(), Some("path"));
     }
-    world.stop().await;
+    server.stop().await;
 }

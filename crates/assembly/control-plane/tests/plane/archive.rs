@@ -15,7 +15,7 @@ use opamp_proto::wire::AgentToServer;
 use testkit::raw::Connection;
 use testkit::until_async;
 
-use crate::world::{World, agent_when, full_report, settings, validated_config};
+use crate::world::{TestServer, full_report, settings, validated_config, wait_for_agent};
 
 pub(crate) fn backup(data_dir: &Path, to: &Path, build: &str) -> Result<BackupSummary, ArchiveError> {
     tokio::task::block_in_place(|| archive::backup(&Storage::local(data_dir), to, build))
@@ -27,20 +27,20 @@ pub(crate) fn restore(file: &Path, data_dir: &Path, key: Option<&Path>) -> Resul
 
 /// Initializes a data directory by starting and stopping a server, once with TLS and once without.
 async fn init_data_dir(dir: &Path) {
-    let world = World::with(RawConfig { insecure_http: false, ..settings(dir) }).await;
-    world.stop().await;
-    let world = World::start(dir).await;
-    world.stop().await;
+    let server = TestServer::start_with(RawConfig { insecure_http: false, ..settings(dir) }).await;
+    server.stop().await;
+    let server = TestServer::start(dir).await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_under_load_is_restored_and_reported() {
     let dir = tempfile::tempdir().unwrap();
     let (data, file, new) = (dir.path().join("data"), dir.path().join("b.tar.gz"), dir.path().join("new"));
-    let world = World::start(&data).await;
-    let password = world.first.admin_password.clone().unwrap();
+    let server = TestServer::start(&data).await;
+    let password = server.first_start.admin_password.clone().unwrap();
     let done = Arc::new(AtomicBool::new(false));
-    let (opamp, bearer, stop) = (world.opamp, world.bearer(), done.clone());
+    let (opamp, bearer, stop) = (server.opamp, server.bearer(), done.clone());
     let reporting = tokio::spawn(async move {
         let mut connection = Connection::websocket(opamp, &[("authorization", &bearer)]).await;
         let mut number = 0;
@@ -60,7 +60,7 @@ async fn backup_under_load_is_restored_and_reported() {
         }
         number
     });
-    let admin = world.admin().await;
+    let admin = server.admin().await;
     until_async("a hundred agents", async || admin.overview().await.unwrap().agents.total >= 100).await;
     assert_eq!(admin.overview().await.unwrap().restored_at, None);
     let (from, to) = (data.clone(), file.clone());
@@ -68,20 +68,20 @@ async fn backup_under_load_is_restored_and_reported() {
     done.store(true, Ordering::Relaxed);
     assert!((100..=u64::from(reporting.await.unwrap())).contains(&summary.counts.agents), "{summary:?}");
     assert!(matches!(backup(&data, &file, "1.2.3"), Err(ArchiveError::Exists(_))));
-    world.stop().await;
+    server.stop().await;
 
     let key = data.join("master.key");
     let restored = restore(&file, &new, Some(&key)).unwrap();
     assert_eq!((restored.counts, &*restored.build), (summary.counts, "1.2.3"));
     assert!(!new.join("master.key").exists(), "the key is never in it");
     assert!(matches!(restore(&file, &new, None), Err(ArchiveError::NotEmpty(_))));
-    let world = World::with(RawConfig { key_file: Some(key), ..settings(&new) }).await;
-    assert_eq!(world.first.admin_password, None);
-    let admin = world.log_in(&password).await;
+    let server = TestServer::start_with(RawConfig { key_file: Some(key), ..settings(&new) }).await;
+    assert_eq!(server.first_start.admin_password, None);
+    let admin = server.log_in(&password).await;
     let overview = admin.overview().await.unwrap();
     assert!(overview.restored_at.is_some());
     assert_eq!(overview.agents.total, summary.counts.agents);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -205,24 +205,24 @@ async fn corrupt_or_tampered_archive_leaves_nothing_behind() {
 async fn restored_agents_are_known_and_reconnect() {
     let dir = tempfile::tempdir().unwrap();
     let (data, file, new) = (dir.path().join("data"), dir.path().join("b.tar.gz"), dir.path().join("new"));
-    let world = World::start(&data).await;
-    let (password, token) = (world.first.admin_password.clone().unwrap(), world.token());
-    let admin = world.admin().await;
-    let mut agent = world.websocket().await;
+    let server = TestServer::start(&data).await;
+    let (password, token) = (server.first_start.admin_password.clone().unwrap(), server.token());
+    let admin = server.admin().await;
+    let mut agent = server.websocket().await;
     agent.round_trip(&full_report(1)).await;
-    agent_when(&admin, 1, "the agent", |agent| agent.summary.state == "connected").await;
+    wait_for_agent(&admin, 1, "the agent", |agent| agent.summary.state == "connected").await;
     let (from, to) = (data.clone(), file.clone());
     tokio::task::spawn_blocking(move || backup(&from, &to, "1")).await.unwrap().unwrap();
     drop(agent);
-    world.stop().await;
+    server.stop().await;
     restore(&file, &new, None).unwrap();
     fs::copy(data.join("master.key"), new.join("master.key")).unwrap();
-    let world = World::start(&new).await;
-    let admin = world.log_in(&password).await;
-    agent_when(&admin, 1, "the agent, gone", |agent| agent.summary.state == "disconnected").await;
+    let server = TestServer::start(&new).await;
+    let admin = server.log_in(&password).await;
+    wait_for_agent(&admin, 1, "the agent, gone", |agent| agent.summary.state == "disconnected").await;
     let bearer = format!("Bearer {token}");
-    let mut agent = Connection::websocket(world.opamp, &[("authorization", &bearer)]).await;
+    let mut agent = Connection::websocket(server.opamp, &[("authorization", &bearer)]).await;
     assert!(agent.round_trip(&full_report(1)).await.error_response.is_none());
-    agent_when(&admin, 1, "the agent, back", |agent| agent.summary.state == "connected").await;
-    world.stop().await;
+    wait_for_agent(&admin, 1, "the agent, back", |agent| agent.summary.state == "connected").await;
+    server.stop().await;
 }

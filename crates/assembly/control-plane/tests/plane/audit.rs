@@ -8,7 +8,7 @@ use testkit::Operator;
 
 use crate::fleet::configs::{GOOD, file};
 use crate::fleet::first_admin;
-use crate::world::{World, agent_when, full_report, simulate, uid};
+use crate::world::{TestServer, full_report, simulate, uid, wait_for_agent};
 
 async fn audit_entries(admin: &Client, filter: &AuditFilter) -> Vec<AuditItem> {
     admin.audit(filter, 100, None).await.unwrap().items
@@ -17,23 +17,23 @@ async fn audit_entries(admin: &Client, filter: &AuditFilter) -> Vec<AuditItem> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_write_leaves_an_entry_and_no_entry_holds_a_secret() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
     let new = api::tokens::NewToken { label: "rack 7".into(), ..Default::default() };
     let enrolment = admin.create_token(&new).await.unwrap();
     admin.revoke_token(&enrolment.item.id).await.unwrap();
     let new = api::api_tokens::NewApiToken { label: "ci".into(), role: "operator".into(), expires_in: None };
     let token = admin.create_api_token(&new).await.unwrap();
-    let token_client = world.anonymous_client().with_token(Some(token.token.clone()));
-    let ann = world.user(&admin, "ann", "viewer").await;
-    world.anonymous_client().with_token(Some(ann.clone())).logout().await.unwrap();
+    let token_client = server.anonymous_client().with_token(Some(token.token.clone()));
+    let ann = server.user(&admin, "ann", "viewer").await;
+    server.anonymous_client().with_token(Some(ann.clone())).logout().await.unwrap();
     let change = AccountChange { password: Some(NewPassword::Make(true)), ..AccountChange::default() };
     let password = admin.change_user("ann", &change).await.unwrap().password.unwrap();
-    let mut agent = world.websocket().await;
+    let mut agent = server.websocket().await;
     agent.round_trip(&full_report(1)).await;
-    agent_when(&admin, 1, "the agent", |_| true).await;
+    wait_for_agent(&admin, 1, "the agent", |_| true).await;
     drop(agent);
-    agent_when(&admin, 1, "its end", |agent| agent.summary.state == "disconnected").await;
+    wait_for_agent(&admin, 1, "its end", |agent| agent.summary.state == "disconnected").await;
     token_client.forget_agent(&uid(1).to_string()).await.unwrap();
     admin.revoke_api_token(&token.item.id).await.unwrap();
     admin.delete_user("ann").await.unwrap();
@@ -62,24 +62,24 @@ async fn every_write_leaves_an_entry_and_no_entry_holds_a_secret() {
     );
     assert!(all.iter().all(|item| item.actor.kind == "system" || item.address == "127.0.0.1"), "{all:?}");
     let text = format!("{all:?}");
-    for secret in [&enrolment.token, &token.token, &ann, &password, &world.token()] {
+    for secret in [&enrolment.token, &token.token, &ann, &password, &server.token()] {
         assert!(!text.contains(secret.as_str()));
     }
     let filter =
         AuditFilter { object: Some("user".into()), actor: Some("ann".into()), ..AuditFilter::default() };
     assert_eq!(audit_entries(&admin, &filter).await.len(), 2);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn audit_log_is_paginated_and_exported() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
     let label = "=cmd|' /C calc'!A0, \"x\"";
     let new = api::api_tokens::NewApiToken { label: label.into(), role: "operator".into(), expires_in: None };
     let token_client =
-        world.anonymous_client().with_token(Some(admin.create_api_token(&new).await.unwrap().token));
+        server.anonymous_client().with_token(Some(admin.create_api_token(&new).await.unwrap().token));
     for number in 0..4 {
         let new = api::tokens::NewToken { label: format!("t{number}"), ..Default::default() };
         token_client.create_token(&new).await.unwrap();
@@ -108,17 +108,17 @@ async fn audit_log_is_paginated_and_exported() {
     assert_eq!(csv.lines().count(), 6);
     // Spreadsheets must not read a name as a formula.
     assert!(csv.contains("\"'=cmd|' /C calc'!A0, \"\"x\"\"#"), "{csv}");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn a_search_does_not_confirm_what_is_masked_for_a_viewer() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = first_admin(&server).await;
     let ann = admin.call_ok("POST", "/users", json!({ "name": "ann", "role": "viewer" })).await;
-    let viewer = Operator::log_in(world.console, "ann", ann["password"].as_str().unwrap()).await;
+    let viewer = Operator::log_in(server.console, "ann", ann["password"].as_str().unwrap()).await;
     admin.call_ok("POST", "/configs", json!({ "name": "shop", "files": file(GOOD) })).await;
     let found = admin.call_ok("GET", "/audit?q=SHOP", Value::Null).await;
     let hash = found["items"][0]["after"]["hash"].as_str().unwrap();
@@ -130,5 +130,5 @@ async fn a_search_does_not_confirm_what_is_masked_for_a_viewer() {
         );
     }
     assert_eq!(admin.call("GET", &format!("/audit?q={}", "a+".repeat(13)), Value::Null).await.0, 400);
-    world.stop().await;
+    server.stop().await;
 }

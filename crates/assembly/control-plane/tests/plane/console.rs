@@ -2,15 +2,15 @@
 
 use reqwest::StatusCode;
 
-use crate::world::World;
+use crate::world::TestServer;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pages_have_strict_csp_and_unknown_paths_serve_console() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
+    let server = TestServer::start(dir.path()).await;
     let client = reqwest::Client::new();
     for path in ["/", "/agents/some-agent?x=1"] {
-        let response = client.get(world.url() + path).send().await.unwrap();
+        let response = client.get(server.url() + path).send().await.unwrap();
         assert_eq!(response.status(), StatusCode::OK);
         let header = |name: &str| response.headers()[name].to_str().unwrap().to_owned();
         assert_eq!(header("content-type"), "text/html; charset=utf-8");
@@ -21,18 +21,21 @@ async fn pages_have_strict_csp_and_unknown_paths_serve_console() {
         assert!(policy.contains("default-src 'none'") && policy.contains("script-src 'self'"), "{policy}");
         assert!(!policy.contains("unsafe"), "{policy}");
         if let Some(tag) = response.headers().get("etag") {
-            let again = client.get(world.url() + path).header("if-none-match", tag).send().await.unwrap();
+            let again = client.get(server.url() + path).header("if-none-match", tag).send().await.unwrap();
             assert_eq!(again.status(), StatusCode::NOT_MODIFIED);
         }
     }
     assert_eq!(
-        client.get(world.url() + "/assets/gone.js").send().await.unwrap().status(),
+        client.get(server.url() + "/assets/gone.js").send().await.unwrap().status(),
         StatusCode::NOT_FOUND
     );
-    assert_eq!(client.post(world.url() + "/").send().await.unwrap().status(), StatusCode::METHOD_NOT_ALLOWED);
     assert_eq!(
-        client.get(world.url() + "/..%2f..%2fetc/passwd").send().await.unwrap().headers()["content-type"],
+        client.post(server.url() + "/").send().await.unwrap().status(),
+        StatusCode::METHOD_NOT_ALLOWED
+    );
+    assert_eq!(
+        client.get(server.url() + "/..%2f..%2fetc/passwd").send().await.unwrap().headers()["content-type"],
         "text/html; charset=utf-8"
     );
-    world.stop().await;
+    server.stop().await;
 }

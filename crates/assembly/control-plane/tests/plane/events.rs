@@ -3,19 +3,19 @@
 use reqwest::Response;
 use testkit::with_deadline;
 
-use crate::world::{World, full_report, uid};
+use crate::world::{TestServer, full_report, uid};
 
-struct Stream {
+struct EventSubscriber {
     response: Response,
     text: String,
 }
 
-impl Stream {
-    async fn open(world: &World, last_id: Option<&str>) -> Self {
-        let password = world.first.admin_password.clone().unwrap();
+impl EventSubscriber {
+    async fn open(server: &TestServer, last_id: Option<&str>) -> Self {
+        let password = server.first_start.admin_password.clone().unwrap();
         let login = api::session::Login { username: "admin".to_owned(), password, want_token: true };
-        let token = world.anonymous_client().login(&login).await.unwrap().token.unwrap();
-        let mut request = reqwest::Client::new().get(world.url() + "/api/v1/events").bearer_auth(token);
+        let token = server.anonymous_client().login(&login).await.unwrap().token.unwrap();
+        let mut request = reqwest::Client::new().get(server.url() + "/api/v1/events").bearer_auth(token);
         if let Some(id) = last_id {
             request = request.header("last-event-id", id);
         }
@@ -39,32 +39,32 @@ impl Stream {
     }
 }
 
-fn id_in(text: &str) -> String {
+fn last_event_id(text: &str) -> String {
     text.lines().rev().find_map(|line| line.strip_prefix("id: ")).expect("an id").to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriber_receives_changes_and_resumes() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let mut stream = Stream::open(&world, None).await;
-    let mut first = world.websocket().await;
+    let server = TestServer::start(dir.path()).await;
+    let mut stream = EventSubscriber::open(&server, None).await;
+    let mut first = server.websocket().await;
     first.round_trip(&full_report(1)).await;
     let text = stream.until(&uid(1).to_string()).await;
     assert!(text.contains("event: agents\n"), "{text}");
-    let id = id_in(&text);
+    let id = last_event_id(&text);
     drop(stream);
-    let mut second = world.websocket().await;
+    let mut second = server.websocket().await;
     second.round_trip(&full_report(2)).await;
-    let mut stream = Stream::open(&world, Some(&id)).await;
+    let mut stream = EventSubscriber::open(&server, Some(&id)).await;
     stream.until(&uid(2).to_string()).await;
     // A subscriber from another server epoch gets a reset.
-    let mut stale = Stream::open(&world, Some("0-17")).await;
+    let mut stale = EventSubscriber::open(&server, Some("0-17")).await;
     stale.until("event: reset\n").await;
     drop((first, second));
     let text = stream.until(&uid(2).to_string()).await;
-    assert!(id_in(&text) != id);
-    world.stop().await;
+    assert!(last_event_id(&text) != id);
+    server.stop().await;
     // Shutdown does not wait for subscribers.
     with_deadline("the end of the stream", async {
         while let Ok(Some(_)) = stream.response.chunk().await {}
@@ -75,10 +75,10 @@ async fn subscriber_receives_changes_and_resumes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_event_stream_does_not_delay_shutdown() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let _open = Stream::open(&world, None).await;
+    let server = TestServer::start(dir.path()).await;
+    let _open = EventSubscriber::open(&server, None).await;
     let started = std::time::Instant::now();
-    world.stop().await;
+    server.stop().await;
     // Connections that stay open get a three-second drain timeout.
     assert!(started.elapsed() < std::time::Duration::from_millis(2500), "{:?}", started.elapsed());
 }

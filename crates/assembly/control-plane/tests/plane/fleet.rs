@@ -22,19 +22,19 @@ mod trust;
 
 use testkit::{Operator, SimAgent};
 
-use crate::world::World;
+use crate::world::TestServer;
 
 /// Logs in as the administrator.
-pub(crate) async fn operator(world: &World, password: &str) -> Operator {
-    Operator::log_in(world.console, "admin", password).await
+pub(crate) async fn operator(server: &TestServer, password: &str) -> Operator {
+    Operator::log_in(server.console, "admin", password).await
 }
 
 /// Logs in as the administrator with the first-start password.
-pub(crate) async fn first_admin(world: &World) -> Operator {
-    operator(world, &world.first.admin_password.clone().unwrap()).await
+pub(crate) async fn first_admin(server: &TestServer) -> Operator {
+    operator(server, &server.first_start.admin_password.clone().unwrap()).await
 }
 
 /// Starts an agent that applies every offer.
-pub(crate) fn agent(world: &World, token: &str, number: u32) -> SimAgent {
-    SimAgent::start(world.opamp, token, number, None)
+pub(crate) fn agent(server: &TestServer, token: &str, number: u32) -> SimAgent {
+    SimAgent::start(server.opamp, token, number, None)
 }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use testkit::{HelloOptions, ImageBehavior, Machine, poll_until_some, within};
 
 use crate::hosting::hosts::{Api, start_host_with};
-use crate::world::World;
+use crate::world::TestServer;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const TOKEN: &str = "token-of-the-repository";
@@ -94,7 +94,7 @@ fn backend(root: &Path, method: &Method, uri: &Uri, headers: &HeaderMap, body: &
 }
 
 /// Sets the source `shop`, which does not poll, and returns the secret of its hook.
-async fn set(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
+async fn set_source(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
     let settings = json!({ "url": repository.url, "path": "app", "kind": kind, "poll_seconds": 0 });
     let (status, saved) =
         api.call("PUT", "/sources/shop", Some(json!({ "settings": settings, "token": TOKEN }))).await;
@@ -102,8 +102,8 @@ async fn set(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
     saved["secret"].as_str().unwrap().to_owned()
 }
 
-/// Waits for the outcome of a commit, which must be `state` with a reason that contains `reason`.
-async fn outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
+/// Waits for the outcome of a commit, and asserts that it is `state` with a reason that contains `reason`.
+async fn assert_outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
     let source = poll_until_some(async || {
         let (_, source) = api.call("GET", "/sources/shop", None).await;
         let is_running = source["state"] == "syncing" || source["state"] == "deploying";
@@ -116,28 +116,28 @@ async fn outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Valu
 
 async fn sync(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
     assert_eq!(api.call("POST", "/sources/shop/sync", None).await.0, StatusCode::OK);
-    outcome(api, commit, state, reason).await
+    assert_outcome(api, commit, state, reason).await
 }
 
 async fn deployments(api: &Api<'_>) -> Vec<Value> {
     api.call("GET", "/deployments", None).await.1["items"].as_array().unwrap().clone()
 }
 
-fn compose(image: &str, more: &str) -> String {
-    format!("services:\n  web: {{image: '{image}', {more}}}\n")
+fn compose(image: &str, extra_keys: &str) -> String {
+    format!("services:\n  web: {{image: '{image}', {extra_keys}}}\n")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_nothing() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     api.call("PATCH", "/projects/shop/variables", Some(json!({ "variables": { "KEY": "stored" } }))).await;
     let file = compose("web:${TAG}", "environment: {KEY: '${KEY:?}', OWN: '${PATH:-unset}'}");
     let first = repository.commit(&[("app/compose.yaml", &file), ("app/.env", "TAG=0")]);
-    let secret = set(&api, &repository, "project").await;
-    outcome(&api, &first, "synced", "").await;
+    let secret = set_source(&api, &repository, "project").await;
+    assert_outcome(&api, &first, "synced", "").await;
     let env = host.observed.lock().unwrap().last().replicas[0].env.clone();
     assert_eq!((env["KEY"].expose(), env["OWN"].expose()), ("stored", "unset"));
 
@@ -148,14 +148,14 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
         ("x-gitlab-token", secret.clone()),
     ];
     let hook = async |header: &str, proof: &str| {
-        let request = reqwest::Client::new().post(format!("{}/api/v1/sources/shop/hook", world.url()));
+        let request = reqwest::Client::new().post(format!("{}/api/v1/sources/shop/hook", server.url()));
         request.header(header, proof).body("{}").send().await.unwrap().status()
     };
     for (tag, (header, proof)) in (1..).zip(proofs) {
         let commit = repository.commit(&[("app/.env", &format!("TAG={tag}"))]);
         assert_eq!(hook(header, &proof[1..]).await, StatusCode::NOT_FOUND);
         assert_eq!(hook(header, &proof).await, StatusCode::NO_CONTENT);
-        outcome(&api, &commit, "synced", "").await;
+        assert_outcome(&api, &commit, "synced", "").await;
         let latest = deployments(&api).await.remove(0);
         assert_eq!(latest["message"], format!("commit {}: Change it", &commit[..12]));
         assert_eq!(latest["created_by"], "source/shop");
@@ -179,7 +179,7 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
 
     assert_eq!(api.call("DELETE", "/sources/shop", None).await.0, StatusCode::NO_CONTENT);
     assert_eq!(api.service("web").await.ready, 1);
-    world.stop().await;
+    server.stop().await;
     let stored = String::from_utf8_lossy(&std::fs::read(dir.path().join("muster.db")).unwrap()).into_owned();
     assert!(!stored.contains(TOKEN) && !stored.contains(&secret));
 }
@@ -187,21 +187,21 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removals_and_new_host_access_wait_for_approval_of_their_commit() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let mut facts = machine.facts();
     facts.docker = facts.docker.map(|it| DockerFacts { host_access: Some(true), ..it });
-    let opening = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
-    let _host = start_host_with(&world, &api.join(&machine).await, &machine, opening).await;
+    let hello_options = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
+    let _host = start_host_with(&server, &api.join(&machine).await, &machine, hello_options).await;
     let approve = async |commit: &str| {
         api.call("POST", "/sources/shop/approve", Some(json!({ "commit": commit }))).await.0
     };
 
     let with_db = compose("web:1", "volumes: ['./site:/site:ro']") + "  db: {image: 'db:1'}";
     let first = repository.commit(&[("app/compose.yaml", &with_db), ("app/site/index.html", "hello")]);
-    set(&api, &repository, "project").await;
-    outcome(&api, &first, "synced", "").await;
+    set_source(&api, &repository, "project").await;
+    assert_outcome(&api, &first, "synced", "").await;
     std::fs::remove_file(repository.path("app/site/index.html")).unwrap();
     sync(&api, &repository.commit(&[]), "waiting", "./site is still mounted").await;
     let commit = repository.commit(&[("app/compose.yaml", &compose("web:1", "volumes: ['/srv:/srv:ro']"))]);
@@ -209,13 +209,13 @@ async fn removals_and_new_host_access_wait_for_approval_of_their_commit() {
     assert_eq!(waiting["reasons"][0], "web gets host access: bind mount /srv");
     assert_eq!((approve(&first).await, deployments(&api).await.len()), (StatusCode::CONFLICT, 1));
     assert_eq!(approve(&commit).await, StatusCode::OK);
-    outcome(&api, &commit, "synced", "").await;
+    assert_outcome(&api, &commit, "synced", "").await;
 
     let same_access = compose("web:2", "volumes: ['/srv:/srv:ro']");
     sync(&api, &repository.commit(&[("app/compose.yaml", &same_access)]), "synced", "").await;
     let writable = compose("web:2", "volumes: ['/srv:/srv']");
     sync(&api, &repository.commit(&[("app/compose.yaml", &writable)]), "waiting", "host access").await;
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -229,17 +229,17 @@ async fn configurations_are_validated_together_and_outlive_their_files() {
         )
     };
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let first = repository.commit(&[
         ("app/muster.yaml", &manifest("[]")),
         ("app/edge.yaml", PIPELINE),
         ("app/other.yaml", PIPELINE),
     ]);
-    set(&api, &repository, "configs").await;
+    set_source(&api, &repository, "configs").await;
     let path = format!(
         "/assignments/{}",
-        outcome(&api, &first, "synced", "").await["assignments"][0].as_str().unwrap()
+        assert_outcome(&api, &first, "synced", "").await["assignments"][0].as_str().unwrap()
     );
     let revisions = async || {
         let (config, assignment) =
@@ -263,14 +263,14 @@ async fn configurations_are_validated_together_and_outlive_their_files() {
     let source = sync(&api, &repository.commit(&[("app/muster.yaml", "configs: {}")]), "synced", "").await;
     assert!(source["warnings"].to_string().contains("no longer in muster.yaml"), "{source}");
     assert_eq!(revisions().await, json!([2, 2]));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unsafe_settings_are_refused_and_a_token_stays_with_its_url() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let local = repository.dir.path().display().to_string();
     let file = format!("file://{local}");
     let urls = [local.as_str(), &file, "ext::true", "--version", "-x@localhost:a", "ssh://git@-x/a"];
@@ -287,13 +287,13 @@ async fn unsafe_settings_are_refused_and_a_token_stays_with_its_url() {
     std::fs::write(dir.path().join("compose.yaml"), compose("web:1", "")).unwrap();
     std::os::unix::fs::symlink(dir.path(), repository.path("app")).unwrap();
     let commit = repository.commit(&[]);
-    set(&api, &repository, "project").await;
-    outcome(&api, &commit, "failed", "leads out of the repository").await;
+    set_source(&api, &repository, "project").await;
+    assert_outcome(&api, &commit, "failed", "leads out of the repository").await;
 
     let moved = json!({ "settings": { "url": format!("{}/", repository.url) } });
     assert_eq!(api.call("PUT", "/sources/shop", Some(moved)).await.1["secret"], Value::Null);
     let refused =
         async || api.call("GET", "/sources/shop", None).await.1.to_string().contains("requires a token");
     testkit::until_async("a refusal", refused).await;
-    world.stop().await;
+    server.stop().await;
 }

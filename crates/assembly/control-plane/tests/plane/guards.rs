@@ -10,22 +10,22 @@ use sha2::{Digest, Sha256};
 use testkit::{HelloOptions, Machine, SimHost, until, until_some};
 
 use crate::hosting::hosts::{Api, RunningHost, deploy_ok, start_host};
-use crate::world::{World, agent_when, attribute, config, full_report, uid};
+use crate::world::{TestServer, attribute, config, full_report, uid, wait_for_agent};
 
 /// The API, called with a session or an API token.
 struct User<'a> {
-    world: &'a World,
+    server: &'a TestServer,
     token: String,
 }
 
 impl<'a> User<'a> {
     /// A user named after its role.
-    async fn new(world: &'a World, role: &str) -> Self {
-        Self { world, token: world.user(&world.admin().await, &format!("an-{role}"), role).await }
+    async fn new(server: &'a TestServer, role: &str) -> Self {
+        Self { server, token: server.user(&server.admin().await, &format!("an-{role}"), role).await }
     }
 
     async fn call(&self, method: &str, path: &str, body: Value) -> (StatusCode, Value) {
-        let url = format!("{}/api/v1{path}", self.world.url());
+        let url = format!("{}/api/v1{path}", self.server.url());
         let request = Client::new().request(method.parse().unwrap(), url).bearer_auth(&self.token);
         let response = if body.is_null() { request } else { request.json(&body) }.send().await.unwrap();
         (response.status(), response.json().await.unwrap_or(Value::Null))
@@ -46,8 +46,8 @@ impl<'a> User<'a> {
     }
 
     async fn add_host(&self, machine: &Machine, body: Value) -> RunningHost {
-        let joined = machine.join(self.world.console, &self.join_token(body).await).await;
-        start_host(self.world, &joined.unwrap_or_else(|it| panic!("{}", it.text())), machine).await
+        let joined = machine.join(self.server.console, &self.join_token(body).await).await;
+        start_host(self.server, &joined.unwrap_or_else(|it| panic!("{}", it.text())), machine).await
     }
 }
 
@@ -55,10 +55,10 @@ fn compose(text: &str) -> Value {
     json!({ "files": [{ "name": "compose.yaml", "text": text }] })
 }
 
-async fn task_host(world: &World, name: &str, joined: &JoinResponse) -> SimHost {
-    let opening =
+async fn task_host(server: &TestServer, name: &str, joined: &JoinResponse) -> SimHost {
+    let hello_options =
         HelloOptions { features: ["builds", "jobs"].map(str::to_owned).to_vec(), ..HelloOptions::default() };
-    SimHost::connect(world.console, joined.host_token.expose(), &Machine::named(name), opening).await
+    SimHost::connect(server.console, joined.host_token.expose(), &Machine::named(name), hello_options).await
 }
 
 /// Applies all messages up to the next build or job request, and returns that.
@@ -88,8 +88,8 @@ async fn start_build(api: &Api<'_>, host: &mut SimHost, options: &str) -> Build 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn capabilities_that_reach_the_host_need_host_access() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let _host = api.live_host("h1").await;
     let file = |name: &str| format!("services: {{web: {{image: a, cap_add: [{name}]}}}}");
     for name in ["ALL", "SYS_MODULE", "cap_sys_admin", "SYS_RAWIO", "SYS_TIME", "DAC_READ_SEARCH", "BPF"] {
@@ -111,15 +111,15 @@ async fn capabilities_that_reach_the_host_need_host_access() {
     for line in ["host access: a namespace of a", "host access: cap_add: SYS_MODULE"] {
         assert!(plan.contains(line), "{plan}");
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn viewer_cannot_read_job_or_build_output() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (api, viewer) = (Api::admin(&world).await, User::new(&world, "viewer").await);
-    let mut host = task_host(&world, "h1", &api.join(&Machine::named("h1")).await).await;
+    let server = TestServer::start(dir.path()).await;
+    let (api, viewer) = (Api::admin(&server).await, User::new(&server, "viewer").await);
+    let mut host = task_host(&server, "h1", &api.join(&Machine::named("h1")).await).await;
     let build = start_build(&api, &mut host, "").await.id;
     let outcome = Outcome::failed("docker build failed: hunter2");
     host.send(ToServer::BuildResult(TaskResult { id: build.clone(), log_size: 0, outcome })).await;
@@ -150,18 +150,18 @@ async fn viewer_cannot_read_job_or_build_output() {
         assert!(!viewer.get(path).await.to_string().contains("hunter2"), "{path}");
     }
     assert_eq!(viewer.call("GET", &format!("/tasks/{id}/log"), Value::Null).await.0, StatusCode::FORBIDDEN);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removing_user_revokes_join_tokens_and_lists_other_access() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (api, user) = (Api::admin(&world).await, User::new(&world, "admin").await);
+    let server = TestServer::start(dir.path()).await;
+    let (api, user) = (Api::admin(&server).await, User::new(&server, "admin").await);
     let created = user.ok("POST", "/api-tokens", json!({ "label": "ci", "role": "operator" })).await;
-    let script = User { world: &world, token: created["token"].as_str().unwrap().to_owned() };
+    let script = User { server: &server, token: created["token"].as_str().unwrap().to_owned() };
     let unused = [user.join_token(json!({})).await, script.join_token(json!({})).await];
-    let others = api.join_token().await.token;
+    let admin_token = api.join_token().await.token;
     let _host = script.add_host(&Machine::named("theirs"), json!({})).await;
     let enrolment = script.ok("POST", "/tokens", json!({ "label": "rack" })).await;
     user.ok("POST", "/users", json!({ "name": "friend", "role": "admin" })).await;
@@ -172,9 +172,9 @@ async fn removing_user_revokes_join_tokens_and_lists_other_access() {
 
     assert_eq!(api.call("DELETE", "/users/an-admin", None).await.0, StatusCode::NO_CONTENT);
     for token in unused {
-        assert!(Machine::named("late").join(world.console, &token).await.is_err());
+        assert!(Machine::named("late").join(server.console, &token).await.is_err());
     }
-    assert!(Machine::named("ours").join(world.console, &others).await.is_ok());
+    assert!(Machine::named("ours").join(server.console, &admin_token).await.is_ok());
     let item = |kind: &str, name: &str, label: &str| json!({ "kind": kind, "name": name, "label": label });
     let expected = json!([
         item("token", enrolment["id"].as_str().unwrap(), "rack"),
@@ -184,20 +184,20 @@ async fn removing_user_revokes_join_tokens_and_lists_other_access() {
     ]);
     assert_eq!(api.call("GET", "/users/an-admin/access", None).await.1["items"], expected);
 
-    let user = User::new(&world, "operator").await;
+    let user = User::new(&server, "operator").await;
     for change in [json!({ "role": "viewer" }), json!({ "disabled": true })] {
         api.call("PATCH", "/users/an-operator", Some(json!({ "role": "operator" }))).await;
         let token = user.join_token(json!({})).await;
         api.call("PATCH", "/users/an-operator", Some(change)).await;
-        assert!(Machine::named("late").join(world.console, &token).await.is_err());
+        assert!(Machine::named("late").join(server.console, &token).await.is_err());
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 /// Pushes an image whose only blob is its name. Returns the digests of its manifest and its blob.
 async fn push(user: &User<'_>, repository: &str, tag: &str) -> (String, String) {
     let digest = |text: &str| format!("sha256:{}", hex::encode(Sha256::digest(text)));
-    let (blob, base) = (format!("{repository}:{tag}"), format!("{}/v2/{repository}", user.world.url()));
+    let (blob, base) = (format!("{repository}:{tag}"), format!("{}/v2/{repository}", user.server.url()));
     let manifest = json!({
         "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
         "config": { "digest": digest(&blob), "size": blob.len() }, "layers": [],
@@ -212,17 +212,17 @@ async fn push(user: &User<'_>, repository: &str, tag: &str) -> (String, String) 
     (digest(&manifest), digest(&blob))
 }
 
-async fn pull(world: &World, (user, password): (&str, &str), path: &str) -> u16 {
-    let request = Client::new().get(format!("{}/v2/{path}", world.url())).basic_auth(user, Some(password));
+async fn pull(server: &TestServer, (user, password): (&str, &str), path: &str) -> u16 {
+    let request = Client::new().get(format!("{}/v2/{path}", server.url())).basic_auth(user, Some(password));
     request.send().await.unwrap().status().as_u16()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_host_pulls_only_what_it_runs_or_builds_with_and_a_viewer_pulls_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let (operator, viewer) = (User::new(&world, "operator").await, User::new(&world, "viewer").await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (operator, viewer) = (User::new(&server, "operator").await, User::new(&server, "viewer").await);
     let (manifest, blob) = push(&operator, "shop/app", "1").await;
     let (newer, _) = push(&operator, "shop/app", "2").await;
     let (_, foreign) = push(&operator, "billing/app", "1").await;
@@ -232,9 +232,9 @@ async fn a_host_pulls_only_what_it_runs_or_builds_with_and_a_viewer_pulls_nothin
     let (_, joined, _host) = api.live_host("h1").await;
     let host = (joined.host_id.as_str(), joined.host_token.expose());
     for path in &own {
-        assert_eq!(pull(&world, host, path).await, 403, "a host that runs nothing: {path}");
-        assert_eq!(pull(&world, ("a", &viewer.token), path).await, 403, "a viewer: {path}");
-        assert_eq!(pull(&world, ("a", &operator.token), path).await, 200, "an operator: {path}");
+        assert_eq!(pull(&server, host, path).await, 403, "a host that runs nothing: {path}");
+        assert_eq!(pull(&server, ("a", &viewer.token), path).await, 403, "a viewer: {path}");
+        assert_eq!(pull(&server, ("a", &operator.token), path).await, 200, "an operator: {path}");
     }
     deploy_ok(
         &api,
@@ -242,28 +242,28 @@ async fn a_host_pulls_only_what_it_runs_or_builds_with_and_a_viewer_pulls_nothin
     )
     .await;
     for path in &own {
-        assert_eq!(pull(&world, host, path).await, 200, "{path}");
+        assert_eq!(pull(&server, host, path).await, 200, "{path}");
     }
     let other = ["_catalog", "shop/app/tags/list", "shop/app/manifests/2", "billing/app/manifests/1"];
     let by_digest = [format!("shop/app/manifests/{newer}"), format!("shop/app/blobs/{foreign}")];
     for path in other.into_iter().chain(by_digest.iter().map(String::as_str)) {
-        assert_eq!(pull(&world, host, path).await, 403, "{path}");
+        assert_eq!(pull(&server, host, path).await, 403, "{path}");
     }
 
     let joined = api.join(&Machine::named("h2")).await;
     let (mut builder, host) =
-        (task_host(&world, "h2", &joined).await, (joined.host_id.as_str(), joined.host_token.expose()));
+        (task_host(&server, "h2", &joined).await, (joined.host_id.as_str(), joined.host_token.expose()));
     let id = start_build(&api, &mut builder, "args: {BASE: 'm.example/base/go:1'}").await.id;
-    assert_eq!(pull(&world, host, "base/go/manifests/1").await, 200);
-    assert_eq!(pull(&world, host, &format!("base/go/blobs/{base}")).await, 200);
-    assert_eq!(pull(&world, host, &format!("base/go/blobs/{foreign}")).await, 403);
-    assert_eq!(pull(&world, host, "billing/app/manifests/1").await, 403);
+    assert_eq!(pull(&server, host, "base/go/manifests/1").await, 200);
+    assert_eq!(pull(&server, host, &format!("base/go/blobs/{base}")).await, 200);
+    assert_eq!(pull(&server, host, &format!("base/go/blobs/{foreign}")).await, 403);
+    assert_eq!(pull(&server, host, "billing/app/manifests/1").await, 403);
     builder.send(ToServer::BuildResult(TaskResult { id, log_size: 0, outcome: Outcome::failed("no") })).await;
     testkit::until_async("the end of the build", async || {
-        pull(&world, host, "base/go/manifests/1").await == 403
+        pull(&server, host, "base/go/manifests/1").await == 403
     })
     .await;
-    world.stop().await;
+    server.stop().await;
 }
 
 /// Waits until a host's desired state has a replica, with or without a registry credential.
@@ -278,9 +278,9 @@ async fn until_credential(host: &RunningHost, expected: bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let (admin, operator) = (User::new(&world, "admin").await, User::new(&world, "operator").await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (admin, operator) = (User::new(&server, "admin").await, User::new(&server, "operator").await);
     let ours = admin.add_host(&Machine::named("ours"), json!({})).await;
     let theirs = operator.add_host(&Machine::named("theirs"), json!({})).await;
     let credential = json!({ "registry": "r.example", "username": "robot", "password": "hunter2" });
@@ -319,15 +319,15 @@ async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
         until_credential(&replacement, false).await;
         assert!(replacement.observed.lock().unwrap().states.iter().all(|it| it.registry.auth.is_empty()));
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_builder_gets_only_the_registry_credentials_that_it_is_granted() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let mut host = task_host(&world, "h1", &api.join(&Machine::named("h1")).await).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let mut host = task_host(&server, "h1", &api.join(&Machine::named("h1")).await).await;
     for (registry, grant) in [
         ("a.example", json!({})),
         ("b.example", json!({ "hosts": [] })),
@@ -343,14 +343,14 @@ async fn a_builder_gets_only_the_registry_credentials_that_it_is_granted() {
     }
     let auth = start_build(&api, &mut host, "").await.auth;
     assert_eq!(auth.iter().map(|it| it.registry.as_str()).collect::<Vec<_>>(), ["a.example"]);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_viewer_cannot_confirm_a_guess_of_a_masked_value() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (operator, viewer) = (User::new(&world, "operator").await, User::new(&world, "viewer").await);
+    let server = TestServer::start(dir.path()).await;
+    let (operator, viewer) = (User::new(&server, "operator").await, User::new(&server, "viewer").await);
     let body = |secret: &str| format!("extensions:\n  a:\n    password: {secret}\n");
     let files = |secret: &str| json!([{ "name": "a.yaml", "body": body(secret) }]);
     let new = json!({ "name": "edge", "message": "password=hunter2", "files": files("hunter2") });
@@ -386,9 +386,10 @@ async fn a_viewer_cannot_confirm_a_guess_of_a_masked_value() {
         .unwrap()
         .non_identifying_attributes
         .push(attribute("api.token", "hunter2"));
-    let mut agent = world.websocket().await;
+    let mut agent = server.websocket().await;
     agent.round_trip(&report).await;
-    let stored = agent_when(&world.admin().await, 1, "its report", |it| it.effective_config.is_some()).await;
+    let stored =
+        wait_for_agent(&server.admin().await, 1, "its report", |it| it.effective_config.is_some()).await;
     let visible = viewer.get(&format!("/agents/{}", uid(1))).await.to_string();
     assert!(
         !visible.contains(&stored.effective_config.unwrap().hash) && !visible.contains("hunter2"),
@@ -404,21 +405,22 @@ async fn a_viewer_cannot_confirm_a_guess_of_a_masked_value() {
         operator.get(&query).await;
     }
     viewer.get("/agents?selector=api.token,host.name=host-1").await;
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reported_file_in_utf_16_is_masked() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
+    let server = TestServer::start(dir.path()).await;
     let mut report = full_report(1);
     let files = &mut report.effective_config.as_mut().unwrap().config_map.as_mut().unwrap().config_map;
     let text = "\u{feff}a:\r\n  password: hunter2\r\n".encode_utf16().flat_map(u16::to_le_bytes);
     files.get_mut("").unwrap().body = text.collect();
-    let mut agent = world.websocket().await;
+    let mut agent = server.websocket().await;
     agent.round_trip(&report).await;
-    let stored = agent_when(&world.admin().await, 1, "its report", |it| it.effective_config.is_some()).await;
+    let stored =
+        wait_for_agent(&server.admin().await, 1, "its report", |it| it.effective_config.is_some()).await;
     let masked = &stored.effective_config.unwrap().files[0].body;
     assert!(masked.contains("password: <redacted>"), "{masked}");
-    world.stop().await;
+    server.stop().await;
 }

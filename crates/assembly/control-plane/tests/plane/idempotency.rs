@@ -3,7 +3,7 @@
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 
-use crate::world::World;
+use crate::world::TestServer;
 
 struct Caller {
     url: String,
@@ -11,9 +11,9 @@ struct Caller {
 }
 
 impl Caller {
-    async fn admin(world: &World) -> Self {
-        let token = world.session("admin", &world.first.admin_password.clone().unwrap()).await;
-        Self { url: world.url() + "/api/v1", token }
+    async fn admin(server: &TestServer) -> Self {
+        let token = server.session("admin", &server.first_start.admin_password.clone().unwrap()).await;
+        Self { url: server.url() + "/api/v1", token }
     }
 
     async fn post(&self, path: &str, key: &str, body: &Value) -> Response {
@@ -30,14 +30,14 @@ impl Caller {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retry_replays_first_response_even_after_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let mut caller = Caller::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let mut caller = Caller::admin(&server).await;
     let body = json!({ "label": "a" });
     let first = caller.post("/tokens", "k1", &body).await;
     assert_eq!(first.status(), StatusCode::CREATED);
     assert!(first.headers().get("idempotent-replayed").is_none());
     let first = first.text().await.unwrap();
-    world.stop().await;
+    server.stop().await;
 
     let text = serde_json::from_str::<Value>(&first).unwrap()["token"].as_str().unwrap().to_owned();
     for entry in std::fs::read_dir(dir.path()).unwrap() {
@@ -46,8 +46,8 @@ async fn retry_replays_first_response_even_after_restart() {
             std::fs::read(&path).unwrap_or_default().windows(text.len()).any(|part| part == text.as_bytes());
         assert!(!contains_token, "{} holds the token's text", path.display());
     }
-    let world = World::start(dir.path()).await;
-    caller.url = world.url() + "/api/v1";
+    let server = TestServer::start(dir.path()).await;
+    caller.url = server.url() + "/api/v1";
     let again = caller.post("/tokens", "k1", &body).await;
     assert_eq!(again.status(), StatusCode::CREATED);
     assert_eq!(again.headers()["idempotent-replayed"], "true");
@@ -61,14 +61,14 @@ async fn retry_replays_first_response_even_after_restart() {
     assert_eq!(problem.kind, "urn:muster:problem:idempotency-key-reused");
     assert_eq!(caller.post("/api-tokens", "k1", &body).await.status(), StatusCode::UNPROCESSABLE_ENTITY);
     assert_eq!(caller.tokens().await, 2);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_duplicates_create_one_resource() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let caller = Caller::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let caller = Caller::admin(&server).await;
     let body = json!({ "label": "a" });
     let duplicates = (0..8).map(|_| caller.post("/tokens", "k1", &body));
     let mut created = std::collections::BTreeSet::new();
@@ -84,15 +84,15 @@ async fn concurrent_duplicates_create_one_resource() {
         }
     }
     assert_eq!((created.len(), caller.tokens().await), (1, 2));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_are_per_caller_and_failures_are_not_stored() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let caller = Caller::admin(&world).await;
-    let ann = world.user(&world.admin().await, "ann", "operator").await;
+    let server = TestServer::start(dir.path()).await;
+    let caller = Caller::admin(&server).await;
+    let ann = server.user(&server.admin().await, "ann", "operator").await;
     let ann = Caller { url: caller.url.clone(), token: ann };
     let good = json!({ "label": "a" });
     let refused = caller.post("/tokens", "k1", &json!({ "label": "" })).await;
@@ -107,5 +107,5 @@ async fn keys_are_per_caller_and_failures_are_not_stored() {
     }
     let unauthenticated = Caller { url: caller.url.clone(), token: "mss_junk".to_owned() };
     assert_eq!(unauthenticated.post("/tokens", "k1", &good).await.status(), StatusCode::UNAUTHORIZED);
-    world.stop().await;
+    server.stop().await;
 }

@@ -6,21 +6,21 @@ use api::problem::Problem;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::json;
 
-use crate::world::World;
+use crate::world::TestServer;
 
-async fn log_in(world: &World, username: &str, password: &str, want_token: bool) -> Response {
+async fn log_in(server: &TestServer, username: &str, password: &str, want_token: bool) -> Response {
     let body = json!({ "username": username, "password": password, "want_token": want_token });
-    reqwest::Client::new().post(world.url() + "/api/v1/session").json(&body).send().await.unwrap()
+    reqwest::Client::new().post(server.url() + "/api/v1/session").json(&body).send().await.unwrap()
 }
 
-fn password(world: &World) -> String {
-    world.first.admin_password.clone().unwrap()
+fn password(server: &TestServer) -> String {
+    server.first_start.admin_password.clone().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_route_requires_authentication() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
+    let server = TestServer::start(dir.path()).await;
     let routes = [
         ("GET", "/session"),
         ("DELETE", "/session"),
@@ -37,9 +37,9 @@ async fn every_route_requires_authentication() {
     ];
     let client = reqwest::Client::new();
     for (method, path) in routes {
-        for credential in [None, Some(world.bearer()), Some("Bearer mss_junk".to_owned())] {
+        for credential in [None, Some(server.bearer()), Some("Bearer mss_junk".to_owned())] {
             let method = Method::from_bytes(method.as_bytes()).unwrap();
-            let mut request = client.request(method, format!("{}/api/v1{path}", world.url()));
+            let mut request = client.request(method, format!("{}/api/v1{path}", server.url()));
             if let Some(credential) = &credential {
                 // An agent's enrolment token is not valid here.
                 request = request.header("authorization", credential).header("cookie", "muster_session=x");
@@ -56,16 +56,16 @@ async fn every_route_requires_authentication() {
         }
     }
     for path in ["/healthz", "/readyz", "/api/v1/openapi.json"] {
-        assert_eq!(client.get(world.url() + path).send().await.unwrap().status(), StatusCode::OK);
+        assert_eq!(client.get(server.url() + path).send().await.unwrap().status(), StatusCode::OK);
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cookie_allows_reads_and_writes_need_csrf_token() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let response = log_in(&world, "admin", &password(&world), false).await;
+    let server = TestServer::start(dir.path()).await;
+    let response = log_in(&server, "admin", &password(&server), false).await;
     assert_eq!(response.status(), StatusCode::OK);
     let set_cookie = response.headers()["set-cookie"].to_str().unwrap().to_owned();
     for attribute in ["HttpOnly", "SameSite=Strict", "Path=/"] {
@@ -77,7 +77,7 @@ async fn cookie_allows_reads_and_writes_need_csrf_token() {
     assert_eq!(session.token, None);
 
     let client = reqwest::Client::new();
-    let tokens = world.url() + "/api/v1/tokens";
+    let tokens = server.url() + "/api/v1/tokens";
     let read = client.get(&tokens).header("cookie", &cookie).send().await.unwrap();
     assert_eq!(read.status(), StatusCode::OK);
     assert_eq!(read.headers()["cache-control"], "no-store");
@@ -89,32 +89,32 @@ async fn cookie_allows_reads_and_writes_need_csrf_token() {
     assert_eq!(write(Some("junk")).await.unwrap().status(), StatusCode::FORBIDDEN);
     assert_eq!(write(Some(&session.csrf)).await.unwrap().status(), StatusCode::CREATED);
 
-    let again = client.get(world.url() + "/api/v1/session").header("cookie", &cookie).send().await.unwrap();
+    let again = client.get(server.url() + "/api/v1/session").header("cookie", &cookie).send().await.unwrap();
     assert_eq!(again.json::<api::session::Session>().await.unwrap(), session);
-    let session_url = world.url() + "/api/v1/session";
+    let session_url = server.url() + "/api/v1/session";
     let logout = client.delete(session_url).header("cookie", &cookie).header("x-csrf-token", &session.csrf);
     assert_eq!(logout.send().await.unwrap().status(), StatusCode::NO_CONTENT);
     let after = client.get(&tokens).header("cookie", &cookie).send().await.unwrap();
     assert_eq!(after.status(), StatusCode::UNAUTHORIZED);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_password_and_unknown_user_look_alike_and_are_throttled() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
+    let server = TestServer::start(dir.path()).await;
     let started = std::time::Instant::now();
     let mut problems = Vec::new();
     for user in ["admin", "nobody"] {
-        let response = log_in(&world, user, "wrong", false).await;
+        let response = log_in(&server, user, "wrong", false).await;
         assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
         problems.push(response.json::<Problem>().await.unwrap());
     }
     assert_eq!(problems[0], problems[1]);
-    // One attempt is refilled every six seconds, so guess until the next one is well away.
+    // One attempt is refilled every six seconds, so keep guessing until the next refill is at least four seconds away.
     let mut checked = 2;
     let blocked = testkit::poll_until_some(async || {
-        let response = log_in(&world, "admin", "wrong", false).await;
+        let response = log_in(&server, "admin", "wrong", false).await;
         if response.status() == StatusCode::UNAUTHORIZED {
             checked += 1;
             assert!(checked <= 10 + started.elapsed().as_secs() / 6, "{checked} guesses were checked");
@@ -127,25 +127,25 @@ async fn wrong_password_and_unknown_user_look_alike_and_are_throttled() {
     });
     testkit::within(std::time::Duration::from_secs(90), "a long pause", blocked).await;
     // The correct password is not checked either; otherwise guessing could continue.
-    let right = log_in(&world, "admin", &password(&world), false).await;
+    let right = log_in(&server, "admin", &password(&server), false).await;
     assert_eq!(right.status(), StatusCode::TOO_MANY_REQUESTS);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_login_body_names_the_field() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
+    let server = TestServer::start(dir.path()).await;
     for (body, field) in [
         (json!({ "username": "admin" }), "password"),
         (json!({ "username": "admin", "password": "x", "remember": true }), "remember"),
         (json!({ "username": "", "password": "x" }), "username"),
         (json!({ "username": "admin", "password": "x".repeat(1025) }), "password"),
     ] {
-        let url = world.url() + "/api/v1/session";
+        let url = server.url() + "/api/v1/session";
         let response = reqwest::Client::new().post(url).json(&body).send().await.unwrap();
         assert_eq!(response.status(), StatusCode::UNPROCESSABLE_ENTITY, "{body}");
         assert_eq!(response.json::<Problem>().await.unwrap().field.as_deref(), Some(field), "{body}");
     }
-    world.stop().await;
+    server.stop().await;
 }

@@ -1,5 +1,5 @@
 //! Integration tests of the whole server, in process on ephemeral ports, with agents on raw sockets and the HTTP API.
-//! There is one file per feature; `world` starts the server.
+//! There is one file per feature; `world::TestServer` starts the server.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 

@@ -8,10 +8,10 @@ use testkit::raw::Connection;
 use testkit::{ImageBehavior, Machine, until_async};
 
 use crate::hosting::hosts::{Api, deploy_ok};
-use crate::world::{World, agent_when, full_report, heartbeat, settings};
+use crate::world::{TestServer, full_report, heartbeat, settings, wait_for_agent};
 
-async fn page(world: &World, token: Option<&str>) -> (u16, String) {
-    let request = reqwest::Client::new().get(format!("{}/metrics", world.url()));
+async fn page(server: &TestServer, token: Option<&str>) -> (u16, String) {
+    let request = reqwest::Client::new().get(format!("{}/metrics", server.url()));
     let request = match token {
         Some(token) => request.bearer_auth(token),
         None => request,
@@ -29,21 +29,21 @@ fn value(page: &str, series: &str) -> f64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_reflect_agent_and_login_activity() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
-    let admin = world.admin().await;
-    let mut agent = world.websocket().await;
+    let server = TestServer::start_with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
+    let admin = server.admin().await;
+    let mut agent = server.websocket().await;
     agent.round_trip(&full_report(1)).await;
     agent.round_trip(&heartbeat(1, 1)).await;
     let zeros = AgentToServer { instance_uid: vec![0; 16].into(), ..full_report(1) };
     assert!(agent.round_trip(&zeros).await.error_response.is_some());
     let invalid_auth = [("authorization", "Bearer nobody")];
-    let mut refused = Connection::to(world.opamp).await;
+    let mut refused = Connection::to(server.opamp).await;
     assert_eq!(refused.exchange(&invalid_auth, &full_report(2)).await.status, 401);
-    agent_when(&admin, 1, "the agent", |agent| agent.summary.state == "connected").await;
+    wait_for_agent(&admin, 1, "the agent", |agent| agent.summary.state == "connected").await;
     let login = api::session::Login { username: "admin".into(), password: "wrong".into(), want_token: true };
-    assert!(world.anonymous_client().login(&login).await.is_err());
+    assert!(server.anonymous_client().login(&login).await.is_err());
 
-    let (status, page) = page(&world, None).await;
+    let (status, page) = page(&server, None).await;
     assert_eq!(status, 200, "{page}");
     assert!(page.ends_with("# EOF\n"), "{page}");
     for (series, expected) in [
@@ -71,21 +71,21 @@ async fn metrics_reflect_agent_and_login_activity() {
     assert!(value(&page, "muster_database_bytes{file=\"log\"}") > 0.0);
     drop(agent);
     until_async("the WebSocket's end", async || {
-        value(&self::page(&world, None).await.1, "muster_opamp_websockets") <= 0.0
+        value(&self::page(&server, None).await.1, "muster_opamp_websockets") <= 0.0
     })
     .await;
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_track_hosts_services_and_deployments() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start_with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
+    let api = Api::admin(&server).await;
     let expect_metrics = async |expected: &[(&str, f64)]| {
         let mut last = String::new();
         until_async(&format!("{expected:?}"), async || {
-            last = page(&world, None).await.1;
+            last = page(&server, None).await.1;
             expected.iter().all(|(series, number)| (value(&last, series) - number).abs() < 0.1)
         })
         .await;
@@ -126,9 +126,9 @@ async fn metrics_track_hosts_services_and_deployments() {
     let (status, body) = api.call("PATCH", "/hosts/h1", Some(serde_json::json!({ "adopting": true }))).await;
     assert_eq!(status, 200, "{body}");
     expect_metrics(&[("muster_hosts_adopting", 1.0)]).await;
-    world.stop().await;
-    let world = World::with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
-    let page = page(&world, None).await.1;
+    server.stop().await;
+    let server = TestServer::start_with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
+    let page = page(&server, None).await.1;
     for (series, expected) in [
         ("muster_hosts{state=\"offline\"}", 1.0),
         ("muster_services{state=\"stranded\"}", 1.0),
@@ -137,23 +137,23 @@ async fn metrics_track_hosts_services_and_deployments() {
     ] {
         assert!((value(&page, series) - expected).abs() < 0.1, "{series}: {page}");
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_require_a_token_of_any_role_unless_public() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
+    let server = TestServer::start(dir.path()).await;
     let login = api::session::Login {
         username: "admin".to_owned(),
-        password: world.first.admin_password.clone().unwrap(),
+        password: server.first_start.admin_password.clone().unwrap(),
         want_token: true,
     };
-    let token = world.anonymous_client().login(&login).await.unwrap().token.unwrap();
-    assert_eq!(page(&world, None).await.0, 401);
-    assert_eq!(page(&world, Some("mss_nobody")).await.0, 401);
-    assert_eq!(page(&world, Some(&token)).await.0, 200);
-    world.stop().await;
+    let token = server.anonymous_client().login(&login).await.unwrap().token.unwrap();
+    assert_eq!(page(&server, None).await.0, 401);
+    assert_eq!(page(&server, Some("mss_nobody")).await.0, 401);
+    assert_eq!(page(&server, Some(&token)).await.0, 200);
+    server.stop().await;
 }
 
 /// Extracts everything in `text` that looks like a Muster metric name.
@@ -167,9 +167,9 @@ fn metric_names(text: &str) -> BTreeSet<String> {
 async fn alerts_and_dashboard_use_only_existing_metrics() {
     let dir = tempfile::tempdir().unwrap();
     let config = RawConfig { public_metrics: true, insecure_http: false, ..settings(dir.path()) };
-    let world = World::with(config).await;
+    let server = TestServer::start_with(config).await;
     let client = reqwest::Client::builder().tls_danger_accept_invalid_certs(true).build().unwrap();
-    let response = client.get(format!("https://{}/metrics", world.console)).send().await.unwrap();
+    let response = client.get(format!("https://{}/metrics", server.console)).send().await.unwrap();
     let exported = metric_names(&response.text().await.unwrap());
     assert!(exported.contains("muster_certificate_end_seconds"));
     for file in ["alerts.yaml", "dashboard.json"] {
@@ -178,5 +178,5 @@ async fn alerts_and_dashboard_use_only_existing_metrics() {
         let missing: Vec<_> = metric_names(&text).difference(&exported).cloned().collect();
         assert!(missing.is_empty(), "{file} names {missing:?}");
     }
-    world.stop().await;
+    server.stop().await;
 }

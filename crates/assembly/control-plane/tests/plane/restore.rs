@@ -8,7 +8,7 @@ use crate::fleet::configs::{assign, config, revise};
 use crate::fleet::offers::{Poller, until_state};
 use crate::fleet::rollout_gates::{apply, poller, set_health};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{World, agent_when, config as effective, uid};
+use crate::world::{TestServer, config as effective, uid, wait_for_agent};
 
 const SUPERVISOR: &str = "extensions: {opamp: {server: {ws: {endpoint: 'ws://127.0.0.1:4711/v1/opamp'}}}}\n";
 const PIPELINE: &str = "receivers: {otlp: {}}\nexporters: {debug: {}}\n\
@@ -16,36 +16,37 @@ const PIPELINE: &str = "receivers: {otlp: {}}\nexporters: {debug: {}}\n\
 
 /// Starts an agent whose effective configuration is `body` and waits until that is stored. `hash` is the hash of a
 /// configuration from another server.
-async fn agent_running(world: &World, number: u8, body: &str, hash: &'static str) -> Poller {
-    let mut agent = poller(world, number, &[]).await;
+async fn agent_running(server: &TestServer, number: u8, body: &str, hash: &'static str) -> Poller {
+    let mut agent = poller(server, number, &[]).await;
     agent.state.effective_config = Some(effective("", body));
     agent.state.remote_config_status.as_mut().unwrap().last_remote_config_hash = hash.into();
     agent.poll().await;
     let is_stored =
         |agent: &api::agents::AgentDetail| json!(agent.effective_config).to_string().contains("service:");
-    agent_when(&world.admin().await, number, "its effective configuration", is_stored).await;
+    wait_for_agent(&server.admin().await, number, "its effective configuration", is_stored).await;
     agent
 }
 
 async fn until_config(operator: &Operator, number: u8, state: &str, reason: &str) {
-    let holds = |agent: &Value| {
+    let predicate = |agent: &Value| {
         agent["config"]["state"] == state
             && agent["config"]["reason"].as_str().unwrap_or_default().contains(reason)
     };
-    operator.poll_until(reason, &format!("/agents/{}", uid(number)), holds).await;
+    operator.poll_until(reason, &format!("/agents/{}", uid(number)), predicate).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn first_rollout_rolls_back_to_pre_existing_configurations() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (operator, password) = (first_admin(&world).await, world.first.admin_password.clone().unwrap());
+    let server = TestServer::start(dir.path()).await;
+    let (operator, password) =
+        (first_admin(&server).await, server.first_start.admin_password.clone().unwrap());
     operator.call_ok("PUT", "/config-secrets/key", json!({ "content": "czNjcmV0LXZhbHVl" })).await;
     let mut agents = [
-        agent_running(&world, 1, &format!("{SUPERVISOR}{PIPELINE}"), "").await,
-        agent_running(&world, 2, &format!("{SUPERVISOR}{PIPELINE}x: s3cret-value\n"), "foreign").await,
-        agent_running(&world, 3, &format!("{SUPERVISOR}{PIPELINE}x: '[REDACTED]'\n"), "foreign").await,
-        agent_running(&world, 4, &format!("{SUPERVISOR}service: {{}}\n"), "").await,
+        agent_running(&server, 1, &format!("{SUPERVISOR}{PIPELINE}"), "").await,
+        agent_running(&server, 2, &format!("{SUPERVISOR}{PIPELINE}x: s3cret-value\n"), "foreign").await,
+        agent_running(&server, 3, &format!("{SUPERVISOR}{PIPELINE}x: '[REDACTED]'\n"), "foreign").await,
+        agent_running(&server, 4, &format!("{SUPERVISOR}service: {{}}\n"), "").await,
     ];
     config(&operator, "poison: {}\n").await;
     assign(&operator, json!({ "strategy": { "on_failure": "rollback", "soak_seconds": 3600 } })).await;
@@ -54,10 +55,10 @@ async fn first_rollout_rolls_back_to_pre_existing_configurations() {
     }
     set_health(&mut agents[0], false).await;
     until_state(&operator, "/assignments/1", "rolling back").await;
-    world.stop().await;
-    let world = World::start(dir.path()).await;
-    let operator = log_in(&world, &password).await;
-    agents.iter_mut().for_each(|agent| agent.address = world.opamp);
+    server.stop().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = log_in(&server, &password).await;
+    agents.iter_mut().for_each(|agent| agent.address = server.opamp);
 
     assert_eq!(apply(&mut agents[0]).await, "{}\n", "the empty map would stop it");
     until_config(&operator, 1, "unmanaged", "runs what it ran before").await;
@@ -74,9 +75,9 @@ async fn first_rollout_rolls_back_to_pre_existing_configurations() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plans_name_the_collectors_that_stop_and_a_stopped_one_is_not_in_sync() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let mut agent = poller(&world, 1, &[]).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let mut agent = poller(&server, 1, &[]).await;
     agent.state.effective_config = None;
     config(&operator, PIPELINE).await;
     assign(&operator, json!({})).await;
@@ -102,14 +103,14 @@ async fn plans_name_the_collectors_that_stop_and_a_stopped_one_is_not_in_sync() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clearing_does_not_stop_a_collector_that_never_had_the_configuration() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let mut configured = poller(&world, 1, &[]).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let mut configured = poller(&server, 1, &[]).await;
     config(&operator, PIPELINE).await;
     assign(&operator, json!({})).await;
     apply(&mut configured).await;
     operator.call_ok("DELETE", "/assignments/1?clear=true", Value::Null).await;
-    let mut newcomer = poller(&world, 2, &[]).await;
+    let mut newcomer = poller(&server, 2, &[]).await;
     until_config(&operator, 2, "unmanaged", "nothing from this assignment").await;
     assert_eq!(newcomer.poll().await.remote_config, None);
     assert_eq!(apply(&mut configured).await, "");

@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 
-use crate::world::{PASSWORD, World};
+use crate::world::{PASSWORD, TestServer};
 
 const UID: &str = "01010101-0101-0101-0101-010101010101";
 
 /// Access level that an operation requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RequiredAccess {
-    Nothing,
+    Public,
     /// Any role, with a session rather than an API token.
     Session,
     Viewer,
@@ -25,15 +25,15 @@ enum RequiredAccess {
     AdminSession,
 }
 
-use RequiredAccess::{Admin, AdminSession, Nothing, Operator, OperatorSession, Session, Viewer};
+use RequiredAccess::{Admin, AdminSession, Operator, OperatorSession, Public, Session, Viewer};
 
 /// Rows of method, OpenAPI path, required access and request body.
 fn table() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     let none = Value::Null;
     let files = json!([{ "name": "a.txt", "body": "a" }]);
     vec![
-        ("GET", "/openapi.json", Nothing, none.clone()),
-        ("POST", "/session", Nothing, json!({ "username": "nobody", "password": "wrong" })),
+        ("GET", "/openapi.json", Public, none.clone()),
+        ("POST", "/session", Public, json!({ "username": "nobody", "password": "wrong" })),
         ("GET", "/session", Viewer, none.clone()),
         ("POST", "/session/password", Session, json!({ "current": "wrong", "new": "long enough, this one" })),
         ("GET", "/session/scope", Viewer, none.clone()),
@@ -141,12 +141,12 @@ fn trust() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
 fn sign_in() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     let rule = json!({ "name": "a", "issuer": "", "claims": {}, "role": "viewer" });
     vec![
-        ("GET", "/sign-in", Nothing, Value::Null),
-        ("GET", "/sign-in/sso/start", Nothing, Value::Null),
-        ("GET", "/sign-in/sso/callback", Nothing, Value::Null),
-        ("POST", "/sign-in/sso/token", Nothing, json!({})),
-        ("POST", "/sign-in/totp", Nothing, json!({})),
-        ("POST", "/sign-in/ci", Nothing, json!({ "rule": "a", "token": "a" })),
+        ("GET", "/sign-in", Public, Value::Null),
+        ("GET", "/sign-in/sso/start", Public, Value::Null),
+        ("GET", "/sign-in/sso/callback", Public, Value::Null),
+        ("POST", "/sign-in/sso/token", Public, json!({})),
+        ("POST", "/sign-in/totp", Public, json!({})),
+        ("POST", "/sign-in/ci", Public, json!({ "rule": "a", "token": "a" })),
         ("GET", "/sign-in/settings", Admin, Value::Null),
         ("PUT", "/sign-in/provider", AdminSession, json!({ "issuer": "", "client_id": "a" })),
         ("DELETE", "/sign-in/provider", AdminSession, Value::Null),
@@ -344,7 +344,7 @@ fn sources() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("DELETE", "/sources/{name}", Admin, Value::Null),
         ("POST", "/sources/{name}/sync", Operator, Value::Null),
         ("POST", "/sources/{name}/approve", OperatorSession, json!({ "commit": "0" })),
-        ("POST", "/sources/{name}/hook", Nothing, Value::Null),
+        ("POST", "/sources/{name}/hook", Public, Value::Null),
     ]
 }
 
@@ -369,11 +369,11 @@ struct Credential {
     token: String,
 }
 
-async fn credentials(world: &World) -> Vec<Credential> {
-    let admin = world.admin().await;
+async fn credentials(test_server: &TestServer) -> Vec<Credential> {
+    let admin = test_server.admin().await;
     let mut all = Vec::new();
     for (role, access) in [("viewer", Viewer), ("operator", Operator), ("admin", Admin)] {
-        let token = world.user(&admin, &format!("a-{role}"), role).await;
+        let token = test_server.user(&admin, &format!("a-{role}"), role).await;
         all.push(Credential { role: access, is_api_token: false, token });
         let new = api::api_tokens::NewApiToken { label: role.into(), role: role.into(), expires_in: None };
         let token = admin.create_api_token(&new).await.unwrap().token;
@@ -384,7 +384,7 @@ async fn credentials(world: &World) -> Vec<Credential> {
 
 fn is_allowed(access: RequiredAccess, credential: &Credential) -> bool {
     let rank = |access| match access {
-        Nothing | Session | Viewer => 1,
+        Public | Session | Viewer => 1,
         Operator | OperatorSession => 2,
         Admin | AdminSession => 3,
     };
@@ -392,25 +392,25 @@ fn is_allowed(access: RequiredAccess, credential: &Credential) -> bool {
     rank(credential.role) >= rank(access) && !(requires_session && credential.is_api_token)
 }
 
-/// Shares one client per test, because building one loads the system certificates, which is slow.
-struct Server {
-    world: World,
+/// A server with one shared HTTP client, because building a client loads the system certificates, which is slow.
+struct RouteFixture {
+    test_server: TestServer,
     client: Client,
 }
 
-impl Server {
+impl RouteFixture {
     async fn start(dir: &std::path::Path) -> Self {
-        Self { world: World::start(dir).await, client: Client::new() }
+        Self { test_server: TestServer::start(dir).await, client: Client::new() }
     }
 }
 
-fn request(server: &Server, method: &str, path: &str, body: &Value) -> RequestBuilder {
+fn request(server: &RouteFixture, method: &str, path: &str, body: &Value) -> RequestBuilder {
     let path = path.replace("{uid}", UID).replace("{id}", "999").replace("{name}", "not-there");
     let path =
         path.replace("{number}", "1").replace("{host}", "not-there").replace("{registry}", "r.example");
     let path = path.replace("{project}", "not-there").replace("{service}", "not-there");
     let method = Method::from_bytes(method.as_bytes()).unwrap();
-    let request = server.client.request(method, format!("{}/api/v1{path}", server.world.url()));
+    let request = server.client.request(method, format!("{}/api/v1{path}", server.test_server.url()));
     // These headers must be ignored, as no proxy is trusted.
     let request = request.header("x-forwarded-for", "198.51.100.1").header("x-forwarded-proto", "https");
     if body.is_null() { request } else { request.json(body) }
@@ -419,7 +419,7 @@ fn request(server: &Server, method: &str, path: &str, body: &Value) -> RequestBu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn table_lists_every_openapi_operation() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
+    let server = RouteFixture::start(dir.path()).await;
     let document: Value =
         request(&server, "GET", "/openapi.json", &Value::Null).send().await.unwrap().json().await.unwrap();
     let mut served = BTreeSet::new();
@@ -431,17 +431,17 @@ async fn table_lists_every_openapi_operation() {
     let listed: BTreeSet<_> =
         operations().into_iter().map(|(method, path, ..)| (method.to_owned(), path.to_owned())).collect();
     assert_eq!(served, listed, "every operation needs a row in this table that says who may call it");
-    server.world.stop().await;
+    server.test_server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_route_enforces_the_access_level_in_the_table() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
-    let credentials = credentials(&server.world).await;
+    let server = RouteFixture::start(dir.path()).await;
+    let credentials = credentials(&server.test_server).await;
     for (method, path, access, body) in operations() {
         let response = request(&server, method, path, &body).send().await.unwrap();
-        if access != Nothing {
+        if access != Public {
             assert_eq!(response.status(), StatusCode::UNAUTHORIZED, "{method} {path} without a credential");
         }
         for credential in &credentials {
@@ -449,7 +449,7 @@ async fn every_route_enforces_the_access_level_in_the_table() {
                 request(&server, method, path, &body).bearer_auth(&credential.token).send().await.unwrap();
             let (status, api_token) = (response.status().as_u16(), credential.is_api_token);
             let context = format!("{method} {path} as {:?}, program: {api_token}: {status}", credential.role);
-            if access == Nothing {
+            if access == Public {
                 assert_ne!(status, 403, "{context}");
             } else if is_allowed(access, credential) {
                 assert!(!matches!(status, 401 | 403 | 405 | 415 | 500..), "{context}");
@@ -458,19 +458,19 @@ async fn every_route_enforces_the_access_level_in_the_table() {
             }
         }
     }
-    server.world.stop().await;
+    server.test_server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_write_with_a_cookie_needs_the_csrf_token() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
-    let login = json!({ "username": "admin", "password": server.world.first.admin_password });
+    let server = RouteFixture::start(dir.path()).await;
+    let login = json!({ "username": "admin", "password": server.test_server.first_start.admin_password });
     let response = request(&server, "POST", "/session", &login).send().await.unwrap();
     let cookie = response.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned();
     let csrf = response.json::<api::session::Session>().await.unwrap().csrf;
     for (method, path, access, body) in operations() {
-        if access == Nothing {
+        if access == Public {
             continue;
         }
         let response = request(&server, method, path, &body).header("cookie", &cookie).send().await.unwrap();
@@ -495,15 +495,15 @@ async fn every_write_with_a_cookie_needs_the_csrf_token() {
     let login = request(&server, "POST", "/session", &login).header("origin", "https://evil.example");
     assert_eq!(login.send().await.unwrap().status(), StatusCode::FORBIDDEN, "nor does it log anybody in");
     let logout = request(&server, "DELETE", "/session", &Value::Null).header("cookie", &cookie);
-    let logout = logout.header("x-csrf-token", &csrf).header("origin", server.world.url());
+    let logout = logout.header("x-csrf-token", &csrf).header("origin", server.test_server.url());
     assert_eq!(logout.send().await.unwrap().status(), StatusCode::NO_CONTENT, "the console's own pages may");
-    server.world.stop().await;
+    server.test_server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unknown_api_paths_return_a_problem_instead_of_the_console_page() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
+    let server = RouteFixture::start(dir.path()).await;
     for path in [
         "/api",
         "/api/",
@@ -514,10 +514,10 @@ async fn unknown_api_paths_return_a_problem_instead_of_the_console_page() {
         "/api/v1/nothing",
         "//api/v1/agents",
     ] {
-        let response = server.client.get(server.world.url() + path).send().await.unwrap();
+        let response = server.client.get(server.test_server.url() + path).send().await.unwrap();
         assert_eq!(response.status(), StatusCode::NOT_FOUND, "{path}");
         assert_eq!(response.headers()["content-type"], "application/problem+json", "{path}");
         assert_eq!(response.headers()["cache-control"], "no-store", "{path}");
     }
-    server.world.stop().await;
+    server.test_server.stop().await;
 }

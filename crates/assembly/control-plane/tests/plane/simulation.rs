@@ -12,14 +12,14 @@ use tokio::time::{Instant, sleep};
 use crate::fleet::configs::{GOOD, config, fleet};
 use crate::fleet::first_admin;
 use crate::hosting::hosts::{Api, deploy_ok};
-use crate::world::{World, settings, simulate};
+use crate::world::{TestServer, settings, simulate};
 
 /// Polls every five simulated seconds, for up to ten minutes.
-async fn until(operator: &Operator, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
+async fn until(operator: &Operator, path: &str, predicate: impl Fn(&Value) -> bool) -> Value {
     let poll = async {
         loop {
             let response = operator.call_ok("GET", path, Value::Null).await;
-            if holds(&response) {
+            if predicate(&response) {
                 return response;
             }
             sleep(Duration::from_secs(5)).await;
@@ -32,10 +32,10 @@ async fn until(operator: &Operator, path: &str, holds: impl Fn(&Value) -> bool) 
 async fn a_rollout_a_failover_and_an_alert_run_with_their_default_timers() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::with(settings(dir.path())).await;
-    let (operator, api) = (first_admin(&world).await, Api::admin(&world).await);
+    let server = TestServer::start_with(settings(dir.path())).await;
+    let (operator, api) = (first_admin(&server).await, Api::admin(&server).await);
 
-    let agents = fleet(&world, &operator, &world.token(), 3).await;
+    let agents = fleet(&server, &operator, &server.token(), 3).await;
     config(&operator, GOOD).await;
     let started = Instant::now();
     operator.call_ok("POST", "/assignments", json!({ "config": "web", "selector": "" })).await;
@@ -59,22 +59,22 @@ async fn a_rollout_a_failover_and_an_alert_run_with_their_default_timers() {
     let alerts =
         until(&operator, "/alerts", |list| list["items"].as_array().unwrap().iter().any(is_firing)).await;
     assert!(alerts.to_string().contains("h1"), "{alerts}");
-    world.stop().await;
+    server.stop().await;
 }
 
-async fn readiness(world: &World) -> Response {
-    Connection::to(world.console).await.request("GET /readyz", &[], b"").await
+async fn readiness(server: &TestServer) -> Response {
+    Connection::to(server.console).await.request("GET /readyz", &[], b"").await
 }
 
 #[tokio::test]
 async fn a_task_that_panics_is_restarted_and_one_that_keeps_panicking_fails_readiness() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
+    let server = TestServer::start(dir.path()).await;
     let start = |name: &str, panics: u32| {
         let runs = Arc::new(AtomicU32::new(0));
         let counter = runs.clone();
-        tokio::spawn(world.supervisor.run(name, move || {
+        tokio::spawn(server.supervisor.run(name, move || {
             let run = counter.fetch_add(1, Ordering::Relaxed);
             async move {
                 assert!(run >= panics, "a bug");
@@ -86,11 +86,11 @@ async fn a_task_that_panics_is_restarted_and_one_that_keeps_panicking_fails_read
 
     let runs = start("flaky", 1);
     testkit::until("a restart", || runs.load(Ordering::Relaxed) == 2).await;
-    assert_eq!(readiness(&world).await.status, 200);
+    assert_eq!(readiness(&server).await.status, 200);
 
     start("broken", u32::MAX);
-    testkit::until_async("not ready", async || readiness(&world).await.status == 503).await;
-    let reason = readiness(&world).await.text();
+    testkit::until_async("not ready", async || readiness(&server).await.status == 503).await;
+    let reason = readiness(&server).await.text();
     assert!(reason.contains("keep crashing: broken;"), "{reason}");
-    world.stop().await;
+    server.stop().await;
 }

@@ -10,8 +10,8 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(format!("{ROOT}/{path}")).unwrap()
 }
 
-fn name_set<'w>(words: impl IntoIterator<Item = &'w str>) -> BTreeSet<String> {
-    words.into_iter().map(str::to_owned).collect()
+fn name_set<'w>(names: impl IntoIterator<Item = &'w str>) -> BTreeSet<String> {
+    names.into_iter().map(str::to_owned).collect()
 }
 
 /// Returns the keys of a status table in the console's source. Each key must equal the label that its entry displays.
@@ -21,9 +21,9 @@ fn table(source: &str, name: &str) -> BTreeSet<String> {
     let body = &body[..body.find("\n};").unwrap()];
     let mut keys = BTreeSet::new();
     for line in body.lines().skip(1).filter(|line| line.starts_with("  ") && !line.starts_with("   ")) {
-        let Some((key, mark)) = line.trim().split_once(':') else { continue };
+        let Some((key, entry)) = line.trim().split_once(':') else { continue };
         let key = key.trim_matches('\'').to_owned();
-        if let Some((_, state_name)) = mark.split_once("word: '") {
+        if let Some((_, state_name)) = entry.split_once("word: '") {
             assert_eq!(state_name.split('\'').next(), Some(key.as_str()), "{name}: {line}");
         }
         keys.insert(key);

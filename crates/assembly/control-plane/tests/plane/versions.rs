@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 use testkit::Operator;
 
 use crate::fleet::{agent, first_admin};
-use crate::world::World;
+use crate::world::TestServer;
 
 /// Creates an assignment that matches no agent, a configuration and a user. Returns their paths and an agent's, keyed
 /// by OpenAPI path template.
-async fn create_resources(world: &World, operator: &Operator) -> Vec<(&'static str, String)> {
+async fn create_resources(server: &TestServer, operator: &Operator) -> Vec<(&'static str, String)> {
     let files = json!([{ "name": "a.txt", "body": "a" }]);
     operator.call_ok("POST", "/configs", json!({ "name": "web", "files": files })).await;
     let body = json!({ "config": "web", "selector": "a=b" });
     let assignment = operator.call_ok("POST", "/assignments", body).await["id"].as_str().unwrap().to_owned();
-    world.user(&world.admin().await, "ann", "viewer").await;
+    server.user(&server.admin().await, "ann", "viewer").await;
     vec![
         ("/assignments/{id}", format!("/assignments/{assignment}")),
         ("/configs/{name}", "/configs/web".to_owned()),
@@ -42,12 +42,12 @@ fn body(path: &str, method: &str) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_write_ignores_if_match() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let _agent = agent(&world, &world.token(), 1);
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let _agent = agent(&server, &server.token(), 1);
     operator.poll_until("the agent", "/overview", |overview| overview["agents"]["connected"] == 1).await;
-    let resources = create_resources(&world, &operator).await;
-    let token = world.session("admin", &world.first.admin_password.clone().unwrap()).await;
+    let resources = create_resources(&server, &operator).await;
+    let token = server.session("admin", &server.first_start.admin_password.clone().unwrap()).await;
     let client = Client::new();
     let document = operator.call_ok("GET", "/openapi.json", Value::Null).await;
     let mut compared = 0;
@@ -55,8 +55,9 @@ async fn no_write_ignores_if_match() {
         for (method, operation) in item.as_object().unwrap().iter().filter(|(method, _)| *method != "get") {
             let method = method.to_uppercase();
             let path = path.strip_prefix("/api/v1").unwrap();
-            let real = resources.iter().fold(path.to_owned(), |path, (from, to)| path.replace(from, to));
-            let url = format!("{}/api/v1{real}", world.url());
+            let concrete_path =
+                resources.iter().fold(path.to_owned(), |path, (from, to)| path.replace(from, to));
+            let url = format!("{}/api/v1{concrete_path}", server.url());
             let request = client.request(Method::try_from(method.as_str()).unwrap(), url);
             let request = request.bearer_auth(&token).header("if-match", "\"999999\"");
             let response = request.json(&body(path, &method)).send().await.unwrap();
@@ -70,21 +71,21 @@ async fn no_write_ignores_if_match() {
         }
     }
     assert_eq!(compared, 14, "every operation that compares versions says so in the document");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn labels_and_revisions_change_only_with_a_matching_etag() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let _agent = agent(&world, &world.token(), 1);
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let _agent = agent(&server, &server.token(), 1);
     operator.poll_until("the agent", "/overview", |overview| overview["agents"]["connected"] == 1).await;
     let files = |body: &str| json!({ "name": "web", "files": [{ "name": "a.txt", "body": body }] });
     operator.call_ok("POST", "/configs", files("1")).await;
-    let token = world.session("admin", &world.first.admin_password.clone().unwrap()).await;
+    let token = server.session("admin", &server.first_start.admin_password.clone().unwrap()).await;
     let client = Client::new();
-    let url = |path: &str| format!("{}/api/v1{path}", world.url());
+    let url = |path: &str| format!("{}/api/v1{path}", server.url());
     let tag = async |path: &str| {
         let response = client.get(url(path)).bearer_auth(&token).send().await.unwrap();
         response.headers()["etag"].to_str().unwrap().to_owned()
@@ -114,5 +115,5 @@ async fn labels_and_revisions_change_only_with_a_matching_etag() {
     let either = format!("{read}, {}", tag("/configs/web").await);
     let description = json!({ "description": "d" });
     assert_eq!(send(Method::PATCH, "/configs/web", &either, description).await.status(), StatusCode::OK);
-    world.stop().await;
+    server.stop().await;
 }

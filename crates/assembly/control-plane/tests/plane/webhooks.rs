@@ -21,7 +21,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::fleet::offers::Poller;
 use crate::hosting::hosts::Api;
-use crate::world::{World, settings, uid};
+use crate::world::{TestServer, settings, uid};
 
 const PATH: &str = "/services/credential-in-path";
 
@@ -110,8 +110,8 @@ impl Receiver {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_deployment_is_signed_and_retried_across_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (api, password) = (Api::admin(&world).await, world.first.admin_password.clone().unwrap());
+    let server = TestServer::start(dir.path()).await;
+    let (api, password) = (Api::admin(&server).await, server.first_start.admin_password.clone().unwrap());
     let (receiver, other) = (Receiver::start(503).await, Receiver::start(200).await);
     let secret = receiver.subscribe(&api, "ops", &["deployment.failed"]).await;
     let other_secret = other.subscribe(&api, "backups", &["backup.failed"]).await;
@@ -128,11 +128,11 @@ async fn a_failed_deployment_is_signed_and_retried_across_a_restart() {
     let body = first.json();
     assert_eq!((&body["data"]["project"], &body["data"]["deployment"]), (&json!("shop"), &deployment["id"]));
     assert!(body["text"].as_str().unwrap().contains("of shop failed"), "{body}");
-    world.stop().await;
+    server.stop().await;
 
     receiver.status.store(204, SeqCst);
-    let world = World::start(dir.path()).await;
-    let admin = world.log_in(&password).await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.log_in(&password).await;
     let delivered = async || {
         let all = admin.webhook_deliveries("ops").await.unwrap().items;
         all.iter().all(|it| it.state == "delivered").then_some(all)
@@ -144,21 +144,23 @@ async fn a_failed_deployment_is_signed_and_retried_across_a_restart() {
     assert_eq!((all.len(), all[0].status, &all[0].id), (1, Some(204), &first.headers["webhook-id"]));
     assert!(last.is_signed_with(&secret) && last.headers["webhook-id"] == all[0].id, "{last:?}");
     assert_eq!(admin.webhook_deliveries("backups").await.unwrap().items, []);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_certificate_and_an_offline_host_are_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::with(RawConfig { host_offline_after: "5s".to_owned(), ..settings(dir.path()) }).await;
-    let (api, receiver) = (Api::admin(&world).await, Receiver::start(200).await);
+    let server =
+        TestServer::start_with(RawConfig { host_offline_after: "5s".to_owned(), ..settings(dir.path()) })
+            .await;
+    let (api, receiver) = (Api::admin(&server).await, Receiver::start(200).await);
     receiver.subscribe(&api, "all", &[]).await;
     api.call("PATCH", "/ingress", Some(json!({"acme_directory": "https://ca.invalid/dir"}))).await;
     let machine = Machine::named("h1");
     let token = api.join(&machine).await.host_token;
-    let opening =
+    let hello_options =
         HelloOptions { facts: Some(Facts { ingress: true, ..machine.facts() }), ..HelloOptions::default() };
-    let mut host = SimHost::connect(world.console, token.expose(), &machine, opening).await;
+    let mut host = SimHost::connect(server.console, token.expose(), &machine, hello_options).await;
     let host = tokio::spawn(async move {
         while let Ok(frame) = host.next().await {
             host.handle(frame).await;
@@ -177,14 +179,15 @@ async fn a_failed_certificate_and_an_offline_host_are_reported() {
     assert_eq!(data, json!({"domain": "shop.test", "reason": "CAA forbids it"}));
     host.abort();
     assert_eq!(receiver.event("host.offline").await.json()["text"], "Host h1 is offline.");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn webhook_test_follows_no_redirect_and_the_url_stays_secret() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (api, admin, receiver) = (Api::admin(&world).await, world.admin().await, Receiver::start(307).await);
+    let server = TestServer::start(dir.path()).await;
+    let (api, admin, receiver) =
+        (Api::admin(&server).await, server.admin().await, Receiver::start(307).await);
     let secret = receiver.subscribe(&api, "ops", &[]).await;
     for (name, url, event, status, expected_detail) in [
         ("ops", &*receiver.url, "host.offline", 409, "already exists"),
@@ -192,9 +195,12 @@ async fn webhook_test_follows_no_redirect_and_the_url_stays_secret() {
         ("new", "ftp://127.0.0.1/", "host.offline", 422, "https://"),
         ("new", &receiver.url, "host.down", 422, "host.offline"),
     ] {
-        let (got, body) =
+        let (actual, body) =
             api.call("POST", "/webhooks", Some(json!({"name": name, "url": url, "events": [event]}))).await;
-        assert!(got == status && body["detail"].as_str().unwrap().contains(expected_detail), "{got} {body}");
+        assert!(
+            actual == status && body["detail"].as_str().unwrap().contains(expected_detail),
+            "{actual} {body}"
+        );
     }
 
     let redirected = with_deadline("a test", admin.test_webhook("ops")).await.unwrap();
@@ -208,10 +214,12 @@ async fn webhook_test_follows_no_redirect_and_the_url_stays_secret() {
     assert!(receiver.received()[1].is_signed_with(&secret));
 
     for path in ["/webhooks", "/audit"] {
-        let shown = api.call("GET", path, None).await.1.to_string();
+        let response_text = api.call("GET", path, None).await.1.to_string();
         assert!(
-            shown.contains("webhook.test") && !shown.contains(PATH) && !shown.contains(&secret),
-            "{shown}"
+            response_text.contains("webhook.test")
+                && !response_text.contains(PATH)
+                && !response_text.contains(&secret),
+            "{response_text}"
         );
     }
     for file in std::fs::read_dir(dir.path()).unwrap() {
@@ -222,14 +230,14 @@ async fn webhook_test_follows_no_redirect_and_the_url_stays_secret() {
     assert_eq!(admin.test_webhook("ops").await.unwrap_err().status(), Some(404));
     receiver.subscribe(&api, "ops", &[]).await;
     assert_eq!(admin.webhook_deliveries("ops").await.unwrap().items, []);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revoke_5_a_revocation_names_the_destinations_whose_credentials_the_agent_holds() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (api, operator) = (Api::admin(&world).await, crate::fleet::first_admin(&world).await);
+    let server = TestServer::start(dir.path()).await;
+    let (api, operator) = (Api::admin(&server).await, crate::fleet::first_admin(&server).await);
     let receiver = Receiver::start(200).await;
     receiver.subscribe(&api, "security", &["agent.revoked", "token.revoked"]).await;
     for name in ["otlp-key", "queue-key"] {
@@ -264,7 +272,7 @@ async fn revoke_5_a_revocation_names_the_destinations_whose_credentials_the_agen
     }
     let bits = [Bit::AcceptsRemoteConfig, Bit::ReportsOwnMetrics, Bit::AcceptsOtherConnectionSettings];
     for number in [1, 2] {
-        Poller::new(&world, number, "amd64", &bits).poll().await;
+        Poller::new(&server, number, "amd64", &bits).poll().await;
         let has_all = |it: &Value| it["items"].as_array().is_some_and(|it| it.len() == usize::from(number));
         operator.poll_until("its stored state", "/agents?config_state=offered", has_all).await;
         operator.poll_until("its profiles", &format!("/agents/{}/assignments", uid(number)), has_all).await;
@@ -295,5 +303,5 @@ async fn revoke_5_a_revocation_names_the_destinations_whose_credentials_the_agen
     let audit = operator.call_ok("GET", "/audit", Value::Null).await;
     assert_eq!(audit["items"][0]["after"]["destinations"], json!(all));
     assert!(!format!("{audit} {:?}", receiver.received()).contains("hunter"));
-    world.stop().await;
+    server.stop().await;
 }

@@ -25,10 +25,10 @@ use tokio::task::JoinHandle;
 pub(crate) const PASSWORD: &str = "correct horse";
 
 /// A running test server.
-pub(crate) struct World {
+pub(crate) struct TestServer {
     pub(crate) opamp: SocketAddr,
     pub(crate) console: SocketAddr,
-    pub(crate) first: FirstStart,
+    pub(crate) first_start: FirstStart,
     pub(crate) ca_fingerprint: Option<String>,
     pub(crate) supervisor: Supervisor,
     stop: Option<oneshot::Sender<()>>,
@@ -67,13 +67,13 @@ pub(crate) fn simulate() {
 }
 
 /// The OpAMP address, the console address and the server's task.
-type Serving = (SocketAddr, SocketAddr, JoinHandle<()>);
+type ServerHandles = (SocketAddr, SocketAddr, JoinHandle<()>);
 
 async fn serve(
     app: App,
     listeners: Listeners,
     stopped: impl Future<Output = ()> + Send + 'static,
-) -> Serving {
+) -> ServerHandles {
     let (opamp, console) = (listeners.opamp_address().unwrap(), listeners.console.local_addr().unwrap());
     let (ready, is_ready) = oneshot::channel();
     let task = tokio::spawn(async move {
@@ -83,7 +83,7 @@ async fn serve(
     (opamp, console, task)
 }
 
-fn serve_in_memory(app: App, stopped: impl Future<Output = ()> + Send + 'static) -> Serving {
+fn serve_in_memory(app: App, stopped: impl Future<Output = ()> + Send + 'static) -> ServerHandles {
     let (accepted, connections) = mpsc::unbounded_channel();
     let [opamp, console] = [Port::Opamp, Port::Console].map(|port| {
         let accepted = accepted.clone();
@@ -98,20 +98,20 @@ fn serve_in_memory(app: App, stopped: impl Future<Output = ()> + Send + 'static)
     )
 }
 
-impl World {
+impl TestServer {
     /// Starts a server in a directory.
     pub(crate) async fn start(dir: &Path) -> Self {
-        Self::with(settings(dir)).await
+        Self::start_with(settings(dir)).await
     }
 
     /// Starts a server with these settings.
-    pub(crate) async fn with(raw: RawConfig) -> Self {
+    pub(crate) async fn start_with(raw: RawConfig) -> Self {
         // reqwest needs a default crypto provider.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let config = validated_config(raw);
         let listeners = Simulation::current().is_none().then(|| Listeners::open(&config, 2).unwrap());
         let app = App::build(config).await.unwrap();
-        let (first, ca_fingerprint, supervisor) =
+        let (first_start, ca_fingerprint, supervisor) =
             (app.first_start().clone(), app.ca_fingerprint(), app.supervisor().clone());
         let (stop, stopped) = oneshot::channel();
         let stopped = async { drop(stopped.await) };
@@ -119,7 +119,7 @@ impl World {
             Some(listeners) => serve(app, listeners, stopped).await,
             None => serve_in_memory(app, stopped),
         };
-        Self { opamp, console, first, ca_fingerprint, supervisor, stop: Some(stop), task }
+        Self { opamp, console, first_start, ca_fingerprint, supervisor, stop: Some(stop), task }
     }
 
     /// Shuts the server down gracefully.
@@ -135,7 +135,7 @@ impl World {
 
     /// The enrolment token created at first start.
     pub(crate) fn token(&self) -> String {
-        self.first.enrolment_token.clone().unwrap()
+        self.first_start.enrolment_token.clone().unwrap()
     }
 
     /// `Authorization` header value for the initial enrolment token.
@@ -149,7 +149,7 @@ impl World {
 
     /// Returns a client logged in as the initial administrator.
     pub(crate) async fn admin(&self) -> Client {
-        self.log_in(&self.first.admin_password.clone().unwrap()).await
+        self.log_in(&self.first_start.admin_password.clone().unwrap()).await
     }
 
     /// Returns a client logged in as `admin` with `password`.
@@ -216,12 +216,12 @@ pub(crate) fn full_report(number: u8) -> AgentToServer {
 pub(crate) fn heartbeat(number: u8, sequence_num: u64) -> AgentToServer {
     AgentToServer {
         sequence_num,
-        ..AgentToServer { capabilities: full_report(number).capabilities, ..bare(number) }
+        ..AgentToServer { capabilities: full_report(number).capabilities, ..uid_only_message(number) }
     }
 }
 
 /// A message in which only instance_uid is set.
-pub(crate) fn bare(number: u8) -> AgentToServer {
+pub(crate) fn uid_only_message(number: u8) -> AgentToServer {
     AgentToServer { instance_uid: uid(number).to_bytes(), ..Default::default() }
 }
 
@@ -236,7 +236,7 @@ pub(crate) fn config(name: &str, body: &str) -> EffectiveConfig {
 }
 
 /// Polls an agent until `predicate` holds, because reports are persisted asynchronously.
-pub(crate) async fn agent_when(
+pub(crate) async fn wait_for_agent(
     client: &Client,
     number: u8,
     description: &str,

@@ -16,7 +16,7 @@ struct SupervisorOnly {
 
 /// Parses a valid `muster supervisor` command line without building every other command, whose definitions would stay
 /// resident for as long as the supervisor runs. Help and errors are left to the full parser.
-pub(crate) fn parse_alone() -> Option<Cli> {
+pub(crate) fn parse_supervisor_only() -> Option<Cli> {
     std::env::args_os().nth(1).filter(|command| command == "supervisor")?;
     let SupervisorOnly { global, args } = SupervisorOnly::try_parse_from(std::env::args_os().skip(1)).ok()?;
     Some(Cli { global, command: Command::Supervisor(args) })

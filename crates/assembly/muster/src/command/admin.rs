@@ -50,12 +50,12 @@ fn migrate_database(args: &MigrateDatabase) -> Result<(), Failure> {
     let storage = Storage::new(&args.data_dir, Some(args.to.clone()), args.blobs.blob_store.as_deref())
         .map_err(Failure::usage)?;
     let migrated =
-        admin::migrate_database(&storage, env!("CARGO_PKG_VERSION"), report).map_err(
-            |error| match error {
+        admin::migrate_database(&storage, env!("CARGO_PKG_VERSION"), print_progress).map_err(|error| {
+            match error {
                 MigrateError::NoDatabase(_) => Failure::new(Kind::NotFound, error.to_string()),
                 other => Failure::of(&other),
-            },
-        )?;
+            }
+        })?;
     let summary = || {
         let blob_store =
             args.blobs.blob_store.as_ref().map(|it| format!(" --blob-store {it}")).unwrap_or_default();
@@ -73,7 +73,7 @@ fn migrate_database(args: &MigrateDatabase) -> Result<(), Failure> {
     output::value(args.output.format, &migrated, summary, || migrated.tables.keys().cloned().collect())
 }
 
-fn report(progress: Progress<'_>) {
+fn print_progress(progress: Progress<'_>) {
     match progress {
         Progress::File(key, number, total) => {
             output::note(&format!("file {number}/{total}: {}", output::sanitize(key)))

@@ -122,8 +122,8 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
     let options = JoinOptions {
         agent: agent.clone(),
         server: args.server.clone(),
-        token: token(&args)?,
-        trust: trust(&args)?,
+        token: read_join_token(&args)?,
+        trust: trust_anchors(&args)?,
         name: args.name.clone(),
     };
     let joined = host_agent::join(&options).await.map_err(|error| {
@@ -175,14 +175,14 @@ async fn run_checks(options: &Options) -> Result<Vec<Finding>, Failure> {
     Ok(checks.into_iter().map(finding).collect())
 }
 
-fn token(args: &JoinArgs) -> Result<Secret, Failure> {
+fn read_join_token(args: &JoinArgs) -> Result<Secret, Failure> {
     let description = "the join token";
     let read = |source: &mut dyn std::io::Read| {
         cli_base::input::secret_text(source.take(MAX_TOKEN_BYTES), description)
     };
     let text = match &args.token_file {
         Some(file) => std::fs::File::open(file)
-            .map_err(|error| cli_base::input::unreadable(description, &error))
+            .map_err(|error| cli_base::input::read_failure(description, &error))
             .and_then(|mut it| read(&mut it)),
         None => read(&mut std::io::stdin()),
     };
@@ -194,7 +194,7 @@ fn token(args: &JoinArgs) -> Result<Secret, Failure> {
 }
 
 /// Returns the configured trust anchors, or the system CAs if there are none.
-fn trust(args: &JoinArgs) -> Result<Vec<TrustAnchor>, Failure> {
+fn trust_anchors(args: &JoinArgs) -> Result<Vec<TrustAnchor>, Failure> {
     let mut anchors = Vec::new();
     if let Some(file) = &args.ca_file {
         let pem = std::fs::read_to_string(file)
@@ -213,7 +213,8 @@ fn trust(args: &JoinArgs) -> Result<Vec<TrustAnchor>, Failure> {
     Ok(anchors)
 }
 
-/// Failed steps must not block the machine's boot: they are logged, and the agent repairs them later.
+/// Restores networking at boot. Failed steps must not block the machine's boot: they are logged, and the agent repairs
+/// them later.
 async fn boot(options: Options) -> Result<(), Failure> {
     let booted = host_agent::boot(&options).await.map_err(|error| Failure::of(&error))?;
     for failed in &booted.failed {
@@ -247,7 +248,7 @@ fn upgrade_keys(args: UpgradeKeysArgs) -> Result<(), Failure> {
     keys.iter().try_for_each(|key| output::line(key))
 }
 
-/// Returns the keys that are trusted afterwards.
+/// Adds and removes upgrade keys, and returns the resulting trusted keys.
 fn change_keys(options: &Options, add: &[String], remove: &[String]) -> Result<Vec<String>, Failure> {
     let keys = keys::change(options, add, remove).and_then(|()| keys::list(options));
     keys.map_err(|error| Failure::of(&error).at(&options.upgrade_keys_file().display().to_string()))

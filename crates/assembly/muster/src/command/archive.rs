@@ -29,7 +29,7 @@ fn describe_counts(counts: &Counts) -> String {
     ];
     let rest = rest.into_iter().filter(|(count, ..)| *count > 0);
     let all = std::iter::once((agents, "agent", "agents")).chain(rest);
-    all.map(|(count, one, many)| pluralize(count, one, many)).collect::<Vec<_>>().join(", ")
+    all.map(|(count, singular, plural)| pluralize(count, singular, plural)).collect::<Vec<_>>().join(", ")
 }
 
 /// `muster backup`.

@@ -86,7 +86,7 @@ fn check_server(args: &DoctorArgs, global: &Global) -> Result<Vec<Finding>, Fail
     let sent_at = SystemTime::now();
     let advice =
         "check that the server is running, and its log; an untrusted certificate needs --fingerprint";
-    match runtime()?.block_on(client.clock()) {
+    match runtime()?.block_on(client.server_time()) {
         Err(error) => Ok(vec![Finding::failed("server", error.to_string(), advice)]),
         Ok(remote) => {
             let local = sent_at + sent_at.elapsed().unwrap_or_default() / 2;

@@ -13,7 +13,7 @@ pub(crate) fn supervisor(args: SupervisorArgs, global: &Global) -> Result<(), Fa
     if let Some(SupervisorVerb::Install(args)) = args.verb {
         return install(args);
     }
-    ::supervisor::huge_pages::reexec_without();
+    ::supervisor::huge_pages::reexec_without_thp();
     let settings = Settings::load(&args.config.unwrap_or_default());
     let mut settings = settings.map_err(|reason| Failure::new(Kind::Content, reason))?;
     settings.run_as = args.user.or(settings.run_as);
@@ -48,6 +48,6 @@ fn install(args: InstallArgs) -> Result<(), Failure> {
         force: args.force,
         root: args.root,
     };
-    let done = install.run().map_err(|reason| Failure::new(Kind::Failed, reason))?;
-    done.iter().try_for_each(|line| output::line(line))
+    let messages = install.run().map_err(|reason| Failure::new(Kind::Failed, reason))?;
+    messages.iter().try_for_each(|line| output::line(line))
 }

@@ -61,10 +61,10 @@ impl Storage for IdentityOnlyStorage {
 }
 
 /// Runs the agent until its task is aborted.
-pub(super) async fn run(url: &str, token: &str, state: &Path) {
+pub(super) async fn run(url: &str, token: &str, state_dir: &Path) {
     // Use a WebSocket, so that changes in the console take effect immediately.
     let url = url.replacen("http", "ws", 1);
-    let started = now_nanos();
+    let started_at = now_nanos();
     let builder = Client::builder(url)
         .service("demo-agent", env!("CARGO_PKG_VERSION"))
         .attribute("os.type", std::env::consts::OS)
@@ -72,21 +72,21 @@ pub(super) async fn run(url: &str, token: &str, state: &Path) {
         .attribute("host.name", hostname())
         .attribute("process.runtime.name", "muster dev")
         .bearer_token(token)
-        .health(demo_health::health(started))
+        .health(demo_health::health(started_at))
         .effective_config(config(CONFIG))
         .accept_remote_config()
-        .storage(IdentityOnlyStorage(FileStorage::new(state)));
+        .storage(IdentityOnlyStorage(FileStorage::new(state_dir)));
     let (client, mut events) = match builder.start().await {
-        Ok(started) => started,
+        Ok(started_at) => started_at,
         Err(error) => {
             tracing::warn!(error = &error as &dyn std::error::Error, "the demo agent cannot start");
             return;
         }
     };
-    let mut clock = tokio::time::interval(HEALTH_INTERVAL);
+    let mut ticker = tokio::time::interval(HEALTH_INTERVAL);
     loop {
         tokio::select! {
-            _ = clock.tick() => client.set_health(demo_health::health(started)),
+            _ = ticker.tick() => client.set_health(demo_health::health(started_at)),
             event = events.next() => match event {
                 Some(event) => handle_event(&client, event),
                 None => return,
@@ -106,7 +106,7 @@ fn handle_event(client: &Client, event: Event) {
 /// Applies a valid configuration, and otherwise keeps the current one. An empty configuration restores the built-in
 /// one.
 fn apply(client: &Client, hash: Bytes, offered: AgentConfigMap) {
-    let problem = offered.config_map.iter().find_map(|(name, file)| {
+    let rejection = offered.config_map.iter().find_map(|(name, file)| {
         let text = std::str::from_utf8(&file.body).map_err(|_| "invalid UTF-8".to_owned());
         text.and_then(|text| check(Format::of(name, &file.content_type), text)).err().map(
             |reason| match &name[..] {
@@ -115,7 +115,7 @@ fn apply(client: &Client, hash: Bytes, offered: AgentConfigMap) {
             },
         )
     });
-    match problem {
+    match rejection {
         Some(reason) => client.config_failed(hash, reason),
         None => {
             let is_empty = offered.config_map.is_empty();

@@ -10,11 +10,11 @@ use super::agent::now_nanos;
 const LOW_MEMORY_PERCENT: u64 = 3;
 
 /// The current health of the agent and its components.
-pub(super) fn health(started: u64) -> ComponentHealth {
+pub(super) fn health(started_at: u64) -> ComponentHealth {
     let components: BTreeMap<String, ComponentHealth> = [
-        ("input/load".to_owned(), component(started, load())),
-        ("input/memory".to_owned(), component(started, memory())),
-        ("output/demo".to_owned(), component(started, Ok("exports nothing".to_owned()))),
+        ("input/load".to_owned(), component(started_at, load())),
+        ("input/memory".to_owned(), component(started_at, memory())),
+        ("output/demo".to_owned(), component(started_at, Ok("exports nothing".to_owned()))),
     ]
     .into_iter()
     // The inputs read /proc.
@@ -29,12 +29,12 @@ pub(super) fn health(started: u64) -> ComponentHealth {
     };
     ComponentHealth {
         component_health_map: components.clone(),
-        ..component(started, if unhealthy.is_empty() { Ok(status) } else { Err(status) })
+        ..component(started_at, if unhealthy.is_empty() { Ok(status) } else { Err(status) })
     }
 }
 
 /// A healthy component with a status, or an unhealthy one with an error.
-fn component(started: u64, state: Result<String, String>) -> ComponentHealth {
+fn component(started_at: u64, state: Result<String, String>) -> ComponentHealth {
     let (healthy, status, last_error) = match state {
         Ok(status) => (true, status, String::new()),
         Err(reason) => (false, "degraded".to_owned(), reason),
@@ -43,7 +43,7 @@ fn component(started: u64, state: Result<String, String>) -> ComponentHealth {
         healthy,
         status,
         last_error,
-        start_time_unix_nano: started,
+        start_time_unix_nano: started_at,
         status_time_unix_nano: now_nanos(),
         ..Default::default()
     }

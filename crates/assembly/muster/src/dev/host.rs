@@ -39,7 +39,7 @@ pub(super) fn options(data_dir: &Path) -> Result<Options, String> {
     }))
 }
 
-/// An in-memory directory that is unique to the data directory.
+/// Returns a tmpfs directory that is unique to the data directory.
 fn run_dir(data_dir: &Path) -> PathBuf {
     use std::hash::{DefaultHasher, Hash as _, Hasher as _};
     let mut hasher = DefaultHasher::new();
@@ -81,8 +81,7 @@ pub(super) async fn run(
     let result = host_agent::run(options.clone(), stop).await;
     proxy_task.abort();
     result?;
-    // Deployed containers keep running, with everything that they need. If there are none, nothing of the demo is left
-    // running.
+    // Deployed containers keep running and need the network daemon. If there are none, stop it too.
     if !host_agent::stop_net_if_idle(&options).await? {
         let _ = output::line(&exit_message(&options));
     }

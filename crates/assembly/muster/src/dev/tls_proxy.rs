@@ -23,13 +23,13 @@ impl TlsProxy {
     pub(super) async fn open() -> anyhow::Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = listener.local_addr()?;
-        let (authority_pem, key) = control_plane::throwaway_certificate(address.ip())?;
+        let (ca_pem, key) = control_plane::ephemeral_certificate(address.ip())?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        Ok(Self { listener, acceptor: TlsAcceptor::from(Arc::new(config)), ca_pem: authority_pem, address })
+        Ok(Self { listener, acceptor: TlsAcceptor::from(Arc::new(config)), ca_pem, address })
     }
 
     /// Forwards connections to `server` until the task is aborted.

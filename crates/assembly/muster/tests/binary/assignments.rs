@@ -1,14 +1,14 @@
 //! CLI tests for assignments: `--wait` prints the final state, no selector matches all agents by accident, and invalid
 //! actions are rejected before a plan.
 
-use crate::configs::{FIRST, json, run, run_err, run_ok, with_agent, write};
+use crate::configs::{BASE_CONFIG, json, run, run_err, run_ok, start_with_demo_agent, write};
 use crate::process::Sandbox;
 
 #[test]
 fn waiting_commands_print_the_final_state() {
     let sandbox = Sandbox::new();
-    let (server, uid) = with_agent(&sandbox);
-    write(&sandbox, "otel.yaml", FIRST);
+    let (server, uid) = start_with_demo_agent(&sandbox);
+    write(&sandbox, "otel.yaml", BASE_CONFIG);
     run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
     let create =
         ["assignments", "create", "otel", "-l", "service.name=demo-agent", "--soak=0s", "--yes", "--wait"];
@@ -20,25 +20,25 @@ fn waiting_commands_print_the_final_state() {
     );
     let id = created["id"].as_str().unwrap();
 
-    write(&sandbox, "otel.yaml", &FIRST.replace("grpc: null", "http: null"));
+    write(&sandbox, "otel.yaml", &BASE_CONFIG.replace("grpc: null", "http: null"));
     run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
     let moved = json(&sandbox, &["assignments", "set-revision", "otel", "2", "--yes", "--wait"]);
     assert_eq!((&moved["state"], &moved["settled_revision"]), (&"done".into(), &2.into()), "{moved}");
 
     // The demo agent rejects an unknown component: the paused state is printed, and the exit code reflects it.
-    write(&sandbox, "otel.yaml", &FIRST.replace("debug", "nosuch"));
+    write(&sandbox, "otel.yaml", &BASE_CONFIG.replace("debug", "nosuch"));
     run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
     let bad_revision = ["assignments", "set-revision", id, "3", "--yes", "--wait", "-o", "json"];
     let (code, out, err) = run(&sandbox, &bad_revision);
     assert_eq!(code, 5, "{out} {err}");
-    let stopped: serde_json::Value = serde_json::from_str(&out).unwrap();
-    assert_eq!((&stopped["state"], &stopped["pause"]["kind"]), (&"paused".into(), &"failed".into()));
+    let paused: serde_json::Value = serde_json::from_str(&out).unwrap();
+    assert_eq!((&paused["state"], &paused["pause"]["kind"]), (&"paused".into(), &"failed".into()));
     let aborted = json(&sandbox, &["assignments", "abort", id, "--yes"]);
     assert_eq!(aborted["state"], "aborted");
 
     for (verb, reason) in [("resume", "only a paused rollout"), ("abort", "there is no rollout to abort")] {
-        for consent in [&["--yes"][..], &["--dry-run"], &[]] {
-            let (code, out, err) = run(&sandbox, &[&["assignments", verb, id], consent].concat());
+        for flags in [&["--yes"][..], &["--dry-run"], &[]] {
+            let (code, out, err) = run(&sandbox, &[&["assignments", verb, id], flags].concat());
             assert_eq!((code, out.as_str()), (1, ""), "no plan: {err}");
             assert!(err.contains("is aborted") && err.contains(reason), "{err}");
         }
@@ -55,8 +55,8 @@ fn waiting_commands_print_the_final_state() {
 #[test]
 fn empty_selector_does_not_select_all_agents() {
     let sandbox = Sandbox::new();
-    let (server, _) = with_agent(&sandbox);
-    write(&sandbox, "otel.yaml", FIRST);
+    let (server, _) = start_with_demo_agent(&sandbox);
+    write(&sandbox, "otel.yaml", BASE_CONFIG);
     run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
     let id =
         run_ok(&sandbox, &["assignments", "create", "otel", "--all", "--soak=0s", "--yes", "-o", "name"]);
@@ -81,8 +81,8 @@ fn empty_selector_does_not_select_all_agents() {
 #[test]
 fn change_that_reaches_no_agent_warns() {
     let sandbox = Sandbox::new();
-    let (server, uid) = with_agent(&sandbox);
-    write(&sandbox, "otel.yaml", FIRST);
+    let (server, uid) = start_with_demo_agent(&sandbox);
+    write(&sandbox, "otel.yaml", BASE_CONFIG);
     run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
     let no_match = ["-l", "service.name=nobody"];
     let create = [&["assignments", "create", "otel"], &no_match[..]].concat();
@@ -112,8 +112,8 @@ fn change_that_reaches_no_agent_warns() {
 #[test]
 fn an_assignment_is_changed_with_a_plan_and_by_its_configurations_name() {
     let sandbox = Sandbox::new();
-    let (server, _) = with_agent(&sandbox);
-    write(&sandbox, "otel.yaml", FIRST);
+    let (server, _) = start_with_demo_agent(&sandbox);
+    write(&sandbox, "otel.yaml", BASE_CONFIG);
     run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
     run_ok(&sandbox, &["assignments", "create", "otel", "-l", "env=none", "--yes"]);
     let set = [
@@ -154,7 +154,7 @@ fn an_assignment_is_changed_with_a_plan_and_by_its_configurations_name() {
 #[test]
 fn an_agent_is_found_by_its_host_and_a_pattern_in_a_selector_gets_a_hint() {
     let sandbox = Sandbox::new();
-    let (server, uid) = with_agent(&sandbox);
+    let (server, uid) = start_with_demo_agent(&sandbox);
     let host = json(&sandbox, &["agents", "list"])["items"][0]["host"].clone();
     assert_eq!(json(&sandbox, &["agents", "show", host.as_str().unwrap()])["instance_uid"], uid);
     for (selector, is_hinted) in
@@ -169,9 +169,9 @@ fn an_agent_is_found_by_its_host_and_a_pattern_in_a_selector_gets_a_hint() {
 #[test]
 fn rollback_defaults_to_the_settled_revision_and_retry_keeps_the_batch_size() {
     let sandbox = Sandbox::new();
-    let (server, _) = with_agent(&sandbox);
+    let (server, _) = start_with_demo_agent(&sandbox);
     for exporter in ["debug", "skipped", "nosuch"] {
-        write(&sandbox, "otel.yaml", &FIRST.replace("debug", exporter));
+        write(&sandbox, "otel.yaml", &BASE_CONFIG.replace("debug", exporter));
         run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
     }
     let created =

@@ -1,4 +1,4 @@
-//! A backup under load from a thousand reporting WebSockets: no agent is disconnected or refused, and the backup is
+//! Backup under load from 1,000 reporting WebSocket agents: no agent is disconnected or rejected, and the backup is
 //! complete.
 
 use std::net::SocketAddr;
@@ -83,10 +83,10 @@ async fn backup_is_complete_and_disconnects_no_agent_under_load() {
     let operator = Operator::log_in(server.console(), "admin", &password).await;
     let (ready, done) =
         (Arc::new(tokio::sync::Barrier::new(TASKS as usize + 1)), Arc::new(AtomicBool::new(false)));
-    let share = AGENTS / TASKS;
+    let agents_per_task = AGENTS / TASKS;
     let tasks: Vec<_> = (0..TASKS)
         .map(|task| {
-            let numbers = task * share..(task + 1) * share;
+            let numbers = task * agents_per_task..(task + 1) * agents_per_task;
             tokio::spawn(report_until_done(
                 server.opamp(),
                 token.clone(),

@@ -16,8 +16,8 @@ fn completions(sandbox: &Sandbox, words: &[&str]) -> Vec<String> {
     let output = sandbox.isolate(&mut command).env("PATH", path).output().unwrap();
     assert!(output.status.success() && output.stderr.is_empty(), "{words:?}: {}", text(&output.stderr));
     let flags = words.last().is_some_and(|word| word.starts_with('-'));
-    let wanted = |line: &&str| !line.is_empty() && line.starts_with('-') == flags;
-    text(&output.stdout).lines().filter(wanted).map(str::to_owned).collect()
+    let is_candidate = |line: &&str| !line.is_empty() && line.starts_with('-') == flags;
+    text(&output.stdout).lines().filter(is_candidate).map(str::to_owned).collect()
 }
 
 #[test]

@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 type Files = BTreeMap<String, String>;
 
-const SHELL: [(&str, &str); 3] = [("SET", "value"), ("EMPTY", ""), ("HOME", "/nonexistent")];
-const LOADED: [&str; 2] = ["compose.yaml", "override.yaml"];
+const SHELL_ENV: [(&str, &str); 3] = [("SET", "value"), ("EMPTY", ""), ("HOME", "/nonexistent")];
+const COMPOSE_FILES: [&str; 2] = ["compose.yaml", "override.yaml"];
 
 fn directory(files: &Files) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
@@ -40,46 +40,46 @@ fn config(directory: &Path, args: &[&str], env: &[(&str, &str)]) -> Result<Value
 }
 
 fn load_with_docker_compose(files: &Files) -> Result<Value, String> {
-    let names = LOADED.into_iter().filter(|name| files.contains_key(*name));
-    config(directory(files).path(), &names.flat_map(|name| ["-f", name]).collect::<Vec<_>>(), &SHELL)
+    let names = COMPOSE_FILES.into_iter().filter(|name| files.contains_key(*name));
+    config(directory(files).path(), &names.flat_map(|name| ["-f", name]).collect::<Vec<_>>(), &SHELL_ENV)
 }
 
 fn load_with_muster(files: &Files) -> Result<Project, Vec<Problem>> {
     let loaded: Vec<_> =
-        LOADED.iter().filter_map(|name| Some(SourceFile { name, text: files.get(*name)? })).collect();
-    let env = Files::from(SHELL.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        COMPOSE_FILES.iter().filter_map(|name| Some(SourceFile { name, text: files.get(*name)? })).collect();
+    let env = Files::from(SHELL_ENV.map(|(name, value)| (name.to_owned(), value.to_owned())));
     compose::parse(&Input { files: &loaded, env: &env, profiles: &[], project: None, env_files: files })
 }
 
-fn single(text: String) -> Files {
-    Files::from([(LOADED[0].to_owned(), text)])
+fn single_file(text: String) -> Files {
+    Files::from([(COMPOSE_FILES[0].to_owned(), text)])
 }
 
 fn service(line: &str) -> Files {
-    single(format!("name: shop\nservices:\n  web:\n    image: app\n    {line}\n"))
+    single_file(format!("name: shop\nservices:\n  web:\n    image: app\n    {line}\n"))
 }
 
-/// Compares values without passing Compose's side through our loader.
+/// Compares a service with Docker Compose's output directly, without parsing that output with Muster's loader.
 fn assert_same_values(spec: &ServiceSpec, canonical: &Value, context: &str) {
     let canonical: Value = serde_json::from_str(&canonical.to_string().replace("$$", "$")).unwrap();
     let container = &spec.container;
-    for (key, ours) in [("environment", &container.env), ("labels", &container.labels)] {
+    for (key, actual) in [("environment", &container.env), ("labels", &container.labels)] {
         let pairs = canonical[key].as_object().into_iter().flatten();
-        let theirs: Files =
+        let expected: Files =
             pairs.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect();
-        assert_eq!(*ours, theirs, "{key} of {context}");
+        assert_eq!(*actual, expected, "{key} of {context}");
     }
-    for (key, ours) in [
+    for (key, actual) in [
         ("command", json!(container.command)),
         ("entrypoint", json!(container.entrypoint)),
         ("user", json!(container.user)),
         ("mem_limit", json!(container.resources.memory_bytes.map(|bytes| bytes.to_string()))),
         ("shm_size", json!(container.resources.shm_bytes.map(|bytes| bytes.to_string()))),
     ] {
-        assert_eq!(ours, canonical[key], "{key} of {context}");
+        assert_eq!(actual, canonical[key], "{key} of {context}");
     }
     let ports = canonical["ports"].as_array().into_iter().flatten();
-    let theirs: BTreeSet<_> = ports
+    let expected: BTreeSet<_> = ports
         .map(|it| {
             format!(
                 "{}:{}/{}",
@@ -89,9 +89,9 @@ fn assert_same_values(spec: &ServiceSpec, canonical: &Value, context: &str) {
             )
         })
         .collect();
-    let ours: BTreeSet<_> =
+    let actual: BTreeSet<_> =
         spec.ports.iter().map(|it| format!("{}:{}/{}", it.host, it.container, it.protocol)).collect();
-    assert_eq!(ours, theirs, "ports of {context}");
+    assert_eq!(actual, expected, "ports of {context}");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn generated_projects_load_as_in_docker_compose() {
             }
         }
         // The canonical form has no variables, merges or short syntax left, and must load as the same services.
-        let expected = load_with_muster(&single(canonical.to_string()))
+        let expected = load_with_muster(&single_file(canonical.to_string()))
             .unwrap_or_else(|problems| panic!("{problems:?}\n{context}"));
         assert_eq!(project.services.len(), expected.services.len(), "{context}");
         for (service, expected) in project.services.iter().zip(&expected.services) {
@@ -171,7 +171,7 @@ fn files_that_docker_compose_rejects_get_one_error_with_file_and_line() {
         let mut problems = load_with_muster(&files).expect_err(line);
         problems.retain(|problem| problem.severity == compose::Severity::Error);
         assert!(
-            matches!(&problems[..], [one] if one.file == LOADED[0] && one.line >= 4),
+            matches!(&problems[..], [one] if one.file == COMPOSE_FILES[0] && one.line >= 4),
             "{line}: {problems:?}"
         );
     }

@@ -4,7 +4,7 @@ use serde_json::Value as Json;
 
 use crate::process::{Sandbox, Server, text, wait_until_some};
 
-pub(crate) const FIRST: &str = "\
+pub(crate) const BASE_CONFIG: &str = "\
 receivers: {otlp: {protocols: {grpc: null}}}
 exporters: {debug: null}
 service: {pipelines: {traces: {receivers: [otlp], exporters: [debug]}}}
@@ -36,7 +36,7 @@ pub(crate) fn json(sandbox: &Sandbox, args: &[&str]) -> Json {
 }
 
 /// Starts `muster dev` and waits for the demo agent. Returns the server and the agent's `instance_uid`.
-pub(crate) fn with_agent(sandbox: &Sandbox) -> (Server, String) {
+pub(crate) fn start_with_demo_agent(sandbox: &Sandbox) -> (Server, String) {
     let args = ["dev", "--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
     let server = sandbox.start(sandbox.command(&args));
     let uid = wait_until_some(
@@ -56,8 +56,8 @@ pub(crate) fn write(sandbox: &Sandbox, name: &str, body: &str) {
 #[test]
 fn configuration_is_applied_assigned_rolled_out_and_rolled_back() {
     let sandbox = Sandbox::new();
-    let (server, uid) = with_agent(&sandbox);
-    write(&sandbox, "otel.yaml", FIRST);
+    let (server, uid) = start_with_demo_agent(&sandbox);
+    write(&sandbox, "otel.yaml", BASE_CONFIG);
     assert!(
         run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml", "--dry-run"])
             .contains("config/otel created")
@@ -82,11 +82,11 @@ fn configuration_is_applied_assigned_rolled_out_and_rolled_back() {
     let id = run_ok(&sandbox, &[&create[..], &["--soak=0s", "--yes", "--wait", "-o", "name"]].concat())
         .trim()
         .to_owned();
-    let one = json(&sandbox, &["assignments", "show", &id]);
-    assert_eq!((&one["state"], &one["settled_revision"]), (&"done".into(), &1.into()));
+    let assignment = json(&sandbox, &["assignments", "show", &id]);
+    assert_eq!((&assignment["state"], &assignment["settled_revision"]), (&"done".into(), &1.into()));
     assert_eq!(run_ok(&sandbox, &["assignments", "agents", &id, "-o", "name"]).trim(), uid);
 
-    write(&sandbox, "otel.yaml", &FIRST.replace("grpc: null", "http: null"));
+    write(&sandbox, "otel.yaml", &BASE_CONFIG.replace("grpc: null", "http: null"));
     let changed = run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml", "-m", "http"]);
     assert!(
         changed.starts_with("config/otel changed: revision 2; 1 assignment keeps its current revision"),
@@ -111,13 +111,13 @@ fn configuration_is_applied_assigned_rolled_out_and_rolled_back() {
 #[test]
 fn files_directories_and_standard_input_are_applied_item_by_item() {
     let sandbox = Sandbox::new();
-    let (server, uid) = with_agent(&sandbox);
+    let (server, uid) = start_with_demo_agent(&sandbox);
     std::fs::create_dir_all(sandbox.path("fleet/gateway")).unwrap();
-    write(&sandbox, "fleet/edge.yaml", FIRST);
-    write(&sandbox, "fleet/gateway/main.yaml", FIRST);
+    write(&sandbox, "fleet/edge.yaml", BASE_CONFIG);
+    write(&sandbox, "fleet/gateway/main.yaml", BASE_CONFIG);
     write(&sandbox, "fleet/broken.yaml", "a: 1\na: 2\n");
     assert!(run_err(&sandbox, &["configs", "apply", "-f", "fleet"], 5).contains("1 of 3"));
-    write(&sandbox, "fleet/broken.yaml", FIRST);
+    write(&sandbox, "fleet/broken.yaml", BASE_CONFIG);
     assert_eq!(
         run_ok(&sandbox, &["configs", "apply", "-f", "fleet"]),
         "config/broken created: revision 1\nconfig/edge unchanged: revision 1\nconfig/gateway unchanged: revision 1\n"
@@ -139,7 +139,7 @@ fn files_directories_and_standard_input_are_applied_item_by_item() {
 #[test]
 fn labels_overrides_and_views_are_created_and_removed() {
     let sandbox = Sandbox::new();
-    let (server, uid) = with_agent(&sandbox);
+    let (server, uid) = start_with_demo_agent(&sandbox);
     assert_eq!(
         run_ok(&sandbox, &["agents", "label", &uid, "team=a", "--yes"]),
         format!("agent/{uid} labelled\n")
@@ -151,7 +151,7 @@ fn labels_overrides_and_views_are_created_and_removed() {
     assert_eq!(json(&sandbox, &["agents", "show", &uid])["labels"], serde_json::json!({ "ring": "0" }));
     assert!(run_err(&sandbox, &["labels", "apply", "team", "--all", "--yes"], 2).contains("KEY=VALUE"));
 
-    write(&sandbox, "pin.yaml", FIRST);
+    write(&sandbox, "pin.yaml", BASE_CONFIG);
     run_ok(&sandbox, &["configs", "apply", "-f", "pin.yaml"]);
     assert!(
         run_ok(&sandbox, &["agents", "override", &uid, "pin", "--yes"])

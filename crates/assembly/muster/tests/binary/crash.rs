@@ -1,4 +1,5 @@
-//! kill -9 under load: no operator write is lost, no agent needs anything, and each sends at most one full report.
+//! SIGKILL under load: no acknowledged operator write is lost, agents reconnect without intervention, and each sends at
+//! most one full report.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

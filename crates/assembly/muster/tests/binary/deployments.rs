@@ -194,8 +194,12 @@ fn rollback_skips_releases_that_never_served() {
     assert!(plan.contains("release 2 never served"), "{plan}");
     let releases = json(sandbox, &["services", "releases", "shop/web"])["items"].clone();
     let changes = |index: usize| releases[index]["changes"].clone();
-    let served = serde_json::json!(["image web:1 → web:2"]);
-    assert_eq!((changes(0), changes(2)), (served, serde_json::json!([])), "what ran before: {releases}");
+    let expected_changes = serde_json::json!(["image web:1 → web:2"]);
+    assert_eq!(
+        (changes(0), changes(2)),
+        (expected_changes, serde_json::json!([])),
+        "what ran before: {releases}"
+    );
     let (code, _, stderr) = run(sandbox, &["services", "rollback", "shop/web", "--yes"]);
     assert!(code == 0 && stderr.contains("web: done, release 3 to 1"), "{code} {stderr}");
     assert_eq!(json(sandbox, &["services", "show", "shop/web"])["image"], "web:1");
@@ -266,15 +270,15 @@ fn lines_are_followed_and_repeated_ones_are_printed_once() {
     let sandbox = &fixture.sandbox;
     fixture.compose("web:1", 1);
     run_ok(sandbox, &["deploy", "--yes"]);
-    let mut following =
+    let mut follower =
         sandbox.command(&["logs", "shop/web", "--follow"]).stdout(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(following.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(lines.next().as_deref(), Some("web-1 | a line"));
     // The stream is reopened for the new replica, and the host replays its lines.
     run_ok(sandbox, &["services", "scale", "shop/web=2", "--yes"]);
     assert_eq!(lines.next().as_deref(), Some("web-2 | a line"));
-    following.kill().unwrap();
-    following.wait().unwrap();
+    follower.kill().unwrap();
+    follower.wait().unwrap();
     assert_eq!(lines.next(), None);
     fixture.server.stop();
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use crate::configs::{FIRST, json, run_ok, write};
+use crate::configs::{BASE_CONFIG, json, run_ok, write};
 use crate::process::{Sandbox, Server, wait_until_some};
 
 fn start(sandbox: &Sandbox) -> Server {
@@ -67,7 +67,7 @@ fn demo_agent_reapplies_its_configuration_after_a_restart() {
     let sandbox = Sandbox::new();
     let server = start(&sandbox);
     demo_agent(&sandbox);
-    write(&sandbox, "otel.yaml", FIRST);
+    write(&sandbox, "otel.yaml", BASE_CONFIG);
     run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
     let create =
         ["assignments", "create", "otel", "-l", "service.name=demo-agent", "--soak=0s", "--yes", "--wait"];

@@ -86,9 +86,9 @@ fn a_plan_is_shown_and_refused_while_there_is_no_host() {
     let plan: Json = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &plan["project"], &plan["services"][0]["change"]), (1, &"shop".into(), &"new".into()));
 
-    for consent in ["--yes", "--dry-run"] {
-        let (code, _, err) = run(&sandbox, &[&["deploy", consent, "--wait"], &file[..]].concat());
-        assert!(code == 1 && err.contains("shop cannot be deployed"), "{consent}: {code} {err}");
+    for flag in ["--yes", "--dry-run"] {
+        let (code, _, err) = run(&sandbox, &[&["deploy", flag, "--wait"], &file[..]].concat());
+        assert!(code == 1 && err.contains("shop cannot be deployed"), "{flag}: {code} {err}");
     }
     let named = run(&sandbox, &[&["diff", "--project", "other"], &file[..]].concat());
     assert!(named.1.starts_with("project/other:"), "{}", named.1);
@@ -273,7 +273,7 @@ fn not_found_and_usage_errors_have_their_exit_codes() {
     let token = json(&sandbox, &["api-tokens", "create", "look"])["token"].as_str().unwrap().to_owned();
     run_err(&sandbox, &["hosts", "add", "--token", &token], 4);
     server.stop();
-    let refused = [
+    let server_args = [
         "server",
         "--data-dir",
         "x",
@@ -284,10 +284,11 @@ fn not_found_and_usage_errors_have_their_exit_codes() {
         "127.0.0.1:0",
     ];
     assert!(
-        run_err(&sandbox, &[&refused[..], &["--network-range", "10.0.0.0/24"]].concat(), 2)
+        run_err(&sandbox, &[&server_args[..], &["--network-range", "10.0.0.0/24"]].concat(), 2)
             .contains("--network-range")
     );
     assert!(
-        run_err(&sandbox, &[&refused[..], &["--mesh-range", "here"]].concat(), 2).contains("--mesh-range")
+        run_err(&sandbox, &[&server_args[..], &["--mesh-range", "here"]].concat(), 2)
+            .contains("--mesh-range")
     );
 }

@@ -59,12 +59,12 @@ fn doctor_works_without_data_and_beside_a_running_server() {
     for check in ["data directory", "database", "key file", "port of agents", "server", "clock"] {
         assert_eq!(state(&report, check), "ok", "{report}");
     }
-    let nothing_runs = ["--listen", &console, "--opamp-listen", &opamp];
-    let (code, report) = doctor(&sandbox, &nothing_runs);
+    let listen_args = ["--listen", &console, "--opamp-listen", &opamp];
+    let (code, report) = doctor(&sandbox, &listen_args);
     // Without the data directory, the doctor cannot tell whether the server holds the ports.
     assert_eq!((code, state(&report, "port of agents")), (Some(0), "warning"), "{report}");
     std::fs::create_dir(sandbox.path("other")).unwrap();
-    let (code, report) = doctor(&sandbox, &[&["--data-dir", "other"][..], &nothing_runs[..]].concat());
+    let (code, report) = doctor(&sandbox, &[&["--data-dir", "other"][..], &listen_args[..]].concat());
     assert_eq!((code, state(&report, "port of agents")), (Some(1), "failed"), "{report}");
     server.stop();
     let (code, report) = doctor(&sandbox, &[&args[..2], &EPHEMERAL_PORTS[..], &args[6..]].concat());
@@ -95,7 +95,7 @@ fn doctor_detects_broken_installations() {
     let (code, report) = doctor(&sandbox, &data);
     assert_eq!((code, state(&report, "database")), (Some(1), "failed"), "{report}");
     let names = ["--tls-cert", "cert.pem", "--public-url", "https://muster.example.org"];
-    let (certificate, _) = testkit::certificates::Authority::new("test").issue_pem(&["localhost"]);
+    let (certificate, _) = testkit::certificates::TestCa::new("test").issue_pem(&["localhost"]);
     std::fs::write(sandbox.path("cert.pem"), certificate).unwrap();
     let (_, report) = doctor(&sandbox, &[&EPHEMERAL_PORTS[..], &names[..]].concat());
     assert_eq!((state(&report, "certificate"), state(&report, "names")), ("ok", "failed"), "{report}");

@@ -4,7 +4,7 @@ use std::process::Output;
 
 use serde_json::Value as Json;
 
-use crate::configs::{FIRST, json, run, run_err, run_ok, write};
+use crate::configs::{BASE_CONFIG, json, run, run_err, run_ok, write};
 use crate::process::{Sandbox, Server, text};
 
 /// Runs a command with `input` on standard input.
@@ -27,14 +27,14 @@ fn single_file_is_unchanged_regardless_of_its_local_name() {
     let sandbox = Sandbox::new();
     let server = logged_in_server(&sandbox);
     std::fs::create_dir_all(sandbox.path("deep/er")).unwrap();
-    write(&sandbox, "deep/er/collector.yaml", FIRST);
-    write(&sandbox, "other.yaml", FIRST);
+    write(&sandbox, "deep/er/collector.yaml", BASE_CONFIG);
+    write(&sandbox, "other.yaml", BASE_CONFIG);
     let apply = ["configs", "apply", "edge"];
     run_ok(&sandbox, &[&apply[..], &["-f", "deep/er/collector.yaml"]].concat());
     let unchanged = "config/edge unchanged: revision 1\n";
     assert_eq!(run_ok(&sandbox, &[&apply[..], &["-f", "other.yaml"]].concat()), unchanged);
     assert_eq!(
-        text(&run_with_stdin(&sandbox, &[&apply[..], &["-f", "-"]].concat(), FIRST).stdout),
+        text(&run_with_stdin(&sandbox, &[&apply[..], &["-f", "-"]].concat(), BASE_CONFIG).stdout),
         unchanged
     );
     assert_eq!(json(&sandbox, &["configs", "show", "edge"])["files"][0]["name"], "collector.yaml");
@@ -59,7 +59,7 @@ fn warnings_go_to_stderr_and_into_the_json() {
     write(
         &sandbox,
         "odd.yaml",
-        &FIRST.replace("exporters: {debug: null}", "exporters: {debug: null, nop: null}"),
+        &BASE_CONFIG.replace("exporters: {debug: null}", "exporters: {debug: null, nop: null}"),
     );
     let (code, out, err) = run(&sandbox, &["configs", "apply", "-f", "odd.yaml"]);
     assert_eq!((code, out.as_str()), (0, "config/odd created: revision 1\n"));
@@ -82,7 +82,7 @@ fn warnings_go_to_stderr_and_into_the_json() {
 fn viewer_dry_run_detects_all_changes_except_masked_values() {
     let sandbox = Sandbox::new();
     let server = logged_in_server(&sandbox);
-    let body = format!("{FIRST}extensions: {{a: {{password: hunter2hunter2}}}}\n");
+    let body = format!("{BASE_CONFIG}extensions: {{a: {{password: hunter2hunter2}}}}\n");
     write(&sandbox, "edge.yaml", &body);
     run_ok(&sandbox, &["configs", "apply", "-f", "edge.yaml"]);
     let token = json(&sandbox, &["api-tokens", "create", "look"])["token"].as_str().unwrap().to_owned();
@@ -120,10 +120,10 @@ fn audit_log_filters_by_relative_time() {
 #[test]
 fn doctor_reports_a_missing_data_directory() {
     let sandbox = Sandbox::new();
-    let free = ["--listen", "127.0.0.1:0", "--opamp-listen", "127.0.0.1:0"];
-    let (code, out, _) = run(&sandbox, &[&["doctor"], &free[..]].concat());
+    let listen_args = ["--listen", "127.0.0.1:0", "--opamp-listen", "127.0.0.1:0"];
+    let (code, out, _) = run(&sandbox, &[&["doctor"], &listen_args[..]].concat());
     assert!(code == 0 && out.contains("warning   data directory: data directory"), "{out}");
-    let (code, out, _) = run(&sandbox, &[&["doctor", "--data-dir", "nowhere"], &free[..]].concat());
+    let (code, out, _) = run(&sandbox, &[&["doctor", "--data-dir", "nowhere"], &listen_args[..]].concat());
     assert!(
         code == 1 && out.contains("FAILED    data directory: data directory nowhere does not exist"),
         "{out}"

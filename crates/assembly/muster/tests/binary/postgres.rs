@@ -10,12 +10,12 @@ use crate::process::{Sandbox, Server, text, wait_until_some};
 
 const PORTS: [&str; 6] =
     ["--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0", "--cluster-listen", "127.0.0.1:0"];
-/// Tests trust local connections, so it is never checked. It must not appear in any output.
+/// Never verified, because the test database trusts local connections. It must not appear in any output.
 const PASSWORD: &str = "hunter2";
 const CONTENT: &[u8] = b"the content of a package";
 
-/// The URL of a new database.
-fn database(postgres: &Postgres, name: &str) -> String {
+/// Creates a database and returns its URL.
+fn create_database(postgres: &Postgres, name: &str) -> String {
     postgres.psql(&format!("CREATE DATABASE {name}"));
     let url = postgres.url().replace("muster@", &format!("muster:{PASSWORD}@"));
     format!("{}/{name}", url.rsplit_once('/').unwrap().0)
@@ -25,13 +25,13 @@ fn sql(url: &str, query: &str) -> String {
     testkit::postgres::psql(url, query)
 }
 
-fn words(line: &str) -> Vec<&str> {
+fn split_args(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
 fn run(sandbox: &Sandbox, line: &str) -> (Output, String) {
     let ports = if line.starts_with("server") { &PORTS[..] } else { &[] };
-    let output = sandbox.run(&[&words(line), ports].concat());
+    let output = sandbox.run(&[&split_args(line), ports].concat());
     let printed = text(&output.stdout) + &text(&output.stderr);
     assert!(!printed.contains(PASSWORD), "{printed}");
     (output, printed)
@@ -53,7 +53,9 @@ fn fails(sandbox: &Sandbox, line: &str, reason: &str) {
 }
 
 fn start(sandbox: &Sandbox, flags: &str) -> Server {
-    sandbox.start(sandbox.command(&[&["server", "--drain-timeout", "0"], &PORTS[..], &words(flags)].concat()))
+    sandbox.start(
+        sandbox.command(&[&["server", "--drain-timeout", "0"], &PORTS[..], &split_args(flags)].concat()),
+    )
 }
 
 fn stop(server: Server) {
@@ -61,7 +63,7 @@ fn stop(server: Server) {
     assert!(!log.contains(PASSWORD) && !out.contains(PASSWORD), "{log}{out}");
 }
 
-/// A stopped SQLite installation in `old` with one package, and its admin password.
+/// Creates a stopped SQLite installation with one package in the directory `old`. Returns its admin password.
 fn sqlite_installation(sandbox: &Sandbox) -> String {
     let server = start(sandbox, "--data-dir old --insecure-http");
     let password = server.ready.admin_password.clone().unwrap();
@@ -85,7 +87,7 @@ fn assert_serves(sandbox: &Sandbox, flags: &str, password: &str) {
     let server = start(sandbox, &format!("--insecure-http --key-file old/master.key {flags}"));
     assert_eq!(server.ready.admin_password, None);
     if flags.contains("--database-url") {
-        // The ready file precedes the takeover, and a request waits only 5 s for it.
+        // The ready file is written before this server becomes the leader, and a request waits only 5 s for a leader.
         wait_until_some(|| server.log(), || server.log().contains("this server is the leader").then_some(()));
     }
     tokio::runtime::Runtime::new().unwrap().block_on(async {
@@ -103,7 +105,7 @@ fn blobs(sandbox: &Sandbox, store: &str) -> Vec<Vec<u8>> {
 #[test]
 fn servers_that_start_together_share_one_ca_admin_and_token() {
     let (postgres, shared) = (Postgres::start(), Sandbox::new());
-    let url = database(&postgres, "muster");
+    let url = create_database(&postgres, "muster");
     succeeds(&shared, "admin generate-key key");
     let (key, store) = (shared.path("key"), shared.path("blobs"));
     let flags = format!("--database-url {url} --key-file {} --blob-store {}", key.display(), store.display());
@@ -114,11 +116,14 @@ fn servers_that_start_together_share_one_ca_admin_and_token() {
             .map(|sandbox| scope.spawn(|| start(sandbox, &flags)))
             .map(|thread| thread.join().unwrap())
     });
-    let first: Vec<_> = servers
+    let has_credentials: Vec<_> = servers
         .iter()
         .map(|it| (it.ready.admin_password.is_some(), it.ready.enrolment_token.is_some()))
         .collect();
-    assert_eq!(first.iter().filter(|it| **it != (false, false)).collect::<Vec<_>>(), [&(true, true)]);
+    assert_eq!(
+        has_credentials.iter().filter(|it| **it != (false, false)).collect::<Vec<_>>(),
+        [&(true, true)]
+    );
     let counts = "SELECT (SELECT count(*) FROM account), (SELECT count(*) FROM credential)";
     assert_eq!(sql(&url, counts), "1|1");
     let ca = sql(&url, "SELECT value FROM setting WHERE name = 'ca_certificate'");
@@ -139,7 +144,7 @@ fn servers_that_start_together_share_one_ca_admin_and_token() {
 #[test]
 fn a_server_with_the_wrong_key_or_blob_store_refuses_to_join() {
     let (postgres, sandbox) = (Postgres::start(), Sandbox::new());
-    let url = database(&postgres, "muster");
+    let url = create_database(&postgres, "muster");
     let second = format!("server --data-dir two --database-url {url}");
     fails(&sandbox, &second, "muster admin generate-key");
     fails(&sandbox, &format!("{second} --key-file key"), "the key file key does not exist");
@@ -153,7 +158,7 @@ fn a_server_with_the_wrong_key_or_blob_store_refuses_to_join() {
     assert_eq!(sql(&url, "SELECT count(*) FROM server_start"), "1");
     fails(&sandbox, &format!("{second} --key-file key"), "give every server the same shared directory");
     assert_eq!(sql(&url, "SELECT epoch FROM server_lease"), "1");
-    let other = database(&postgres, "other");
+    let other = create_database(&postgres, "other");
     let foreign = format!("server --data-dir three --database-url {other} --key-file key --blob-store store");
     fails(&sandbox, &foreign, "belongs to another installation");
     stop(first);
@@ -163,7 +168,7 @@ fn a_server_with_the_wrong_key_or_blob_store_refuses_to_join() {
 #[test]
 fn a_migration_copies_everything_and_guards_both_directions() {
     let (postgres, sandbox) = (Postgres::start(), Sandbox::new());
-    let (url, password) = (database(&postgres, "muster"), sqlite_installation(&sandbox));
+    let (url, password) = (create_database(&postgres, "muster"), sqlite_installation(&sandbox));
     let migrate = format!("admin migrate-database --data-dir old --to {url} --blob-store store -o json");
     let server = format!("server --data-dir old --database-url {url} --key-file old/master.key");
     fails(&sandbox, &server, "migrate-database");
@@ -197,7 +202,7 @@ fn a_migration_copies_everything_and_guards_both_directions() {
 #[test]
 fn a_backup_moves_between_both_databases_and_doctor_checks_it() {
     let (postgres, sandbox) = (Postgres::start(), Sandbox::new());
-    let (url, password) = (database(&postgres, "muster"), sqlite_installation(&sandbox));
+    let (url, password) = (create_database(&postgres, "muster"), sqlite_installation(&sandbox));
     let shared = format!("--database-url {url} --blob-store store");
     succeeds(&sandbox, "backup --data-dir old --to first");
     succeeds(&sandbox, &format!("restore first --data-dir new {shared}"));
@@ -239,7 +244,7 @@ fn a_failover_that_loses_a_revocation_is_reported_and_the_token_is_revoked_again
     let until =
         |query: &str| wait_until_some(|| server.log(), || (postgres.psql(query) == "t").then_some(()));
     let is_revoked = "SELECT bool_and(revoked_at IS NOT NULL) FROM credential WHERE id > 0";
-    // As another server would revoke it.
+    // Revoke the token the way another server would.
     postgres.psql(
         "BEGIN; UPDATE credential SET revoked_at = 1 WHERE id > 0; INSERT INTO notice VALUES (100, 0, '?'); COMMIT",
     );

@@ -73,7 +73,7 @@ impl Sandbox {
         command.stdin(Stdio::null())
     }
 
-    /// `muster login` as the first user of a server.
+    /// Runs `muster login` as the server's initial admin user.
     pub(crate) fn log_in(&self, server: &Server, extra: &[&str]) -> Output {
         let file = self.path("password");
         std::fs::write(&file, server.ready.admin_password.as_deref().unwrap()).unwrap();
@@ -96,7 +96,7 @@ impl Sandbox {
         self.start(self.command(&[&fixed[..], args].concat()))
     }
 
-    /// Starts a server without TLS at these addresses (OpAMP, console) that logs only warnings, for tests with many
+    /// Starts a server without TLS on the given OpAMP and console addresses. It logs only warnings, for tests with many
     /// agents.
     pub(crate) fn quiet_server(&self, addresses: &[&str; 2]) -> Server {
         let [opamp, console] = addresses;

@@ -93,8 +93,8 @@ async fn a_rollout_over_a_thousand_agents_survives_kill_9_and_a_bad_one_stops_at
     // After a resume it releases one more batch and pauses again, even if the server is killed right then.
     operator.call_ok("POST", &format!("{path}/resume"), Value::Null).await;
     fixture.kill_and_restart();
-    let next = |body: &Value| body["state"] == "paused" && body["progress"]["failed"] == 200;
-    operator.poll_until("the next pause", &path, next).await;
+    let is_paused_again = |body: &Value| body["state"] == "paused" && body["progress"]["failed"] == 200;
+    operator.poll_until("the next pause", &path, is_paused_again).await;
     assert_eq!(offered(&agents, "broken: 2\n"), (1, 200));
 
     // An abort changes nothing, and a rollback affects only the agents that had the revision.
@@ -113,8 +113,8 @@ async fn a_rollout_over_a_thousand_agents_survives_kill_9_and_a_bad_one_stops_at
 
     // Automatic rollback, with the server killed as soon as it starts.
     operator.call_ok("POST", "/configs/web/revisions", json!({ "files": files("poison: 3\n") })).await;
-    let to = json!({ "revision": 3, "strategy": { "soak_seconds": 60, "on_failure": "rollback" } });
-    operator.call_ok("POST", &format!("{path}/revision"), to).await;
+    let request = json!({ "revision": 3, "strategy": { "soak_seconds": 60, "on_failure": "rollback" } });
+    operator.call_ok("POST", &format!("{path}/revision"), request).await;
     operator.poll_until("the rollback", &path, |body| body["state"] != "rolling").await;
     fixture.kill_and_restart();
     wait_for_all_agents(&operator).await;

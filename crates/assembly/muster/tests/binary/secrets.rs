@@ -2,7 +2,7 @@
 
 use testkit::raw::Connection;
 
-use crate::configs::{FIRST, json, run, run_err, run_ok, with_agent, write};
+use crate::configs::{BASE_CONFIG, json, run, run_err, run_ok, start_with_demo_agent, write};
 use crate::process::{Sandbox, text};
 
 #[test]
@@ -42,8 +42,8 @@ fn no_token_and_no_password_is_ever_in_the_log() {
 #[test]
 fn a_configuration_secret_is_managed_from_the_command_line_and_never_printed() {
     let sandbox = Sandbox::new();
-    let (server, uid) = with_agent(&sandbox);
-    write(&sandbox, "otel.yaml", &FIRST.replace("grpc: null", "grpc: {endpoint: '${secret:KEY}'}"));
+    let (server, uid) = start_with_demo_agent(&sandbox);
+    write(&sandbox, "otel.yaml", &BASE_CONFIG.replace("grpc: null", "grpc: {endpoint: '${secret:KEY}'}"));
     let apply = ["configs", "apply", "-f", "otel.yaml"];
     assert!(run(&sandbox, &apply).2.contains("muster configs secrets set KEY"));
     let set = ["configs", "secrets", "set", "KEY", "--from-file", "value"];

@@ -1,4 +1,4 @@
-//! A database that temporarily rejects writes: new agents are told to retry, known agents continue, and their reports
+//! A database that temporarily rejects writes: new agents are asked to retry, known agents continue, and their reports
 //! are not lost.
 
 use std::process::Command;
@@ -22,7 +22,7 @@ fn report(number: u8, sequence_num: u64, status: &str) -> AgentToServer {
 }
 
 /// Sets the server's maximum file size from outside, to simulate a full disk.
-fn limit_files(server: &Server, bytes: &str) {
+fn limit_file_size(server: &Server, bytes: &str) {
     let pid = server.child.id().to_string();
     let limit = format!("--fsize={bytes}:unlimited");
     assert!(Command::new("prlimit").args(["--pid", &pid, &limit]).status().unwrap().success());
@@ -50,7 +50,7 @@ fn s7_while_the_store_fails_new_agents_are_unavailable_and_reports_are_kept_unti
         let console = server.ready.console.trim_start_matches("http://").parse().unwrap();
         let readiness = async || Connection::to(console).await.request("GET /readyz", &[], b"").await.status;
         assert_eq!(readiness().await, 200);
-        limit_files(&server, "1");
+        limit_file_size(&server, "1");
         // Readiness must fail even before any other write is attempted.
         until_async("to be not ready", async || readiness().await == 503).await;
         let mut fresh = Connection::websocket(server.opamp(), &headers).await;
@@ -61,7 +61,7 @@ fn s7_while_the_store_fails_new_agents_are_unavailable_and_reports_are_kept_unti
             .await;
         assert!(other.round_trip(&report(3, 1, "also meanwhile")).await.error_response.is_none());
 
-        limit_files(&server, "unlimited");
+        limit_file_size(&server, "unlimited");
         until("the recovery", || server.log().contains("the database is accepting writes again")).await;
         let mut fresh = Connection::websocket(server.opamp(), &headers).await;
         assert!(fresh.round_trip(&report(2, 0, "fresh")).await.error_response.is_none());

@@ -43,10 +43,10 @@ fn password(hash: &str) -> UserChange {
 
 #[tokio::test]
 async fn user_names_are_unique() {
-    let world = open().await;
-    let admin = user(&world.store, "admin", Role::Admin).await;
-    assert_eq!(world.store.user_by_name("admin").await.unwrap(), Some(admin.clone()));
-    assert_eq!(world.store.user_by_name("Admin").await.unwrap(), None);
+    let fixture = open().await;
+    let admin = user(&fixture.store, "admin", Role::Admin).await;
+    assert_eq!(fixture.store.user_by_name("admin").await.unwrap(), Some(admin.clone()));
+    assert_eq!(fixture.store.user_by_name("Admin").await.unwrap(), None);
     let duplicate = NewUser {
         name: "admin".into(),
         role: Role::Viewer,
@@ -54,14 +54,14 @@ async fn user_names_are_unique() {
         password_hash: String::new(),
         created_at: NOW,
     };
-    assert!(matches!(world.store.create_user(duplicate, entry()).await, Err(StoreError::Exists(_))));
-    assert_eq!(world.store.users().await.unwrap(), [admin]);
+    assert!(matches!(fixture.store.create_user(duplicate, entry()).await, Err(StoreError::Exists(_))));
+    assert_eq!(fixture.store.users().await.unwrap(), [admin]);
 }
 
 #[tokio::test]
 async fn a_session_lasts_until_it_expires_is_ended_or_the_password_changes() {
-    let world = open().await;
-    let store = &world.store;
+    let fixture = open().await;
+    let store = &fixture.store;
     let admin = user(store, "admin", Role::Admin).await;
     log_in(store, admin.id, &["a", "b", "c"]).await;
     let found = store.session(TokenHash::of("a"), UnixMillis(99)).await.unwrap().unwrap();
@@ -84,29 +84,30 @@ async fn a_session_lasts_until_it_expires_is_ended_or_the_password_changes() {
 
 #[tokio::test]
 async fn a_disabled_user_has_no_session_and_gets_none() {
-    let world = open().await;
-    let store = &world.store;
+    let fixture = open().await;
+    let store = &fixture.store;
     user(store, "admin", Role::Admin).await;
     let bob = user(store, "bob", Role::Operator).await;
     log_in(store, bob.id, &["a"]).await;
     let disable = |disabled| UserChange { disabled: Some(disabled), ..UserChange::default() };
-    let off = store.change_user("bob", disable(true), Expected::OneOf(vec![1]), entry()).await.unwrap();
-    assert_eq!((off.disabled_at, off.version), (Some(NOW), 2));
+    let disabled_user =
+        store.change_user("bob", disable(true), Expected::OneOf(vec![1]), entry()).await.unwrap();
+    assert_eq!((disabled_user.disabled_at, disabled_user.version), (Some(NOW), 2));
     assert!(!is_session_valid(store, "a").await);
     let refused = store.create_session(session(bob.id, "b", 100), entry()).await;
     assert!(matches!(refused, Err(StoreError::Missing(_))));
     let stale = store.change_user("bob", disable(false), Expected::OneOf(vec![1]), entry()).await;
     assert!(matches!(stale, Err(StoreError::Changed(_))));
-    let on = store.change_user("bob", disable(false), Expected::Any, entry()).await.unwrap();
-    assert_eq!((on.disabled_at, on.version), (None, 3));
+    let enabled_user = store.change_user("bob", disable(false), Expected::Any, entry()).await.unwrap();
+    assert_eq!((enabled_user.disabled_at, enabled_user.version), (None, 3));
     log_in(store, bob.id, &["c"]).await;
     assert!(!is_session_valid(store, "a").await && is_session_valid(store, "c").await);
 }
 
 #[tokio::test]
 async fn last_admin_cannot_be_removed() {
-    let world = open().await;
-    let store = &world.store;
+    let fixture = open().await;
+    let store = &fixture.store;
     user(store, "admin", Role::Admin).await;
     user(store, "second", Role::Admin).await;
     user(store, "bob", Role::Viewer).await;
@@ -128,19 +129,19 @@ async fn last_admin_cannot_be_removed() {
 
 #[tokio::test]
 async fn ended_sessions_are_swept() {
-    let world = open().await;
-    let admin = user(&world.store, "admin", Role::Admin).await;
+    let fixture = open().await;
+    let admin = user(&fixture.store, "admin", Role::Admin).await;
     for (text, end) in [("a", 10), ("b", 20), ("c", 30)] {
-        world.store.create_session(session(admin.id, text, end), entry()).await.unwrap();
+        fixture.store.create_session(session(admin.id, text, end), entry()).await.unwrap();
     }
-    assert_eq!(world.store.sweep_sessions(UnixMillis(20)).await.unwrap(), 2);
-    assert_eq!(world.store.sweep_sessions(UnixMillis(20)).await.unwrap(), 0);
+    assert_eq!(fixture.store.sweep_sessions(UnixMillis(20)).await.unwrap(), 2);
+    assert_eq!(fixture.store.sweep_sessions(UnixMillis(20)).await.unwrap(), 0);
 }
 
 #[tokio::test]
 async fn secrets_and_settings_are_replaced_by_name() {
-    let world = open().await;
-    let store = &world.store;
+    let fixture = open().await;
+    let store = &fixture.store;
     let sealed = |text: &str| SealedSecret { key_id: "k1".into(), ciphertext: text.into() };
     assert_eq!(store.secret("ca").await.unwrap(), None);
     store.put_secret("ca", sealed("one"), NOW).await.unwrap();
@@ -157,20 +158,22 @@ async fn secrets_and_settings_are_replaced_by_name() {
 
 #[tokio::test]
 async fn user_is_attributed_to_the_last_password_setter() {
-    let world = open().await;
-    let store = &world.store;
-    let by = |actor: &str, action: &'static str| {
+    let fixture = open().await;
+    let store = &fixture.store;
+    let entry_by = |actor: &str, action: &'static str| {
         let mut entry = AuditEntry { action, object: "user/ci".into(), ..entry() };
         entry.actor.name = actor.into();
         entry
     };
     user(store, "ci", Role::Admin).await;
-    store.record_action(by("first", "user.create")).await.unwrap();
+    store.record_action(entry_by("first", "user.create")).await.unwrap();
     let listed = [("user/ci".to_owned(), "admin".to_owned())];
     assert_eq!(store.access_created_by("first".into()).await.unwrap(), listed);
 
-    let reset =
-        AuditEntry { after: Some(serde_json::json!({"password": true})), ..by("second", "user.change") };
+    let reset = AuditEntry {
+        after: Some(serde_json::json!({"password": true})),
+        ..entry_by("second", "user.change")
+    };
     store.record_action(reset).await.unwrap();
     assert!(store.access_created_by("first".into()).await.unwrap().is_empty());
     assert_eq!(store.access_created_by("second".into()).await.unwrap(), listed);

@@ -30,8 +30,8 @@ async fn effective_role(store: &Store, label: &str) -> Option<Role> {
 
 #[tokio::test]
 async fn token_role_never_exceeds_its_owners() {
-    let world = open().await;
-    let store = &world.store;
+    let fixture = open().await;
+    let store = &fixture.store;
     user(store, "admin", Role::Admin).await;
     user(store, "bob", Role::Operator).await;
     create_token(store, "look", Role::Viewer, "bob").await;
@@ -50,8 +50,8 @@ async fn token_role_never_exceeds_its_owners() {
 
 #[tokio::test]
 async fn token_is_invalid_when_revoked_expired_or_its_owner_is_disabled_or_deleted() {
-    let world = open().await;
-    let store = &world.store;
+    let fixture = open().await;
+    let store = &fixture.store;
     user(store, "admin", Role::Admin).await;
     user(store, "bob", Role::Operator).await;
     let short = NewApiToken { expires_at: Some(UnixMillis(NOW.0 + 1)), ..new("short", Role::Viewer, "bob") };
@@ -84,8 +84,8 @@ async fn token_is_invalid_when_revoked_expired_or_its_owner_is_disabled_or_delet
 
 #[tokio::test]
 async fn use_is_recorded_at_most_once_a_minute() {
-    let world = open().await;
-    let store = &world.store;
+    let fixture = open().await;
+    let store = &fixture.store;
     user(store, "admin", Role::Admin).await;
     let id = create_token(store, "a", Role::Viewer, "admin").await.id;
     for (at, recorded) in [(1_000_000, 1_000_000), (1_059_999, 1_000_000), (1_060_000, 1_060_000)] {

@@ -11,13 +11,13 @@ use opamp_proto::wire::AgentCapabilities as Bit;
 use store::{Expected, StoreError};
 
 use super::configs::revision;
-use super::world::{NOW, World, entry, open, uid};
+use super::world::{Fixture, NOW, entry, open, uid};
 
-async fn config(world: &World) -> ConfigRow {
-    world.store.create_config("web", "", revision(b"h1", "a: 1"), entry()).await.unwrap()
+async fn config(fixture: &Fixture) -> ConfigRow {
+    fixture.store.create_config("web", "", revision(b"h1", "a: 1"), entry()).await.unwrap()
 }
 
-fn new(config: &ConfigRow) -> Assignment {
+fn new_assignment(config: &ConfigRow) -> Assignment {
     Assignment {
         id: AssignmentId(0),
         config: config.id,
@@ -52,97 +52,98 @@ fn grant(revision: RevisionId) -> Grant {
 
 #[tokio::test]
 async fn an_assignment_with_its_grants_survives_a_restart() {
-    let world = open().await;
-    let config = config(&world).await;
-    let created = world.store.create_assignment(new(&config), entry()).await.unwrap();
+    let fixture = open().await;
+    let config = config(&fixture).await;
+    let created = fixture.store.create_assignment(new_assignment(&config), entry()).await.unwrap();
     assert_eq!((created.id, created.version), (AssignmentId(1), 1));
-    let mut to = created.clone();
-    to.batches = 1;
-    to.state = AssignmentState::Paused;
-    to.pause = Some(Fault { kind: FaultKind::Failed, agent: Some(uid(1)), text: "no such exporter".into() });
+    let mut updated = created.clone();
+    updated.batches = 1;
+    updated.state = AssignmentState::Paused;
+    updated.pause =
+        Some(Fault { kind: FaultKind::Failed, agent: Some(uid(1)), text: "no such exporter".into() });
     let change = AssignmentChange {
         grant: vec![(uid(1), grant(config.latest.id)), (uid(2), grant(config.latest.id))],
-        ..AssignmentChange::of(to.clone())
+        ..AssignmentChange::of(updated.clone())
     };
-    let changed = world.store.change_assignment(change, entry()).await.unwrap().unwrap();
-    let world = world.restart(NOW);
-    assert_eq!(world.store.assignments().await.unwrap(), [Assignment { version: 2, ..to }]);
-    let mut grants = world.store.grants().await.unwrap();
+    let changed = fixture.store.change_assignment(change, entry()).await.unwrap().unwrap();
+    let fixture = fixture.restart(NOW);
+    assert_eq!(fixture.store.assignments().await.unwrap(), [Assignment { version: 2, ..updated }]);
+    let mut grants = fixture.store.grants().await.unwrap();
     grants.sort_by_key(|(_, uid, _)| *uid);
     let expected = [1, 2].map(|n| (created.id, uid(n), grant(config.latest.id)));
     assert_eq!(grants, expected);
 
     let ignore_failure = AssignmentChange { ignore_failures: vec![uid(1)], ..AssignmentChange::of(changed) };
-    let changed = world.store.change_assignment(ignore_failure, entry()).await.unwrap().unwrap();
-    assert_eq!(world.store.grants().await.unwrap().iter().filter(|(.., grant)| grant.forgiven).count(), 1);
+    let changed = fixture.store.change_assignment(ignore_failure, entry()).await.unwrap().unwrap();
+    assert_eq!(fixture.store.grants().await.unwrap().iter().filter(|(.., grant)| grant.forgiven).count(), 1);
     let settle = AssignmentChange { settle: true, ..AssignmentChange::of(changed) };
-    world.store.change_assignment(settle, entry()).await.unwrap().unwrap();
-    assert_eq!(world.store.grants().await.unwrap(), []);
+    fixture.store.change_assignment(settle, entry()).await.unwrap().unwrap();
+    assert_eq!(fixture.store.grants().await.unwrap(), []);
 }
 
 #[tokio::test]
 async fn second_change_of_the_same_version_is_rejected() {
-    let world = open().await;
-    let config = config(&world).await;
-    let created = world.store.create_assignment(new(&config), entry()).await.unwrap();
+    let fixture = open().await;
+    let config = config(&fixture).await;
+    let created = fixture.store.create_assignment(new_assignment(&config), entry()).await.unwrap();
     let first = Assignment { priority: 1, ..created.clone() };
-    assert!(world.store.change_assignment(AssignmentChange::of(first), entry()).await.unwrap().is_some());
+    assert!(fixture.store.change_assignment(AssignmentChange::of(first), entry()).await.unwrap().is_some());
     let second = AssignmentChange {
         grant: vec![(uid(1), grant(config.latest.id))],
         ..AssignmentChange::of(Assignment { priority: 2, ..created })
     };
-    assert_eq!(world.store.change_assignment(second, entry()).await.unwrap(), None);
-    assert_eq!(world.store.grants().await.unwrap(), []);
-    assert_eq!(world.store.assignments().await.unwrap()[0].priority, 1);
+    assert_eq!(fixture.store.change_assignment(second, entry()).await.unwrap(), None);
+    assert_eq!(fixture.store.grants().await.unwrap(), []);
+    assert_eq!(fixture.store.assignments().await.unwrap()[0].priority, 1);
 }
 
 #[tokio::test]
 async fn assigned_or_pinned_config_cannot_be_deleted() {
-    let world = open().await;
-    let config = config(&world).await;
-    let created = world.store.create_assignment(new(&config), entry()).await.unwrap();
+    let fixture = open().await;
+    let config = config(&fixture).await;
+    let created = fixture.store.create_assignment(new_assignment(&config), entry()).await.unwrap();
     let pin = Override { uid: uid(1), revision: config.latest.id, created_by: "ada".into(), created_at: NOW };
-    world.store.set_override(pin.clone(), entry()).await.unwrap();
+    fixture.store.set_override(pin.clone(), entry()).await.unwrap();
     assert_eq!(
-        world.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
+        fixture.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
         ChangeOutcome::InUse(2)
     );
-    assert!(world.store.delete_assignment(created.id, entry()).await.unwrap());
-    assert!(!world.store.delete_assignment(created.id, entry()).await.unwrap());
-    assert_eq!(world.store.overrides().await.unwrap(), std::slice::from_ref(&pin));
+    assert!(fixture.store.delete_assignment(created.id, entry()).await.unwrap());
+    assert!(!fixture.store.delete_assignment(created.id, entry()).await.unwrap());
+    assert_eq!(fixture.store.overrides().await.unwrap(), std::slice::from_ref(&pin));
     assert_eq!(
-        world.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
+        fixture.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
         ChangeOutcome::InUse(1)
     );
-    assert!(world.store.remove_override(uid(1), entry()).await.unwrap());
+    assert!(fixture.store.remove_override(uid(1), entry()).await.unwrap());
     assert!(matches!(
-        world.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
+        fixture.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
         ChangeOutcome::Done(_)
     ));
-    let late = world.store.set_override(pin, entry()).await;
+    let late = fixture.store.set_override(pin, entry()).await;
     assert!(matches!(late, Err(StoreError::Missing(_))), "{late:?}");
     assert!(matches!(
-        world.store.create_assignment(new(&config), entry()).await,
+        fixture.store.create_assignment(new_assignment(&config), entry()).await,
         Err(StoreError::Missing(_))
     ));
 }
 
 /// Six agents: 1 and 2 in prod, 3 in prod and not configurable, 4 in prod and disconnected, 5 in prod and pinned, 6 in
 /// dev.
-async fn fleet() -> World {
-    let world = open().await;
+async fn fleet() -> Fixture {
+    let fixture = open().await;
     let capabilities: AgentCapabilities =
         [Bit::ReportsStatus, Bit::AcceptsRemoteConfig].into_iter().collect();
     for n in 1..=6 {
         let env = if n == 6 { "dev" } else { "prod" };
-        world.enrol(n, &[("env", env), ("service.name", "x")]).await;
-        let mut write = world.write(n);
+        fixture.enrol(n, &[("env", env), ("service.name", "x")]).await;
+        let mut write = fixture.write(n);
         write.capabilities = (n != 3).then_some(capabilities);
         write.mark = (n == 4).then_some(Mark::Disconnected(NOW));
         write.last_seen = UnixMillis(NOW.0 + 1);
-        world.store.write_agents(vec![write]).await.unwrap();
+        fixture.store.write_agents(vec![write]).await.unwrap();
     }
-    world
+    fixture
 }
 
 fn new_placement(state: ConfigState, revision: Option<RevisionId>) -> ConfigPlacement {
@@ -151,17 +152,17 @@ fn new_placement(state: ConfigState, revision: Option<RevisionId>) -> ConfigPlac
 
 #[tokio::test]
 async fn lists_filter_by_placement() {
-    let world = fleet().await;
-    let config = config(&world).await;
+    let fixture = fleet().await;
+    let config = config(&fixture).await;
     let placements = vec![
         (uid(1), new_placement(ConfigState::Failed, Some(config.latest.id))),
         (uid(2), new_placement(ConfigState::InSync, Some(config.latest.id))),
         (uid(3), new_placement(ConfigState::NotConfigurable, None)),
         (uid(99), new_placement(ConfigState::InSync, None)),
     ];
-    world.store.put_placements(placements.clone()).await.unwrap();
+    fixture.store.put_placements(placements.clone()).await.unwrap();
     let found = async |query: AgentQuery| {
-        let page = world.store.list_agents(query).await.unwrap();
+        let page = fixture.store.list_agents(query).await.unwrap();
         page.items.iter().map(|agent| agent.uid.as_bytes()[15]).collect::<Vec<_>>()
     };
     let state = |state| AgentQuery { config_state: Some(state), ..AgentQuery::default() };
@@ -170,21 +171,21 @@ async fn lists_filter_by_placement() {
     assert_eq!(found(AgentQuery { config: Some("web".into()), ..AgentQuery::default() }).await, [1, 2]);
     let assigned = AgentQuery { assignment: Some(AssignmentId(9)), ..AgentQuery::default() };
     assert_eq!(found(assigned).await, [1, 2, 3]);
-    assert_eq!(world.store.agent_placement(uid(1)).await.unwrap().as_ref(), Some(&placements[0].1));
-    assert_eq!(world.store.agent_placements(vec![uid(2), uid(5)]).await.unwrap().len(), 1);
-    let counts = world.store.config_counts().await.unwrap();
+    assert_eq!(fixture.store.agent_placement(uid(1)).await.unwrap().as_ref(), Some(&placements[0].1));
+    assert_eq!(fixture.store.agent_placements(vec![uid(2), uid(5)]).await.unwrap().len(), 1);
+    let counts = fixture.store.config_counts().await.unwrap();
     assert_eq!((counts[&ConfigState::Unmanaged], counts[&ConfigState::InSync]), (3, 1));
-    let row = world.store.config("web").await.unwrap().unwrap();
+    let row = fixture.store.config("web").await.unwrap().unwrap();
     assert_eq!((row.agents, row.assignments), (2, 0));
 }
 
 /// A new revision of the same configuration takes a fast path, which must keep the counts correct.
 #[tokio::test]
 async fn agents_count_towards_the_config_of_their_latest_placement() {
-    let world = fleet().await;
-    let first = config(&world).await;
-    let other = world.store.create_config("other", "", revision(b"h3", "b: 1"), entry()).await.unwrap();
-    let added = world
+    let fixture = fleet().await;
+    let first = config(&fixture).await;
+    let other = fixture.store.create_config("other", "", revision(b"h3", "b: 1"), entry()).await.unwrap();
+    let added = fixture
         .store
         .add_revision(
             "web",
@@ -194,10 +195,10 @@ async fn agents_count_towards_the_config_of_their_latest_placement() {
         )
         .await
         .unwrap();
-    let second = world.store.revision(first.id, 2).await.unwrap().unwrap().0.id;
+    let second = fixture.store.revision(first.id, 2).await.unwrap().unwrap().0.id;
     assert!(added.is_some());
     let counts = async || {
-        let page = world.store.configs(None, None, 10).await.unwrap();
+        let page = fixture.store.configs(None, None, 10).await.unwrap();
         page.items.iter().map(|row| (row.name.clone(), row.agents)).collect::<Vec<_>>()
     };
     let (web, none) = (first.latest.id, ConfigState::NotConfigurable);
@@ -218,12 +219,12 @@ async fn agents_count_towards_the_config_of_their_latest_placement() {
         (new_placement(none, Some(web)), [0, 1]),
     ];
     for (placement, agents) in steps {
-        world
+        fixture
             .store
             .put_placements(vec![(uid(1), placement.clone()), (uid(99), placement.clone())])
             .await
             .unwrap();
-        assert_eq!(world.store.agent_placement(uid(1)).await.unwrap().as_ref(), Some(&placement));
+        assert_eq!(fixture.store.agent_placement(uid(1)).await.unwrap().as_ref(), Some(&placement));
         assert_eq!(
             counts().await,
             [("other".to_owned(), agents[0]), ("web".to_owned(), agents[1])],
@@ -234,16 +235,16 @@ async fn agents_count_towards_the_config_of_their_latest_placement() {
 
 #[tokio::test]
 async fn preview_reports_each_agents_outcome() {
-    let world = fleet().await;
-    let config = config(&world).await;
+    let fixture = fleet().await;
+    let config = config(&fixture).await;
     let revision = config.latest.id;
-    world
+    fixture
         .store
         .put_placements(vec![(uid(2), new_placement(ConfigState::InSync, Some(revision)))])
         .await
         .unwrap();
     let pin = Override { uid: uid(5), revision, created_by: "ada".into(), created_at: NOW };
-    world.store.set_override(pin, entry()).await.unwrap();
+    fixture.store.set_override(pin, entry()).await.unwrap();
     let query = PreviewQuery {
         platforms: Vec::new(),
         slot: fleet_model::Slot::Config,
@@ -252,7 +253,7 @@ async fn preview_reports_each_agents_outcome() {
         revision: Some(revision),
         limit: 100,
     };
-    let preview = world.store.preview(query.clone()).await.unwrap();
+    let preview = fixture.store.preview(query.clone()).await.unwrap();
     let counts = [
         preview.matched,
         preview.would_apply,
@@ -275,38 +276,39 @@ async fn preview_reports_each_agents_outcome() {
             (5, O::Overridden)
         ]
     );
-    assert_eq!(preview.agents[2].current.as_ref().and_then(|place| place.revision), Some(revision));
-    let few = world.store.preview(PreviewQuery { limit: 1, ..query.clone() }).await.unwrap();
+    assert_eq!(preview.agents[2].current.as_ref().and_then(|placement| placement.revision), Some(revision));
+    let few = fixture.store.preview(PreviewQuery { limit: 1, ..query.clone() }).await.unwrap();
     assert_eq!((few.matched, few.agents.len(), few.agents[0].outcome), (5, 1, O::WouldApply));
 
     let stronger = vec![(AssignmentId(3), Selector::parse("service.name=x").unwrap())];
-    let outranked = world.store.preview(PreviewQuery { stronger, ..query }).await.unwrap();
+    let outranked = fixture.store.preview(PreviewQuery { stronger, ..query }).await.unwrap();
     assert_eq!((outranked.outranked, outranked.would_apply), (4, 0));
     assert!(outranked.agents.iter().any(|one| one.outcome == O::Outranked(AssignmentId(3))));
 }
 
 #[tokio::test]
 async fn retention_keeps_assigned_pinned_recent_and_rollback_revisions() {
-    let world = open().await;
-    let (store, config) = (&world.store, config(&world).await);
+    let fixture = open().await;
+    let (store, config) = (&fixture.store, config(&fixture).await);
     for number in 2..=12_u8 {
         let base = RevisionBase { revision: None, versions: Expected::Any };
         store.add_revision("web", base, revision(&[number], &format!("a: {number}")), entry()).await.unwrap();
     }
     let id = async |number| store.revision(config.id, number).await.unwrap().unwrap().0.id;
     let day = |number: u64| NOW.after(std::time::Duration::from_hours(number * 24));
-    let assignment = Assignment { settled: Some(id(8).await), target: Some(id(10).await), ..new(&config) };
+    let assignment =
+        Assignment { settled: Some(id(8).await), target: Some(id(10).await), ..new_assignment(&config) };
     let created = store.create_assignment(assignment, entry()).await.unwrap();
     let change =
         AssignmentChange { grant: vec![(uid(1), grant(id(5).await))], ..AssignmentChange::of(created) };
     let before = serde_json::json!({ "revision": 2, "settled_revision": null });
-    let moved = store::AuditEntry::of_system(day(90), "assignment.set-revision", "assignment/1");
+    let moved = store::AuditEntry::system(day(90), "assignment.set-revision", "assignment/1");
     store.change_assignment(change, moved.with(Some(before), None)).await.unwrap().unwrap();
     let pin = Override { uid: uid(2), revision: id(4).await, created_by: "ada".into(), created_at: NOW };
     store.set_override(pin, entry()).await.unwrap();
 
-    let remaining = async |retention, on| {
-        store.prune_history(retention, day(on)).await.unwrap();
+    let remaining = async |retention, day_number| {
+        store.prune_history(retention, day(day_number)).await.unwrap();
         let mut numbers = Vec::new();
         for number in 1..=12 {
             numbers.extend(store.revision(config.id, number).await.unwrap().map(|_| number));
@@ -317,8 +319,8 @@ async fn retention_keeps_assigned_pinned_recent_and_rollback_revisions() {
     let month = store::Retention { revisions: days(30), audit: days(1), ..Default::default() };
     assert_eq!(remaining(store::Retention::default(), 200).await, Vec::from_iter(1..=12));
     assert_eq!(remaining(month, 29).await, Vec::from_iter(1..=12));
-    for on in [100, 101] {
-        assert_eq!(remaining(month, on).await, [2, 4, 5, 7, 8, 9, 10, 12]);
+    for day_number in [100, 101] {
+        assert_eq!(remaining(month, day_number).await, [2, 4, 5, 7, 8, 9, 10, 12]);
     }
     assert_eq!(remaining(month, 200).await, [4, 5, 7, 8, 9, 10, 12]);
 }

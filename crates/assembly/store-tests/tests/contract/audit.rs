@@ -19,8 +19,8 @@ async fn newest(store: &Store, query: AuditQuery) -> Vec<AuditRecord> {
 
 #[tokio::test]
 async fn a_change_and_its_entry_are_written_together_or_not_at_all() {
-    let world = open().await;
-    let store = &world.store;
+    let fixture = open().await;
+    let store = &fixture.store;
     user(store, "admin", Role::Admin).await;
     let before = newest(store, AuditQuery::default()).await.len();
     let change = UserChange { password_hash: Some("$secret".into()), ..UserChange::default() };
@@ -44,8 +44,8 @@ async fn a_change_and_its_entry_are_written_together_or_not_at_all() {
 
 #[tokio::test]
 async fn log_is_filtered_by_actor_action_object_and_time_in_both_orders() {
-    let world = open().await;
-    let store = &world.store;
+    let fixture = open().await;
+    let store = &fixture.store;
     let start = newest(store, AuditQuery::default()).await[0].id;
     for (at, actor, action, object) in [
         (1, "ann", "user.create", "user/u1"),
@@ -87,13 +87,13 @@ async fn log_is_filtered_by_actor_action_object_and_time_in_both_orders() {
 
 #[tokio::test]
 async fn search_matches_all_words_literally_and_skips_masked_details() {
-    let world = open().await;
+    let fixture = open().await;
     for (at, action, object, after) in [
         (1, "project.deploy", "project/shop", json!({ "message": "It's 100% Faster" })),
         (2, "deployment.done", "deployment/1", json!({ "project": "shop" })),
         (3, "agent.forget", "agent/01010101-0101-0101-0101-010101010101", json!({})),
     ] {
-        world.store.record_action(entry(at, "Ann", action, object).with(None, Some(after))).await.unwrap();
+        fixture.store.record_action(entry(at, "Ann", action, object).with(None, Some(after))).await.unwrap();
     }
     for (text, masked, expected) in [
         ("SHOP ann", &[][..], &[2, 1][..]),
@@ -106,8 +106,8 @@ async fn search_matches_all_words_literally_and_skips_masked_details() {
     ] {
         let words = text.split(' ').map(str::to_owned).collect();
         let query = AuditQuery { words, masked, ..AuditQuery::default() };
-        let found: Vec<_> = newest(&world.store, query.clone()).await.iter().map(|it| it.at.0).collect();
+        let found: Vec<_> = newest(&fixture.store, query.clone()).await.iter().map(|it| it.at.0).collect();
         assert_eq!(found, expected, "{text}");
-        assert_eq!(world.store.audit_count(query).await.unwrap(), expected.len() as u64, "{text}");
+        assert_eq!(fixture.store.audit_count(query).await.unwrap(), expected.len() as u64, "{text}");
     }
 }

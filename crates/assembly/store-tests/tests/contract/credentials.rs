@@ -9,7 +9,7 @@ use super::world::{NOW, entry, entry_at, open};
 
 #[tokio::test]
 async fn a_credential_is_found_by_the_hash_of_its_text_and_only_by_that() {
-    let world = open().await;
+    let fixture = open().await;
     let token = EnrolmentToken::from_random([7; 32]);
     let new = NewCredential {
         label: "edge".into(),
@@ -17,19 +17,19 @@ async fn a_credential_is_found_by_the_hash_of_its_text_and_only_by_that() {
         created_at: NOW,
         expires_at: Some(UnixMillis(NOW.0 + 10)),
     };
-    let created = world.store.create_credential(new.clone(), entry()).await.unwrap();
-    assert_eq!(world.store.credential_by_hash(token.hash()).await.unwrap(), Some(created.clone()));
-    assert_eq!(world.store.credential_by_hash(TokenHash::of("mst_")).await.unwrap(), None);
+    let created = fixture.store.create_credential(new.clone(), entry()).await.unwrap();
+    assert_eq!(fixture.store.credential_by_hash(token.hash()).await.unwrap(), Some(created.clone()));
+    assert_eq!(fixture.store.credential_by_hash(TokenHash::of("mst_")).await.unwrap(), None);
     assert_eq!(created.validity(UnixMillis(NOW.0 + 9)), Validity::Open);
-    assert!(matches!(world.store.create_credential(new, entry()).await, Err(StoreError::Exists(_))));
-    let all = world.store.credentials().await.unwrap();
+    assert!(matches!(fixture.store.create_credential(new, entry()).await, Err(StoreError::Exists(_))));
+    let all = fixture.store.credentials().await.unwrap();
     assert_eq!(all.iter().map(|one| one.label.as_str()).collect::<Vec<_>>(), ["edge", "first"]);
 }
 
 #[tokio::test]
 async fn revocation_keeps_its_first_time_and_last_use_only_advances() {
-    let world = open().await;
-    let (id, store) = (world.credential, &world.store);
+    let fixture = open().await;
+    let (id, store) = (fixture.credential, &fixture.store);
     store.touch_credentials(vec![(id, UnixMillis(5)), (id, UnixMillis(3))]).await.unwrap();
     assert_eq!(store.credential(id).await.unwrap().unwrap().last_used_at, Some(UnixMillis(5)));
     store.revoke_credential(id, entry_at(10)).await.unwrap();

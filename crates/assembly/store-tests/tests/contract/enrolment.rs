@@ -7,55 +7,56 @@ use super::world::{NOW, credential, entry, open, uid};
 
 #[tokio::test]
 async fn an_agent_is_bound_to_the_credential_that_enrolled_it() {
-    let mut world = open().await;
-    world.enrol(1, &[]).await;
-    assert_eq!(world.enrol_write(NOW, world.write(1)).await, EnrolOutcome::Known);
-    let first = world.credential;
-    world.credential = credential(&world.store, "second").await;
+    let mut fixture = open().await;
+    fixture.enrol(1, &[]).await;
+    assert_eq!(fixture.enrol_write(NOW, fixture.write(1)).await, EnrolOutcome::Known);
+    let first = fixture.credential;
+    fixture.credential = credential(&fixture.store, "second").await;
     assert_eq!(
-        world.enrol_write(NOW, world.write(1)).await,
+        fixture.enrol_write(NOW, fixture.write(1)).await,
         EnrolOutcome::BoundToOther { credential: first }
     );
-    let binding = world.store.agent_binding(uid(1)).await.unwrap().unwrap();
+    let binding = fixture.store.agent_binding(uid(1)).await.unwrap().unwrap();
     assert_eq!((binding.credential, binding.revoked), (first, false));
-    assert_eq!(world.store.agent_binding(uid(2)).await.unwrap(), None);
+    assert_eq!(fixture.store.agent_binding(uid(2)).await.unwrap(), None);
 }
 
 #[tokio::test]
 async fn revoked_credential_rejects_all_agents_and_releases_their_bindings() {
-    let mut world = open().await;
-    world.enrol(1, &[]).await;
-    let first = world.credential;
-    assert_eq!(world.store.revoke_credential(first, entry()).await.unwrap().unwrap().revoked_at, Some(NOW));
-    assert_eq!(world.enrol_write(NOW, world.write(1)).await, EnrolOutcome::Revoked);
-    assert_eq!(world.enrol_write(NOW, world.write(2)).await, EnrolOutcome::Revoked);
-    world.credential = credential(&world.store, "second").await;
-    assert_eq!(world.enrol_write(NOW, world.write(1)).await, EnrolOutcome::Rebound { from: first });
-    assert_eq!(world.enrol_write(NOW, world.write(1)).await, EnrolOutcome::Known);
-    let agent = world.store.get_agent(uid(1)).await.unwrap().unwrap();
-    assert_eq!((agent.credential.id, agent.credential.label.as_str()), (world.credential, "second"));
+    let mut fixture = open().await;
+    fixture.enrol(1, &[]).await;
+    let first = fixture.credential;
+    assert_eq!(fixture.store.revoke_credential(first, entry()).await.unwrap().unwrap().revoked_at, Some(NOW));
+    assert_eq!(fixture.enrol_write(NOW, fixture.write(1)).await, EnrolOutcome::Revoked);
+    assert_eq!(fixture.enrol_write(NOW, fixture.write(2)).await, EnrolOutcome::Revoked);
+    fixture.credential = credential(&fixture.store, "second").await;
+    assert_eq!(fixture.enrol_write(NOW, fixture.write(1)).await, EnrolOutcome::Rebound { from: first });
+    assert_eq!(fixture.enrol_write(NOW, fixture.write(1)).await, EnrolOutcome::Known);
+    let agent = fixture.store.get_agent(uid(1)).await.unwrap().unwrap();
+    assert_eq!((agent.credential.id, agent.credential.label.as_str()), (fixture.credential, "second"));
 }
 
 #[tokio::test]
 async fn expired_credential_accepts_only_its_enrolled_agents() {
-    let mut world = open().await;
+    let mut fixture = open().await;
     let end = UnixMillis(NOW.0 + 100);
     let new =
         NewCredential { label: "x".into(), hash: TokenHash::of("x"), created_at: NOW, expires_at: Some(end) };
-    world.credential = world.store.create_credential(new, entry()).await.unwrap().id;
-    world.enrol(1, &[]).await;
-    assert_eq!(world.enrol_write(end, world.write(1)).await, EnrolOutcome::Known);
-    assert_eq!(world.enrol_write(end, world.write(2)).await, EnrolOutcome::Expired);
-    assert_eq!(world.store.agent_binding(uid(2)).await.unwrap(), None);
+    fixture.credential = fixture.store.create_credential(new, entry()).await.unwrap().id;
+    fixture.enrol(1, &[]).await;
+    assert_eq!(fixture.enrol_write(end, fixture.write(1)).await, EnrolOutcome::Known);
+    assert_eq!(fixture.enrol_write(end, fixture.write(2)).await, EnrolOutcome::Expired);
+    assert_eq!(fixture.store.agent_binding(uid(2)).await.unwrap(), None);
 }
 
 #[tokio::test]
 async fn batch_has_one_outcome_per_entry_even_with_duplicates() {
-    let world = open().await;
-    let enrolment = |n| Enrolment { credential: world.credential, now: NOW, first: world.session(n, 1, NOW) };
+    let fixture = open().await;
+    let enrolment =
+        |n| Enrolment { credential: fixture.credential, now: NOW, first: fixture.session(n, 1, NOW) };
     let mut batch = vec![enrolment(1), enrolment(1), enrolment(2)];
     batch.push(Enrolment { credential: model::CredentialId(999), ..enrolment(3) });
-    let outcomes = world.store.enrol(batch).await.unwrap();
+    let outcomes = fixture.store.enrol(batch).await.unwrap();
     let expected =
         [EnrolOutcome::Enrolled, EnrolOutcome::Known, EnrolOutcome::Enrolled, EnrolOutcome::NoCredential];
     assert_eq!(outcomes, expected);
@@ -65,69 +66,69 @@ async fn batch_has_one_outcome_per_entry_even_with_duplicates() {
 
 #[tokio::test]
 async fn concurrent_enrolments_all_succeed() {
-    let world = open().await;
-    let calls: Vec<_> = (1..=60u8)
+    let fixture = open().await;
+    let tasks: Vec<_> = (1..=60u8)
         .map(|n| {
-            let first = fleet_store::AgentWrite { mark: Some(Mark::Resumed), ..world.session(n, 1, NOW) };
-            let enrolment = Enrolment { credential: world.credential, now: NOW, first };
-            let store = world.store.clone();
+            let first = fleet_store::AgentWrite { mark: Some(Mark::Resumed), ..fixture.session(n, 1, NOW) };
+            let enrolment = Enrolment { credential: fixture.credential, now: NOW, first };
+            let store = fixture.store.clone();
             tokio::spawn(async move { store.enrol(vec![enrolment]).await })
         })
         .collect();
-    for call in calls {
-        assert_eq!(call.await.unwrap().unwrap(), [EnrolOutcome::Enrolled]);
+    for task in tasks {
+        assert_eq!(task.await.unwrap().unwrap(), [EnrolOutcome::Enrolled]);
     }
-    assert_eq!(world.store.agent_counts().await.unwrap().connected, 60);
-    assert_eq!(world.store.credential(world.credential).await.unwrap().unwrap().agents, 60);
+    assert_eq!(fixture.store.agent_counts().await.unwrap().connected, 60);
+    assert_eq!(fixture.store.credential(fixture.credential).await.unwrap().unwrap().agents, 60);
 }
 
 /// Calls in one transaction share its flush, which updates the index and looks for replacements.
 #[tokio::test]
 async fn concurrently_enrolled_agents_are_indexed_and_detected_as_replacements() {
-    let world = open().await;
-    world.enrol(1, &[("service.name", "otelcol"), ("host.name", "h1")]).await;
-    let disconnect = fleet_store::AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..world.write(1) };
-    world.store.write_agents(vec![disconnect]).await.unwrap();
-    let world = std::sync::Arc::new(world);
-    let calls: Vec<_> = (1..=50u8)
+    let fixture = open().await;
+    fixture.enrol(1, &[("service.name", "otelcol"), ("host.name", "h1")]).await;
+    let disconnect = fleet_store::AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..fixture.write(1) };
+    fixture.store.write_agents(vec![disconnect]).await.unwrap();
+    let fixture = std::sync::Arc::new(fixture);
+    let tasks: Vec<_> = (1..=50u8)
         .map(|n| {
-            let world = std::sync::Arc::clone(&world);
+            let fixture = std::sync::Arc::clone(&fixture);
             let host = format!("h{n}");
             tokio::spawn(async move {
                 let attributes = [("service.name", "otelcol"), ("host.name", host.as_str())];
-                world.enrol(100 + n, &attributes).await;
+                fixture.enrol(100 + n, &attributes).await;
             })
         })
         .collect();
-    for call in calls {
-        call.await.unwrap();
+    for task in tasks {
+        task.await.unwrap();
     }
     let selector = model::Selector::parse("service.name=otelcol,host.name in (h1,h7)").unwrap();
     let query = fleet_store::AgentQuery { selector, ..fleet_store::AgentQuery::default() };
     let found: Vec<_> =
-        world.store.list_agents(query).await.unwrap().items.iter().map(|agent| agent.uid).collect();
+        fixture.store.list_agents(query).await.unwrap().items.iter().map(|agent| agent.uid).collect();
     assert_eq!(found.len(), 2);
     assert!(found.contains(&uid(101)) && found.contains(&uid(107)));
-    let old = world.store.get_agent(uid(1)).await.unwrap().unwrap();
+    let old = fixture.store.get_agent(uid(1)).await.unwrap().unwrap();
     assert_eq!(old.summary.replaced_by, Some(uid(101)));
 }
 
 #[tokio::test]
 async fn a_token_gives_its_agents_labels_and_its_own_expiry() {
-    let mut world = open().await;
-    world.enrol(1, &[("service.name", "a")]).await;
+    let mut fixture = open().await;
+    fixture.enrol(1, &[("service.name", "a")]).await;
     let labels = model::Labels::from([("region".to_owned(), "eu".to_owned())]);
     let expiry = Some(std::time::Duration::from_millis(100));
     let defaults = model::credential::AgentDefaults { labels: labels.clone(), expiry };
     let new =
         NewCredential { label: "x".into(), hash: TokenHash::of("x"), created_at: NOW, expires_at: None };
-    let token = world.store.create_credential_with(new, defaults.clone(), entry()).await.unwrap();
+    let token = fixture.store.create_credential_with(new, defaults.clone(), entry()).await.unwrap();
     assert_eq!(token.defaults, defaults);
-    world.credential = token.id;
+    fixture.credential = token.id;
     for n in 2..=4 {
-        world.enrol(n, &[("service.name", "a")]).await;
+        fixture.enrol(n, &[("service.name", "a")]).await;
     }
-    let store = &world.store;
+    let store = &fixture.store;
     assert_eq!(store.labels_of(vec![uid(2)]).await.unwrap(), [(uid(2), labels)]);
     let selector = model::Selector::parse("region=eu").unwrap();
     assert_eq!(store.target_agents(selector, None, true).await.unwrap(), [uid(2), uid(3), uid(4)]);
@@ -135,7 +136,7 @@ async fn a_token_gives_its_agents_labels_and_its_own_expiry() {
 
     let disconnect = |(n, at)| fleet_store::AgentWrite {
         mark: Some(Mark::Disconnected(UnixMillis(at))),
-        ..world.write(n)
+        ..fixture.write(n)
     };
     store.write_agents([(1, 10), (2, 10), (3, 500)].map(disconnect).to_vec()).await.unwrap();
     let expire = |since, now| store.expire_ephemeral_agents((UnixMillis(since), UnixMillis(now)), 10);

@@ -18,8 +18,8 @@ fn try_open(url: &str) -> Result<Store, StoreError> {
 }
 
 /// An error with its causes.
-fn chain(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {}", chain(source)))
+fn error_chain(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {}", error_chain(source)))
 }
 
 /// Uses one server with a schema per test; nextest would start one server per test.

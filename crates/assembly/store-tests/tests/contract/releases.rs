@@ -58,7 +58,7 @@ fn old_release(service: &Service, number: u8) -> Release {
     }
 }
 
-async fn begin(store: &Store, service: &Service, version: u64, internal: bool, release: Release) {
+async fn begin_deployment(store: &Store, service: &Service, version: u64, internal: bool, release: Release) {
     store.begin_deployment(deployment(service, version, internal, release), entry()).await.unwrap();
 }
 
@@ -109,15 +109,15 @@ fn web() -> Service {
 
 #[tokio::test]
 async fn legacy_release_is_backfilled_before_its_project_changes() {
-    let world = open().await;
+    let fixture = open().await;
     let service = web();
-    begin(&world.hosting, &service, 0, true, old_release(&service, 1)).await;
-    let read = async || world.hosting.project("shop").await.unwrap().unwrap();
+    begin_deployment(&fixture.hosting, &service, 0, true, old_release(&service, 1)).await;
+    let read = async || fixture.hosting.project("shop").await.unwrap().unwrap();
     assert_eq!(internal_flags(&read().await), [true]);
     // The next deployment makes the network non-internal, which only affects its own release.
-    begin(&world.hosting, &service, 1, false, old_release(&service, 2)).await;
+    begin_deployment(&fixture.hosting, &service, 1, false, old_release(&service, 2)).await;
     assert_eq!(internal_flags(&read().await), [false]);
-    let all = world.hosting.releases(service.id.clone(), 10).await.unwrap();
+    let all = fixture.hosting.releases(service.id.clone(), 10).await.unwrap();
     let all: Vec<_> = all.iter().map(|it| it.spec.shared.networks.clone()).collect();
     assert_eq!(all, [vec![back_network(false)], vec![back_network(true)]]);
 }
@@ -126,26 +126,32 @@ fn day(number: u8) -> UnixMillis {
     UnixMillis(i64::from(number) * 86_400_000)
 }
 
-/// Deploys a release on a given day, with this outcome. A release from an earlier day is a rollback.
-async fn deploy(store: &Store, on: u8, number: u8, end: DeploymentState) -> Result<(), StoreError> {
-    let (service, world) = (web(), store.project("shop").await?);
-    let mut release = Release { created_at: day(on), ..old_release(&service, number) };
+/// Deploys release `number` on day `day_number` with the outcome `end_state`. Deploying a release from an earlier day
+/// is a rollback.
+async fn deploy(
+    store: &Store,
+    day_number: u8,
+    number: u8,
+    end_state: DeploymentState,
+) -> Result<(), StoreError> {
+    let (service, snapshot) = (web(), store.project("shop").await?);
+    let mut release = Release { created_at: day(day_number), ..old_release(&service, number) };
     release.spec.scale = Scale::Replicas { count: u32::from(number != 4) };
-    let mut new = deployment(&service, world.as_ref().map_or(0, |it| it.project.version), false, release);
-    new.items[0].from = world.and_then(|it| it.services[0].current.clone());
-    new.releases.retain(|_| on == number);
-    let id = store.begin_deployment(NewDeployment { created_at: day(on), ..new }, entry()).await?.id;
-    let writes = vec![ProjectWrite::Deployment(id, end, None)];
-    store.write_steps(service.project_id, Expected::Any, writes, Vec::new(), day(on)).await.map(drop)
+    let mut new = deployment(&service, snapshot.as_ref().map_or(0, |it| it.project.version), false, release);
+    new.items[0].from = snapshot.and_then(|it| it.services[0].current.clone());
+    new.releases.retain(|_| day_number == number);
+    let id = store.begin_deployment(NewDeployment { created_at: day(day_number), ..new }, entry()).await?.id;
+    let writes = vec![ProjectWrite::Deployment(id, end_state, None)];
+    store.write_steps(service.project_id, Expected::Any, writes, Vec::new(), day(day_number)).await.map(drop)
 }
 
 #[tokio::test]
 async fn retention_keeps_running_recent_and_rollback_releases_and_deployments() {
     use DeploymentState::{Done, RolledBack, Running};
-    let world = open().await;
-    let store = &world.hosting;
-    let remaining = async |retention, on| {
-        store.prune_history(retention, day(on)).await.unwrap();
+    let fixture = open().await;
+    let store = &fixture.hosting;
+    let remaining = async |retention, day_number| {
+        store.prune_history(retention, day(day_number)).await.unwrap();
         let releases = store.releases(web().id, 99).await.unwrap();
         let deployments = store.deployments(None, i64::MAX, 99).await.unwrap();
         let releases: Vec<_> = releases.iter().rev().map(|it| it.number).collect();
@@ -166,7 +172,7 @@ async fn retention_keeps_running_recent_and_rollback_releases_and_deployments() 
     assert_eq!(remaining(all, 200).await, (vec![1, 3, 6, 8], vec![1, 3, 6, 11]));
     deploy(store, 102, 6, Done).await.unwrap();
     assert_eq!(remaining(all, 200).await, (vec![3, 6, 8], vec![3, 6, 12]));
-    assert!(store.good_releases(web().id).await.unwrap().contains(&old_release(&web(), 3).id));
+    assert!(store.successful_releases(web().id).await.unwrap().contains(&old_release(&web(), 3).id));
     let deleted = deploy(store, 201, 1, Done).await;
     assert!(matches!(deleted, Err(StoreError::Changed(_))), "{deleted:?}");
 }
@@ -186,18 +192,18 @@ impl Cipher for ReversingCipher {
 
 #[tokio::test]
 async fn sealing_plain_releases_keeps_their_specifications_and_hashes() {
-    let world = open().await;
-    let store = &world.hosting;
+    let fixture = open().await;
+    let store = &fixture.hosting;
     let mut release = old_release(&web(), 1);
     release.spec.container.env.insert("PASSWORD".to_owned(), "hunter2".to_owned());
     release.spec.container.command = Some(vec!["--password=hunter2".to_owned()]);
-    begin(store, &web(), 0, false, release).await;
+    begin_deployment(store, &web(), 0, false, release).await;
     let plain = store.releases(web().id, 9).await.unwrap();
     for _ in 0..2 {
         store.seal_projects(ReversingCipher).await.unwrap();
         assert_eq!(store.releases(web().id, 9).await.unwrap(), plain);
     }
     // This rewrites the first release's plain part.
-    begin(store, &web(), 1, true, old_release(&web(), 2)).await;
+    begin_deployment(store, &web(), 1, true, old_release(&web(), 2)).await;
     assert_eq!(store.releases(web().id, 9).await.unwrap()[1], plain[0]);
 }

@@ -6,7 +6,7 @@ use model::{Attribute, AttributeValue, Attributes, LabelChange, Labels, Selector
 use opamp_proto::Part;
 use proptest::prelude::*;
 
-use super::world::{NOW, World, description_of, entry, open, uid, with_part};
+use super::world::{Fixture, NOW, description_of, entry, open, uid, with_part};
 
 const KEYS: [&str; 7] = ["service.name", "host.name", "env", "pid", "never used", "label:env", "label:pid"];
 
@@ -46,22 +46,22 @@ fn selector() -> impl Strategy<Value = Selector> {
     prop::collection::vec(requirement, 0..4).prop_map(|all| Selector::try_new(all).unwrap())
 }
 
-async fn selected(world: &World, selector: &Selector) -> Vec<u8> {
+async fn selected(fixture: &Fixture, selector: &Selector) -> Vec<u8> {
     let query = AgentQuery { selector: selector.clone(), include_replaced: true, ..AgentQuery::default() };
-    let page = world.store.list_agents(query).await.unwrap();
+    let page = fixture.store.list_agents(query).await.unwrap();
     assert_eq!(page.total, page.items.len() as u64);
     let mut found: Vec<_> = page.items.iter().map(|agent| agent.uid.as_bytes()[15]).collect();
     found.sort_unstable();
     found
 }
 
-async fn enrol(world: &World, agents: impl Iterator<Item = (u8, &Attributes)>) {
+async fn enrol(fixture: &Fixture, agents: impl Iterator<Item = (u8, &Attributes)>) {
     let enrol = |(n, attributes): (u8, &Attributes)| Enrolment {
-        credential: world.credential,
+        credential: fixture.credential,
         now: NOW,
-        first: with_description(world.session(n, 1, NOW), attributes),
+        first: with_description(fixture.session(n, 1, NOW), attributes),
     };
-    world.store.enrol(agents.map(enrol).collect()).await.unwrap();
+    fixture.store.enrol(agents.map(enrol).collect()).await.unwrap();
 }
 
 fn with_description(write: AgentWrite, attributes: &Attributes) -> AgentWrite {
@@ -77,20 +77,20 @@ fn labels() -> impl Strategy<Value = Labels> {
 
 /// Enrols the agents, changes their descriptions, and checks every selector before and after.
 async fn compare(fleet: Vec<(Attributes, Attributes)>, selectors: Vec<Selector>) {
-    let world = open().await;
+    let fixture = open().await;
     let numbered = || (1u8..).zip(&fleet);
-    enrol(&world, numbered().map(|(n, (first, _))| (n, first))).await;
+    enrol(&fixture, numbered().map(|(n, (first, _))| (n, first))).await;
     for round in 0..2 {
         for selector in &selectors {
             let expected: Vec<_> = numbered()
                 .filter(|(_, (first, second))| selector.matches(if round == 0 { first } else { second }))
                 .map(|(n, _)| n)
                 .collect();
-            assert_eq!(selected(&world, selector).await, expected, "{selector} in round {round}");
+            assert_eq!(selected(&fixture, selector).await, expected, "{selector} in round {round}");
         }
         let change =
-            |(n, (_, second)): (u8, &(Attributes, Attributes))| with_description(world.write(n), second);
-        world.store.write_agents(numbered().map(change).collect()).await.unwrap();
+            |(n, (_, second)): (u8, &(Attributes, Attributes))| with_description(fixture.write(n), second);
+        fixture.store.write_agents(numbered().map(change).collect()).await.unwrap();
     }
 }
 
@@ -99,9 +99,9 @@ type History = ((Attributes, Labels), (Attributes, Labels));
 
 /// Enrols and labels agents, changes attributes and labels in turn, and checks every selector after each change.
 async fn compare_labelled(fleet: Vec<History>, selectors: Vec<Selector>) {
-    let world = open().await;
+    let fixture = open().await;
     let numbered = || (1u8..).zip(&fleet);
-    enrol(&world, numbered().map(|(n, ((first, _), _))| (n, first))).await;
+    enrol(&fixture, numbered().map(|(n, ((first, _), _))| (n, first))).await;
     let none = Labels::new();
     for round in 0..5 {
         let current = |history: &History| -> (Attributes, Labels) {
@@ -116,10 +116,10 @@ async fn compare_labelled(fleet: Vec<History>, selectors: Vec<Selector>) {
         };
         for (n, history) in numbered() {
             let (attributes, labels) = current(history);
-            let change = with_description(world.write(n), &attributes);
-            world.store.write_agents(vec![change]).await.unwrap();
+            let change = with_description(fixture.write(n), &attributes);
+            fixture.store.write_agents(vec![change]).await.unwrap();
             let change = LabelChange::replacing(labels).unwrap();
-            world.store.label_agents(LabelTarget::Agents(vec![uid(n)]), change, entry()).await.unwrap();
+            fixture.store.label_agents(LabelTarget::Agents(vec![uid(n)]), change, entry()).await.unwrap();
         }
         for selector in &selectors {
             let matches = |history: &History| {
@@ -128,7 +128,7 @@ async fn compare_labelled(fleet: Vec<History>, selectors: Vec<Selector>) {
             };
             let expected: Vec<_> =
                 numbered().filter(|(_, history)| matches(history)).map(|(n, _)| n).collect();
-            assert_eq!(selected(&world, selector).await, expected, "{selector} in round {round}");
+            assert_eq!(selected(&fixture, selector).await, expected, "{selector} in round {round}");
         }
     }
 }
@@ -157,14 +157,14 @@ proptest! {
 
 #[tokio::test]
 async fn s5_non_string_attribute_matches_by_its_text() {
-    let world = open().await;
+    let fixture = open().await;
     let attributes = Attributes {
         identifying: vec![Attribute::new("process.pid", AttributeValue::Int(42))],
         non_identifying: vec![Attribute::new("ready", AttributeValue::Bool(true))],
     };
-    world.enrol_write(NOW, with_description(world.session(1, 1, NOW), &attributes)).await;
-    world.enrol(2, &[("process.pid", "43")]).await;
-    assert_eq!(selected(&world, &Selector::parse("process.pid=42,ready=true").unwrap()).await, [1]);
-    assert_eq!(selected(&world, &Selector::parse("process.pid!=42").unwrap()).await, [2]);
+    fixture.enrol_write(NOW, with_description(fixture.session(1, 1, NOW), &attributes)).await;
+    fixture.enrol(2, &[("process.pid", "43")]).await;
+    assert_eq!(selected(&fixture, &Selector::parse("process.pid=42,ready=true").unwrap()).await, [1]);
+    assert_eq!(selected(&fixture, &Selector::parse("process.pid!=42").unwrap()).await, [2]);
     assert_eq!(uid(1).as_bytes()[15], 1);
 }

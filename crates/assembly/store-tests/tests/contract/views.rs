@@ -11,21 +11,21 @@ fn view(name: &str) -> NewView {
 
 #[tokio::test]
 async fn a_view_is_saved_listed_by_name_and_removed() {
-    let world = open().await;
-    let CreateViewOutcome::View(zebra) = world.store.create_view(view("zebra"), entry()).await.unwrap()
+    let fixture = open().await;
+    let CreateViewOutcome::View(zebra) = fixture.store.create_view(view("zebra"), entry()).await.unwrap()
     else {
         panic!("not saved")
     };
-    let CreateViewOutcome::View(ant) = world.store.create_view(view("ant"), entry()).await.unwrap() else {
+    let CreateViewOutcome::View(ant) = fixture.store.create_view(view("ant"), entry()).await.unwrap() else {
         panic!("not saved")
     };
-    assert_eq!(world.store.create_view(view("ant"), entry()).await.unwrap(), CreateViewOutcome::NameTaken);
-    let world = world.restart(NOW);
-    assert_eq!(world.store.views().await.unwrap(), [ant.clone(), zebra.clone()]);
-    assert_eq!(world.store.delete_view(ant.id, entry()).await.unwrap(), Some(ant.clone()));
-    assert_eq!(world.store.delete_view(ant.id, entry()).await.unwrap(), None);
-    assert_eq!(world.store.views().await.unwrap(), [zebra]);
-    let audit_log = world.store.audit(AuditQuery::default(), AuditOrder::OldestAfter(0), 10).await.unwrap();
+    assert_eq!(fixture.store.create_view(view("ant"), entry()).await.unwrap(), CreateViewOutcome::NameTaken);
+    let fixture = fixture.restart(NOW);
+    assert_eq!(fixture.store.views().await.unwrap(), [ant.clone(), zebra.clone()]);
+    assert_eq!(fixture.store.delete_view(ant.id, entry()).await.unwrap(), Some(ant.clone()));
+    assert_eq!(fixture.store.delete_view(ant.id, entry()).await.unwrap(), None);
+    assert_eq!(fixture.store.views().await.unwrap(), [zebra]);
+    let audit_log = fixture.store.audit(AuditQuery::default(), AuditOrder::OldestAfter(0), 10).await.unwrap();
     let entries = audit_log.into_iter().filter(|record| record.object.starts_with("view/"));
     let entries: Vec<_> = entries.map(|record| (record.object, record.before, record.after)).collect();
     let query = || Some(serde_json::json!({}));

@@ -15,10 +15,10 @@ pub(crate) fn entry() -> AuditEntry {
 }
 
 pub(crate) fn entry_at(now: i64) -> AuditEntry {
-    AuditEntry::of_system(UnixMillis(now), "test.write", "test")
+    AuditEntry::system(UnixMillis(now), "test.write", "test")
 }
 
-pub(crate) struct World {
+pub(crate) struct Fixture {
     pub(crate) store: Store,
     pub(crate) hosting: hosting_store::Store,
     pub(crate) credential: CredentialId,
@@ -26,11 +26,11 @@ pub(crate) struct World {
 }
 
 /// A fresh database with one credential.
-pub(crate) async fn open() -> World {
+pub(crate) async fn open() -> Fixture {
     let directory = tempfile::tempdir().unwrap();
     let store = open_in(&directory, NOW);
     let credential = credential(&store, "first").await;
-    World { hosting: store.base().into(), store, credential, directory }
+    Fixture { hosting: store.base().into(), store, credential, directory }
 }
 
 fn open_in(directory: &tempfile::TempDir, now: UnixMillis) -> Store {
@@ -41,7 +41,7 @@ fn open_in(directory: &tempfile::TempDir, now: UnixMillis) -> Store {
 }
 
 /// Starts another server on a PostgreSQL database.
-pub(crate) async fn join(url: &str) -> World {
+pub(crate) async fn join(url: &str) -> Fixture {
     let directory = tempfile::tempdir().unwrap();
     let options = OpenOptions::serve(directory.path().join("muster.db"), "test");
     let store = Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options }, NOW).unwrap();
@@ -49,7 +49,7 @@ pub(crate) async fn join(url: &str) -> World {
         1 => credential(&store, "first").await,
         _ => CredentialId(1),
     };
-    World { hosting: store.base().into(), store, credential, directory }
+    Fixture { hosting: store.base().into(), store, credential, directory }
 }
 
 pub(crate) async fn credential(store: &Store, label: &str) -> CredentialId {
@@ -58,7 +58,7 @@ pub(crate) async fn credential(store: &Store, label: &str) -> CredentialId {
     store.create_credential(new, entry()).await.unwrap().id
 }
 
-impl World {
+impl Fixture {
     /// Stops the server and starts it again.
     pub(crate) fn restart(self, now: UnixMillis) -> Self {
         let epoch = self.store.server_epoch().0;

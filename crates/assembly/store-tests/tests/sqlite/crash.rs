@@ -39,7 +39,7 @@ async fn a_child_that_writes_until_it_is_killed() {
 }
 
 /// Spawns a child and waits for at least `rounds` acknowledged writes. Returns the last one read.
-fn child(directory: &Path, rounds: u32) -> (Child, u32) {
+fn spawn_child(directory: &Path, rounds: u32) -> (Child, u32) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "crash::a_child_that_writes_until_it_is_killed", "--nocapture", "--test-threads=1"])
         .env(DIRECTORY, directory)
@@ -47,8 +47,9 @@ fn child(directory: &Path, rounds: u32) -> (Child, u32) {
         .spawn()
         .unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    let mut done = lines.map_while(Result::ok).filter_map(|line| line.strip_prefix("done ")?.parse().ok());
-    let last = done.find(|n| *n >= rounds).expect("the child writes");
+    let mut acknowledged =
+        lines.map_while(Result::ok).filter_map(|line| line.strip_prefix("done ")?.parse().ok());
+    let last = acknowledged.find(|n| *n >= rounds).expect("the child writes");
     (child, last)
 }
 
@@ -56,7 +57,7 @@ fn child(directory: &Path, rounds: u32) -> (Child, u32) {
 async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
     for rounds in [3, 17] {
         let directory = tempfile::tempdir().unwrap();
-        let (mut child, last) = child(directory.path(), rounds);
+        let (mut child, last) = spawn_child(directory.path(), rounds);
         child.kill().unwrap();
         child.wait().unwrap();
         let store = open(directory.path());
@@ -79,7 +80,7 @@ async fn a_torn_log_loses_whole_batches_and_only_from_its_end() {
     let database = rusqlite::Connection::open(directory.path().join("muster.db")).unwrap();
     database.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
     drop(database);
-    let (mut child, _) = child(directory.path(), 30);
+    let (mut child, _) = spawn_child(directory.path(), 30);
     child.kill().unwrap();
     child.wait().unwrap();
     let log = std::fs::read(directory.path().join("muster.db-wal")).unwrap();

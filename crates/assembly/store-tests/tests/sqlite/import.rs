@@ -33,15 +33,18 @@ async fn every_released_schema_is_imported_and_its_backup_opens_as_sqlite() {
         );
         assert!(std::fs::read(&file).unwrap() == before && source.path().read_dir().unwrap().count() == 1);
 
-        let shared = on_postgres(source.path(), &url);
-        assert_eq!(shared.members().await.unwrap().len(), 1, "the source's epoch is evicted");
-        let token = credential(&shared, "after the import").await;
-        shared.enrol(vec![enrolment(&shared, token, 77)]).await.unwrap();
-        shared.backup(restored.path().join("muster.db")).await.unwrap();
-        let single = open(restored.path());
-        assert_eq!(single.get_agent(uid(1)).await.unwrap(), shared.get_agent(uid(1)).await.unwrap());
-        assert_eq!(single.assignments().await.unwrap(), shared.assignments().await.unwrap());
-        assert_eq!(single.agent_counts().await.unwrap().total, 2);
+        let postgres_store = on_postgres(source.path(), &url);
+        assert_eq!(postgres_store.members().await.unwrap().len(), 1, "the source's epoch is evicted");
+        let token = credential(&postgres_store, "after the import").await;
+        postgres_store.enrol(vec![enrolment(&postgres_store, token, 77)]).await.unwrap();
+        postgres_store.backup(restored.path().join("muster.db")).await.unwrap();
+        let sqlite_store = open(restored.path());
+        assert_eq!(
+            sqlite_store.get_agent(uid(1)).await.unwrap(),
+            postgres_store.get_agent(uid(1)).await.unwrap()
+        );
+        assert_eq!(sqlite_store.assignments().await.unwrap(), postgres_store.assignments().await.unwrap());
+        assert_eq!(sqlite_store.agent_counts().await.unwrap().total, 2);
     }
 }
 

@@ -46,11 +46,11 @@ async fn unindexed_agents_are_indexed_at_the_next_start() {
     drop(store);
     // Simulate a crash between enrolling the last three agents and updating the index.
     let conn = Connection::open(directory.path().join("muster.db")).unwrap();
-    let marked = || {
+    let watermark_count = || {
         let sql = "SELECT count(*) FROM setting WHERE name = 'unindexed_from'";
         conn.query_row(sql, [], |row| row.get::<_, i64>(0)).unwrap()
     };
-    assert_eq!(marked(), 0, "closed in good order");
+    assert_eq!(watermark_count(), 0, "closed in good order");
     conn.execute_batch(
         "DELETE FROM agent_attribute WHERE value IN ('host-2', 'host-3', 'host-4');
          INSERT INTO setting (name, value) VALUES ('unindexed_from', '3');",
@@ -59,7 +59,7 @@ async fn unindexed_agents_are_indexed_at_the_next_start() {
     let store = open(directory.path());
     assert_eq!(matching(&store, "host.name").await, 5);
     assert_eq!(matching(&store, "host.name=host-4").await, 1);
-    assert_eq!(marked(), 0);
+    assert_eq!(watermark_count(), 0);
 }
 
 #[tokio::test]

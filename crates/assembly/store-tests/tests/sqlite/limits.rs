@@ -33,7 +33,7 @@ async fn failing_call_does_not_fail_its_group() {
     let small = OpenOptions { max_size: Some(1 << 20), ..options(directory.path()) };
     let store = Store::open(small, NOW).unwrap();
     let credential = credential(&store, "fixture").await;
-    let calls: Vec<_> = (0..30u32)
+    let tasks: Vec<_> = (0..30u32)
         .map(|n| {
             let mut enrolment = enrolment(&store, credential, n);
             if n % 10 == 5 {
@@ -43,8 +43,8 @@ async fn failing_call_does_not_fail_its_group() {
             tokio::spawn(async move { store.enrol(vec![enrolment]).await })
         })
         .collect();
-    for (n, call) in calls.into_iter().enumerate() {
-        match call.await.unwrap() {
+    for (n, task) in tasks.into_iter().enumerate() {
+        match task.await.unwrap() {
             Ok(outcome) => assert_eq!((n % 10 == 5, outcome), (false, vec![EnrolOutcome::Enrolled])),
             Err(error) => assert!(n % 10 == 5 && matches!(error, StoreError::Full(_)), "{n}: {error:?}"),
         }

@@ -29,7 +29,7 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
     (32, include_str!("../fixtures/schema-32.sql")),
 ];
 
-fn raw(directory: &Path) -> Connection {
+fn raw_connection(directory: &Path) -> Connection {
     Connection::open(directory.join("muster.db")).unwrap()
 }
 
@@ -37,7 +37,7 @@ fn raw(directory: &Path) -> Connection {
 async fn every_released_schema_opens_with_its_rows() {
     for (version, dump) in RELEASED {
         let directory = tempfile::tempdir().unwrap();
-        raw(directory.path()).execute_batch(dump).unwrap();
+        raw_connection(directory.path()).execute_batch(dump).unwrap();
         let store = open(directory.path());
         let agent = store.get_agent(uid(1)).await.unwrap().unwrap();
         assert_eq!(agent.credential.label, "fixture", "schema {version}");
@@ -54,7 +54,7 @@ async fn every_released_schema_opens_with_its_rows() {
 #[tokio::test]
 async fn agents_are_found_by_the_configuration_that_they_were_given_before_an_upgrade() {
     let directory = tempfile::tempdir().unwrap();
-    let conn = raw(directory.path());
+    let conn = raw_connection(directory.path());
     conn.execute_batch(RELEASED[4].1).unwrap();
     conn.execute_batch("INSERT INTO agent_config VALUES (1, 1, 1, 1, '')").unwrap();
     drop(conn);
@@ -70,7 +70,7 @@ async fn agents_are_found_by_the_configuration_that_they_were_given_before_an_up
 async fn secrets_rejections_and_rollout_batch_sizes_are_read_before_and_after_schema_7() {
     for (version, percent, rows) in [(6, 10, 0), (7, 25, 1)] {
         let directory = tempfile::tempdir().unwrap();
-        raw(directory.path()).execute_batch(RELEASED[version - 1].1).unwrap();
+        raw_connection(directory.path()).execute_batch(RELEASED[version - 1].1).unwrap();
         let store = open(directory.path());
         assert_eq!(store.assignments().await.unwrap()[0].rollout_percent, percent);
         assert_eq!(store.config_secrets().await.unwrap().len(), rows);
@@ -81,7 +81,7 @@ async fn secrets_rejections_and_rollout_batch_sizes_are_read_before_and_after_sc
 #[tokio::test]
 async fn a_rollout_from_before_schema_17_keeps_its_grants_and_continues_without_soak() {
     let directory = tempfile::tempdir().unwrap();
-    let conn = raw(directory.path());
+    let conn = raw_connection(directory.path());
     conn.execute_batch(include_str!("../fixtures/schema-13.sql")).unwrap();
     conn.execute_batch(
         "UPDATE assignment SET state = 'rolling', settled_revision = NULL, target_revision = 1, batches = 1;
@@ -102,7 +102,7 @@ async fn a_rollout_from_before_schema_17_keeps_its_grants_and_continues_without_
 async fn hosts_from_before_schema_21_keep_their_registry_credentials() {
     for (creator, hosts) in [("admin", 1), ("an-operator", 2)] {
         let directory = tempfile::tempdir().unwrap();
-        let conn = raw(directory.path());
+        let conn = raw_connection(directory.path());
         conn.execute_batch(include_str!("../fixtures/schema-19.sql")).unwrap();
         conn.execute_batch(&format!(
             "UPDATE join_token SET created_by = '{creator}';
@@ -139,15 +139,15 @@ fn a_new_file_has_the_schema_of_the_newest_fixture() {
     };
     let (fresh, fixture) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     open(fresh.path()).close();
-    raw(fixture.path()).execute_batch(RELEASED.last().unwrap().1).unwrap();
-    assert_eq!(schema(&raw(fresh.path())), schema(&raw(fixture.path())));
+    raw_connection(fixture.path()).execute_batch(RELEASED.last().unwrap().1).unwrap();
+    assert_eq!(schema(&raw_connection(fresh.path())), schema(&raw_connection(fixture.path())));
 }
 
 #[test]
 fn newer_schema_is_rejected_with_the_version_and_backup_path() {
     let directory = tempfile::tempdir().unwrap();
     open(directory.path()).close();
-    raw(directory.path())
+    raw_connection(directory.path())
         .execute(
             "INSERT INTO migration (version, build, applied_at, backup) VALUES (99, '7.1.0', 0, '/b/old.db')",
             [],
@@ -176,7 +176,7 @@ fn foreign_file_is_rejected_and_left_untouched() {
     let refused = || Store::open(options(directory.path()), NOW).unwrap_err();
     assert!(matches!(refused(), StoreError::InvalidDatabase { .. }), "{:?}", refused());
     std::fs::remove_file(&path).unwrap();
-    raw(directory.path()).execute_batch("CREATE TABLE cats (name TEXT)").unwrap();
+    raw_connection(directory.path()).execute_batch("CREATE TABLE cats (name TEXT)").unwrap();
     let error = refused();
     assert!(error.to_string().contains("it belongs to another application"), "{error}");
 }
@@ -198,8 +198,8 @@ async fn only_one_server_opens_the_file_but_an_administrator_may_too() {
     assert_eq!(store.server_epoch(), ServerEpoch(1));
     let second = Store::open(options(directory.path()), NOW).unwrap_err();
     assert!(matches!(second, StoreError::InUse { .. }) && second.is_retryable());
-    let administer = OpenOptions::administer(directory.path().join("muster.db"), "9.9.9");
-    let admin = Store::open(administer, NOW).unwrap();
+    let admin_options = OpenOptions::administer(directory.path().join("muster.db"), "9.9.9");
+    let admin = Store::open(admin_options, NOW).unwrap();
     assert_eq!(admin.server_epoch(), ServerEpoch(1));
     let credential = credential(&admin, "fixture").await;
     store.enrol(vec![enrolment(&store, credential, 1)]).await.unwrap();

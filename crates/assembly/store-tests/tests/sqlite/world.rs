@@ -21,7 +21,7 @@ pub(crate) fn open(directory: &Path) -> Store {
 pub(crate) async fn credential(store: &Store, label: &str) -> CredentialId {
     let new =
         NewCredential { label: label.into(), hash: TokenHash::of(label), created_at: NOW, expires_at: None };
-    store.create_credential(new, AuditEntry::of_system(NOW, "token.create", "token")).await.unwrap().id
+    store.create_credential(new, AuditEntry::system(NOW, "token.create", "token")).await.unwrap().id
 }
 
 pub(crate) fn uid(n: u32) -> InstanceUid {

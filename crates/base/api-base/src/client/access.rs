@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 
-use super::{Client, ClientError, path_part};
+use super::{Client, ClientError, percent_encode};
 use crate::api_tokens::{ApiTokenList, CreatedApiToken, NewApiToken};
 use crate::audit::{AuditFilter, AuditPage};
 use crate::session::PasswordChange;
@@ -34,17 +34,17 @@ impl Client {
 
     /// `PATCH /users/{name}`.
     pub async fn change_user(&self, name: &str, change: &AccountChange) -> Result<Account, ClientError> {
-        self.send(Method::PATCH, &format!("/users/{}", path_part(name)), Some(change)).await
+        self.send(Method::PATCH, &format!("/users/{}", percent_encode(name)), Some(change)).await
     }
 
     /// `DELETE /users/{name}`.
     pub async fn delete_user(&self, name: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/users/{}", path_part(name))).await
+        self.delete(&format!("/users/{}", percent_encode(name))).await
     }
 
     /// `GET /users/{name}/access`.
     pub async fn created_access(&self, name: &str) -> Result<crate::users::CreatedAccessList, ClientError> {
-        self.get(&format!("/users/{}/access", path_part(name))).await
+        self.get(&format!("/users/{}/access", percent_encode(name))).await
     }
 
     /// `GET /api-tokens`.
@@ -59,7 +59,7 @@ impl Client {
 
     /// `DELETE /api-tokens/{id}`.
     pub async fn revoke_api_token(&self, id: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/api-tokens/{}", path_part(id))).await
+        self.delete(&format!("/api-tokens/{}", percent_encode(id))).await
     }
 
     /// `GET /audit`: a page of `limit` entries after a cursor.
@@ -69,7 +69,7 @@ impl Client {
         limit: u32,
         cursor: Option<&str>,
     ) -> Result<AuditPage, ClientError> {
-        let cursor = cursor.map_or(String::new(), |cursor| format!("&cursor={}", path_part(cursor)));
+        let cursor = cursor.map_or(String::new(), |cursor| format!("&cursor={}", percent_encode(cursor)));
         self.get(&format!("/audit?limit={limit}{cursor}&{}", filter.to_query_string())).await
     }
 

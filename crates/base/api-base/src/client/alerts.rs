@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 
-use super::{Client, ClientError, path_part};
+use super::{Client, ClientError, percent_encode};
 use crate::alerts::{
     AlertChannelChange, AlertChannelList, AlertList, AlertRule, AlertRuleChange, AlertRuleList,
     NewAlertChannel, NewSilence, SavedAlertChannel, Silence, SilenceList,
@@ -31,7 +31,7 @@ impl Client {
         name: &str,
         change: &AlertRuleChange,
     ) -> Result<AlertRule, ClientError> {
-        self.send(Method::PATCH, &format!("/alert-rules/{}", path_part(name)), Some(change)).await
+        self.send(Method::PATCH, &format!("/alert-rules/{}", percent_encode(name)), Some(change)).await
     }
 
     /// `GET /alert-silences`.
@@ -68,16 +68,16 @@ impl Client {
         name: &str,
         change: &AlertChannelChange,
     ) -> Result<SavedAlertChannel, ClientError> {
-        self.send(Method::PATCH, &format!("/alert-channels/{}", path_part(name)), Some(change)).await
+        self.send(Method::PATCH, &format!("/alert-channels/{}", percent_encode(name)), Some(change)).await
     }
 
     /// `DELETE /alert-channels/{name}`.
     pub async fn delete_alert_channel(&self, name: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/alert-channels/{}", path_part(name))).await
+        self.delete(&format!("/alert-channels/{}", percent_encode(name))).await
     }
 
     /// `POST /alert-channels/{name}/test`.
     pub async fn test_alert_channel(&self, name: &str) -> Result<WebhookDelivery, ClientError> {
-        self.send(Method::POST, &format!("/alert-channels/{}/test", path_part(name)), None::<&()>).await
+        self.send(Method::POST, &format!("/alert-channels/{}/test", percent_encode(name)), None::<&()>).await
     }
 }

@@ -4,7 +4,7 @@
 pub fn with_query(path: &str, parameters: &[(&str, Option<String>)]) -> String {
     let pairs = parameters
         .iter()
-        .filter_map(|(name, value)| value.as_ref().map(|value| format!("{name}={}", path_part(value))));
+        .filter_map(|(name, value)| value.as_ref().map(|value| format!("{name}={}", percent_encode(value))));
     match pairs.collect::<Vec<_>>().join("&") {
         query if query.is_empty() => path.to_owned(),
         query => format!("{path}?{query}"),
@@ -12,16 +12,16 @@ pub fn with_query(path: &str, parameters: &[(&str, Option<String>)]) -> String {
 }
 
 /// Percent-encodes user input for use as a path segment or query value.
-pub fn path_part(text: &str) -> String {
-    let mut part = String::with_capacity(text.len());
+pub fn percent_encode(text: &str) -> String {
+    let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
-            part.push(char::from(byte));
+            encoded.push(char::from(byte));
         } else {
-            part.push_str(&format!("%{byte:02X}"));
+            encoded.push_str(&format!("%{byte:02X}"));
         }
     }
-    part
+    encoded
 }
 
 #[cfg(test)]
@@ -37,6 +37,6 @@ mod tests {
 
     #[test]
     fn a_path_part_cannot_leave_its_segment() {
-        assert_eq!(path_part("../a?b#c/d"), "..%2Fa%3Fb%23c%2Fd");
+        assert_eq!(percent_encode("../a?b#c/d"), "..%2Fa%3Fb%23c%2Fd");
     }
 }

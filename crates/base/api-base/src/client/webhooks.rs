@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 
-use super::{Client, ClientError, path_part};
+use super::{Client, ClientError, percent_encode};
 use crate::webhooks::{CreatedWebhook, NewWebhook, WebhookDelivery, WebhookDeliveryList, WebhookList};
 
 impl Client {
@@ -18,16 +18,16 @@ impl Client {
 
     /// `DELETE /webhooks/{name}`.
     pub async fn delete_webhook(&self, name: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/webhooks/{}", path_part(name))).await
+        self.delete(&format!("/webhooks/{}", percent_encode(name))).await
     }
 
     /// `POST /webhooks/{name}/test`.
     pub async fn test_webhook(&self, name: &str) -> Result<WebhookDelivery, ClientError> {
-        self.send(Method::POST, &format!("/webhooks/{}/test", path_part(name)), None::<&()>).await
+        self.send(Method::POST, &format!("/webhooks/{}/test", percent_encode(name)), None::<&()>).await
     }
 
     /// `GET /webhooks/{name}/deliveries`.
     pub async fn webhook_deliveries(&self, name: &str) -> Result<WebhookDeliveryList, ClientError> {
-        self.get(&format!("/webhooks/{}/deliveries", path_part(name))).await
+        self.get(&format!("/webhooks/{}/deliveries", percent_encode(name))).await
     }
 }

@@ -50,9 +50,9 @@ pub struct SignInSettings {
     /// The provider, with defaults filled in and without its secret.
     #[schema(required)]
     pub provider: Option<SsoProvider>,
-    /// The groups that give access, by name.
+    /// The groups that grant access, sorted by name.
     pub groups: Vec<SsoGroup>,
-    /// How each user signs in, by name.
+    /// Sign-in details of each user, sorted by name.
     pub users: Vec<SignInUser>,
 }
 
@@ -113,7 +113,7 @@ pub struct SignInUser {
     pub sso: Option<SsoIdentity>,
 }
 
-/// A user of the provider.
+/// A user's identity at the provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SsoIdentity {
     /// The provider.
@@ -228,7 +228,7 @@ pub struct CiRule {
 /// Response of `GET /sign-in/ci-rules`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CiRuleList {
-    /// The rules, by name.
+    /// The rules, sorted by name.
     pub items: Vec<CiRule>,
 }
 

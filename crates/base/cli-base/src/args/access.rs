@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::{Connection, Output};
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// `muster users`.
 #[derive(Debug, Args)]
@@ -115,7 +115,7 @@ pub(crate) struct UsersCreate {
     .args(["unscoped", "project", "host_selector", "selector", "config", "role", "disable", "enable", "new_password", "password_stdin"])))]
 pub(crate) struct UsersSet {
     /// Username
-    #[arg(add = names(Noun::User))]
+    #[arg(add = names(ResourceKind::User))]
     pub(crate) name: String,
     /// User role
     #[arg(long, value_enum)]
@@ -147,7 +147,7 @@ pub(crate) struct UsersSet {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UsersAccess {
     /// Username; the user may already be removed
-    #[arg(add = names(Noun::User))]
+    #[arg(add = names(ResourceKind::User))]
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) output: Output,
@@ -159,7 +159,7 @@ pub(crate) struct UsersAccess {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UsersRm {
     /// Username
-    #[arg(add = names(Noun::User))]
+    #[arg(add = names(ResourceKind::User))]
     pub(crate) name: String,
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -218,7 +218,7 @@ pub(crate) struct ApiTokensCreate {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ApiTokensRevoke {
     /// Token ID, as shown by the list command
-    #[arg(add = names(Noun::ApiToken))]
+    #[arg(add = names(ResourceKind::ApiToken))]
     pub(crate) id: String,
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -241,7 +241,7 @@ pub struct PasswdArgs {
 #[derive(Debug, Clone, Args)]
 pub struct AuditArgs {
     /// Filter by user or API token
-    #[arg(long, value_name = "NAME", add = names(Noun::User))]
+    #[arg(long, value_name = "NAME", add = names(ResourceKind::User))]
     pub(crate) actor: Option<String>,
     /// Filter by action (config.create) or resource type (config)
     #[arg(long)]

@@ -13,12 +13,12 @@ pub struct AlertsArgs {
     #[command(subcommand)]
     pub(crate) verb: Option<AlertsVerb>,
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: CommonFlags,
 }
 
 /// Output and connection flags shared by the alert commands.
 #[derive(Debug, Args)]
-pub(crate) struct Common {
+pub(crate) struct CommonFlags {
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -29,19 +29,19 @@ pub(crate) struct Common {
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertsVerb {
     /// List firing and pending alerts (the default)
-    List(Common),
+    List(CommonFlags),
     /// List the alerts that resolved in the last 30 days
     History {
         /// Maximum number of alerts, up to 500
         #[arg(long, default_value_t = 100)]
         limit: u32,
         #[command(flatten)]
-        common: Common,
+        common: CommonFlags,
     },
     /// Hold back notifications for a time
     Silence(SilenceArgs),
     /// List the active silences
-    Silences(Common),
+    Silences(CommonFlags),
     /// End a silence
     Unsilence {
         /// Silence ID
@@ -50,7 +50,7 @@ pub(crate) enum AlertsVerb {
         connection: Connection,
     },
     /// List the rules and their settings
-    Rules(Common),
+    Rules(CommonFlags),
     /// Enable or disable a rule, or change its times
     SetRule(RuleArgs),
     /// Manage where notifications are sent
@@ -74,13 +74,13 @@ pub(crate) struct SilenceArgs {
     #[arg(long, conflicts_with_all = ["subject", "rule", "project"])]
     pub(crate) all: bool,
     /// How long the silence lasts
-    #[arg(long = "for", value_name = "DURATION", default_value = "2h", value_parser = seconds)]
+    #[arg(long = "for", value_name = "DURATION", default_value = "2h", value_parser = parse_seconds)]
     pub(crate) seconds: u64,
     /// The reason, for others to read
     #[arg(long)]
     pub(crate) comment: Option<String>,
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: CommonFlags,
 }
 
 /// `muster alerts set-rule`.
@@ -97,20 +97,20 @@ pub(crate) struct RuleArgs {
     #[arg(long)]
     pub(crate) disable: bool,
     /// How long a problem must last before its alert fires
-    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub(crate) delay: Option<u64>,
     /// How long a problem must be absent before its alert resolves
-    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub(crate) resolve_after: Option<u64>,
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: CommonFlags,
 }
 
 /// Subcommands of `muster alerts channels`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ChannelsVerb {
     /// List channels and their delivery errors
-    List(Common),
+    List(CommonFlags),
     /// Create a channel
     Create {
         /// Channel name
@@ -123,7 +123,7 @@ pub(crate) enum ChannelsVerb {
         #[command(flatten)]
         route: Route,
         #[command(flatten)]
-        common: Common,
+        common: CommonFlags,
     },
     /// Replace a channel's address and credentials, and keep its waiting messages
     SetDestination {
@@ -132,7 +132,7 @@ pub(crate) enum ChannelsVerb {
         #[command(flatten)]
         destination: Destination,
         #[command(flatten)]
-        common: Common,
+        common: CommonFlags,
     },
     /// Replace the severity and scope of the alerts that a channel receives
     SetRoute {
@@ -141,14 +141,14 @@ pub(crate) enum ChannelsVerb {
         #[command(flatten)]
         route: Route,
         #[command(flatten)]
-        common: Common,
+        common: CommonFlags,
     },
     /// Send a test message; exits with 1 if it is not accepted
     Test {
         /// Channel name
         name: String,
         #[command(flatten)]
-        common: Common,
+        common: CommonFlags,
     },
     /// Remove a channel and its waiting messages
     Rm {
@@ -203,7 +203,7 @@ pub(crate) struct Route {
     pub(crate) agents: Vec<String>,
 }
 
-fn seconds(text: &str) -> Result<u64, &'static str> {
+fn parse_seconds(text: &str) -> Result<u64, &'static str> {
     let parsed = model::duration::parse(text).filter(|it| it.subsec_nanos() == 0);
     parsed.map(|it| it.as_secs()).ok_or("expected a duration such as 90s, 30m or 2d")
 }

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::Output;
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// `muster context`.
 #[derive(Debug, Args)]
@@ -36,7 +36,7 @@ pub(crate) struct ContextList {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ContextUse {
     /// Context name
-    #[arg(add = names(Noun::Context))]
+    #[arg(add = names(ResourceKind::Context))]
     pub(crate) name: String,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct ContextUse {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ContextShow {
     /// Context name [default: current context]
-    #[arg(add = names(Noun::Context))]
+    #[arg(add = names(ResourceKind::Context))]
     pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) output: Output,
@@ -54,6 +54,6 @@ pub(crate) struct ContextShow {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ContextRm {
     /// Context name
-    #[arg(add = names(Noun::Context))]
+    #[arg(add = names(ResourceKind::Context))]
     pub(crate) name: String,
 }

@@ -4,7 +4,7 @@ use clap::{ArgAction, Args, Subcommand};
 
 use super::access::{Role, ScopeFlags};
 use super::{Connection, Output};
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// Top-level commands.
 #[derive(Debug, Subcommand)]
@@ -42,7 +42,7 @@ pub(crate) struct LoginMethod {
 
 /// Output and connection flags.
 #[derive(Debug, Clone, Args)]
-pub struct Show {
+pub struct ShowFlags {
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub struct Show {
 
 /// Confirmation and connection flags of commands that revoke access.
 #[derive(Debug, Clone, Args)]
-pub struct Remove {
+pub struct RemoveFlags {
     /// Skip the confirmation prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
@@ -63,7 +63,7 @@ pub struct Remove {
 #[derive(Debug, Subcommand)]
 pub enum SsoVerb {
     /// Show the provider, the redirect URI and the mapped groups
-    Show(Show),
+    Show(ShowFlags),
     /// Set or change the provider; omitted settings are kept
     Configure(Box<SsoConfigure>),
     /// Give the members of a group a role, everywhere or within a scope
@@ -83,20 +83,20 @@ pub enum SsoVerb {
         /// Group name
         group: String,
         #[command(flatten)]
-        remove: Remove,
+        remove: RemoveFlags,
     },
     /// List how each user signs in, and when the provider last confirmed them
-    Users(Show),
+    Users(ShowFlags),
     /// Switch password login on or off
     PasswordLogin {
         /// Whether local users can log in
         #[arg(value_name = "STATE", value_parser = ["on", "off"], action = ArgAction::Set)]
         state: String,
         #[command(flatten)]
-        remove: Remove,
+        remove: RemoveFlags,
     },
     /// Remove the provider and end the access of its users
-    Rm(Remove),
+    Rm(RemoveFlags),
 }
 
 /// `muster sso configure`.
@@ -121,7 +121,7 @@ pub struct SsoConfigure {
     #[arg(long, value_name = "CLAIM")]
     pub(crate) groups_claim: Option<String>,
     /// Additional parameter of the authorization request, such as prompt=consent; an empty value removes it
-    #[arg(long = "param", value_name = "KEY=VALUE", value_parser = pair)]
+    #[arg(long = "param", value_name = "KEY=VALUE", value_parser = parse_pair)]
     pub(crate) parameters: Vec<(String, String)>,
     /// How often users are checked with the provider [default: 5m]
     #[arg(long, value_name = "DURATION")]
@@ -130,14 +130,14 @@ pub struct SsoConfigure {
     #[arg(long, value_name = "DURATION")]
     pub(crate) outage_limit: Option<String>,
     #[command(flatten)]
-    pub(crate) show: Show,
+    pub(crate) show: ShowFlags,
 }
 
 /// `muster totp`.
 #[derive(Debug, Subcommand)]
 pub enum TotpVerb {
     /// Show whether you have a second factor
-    Status(Show),
+    Status(ShowFlags),
     /// Add an authenticator app and print recovery codes
     Enable {
         /// Read the password from the first line of standard input, and the code from the second
@@ -157,10 +157,10 @@ pub enum TotpVerb {
     /// Remove another user's second factor (admin only)
     Reset {
         /// Username
-        #[arg(add = names(Noun::User))]
+        #[arg(add = names(ResourceKind::User))]
         name: String,
         #[command(flatten)]
-        remove: Remove,
+        remove: RemoveFlags,
     },
 }
 
@@ -168,7 +168,7 @@ pub enum TotpVerb {
 #[derive(Debug, Subcommand)]
 pub enum CiRulesVerb {
     /// List CI rules
-    List(Show),
+    List(ShowFlags),
     /// Trust the CI jobs whose OIDC token has certain claims
     Create(Box<CiRuleCreate>),
     /// Remove a rule and revoke its tokens
@@ -176,7 +176,7 @@ pub enum CiRulesVerb {
         /// Rule name
         name: String,
         #[command(flatten)]
-        remove: Remove,
+        remove: RemoveFlags,
     },
 }
 
@@ -189,7 +189,7 @@ pub struct CiRuleCreate {
     #[arg(long, value_name = "URL")]
     pub(crate) issuer: String,
     /// Claim that a job's token must have, such as repository=acme/shop; * matches any text; repeatable
-    #[arg(long = "claim", value_name = "NAME=PATTERN", required = true, value_parser = pair)]
+    #[arg(long = "claim", value_name = "NAME=PATTERN", required = true, value_parser = parse_pair)]
     pub(crate) claims: Vec<(String, String)>,
     /// Audience that a job's token must have [default: the server's public URL]
     #[arg(long)]
@@ -203,10 +203,10 @@ pub struct CiRuleCreate {
     #[arg(long, value_name = "DURATION")]
     pub(crate) lifetime: Option<String>,
     #[command(flatten)]
-    pub(crate) show: Show,
+    pub(crate) show: ShowFlags,
 }
 
-fn pair(text: &str) -> Result<(String, String), &'static str> {
+fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }

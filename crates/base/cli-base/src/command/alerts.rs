@@ -8,7 +8,7 @@ use api_base::scopes::Scope;
 
 use crate::args::Global;
 use crate::args::alerts::{
-    AlertsArgs, AlertsVerb, ChannelsVerb, Common, Destination, Route, RuleArgs, SilenceArgs,
+    AlertsArgs, AlertsVerb, ChannelsVerb, CommonFlags, Destination, Route, RuleArgs, SilenceArgs,
 };
 use crate::consent::confirm;
 use crate::context::client;
@@ -16,7 +16,7 @@ use crate::failure::{Failure, Kind};
 use crate::output::{self, sanitize};
 use crate::runtime::runtime;
 
-const RULE_HEAD: [&str; 6] = ["rule", "severity", "state", "delay", "resolve after", "description"];
+const RULE_HEADER: [&str; 6] = ["rule", "severity", "state", "delay", "resolve after", "description"];
 
 /// Lists and silences alerts, and manages their rules and channels.
 pub fn alerts(args: AlertsArgs, global: &Global) -> Result<(), Failure> {
@@ -38,11 +38,11 @@ async fn run(verb: AlertsVerb, global: &Global) -> Result<(), Failure> {
             }
             new.duration_seconds = seconds;
             new.comment = comment.unwrap_or_default();
-            let it = client(&common.connection, global)?.create_silence(&new).await?;
-            let line = || format!("Silence {} lasts until {}.", it.id, sanitize(&it.until));
-            output::value(common.output.format, &it, line, || vec![it.id.to_string()])
+            let silence = client(&common.connection, global)?.create_silence(&new).await?;
+            let line = || format!("Silence {} lasts until {}.", silence.id, sanitize(&silence.until));
+            output::value(common.output.format, &silence, line, || vec![silence.id.to_string()])
         }
-        AlertsVerb::Silences(Common { output, connection }) => {
+        AlertsVerb::Silences(CommonFlags { output, connection }) => {
             let list = client(&connection, global)?.silences().await?;
             let table = || {
                 output::table(
@@ -51,18 +51,18 @@ async fn run(verb: AlertsVerb, global: &Global) -> Result<(), Failure> {
                 )
             };
             output::value(output.format, &list, table, || {
-                list.items.iter().map(|it| it.id.to_string()).collect()
+                list.items.iter().map(|silence| silence.id.to_string()).collect()
             })
         }
         AlertsVerb::Unsilence { id, connection } => {
             client(&connection, global)?.delete_silence(id).await?;
             output::line(&format!("Silence {id} ended."))
         }
-        AlertsVerb::Rules(Common { output, connection }) => {
+        AlertsVerb::Rules(CommonFlags { output, connection }) => {
             let list = client(&connection, global)?.alert_rules().await?;
-            let table = || output::table(&RULE_HEAD, list.items.iter().map(rule_row));
+            let table = || output::table(&RULE_HEADER, list.items.iter().map(rule_row));
             output::value(output.format, &list, table, || {
-                list.items.iter().map(|it| it.name.clone()).collect()
+                list.items.iter().map(|silence| silence.name.clone()).collect()
             })
         }
         AlertsVerb::SetRule(RuleArgs { name, enable, disable, delay, resolve_after, common }) => {
@@ -75,7 +75,7 @@ async fn run(verb: AlertsVerb, global: &Global) -> Result<(), Failure> {
             output::value(
                 common.output.format,
                 &rule,
-                || output::table(&RULE_HEAD, [rule_row(&rule)]),
+                || output::table(&RULE_HEADER, [rule_row(&rule)]),
                 || vec![name],
             )
         }
@@ -86,10 +86,10 @@ async fn run(verb: AlertsVerb, global: &Global) -> Result<(), Failure> {
 async fn channels(verb: ChannelsVerb, global: &Global) -> Result<(), Failure> {
     let mut change = AlertChannelChange::default();
     match verb {
-        ChannelsVerb::List(Common { output, connection }) => {
+        ChannelsVerb::List(CommonFlags { output, connection }) => {
             let list = client(&connection, global)?.alert_channels().await?;
-            let head = ["name", "kind", "destination", "severity", "scope", "waiting", "last delivery"];
-            let table = || output::table(&head, list.items.iter().map(channel_row));
+            let header = ["name", "kind", "destination", "severity", "scope", "waiting", "last delivery"];
+            let table = || output::table(&header, list.items.iter().map(channel_row));
             output::value(output.format, &list, table, || {
                 list.items.iter().map(|it| it.name.clone()).collect()
             })
@@ -122,10 +122,10 @@ async fn channels(verb: ChannelsVerb, global: &Global) -> Result<(), Failure> {
             )
         }
         ChannelsVerb::Test { name, common } => {
-            let sent = client(&common.connection, global)?.test_alert_channel(&name).await?;
-            let line = || format!("Test message {}: {}", sanitize(&sent.id), sanitize(&sent.state));
-            output::value(common.output.format, &sent, line, || vec![sent.id.clone()])?;
-            sent.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, sanitize(&error))))
+            let delivery = client(&common.connection, global)?.test_alert_channel(&name).await?;
+            let line = || format!("Test message {}: {}", sanitize(&delivery.id), sanitize(&delivery.state));
+            output::value(common.output.format, &delivery, line, || vec![delivery.id.clone()])?;
+            delivery.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, sanitize(&error))))
         }
         ChannelsVerb::Rm { name, yes, connection } => {
             let client = client(&connection, global)?;
@@ -145,7 +145,7 @@ fn read_destination(
         crate::input::secret_text(std::io::stdin(), description)
             .map(|it| it.trim_end_matches(['\r', '\n']).to_owned())
     };
-    let mut it = ChannelDestination {
+    let mut destination = ChannelDestination {
         url: match target.as_deref() {
             Some("-") if secret_stdin => {
                 return Err(Failure::usage("standard input can hold the URL or the secret, not both"));
@@ -158,12 +158,13 @@ fn read_destination(
     };
     if let Some(path) = smtp_ca_file {
         let pem = std::fs::read_to_string(&path);
-        it.ca_pem = Some(pem.map_err(|error| crate::input::unreadable(&path.display().to_string(), &error))?);
+        destination.ca_pem =
+            Some(pem.map_err(|error| crate::input::read_failure(&path.display().to_string(), &error))?);
     }
-    it.from = from;
-    it.to = to;
-    it.username = username;
-    Ok(it)
+    destination.from = from;
+    destination.to = to;
+    destination.username = username;
+    Ok(destination)
 }
 
 fn alert_route(Route { min_severity, projects, hosts, agents }: Route) -> AlertRoute {
@@ -177,20 +178,24 @@ fn alert_route(Route { min_severity, projects, hosts, agents }: Route) -> AlertR
     route
 }
 
-fn print_saved_channel(common: &Common, it: &SavedAlertChannel) -> Result<(), Failure> {
-    let name = sanitize(&it.item.name);
-    let secret =
-        it.secret.as_ref().map(|it| format!("{}\nThis signing secret is shown once. ", sanitize(it)));
+fn print_saved_channel(common: &CommonFlags, saved: &SavedAlertChannel) -> Result<(), Failure> {
+    let name = sanitize(&saved.item.name);
+    let secret = saved
+        .secret
+        .as_ref()
+        .map(|saved| format!("{}\nThis signing secret is shown once. ", sanitize(saved)));
     let text = || {
         format!(
             "{}Channel {name} saved. Send a test with: muster alerts channels test {name}",
             secret.unwrap_or_default()
         )
     };
-    output::value(common.output.format, it, text, || vec![it.secret.clone().unwrap_or_else(|| name.clone())])
+    output::value(common.output.format, saved, text, || {
+        vec![saved.secret.clone().unwrap_or_else(|| name.clone())]
+    })
 }
 
-fn show(common: &Common, list: &AlertList) -> Result<(), Failure> {
+fn show(common: &CommonFlags, list: &AlertList) -> Result<(), Failure> {
     let table = || match list.items.is_empty() {
         true => "No alerts.".to_owned(),
         false => output::table(
@@ -203,39 +208,60 @@ fn show(common: &Common, list: &AlertList) -> Result<(), Failure> {
     })
 }
 
-fn row(it: &Alert) -> Vec<String> {
-    let state = match &it.resolved_at {
+fn row(alert: &Alert) -> Vec<String> {
+    let state = match &alert.resolved_at {
         Some(at) => format!("resolved {at}"),
-        None if it.silenced_until.is_some() => format!("{} (silenced)", it.state),
-        None if it.inhibited_by.is_some() => format!("{} (by its host)", it.state),
-        None if it.clear_since.is_some() => format!("{} (recovering)", it.state),
-        None => it.state.clone(),
+        None if alert.silenced_until.is_some() => format!("{} (silenced)", alert.state),
+        None if alert.inhibited_by.is_some() => format!("{} (by its host)", alert.state),
+        None if alert.clear_since.is_some() => format!("{} (recovering)", alert.state),
+        None => alert.state.clone(),
     };
-    [&state, &it.severity, &it.rule, &it.subject, &it.started_at, &it.summary].map(|it| sanitize(it)).to_vec()
+    [&state, &alert.severity, &alert.rule, &alert.subject, &alert.started_at, &alert.summary]
+        .map(|alert| sanitize(alert))
+        .to_vec()
 }
 
-fn silence_row(it: &Silence) -> Vec<String> {
-    let scope = it.scope.as_ref().map(Scope::to_string);
-    let filters = [("rule", &it.rule), ("project", &it.project), ("subject", &it.subject), ("in", &scope)];
+fn silence_row(silence: &Silence) -> Vec<String> {
+    let scope = silence.scope.as_ref().map(Scope::to_string);
+    let filters = [
+        ("rule", &silence.rule),
+        ("project", &silence.project),
+        ("subject", &silence.subject),
+        ("in", &scope),
+    ];
     let filters: Vec<_> =
         filters.iter().filter_map(|(key, value)| Some(format!("{key} {}", value.as_ref()?))).collect();
     let matches = if filters.is_empty() { "all".to_owned() } else { filters.join(", ") };
-    [&it.id.to_string(), &matches, &it.until, &it.created_by, &it.comment].map(|it| sanitize(it)).to_vec()
+    [&silence.id.to_string(), &matches, &silence.until, &silence.created_by, &silence.comment]
+        .map(|silence| sanitize(silence))
+        .to_vec()
 }
 
-fn rule_row(it: &AlertRule) -> Vec<String> {
-    let time = |seconds: u64| {
+fn rule_row(rule: &AlertRule) -> Vec<String> {
+    let format_duration = |seconds: u64| {
         if seconds.is_multiple_of(60) { format!("{}m", seconds / 60) } else { format!("{seconds}s") }
     };
-    let state = if it.enabled { "enabled" } else { "disabled" }.to_owned();
-    let (delay, resolve_after) = (time(it.delay_seconds), time(it.resolve_after_seconds));
-    [&it.name, &it.severity, &state, &delay, &resolve_after, &it.description].map(|it| sanitize(it)).to_vec()
+    let state = if rule.enabled { "enabled" } else { "disabled" }.to_owned();
+    let (delay, resolve_after) =
+        (format_duration(rule.delay_seconds), format_duration(rule.resolve_after_seconds));
+    [&rule.name, &rule.severity, &state, &delay, &resolve_after, &rule.description]
+        .map(|rule| sanitize(rule))
+        .to_vec()
 }
 
-fn channel_row(it: &AlertChannel) -> Vec<String> {
-    let scope = it.scope.as_ref().map_or_else(|| "all".to_owned(), Scope::to_string);
-    let last = it.last_delivery.as_ref().map_or_else(|| "none".to_owned(), super::webhooks::state);
-    [&it.name, &it.kind, &it.destination, &it.min_severity, &scope, &it.pending.to_string(), &last]
-        .map(|it| sanitize(it))
-        .to_vec()
+fn channel_row(channel: &AlertChannel) -> Vec<String> {
+    let scope = channel.scope.as_ref().map_or_else(|| "all".to_owned(), Scope::to_string);
+    let last =
+        channel.last_delivery.as_ref().map_or_else(|| "none".to_owned(), super::webhooks::delivery_state);
+    [
+        &channel.name,
+        &channel.kind,
+        &channel.destination,
+        &channel.min_severity,
+        &scope,
+        &channel.pending.to_string(),
+        &last,
+    ]
+    .map(|channel| sanitize(channel))
+    .to_vec()
 }

@@ -24,8 +24,8 @@ pub fn api_tokens(args: ApiTokensArgs, global: &Global) -> Result<(), Failure> {
 async fn list(args: ApiTokensList, global: &Global) -> Result<(), Failure> {
     let tokens = client(&args.connection, global)?.api_tokens().await?;
     let table = || {
-        let head = ["id", "label", "role", "owner", "state", "created", "expires", "last used", "scope"];
-        output::table(&head, tokens.items.iter().map(row))
+        let header = ["id", "label", "role", "owner", "state", "created", "expires", "last used", "scope"];
+        output::table(&header, tokens.items.iter().map(row))
     };
     output::value(args.output.format, &tokens, table, || {
         tokens.items.iter().map(|token| token.id.clone()).collect()

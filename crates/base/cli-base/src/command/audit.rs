@@ -31,13 +31,13 @@ pub fn audit(args: AuditArgs, global: &Global) -> Result<(), Failure> {
         match export {
             Some(format) => write_export(&client, &filter, format).await,
             None => {
-                let page = read(&client, &filter, limit).await?;
+                let page = fetch_entries(&client, &filter, limit).await?;
                 let table = || {
                     if page.items.is_empty() {
                         return "No audit log entries match.".to_owned();
                     }
-                    let head = ["at", "actor", "address", "action", "object", "before", "after"];
-                    output::table(&head, page.items.iter().map(row))
+                    let header = ["at", "actor", "address", "action", "object", "before", "after"];
+                    output::table(&header, page.items.iter().map(row))
                 };
                 output::value(output.format, &page, table, || {
                     page.items.iter().map(|item| item.id.clone()).collect()
@@ -63,12 +63,16 @@ pub fn parse_time(flag: &str, text: &str, now: SystemTime) -> Result<String, Fai
 }
 
 /// Fetches pages until there are `limit` entries or no more.
-async fn read(client: &api_base::Client, filter: &AuditFilter, limit: u32) -> Result<AuditPage, ClientError> {
+async fn fetch_entries(
+    client: &api_base::Client,
+    filter: &AuditFilter,
+    limit: u32,
+) -> Result<AuditPage, ClientError> {
     let mut all = client.audit(filter, limit.min(PAGE_SIZE), None).await?;
     loop {
-        let missing = limit.saturating_sub(u32::try_from(all.items.len()).unwrap_or(u32::MAX));
-        let (Some(cursor), 1..) = (&all.next_cursor, missing) else { return Ok(all) };
-        let next = client.audit(filter, missing.min(PAGE_SIZE), Some(cursor)).await?;
+        let remaining = limit.saturating_sub(u32::try_from(all.items.len()).unwrap_or(u32::MAX));
+        let (Some(cursor), 1..) = (&all.next_cursor, remaining) else { return Ok(all) };
+        let next = client.audit(filter, remaining.min(PAGE_SIZE), Some(cursor)).await?;
         all.items.extend(next.items);
         all.next_cursor = next.next_cursor;
     }
@@ -92,13 +96,13 @@ fn row(item: &AuditItem) -> Vec<String> {
 /// Formats `*_at` fields, which are stored in milliseconds, as timestamps.
 fn format_timestamps(value: &Value) -> Value {
     let Value::Object(fields) = value else { return value.clone() };
-    let shown = fields.iter().map(|(name, value)| {
+    let formatted_fields = fields.iter().map(|(name, value)| {
         let at = value.as_u64().filter(|at| name.ends_with("_at") && *at > 0);
         let time = at.and_then(|at| OffsetDateTime::from_unix_timestamp(i64::try_from(at / 1000).ok()?).ok());
-        let shown = time.and_then(|time| time.format(&Rfc3339).ok());
-        (name.clone(), shown.map_or_else(|| value.clone(), Value::String))
+        let formatted = time.and_then(|time| time.format(&Rfc3339).ok());
+        (name.clone(), formatted.map_or_else(|| value.clone(), Value::String))
     });
-    Value::Object(shown.collect())
+    Value::Object(formatted_fields.collect())
 }
 
 /// Why an export ended early. A closed pipe (`| head`) is not an error.
@@ -122,9 +126,9 @@ async fn write_export(
         ExportFormat::Csv => "csv",
         ExportFormat::Ndjson => "ndjson",
     };
-    let write = |piece: &[u8]| {
+    let write = |chunk: &[u8]| {
         let mut out = io::stdout().lock();
-        match out.write_all(piece).and_then(|()| out.flush()) {
+        match out.write_all(chunk).and_then(|()| out.flush()) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(ExportAbort::BrokenPipe),
             Err(error) => {
@@ -148,9 +152,9 @@ mod tests {
     fn formats_timestamp_fields_and_leaves_other_numbers() {
         let entry =
             serde_json::json!({"expires_at": 1_764_471_845_000_u64, "priority": 10, "revoked_at": null});
-        let shown =
+        let expected =
             serde_json::json!({"expires_at": "2025-11-30T03:04:05Z", "priority": 10, "revoked_at": null});
-        assert_eq!(format_timestamps(&entry), shown);
+        assert_eq!(format_timestamps(&entry), expected);
     }
 
     #[test]

@@ -23,9 +23,15 @@ pub fn cluster(args: ClusterArgs, global: &Global) -> Result<(), Failure> {
     })
 }
 
-fn row(it: &ClusterServer) -> Vec<String> {
-    let role = if it.leader { "leader" } else { "follower" };
-    let absent = if it.address.is_empty() { "starting" } else { "unreachable" };
-    let agents = it.connected_agents.map_or_else(|| absent.to_owned(), |count| count.to_string());
-    vec![it.epoch.to_string(), sanitize(&it.address), role.to_owned(), agents, sanitize(&it.started_at)]
+fn row(server: &ClusterServer) -> Vec<String> {
+    let role = if server.leader { "leader" } else { "follower" };
+    let placeholder = if server.address.is_empty() { "starting" } else { "unreachable" };
+    let agents = server.connected_agents.map_or_else(|| placeholder.to_owned(), |count| count.to_string());
+    vec![
+        server.epoch.to_string(),
+        sanitize(&server.address),
+        role.to_owned(),
+        agents,
+        sanitize(&server.started_at),
+    ]
 }

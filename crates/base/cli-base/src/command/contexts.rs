@@ -42,19 +42,20 @@ fn context_view<'a>(contexts: &'a Contexts, name: &'a str, context: &'a Context)
 }
 
 fn list(args: &ContextList, contexts: &Contexts) -> Result<(), Failure> {
-    let all: Vec<_> = contexts.contexts.iter().map(|(name, one)| context_view(contexts, name, one)).collect();
+    let all: Vec<_> =
+        contexts.contexts.iter().map(|(name, entry)| context_view(contexts, name, entry)).collect();
     let table = || {
         if all.is_empty() {
             return "No contexts yet. Create one: muster login URL".to_owned();
         }
-        let row = |one: &ContextView<'_>| {
-            let star = if one.current { "*" } else { "" };
-            let login = if one.logged_in { "kept" } else { "none" };
-            vec![star.to_owned(), sanitize(one.name), sanitize(one.url), login.to_owned()]
+        let row = |entry: &ContextView<'_>| {
+            let star = if entry.current { "*" } else { "" };
+            let login = if entry.logged_in { "kept" } else { "none" };
+            vec![star.to_owned(), sanitize(entry.name), sanitize(entry.url), login.to_owned()]
         };
         output::table(&["current", "name", "url", "login"], all.iter().map(row))
     };
-    output::value(args.output.format, &all, table, || all.iter().map(|one| one.name.to_owned()).collect())
+    output::value(args.output.format, &all, table, || all.iter().map(|entry| entry.name.to_owned()).collect())
 }
 
 fn switch_to(args: &ContextUse, mut contexts: Contexts) -> Result<(), Failure> {
@@ -70,18 +71,18 @@ fn show(args: &ContextShow, contexts: &Contexts, global: &Global) -> Result<(), 
         Failure::new(Kind::NotFound, "no current context")
             .hint("Choose one with muster context use NAME; see muster context list.")
     })?;
-    let one = context_view(contexts, name, context);
+    let entry = context_view(contexts, name, context);
     let table = || {
         let lines = [
-            ("name", sanitize(one.name)),
-            ("current", if one.current { "yes" } else { "no" }.to_owned()),
-            ("url", sanitize(one.url)),
-            ("login", if one.logged_in { "kept" } else { "none" }.to_owned()),
-            ("trusts", one.fingerprint.map_or_else(|| "system trust store".to_owned(), sanitize)),
+            ("name", sanitize(entry.name)),
+            ("current", if entry.current { "yes" } else { "no" }.to_owned()),
+            ("url", sanitize(entry.url)),
+            ("login", if entry.logged_in { "kept" } else { "none" }.to_owned()),
+            ("trusts", entry.fingerprint.map_or_else(|| "system trust store".to_owned(), sanitize)),
         ];
         lines.map(|(name, value)| format!("{name:<8} {value}")).join("\n")
     };
-    output::value(args.output.format, &one, table, || vec![one.name.to_owned()])
+    output::value(args.output.format, &entry, table, || vec![entry.name.to_owned()])
 }
 
 fn rm(args: &ContextRm, mut contexts: Contexts) -> Result<(), Failure> {

@@ -37,14 +37,14 @@ async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
     };
     let name = global.context.clone().unwrap_or_else(|| host_of(&url));
     let mut contexts = Contexts::load()?;
-    let before = contexts.current.clone();
+    let previous = contexts.current.clone();
     let switch = if args.keep_current { MakeCurrent::IfUnset } else { MakeCurrent::Always };
     let context = Context { url: url.clone(), token, spki_sha256: pin };
     let is_current = contexts.put(&name, context, switch);
     contexts.save()?;
-    let context_note = match (is_current, before.filter(|before| *before != name)) {
-        (true, Some(before)) => {
-            format!("Switched to context {name}; switch back with muster context use {before}.")
+    let context_note = match (is_current, previous.filter(|previous| *previous != name)) {
+        (true, Some(previous)) => {
+            format!("Switched to context {name}; switch back with muster context use {previous}.")
         }
         (true, None) => format!("Current context: {name}."),
         (false, _) => {
@@ -235,7 +235,7 @@ pub fn whoami(args: &WhoamiArgs, global: &Global) -> Result<(), Failure> {
     let context_name = context::stored(&contexts, &args.connection, global)?.map(|(name, _)| name);
     // A token that does not expire has the maximum timestamp.
     let expiry = Some(session.expires_at.as_str()).filter(|at| !at.starts_with("9999-"));
-    let me = WhoamiOutput {
+    let identity = WhoamiOutput {
         user: &session.user.name,
         role: &session.user.role,
         scope,
@@ -245,16 +245,16 @@ pub fn whoami(args: &WhoamiArgs, global: &Global) -> Result<(), Failure> {
     };
     let table = || {
         let lines = [
-            ("user", sanitize(me.user)),
-            ("role", sanitize(me.role)),
-            ("scope", super::users::scope_text(me.scope.as_ref())),
-            ("server", sanitize(me.url)),
-            ("context", me.context.map_or_else(|| "none (using a token)".to_owned(), sanitize)),
-            ("until", me.expires_at.map_or_else(|| "never expires".to_owned(), sanitize)),
+            ("user", sanitize(identity.user)),
+            ("role", sanitize(identity.role)),
+            ("scope", super::users::scope_text(identity.scope.as_ref())),
+            ("server", sanitize(identity.url)),
+            ("context", identity.context.map_or_else(|| "none (using a token)".to_owned(), sanitize)),
+            ("until", identity.expires_at.map_or_else(|| "never expires".to_owned(), sanitize)),
         ];
         lines.map(|(name, value)| format!("{name:<9}{value}")).join("\n")
     };
-    output::value(args.output.format, &me, table, || vec![me.user.to_owned()])
+    output::value(args.output.format, &identity, table, || vec![identity.user.to_owned()])
 }
 
 /// Ends the session and removes its stored token.

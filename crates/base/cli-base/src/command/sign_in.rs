@@ -8,7 +8,7 @@ use api_base::session::sign_in::{CiRule, SignInSettings, SignInUser, SsoGroup, S
 use super::login::{password, prompt_line};
 use crate::args::Global;
 use crate::args::sign_in::{
-    CiRuleCreate, CiRulesVerb, Remove, Show, SignInCommand, SsoConfigure, SsoVerb, TotpVerb,
+    CiRuleCreate, CiRulesVerb, RemoveFlags, ShowFlags, SignInCommand, SsoConfigure, SsoVerb, TotpVerb,
 };
 use crate::consent::confirm;
 use crate::context::client;
@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::output::{self, pluralize, sanitize};
 use crate::runtime::runtime;
 
-/// Runs one of the three commands.
+/// Runs `muster sso`, `muster totp` or `muster ci-rules`.
 pub fn sign_in(command: SignInCommand, global: &Global) -> Result<(), Failure> {
     match command {
         SignInCommand::Sso(verb) => runtime()?.block_on(sso(verb, global)),
@@ -27,7 +27,9 @@ pub fn sign_in(command: SignInCommand, global: &Global) -> Result<(), Failure> {
 
 async fn sso(verb: SsoVerb, global: &Global) -> Result<(), Failure> {
     match verb {
-        SsoVerb::Show(show) => print(&show, &client(&show.connection, global)?.sign_in_settings().await?),
+        SsoVerb::Show(show) => {
+            print_settings(&show, &client(&show.connection, global)?.sign_in_settings().await?)
+        }
         SsoVerb::Configure(args) => configure(*args, global).await,
         SsoVerb::Map { group, role, scope, connection } => {
             let group = SsoGroup { name: group, role: role.as_str().to_owned(), scope: scope.scope() };
@@ -40,10 +42,10 @@ async fn sso(verb: SsoVerb, global: &Global) -> Result<(), Failure> {
             confirm_and_connect(&remove, &question, global)?.delete_sso_group(&group).await?;
             output::line(&format!("Group {} no longer gives access.", sanitize(&group)))
         }
-        SsoVerb::Users(Show { output, connection }) => {
+        SsoVerb::Users(ShowFlags { output, connection }) => {
             let users = client(&connection, global)?.sign_in_settings().await?.users;
-            let head = ["name", "signs in with", "groups", "confirmed", "access until", "note"];
-            let table = || output::table(&head, users.iter().map(user_row));
+            let header = ["name", "signs in with", "groups", "confirmed", "access until", "note"];
+            let table = || output::table(&header, users.iter().map(user_row));
             output::value(output.format, &users, table, || users.iter().map(|it| it.name.clone()).collect())
         }
         SsoVerb::PasswordLogin { state, mut remove } => {
@@ -68,8 +70,8 @@ async fn sso(verb: SsoVerb, global: &Global) -> Result<(), Failure> {
 async fn configure(args: SsoConfigure, global: &Global) -> Result<(), Failure> {
     let client = client(&args.show.connection, global)?;
     let stored = client.sign_in_settings().await?.provider;
-    let is_other = |it: &SsoProvider| args.issuer.as_ref().is_some_and(|issuer| *issuer != it.issuer);
-    let old = stored.filter(|it| !is_other(it)).unwrap_or_default();
+    let has_other_issuer = |it: &SsoProvider| args.issuer.as_ref().is_some_and(|issuer| *issuer != it.issuer);
+    let old = stored.filter(|it| !has_other_issuer(it)).unwrap_or_default();
     let secret =
         args.client_secret_stdin.then(|| crate::input::secret_text(std::io::stdin(), "the client secret"));
     let mut parameters = old.parameters;
@@ -89,10 +91,10 @@ async fn configure(args: SsoConfigure, global: &Global) -> Result<(), Failure> {
     if provider.issuer.is_empty() || provider.client_id.is_empty() {
         return Err(Failure::usage("a new provider needs --issuer and --client-id"));
     }
-    print(&args.show, &client.set_sso_provider(&provider).await?)
+    print_settings(&args.show, &client.set_sso_provider(&provider).await?)
 }
 
-fn print(show: &Show, settings: &SignInSettings) -> Result<(), Failure> {
+fn print_settings(show: &ShowFlags, settings: &SignInSettings) -> Result<(), Failure> {
     let text = || {
         let mut lines = match settings.provider.clone() {
             None => vec![("provider", "none; set one with muster sso configure".to_owned())],
@@ -101,7 +103,7 @@ fn print(show: &Show, settings: &SignInSettings) -> Result<(), Failure> {
                 ("issuer", it.issuer),
                 ("client ID", it.client_id),
                 ("OAuth scopes", it.oauth_scopes.join(" ")),
-                ("parameters", pairs(&it.parameters)),
+                ("parameters", format_pairs(&it.parameters)),
                 ("groups claim", it.groups_claim.unwrap_or_default()),
                 ("check every", it.check_every.unwrap_or_default()),
                 ("outage limit", it.outage_limit.unwrap_or_default()),
@@ -110,14 +112,14 @@ fn print(show: &Show, settings: &SignInSettings) -> Result<(), Failure> {
         lines.push(("redirect URI", settings.redirect_uri.clone()));
         lines.push(("password login", if settings.password_login { "on" } else { "off" }.to_owned()));
         lines.retain(|(_, value)| !value.is_empty());
-        let head: String =
+        let summary: String =
             lines.iter().map(|(name, value)| format!("{name:<16}{}\n", sanitize(value))).collect();
         let row =
             |it: &SsoGroup| vec![sanitize(&it.name), sanitize(&it.role), describe_scope(it.scope.as_ref())];
         match settings.groups.as_slice() {
-            [] => format!("{head}\nNo group gives access. Add one with: muster sso map GROUP --role ROLE"),
+            [] => format!("{summary}\nNo group gives access. Add one with: muster sso map GROUP --role ROLE"),
             groups => {
-                format!("{head}\n{}", output::table(&["group", "role", "scope"], groups.iter().map(row)))
+                format!("{summary}\n{}", output::table(&["group", "role", "scope"], groups.iter().map(row)))
             }
         }
     };
@@ -142,7 +144,7 @@ fn user_row(user: &SignInUser) -> Vec<String> {
 
 async fn totp(verb: TotpVerb, global: &Global) -> Result<(), Failure> {
     match verb {
-        TotpVerb::Status(Show { output, connection }) => {
+        TotpVerb::Status(ShowFlags { output, connection }) => {
             let status = client(&connection, global)?.totp_status().await?;
             let remaining = pluralize(status.recovery_codes_left, "recovery code", "recovery codes");
             let text = || match (status.local, status.enabled) {
@@ -182,30 +184,38 @@ async fn totp(verb: TotpVerb, global: &Global) -> Result<(), Failure> {
 
 async fn ci_rules(verb: CiRulesVerb, global: &Global) -> Result<(), Failure> {
     match verb {
-        CiRulesVerb::List(Show { output, connection }) => {
+        CiRulesVerb::List(ShowFlags { output, connection }) => {
             let list = client(&connection, global)?.ci_rules().await?;
             let row = |it: &CiRule| {
                 let (audience, scope) =
                     (it.audience.clone().unwrap_or_default(), describe_scope(it.scope.as_ref()));
-                let cells =
-                    [&it.name, &it.issuer, &audience, &pairs(&it.claims), &it.role, &scope, &it.created_by];
+                let cells = [
+                    &it.name,
+                    &it.issuer,
+                    &audience,
+                    &format_pairs(&it.claims),
+                    &it.role,
+                    &scope,
+                    &it.created_by,
+                ];
                 cells.map(|cell| sanitize(cell)).to_vec()
             };
-            let head = ["name", "issuer", "audience", "claims", "role", "scope", "owner"];
-            let table = || output::table(&head, list.items.iter().map(row));
+            let header = ["name", "issuer", "audience", "claims", "role", "scope", "owner"];
+            let table = || output::table(&header, list.items.iter().map(row));
             output::value(output.format, &list, table, || {
                 list.items.iter().map(|it| it.name.clone()).collect()
             })
         }
         CiRulesVerb::Create(args) => {
-            let CiRuleCreate { name, issuer, claims: given, audience, role, scope, lifetime, show } = *args;
+            let CiRuleCreate { name, issuer, claims: claim_args, audience, role, scope, lifetime, show } =
+                *args;
             let issuer = match issuer.as_str() {
                 "github" => "https://token.actions.githubusercontent.com".to_owned(),
                 "gitlab" => "https://gitlab.com".to_owned(),
                 _ => issuer,
             };
-            let claims: BTreeMap<_, _> = given.iter().cloned().collect();
-            if claims.len() < given.len() {
+            let claims: BTreeMap<_, _> = claim_args.iter().cloned().collect();
+            if claims.len() < claim_args.len() {
                 return Err(Failure::usage("a claim is given twice; create one rule for each value"));
             }
             let (role, scope) = (role.as_str().to_owned(), scope.scope());
@@ -232,7 +242,7 @@ async fn ci_rules(verb: CiRulesVerb, global: &Global) -> Result<(), Failure> {
 }
 
 fn confirm_and_connect(
-    remove: &Remove,
+    remove: &RemoveFlags,
     question: &str,
     global: &Global,
 ) -> Result<api_base::Client, Failure> {
@@ -247,6 +257,6 @@ fn describe_scope(scope: Option<&Scope>) -> String {
     scope.map_or_else(|| "everywhere".to_owned(), |scope| sanitize(&scope.to_string()))
 }
 
-fn pairs(map: &BTreeMap<String, String>) -> String {
+fn format_pairs(map: &BTreeMap<String, String>) -> String {
     map.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
 }

@@ -49,7 +49,7 @@ async fn list(args: UsersList, global: &Global) -> Result<(), Failure> {
 }
 
 async fn create(args: UsersCreate, global: &Global) -> Result<(), Failure> {
-    let password = args.password_stdin.then(|| lines(1)).transpose()?;
+    let password = args.password_stdin.then(|| read_stdin_lines(1)).transpose()?;
     let password = password.and_then(|mut lines| lines.pop());
     let new = NewAccount {
         name: args.name,
@@ -70,7 +70,7 @@ async fn create(args: UsersCreate, global: &Global) -> Result<(), Failure> {
 async fn set(args: UsersSet, global: &Global) -> Result<(), Failure> {
     let password = match (args.new_password, args.password_stdin) {
         (true, _) => Some(NewPassword::Make(true)),
-        (_, true) => lines(1)?.pop().map(NewPassword::Is),
+        (_, true) => read_stdin_lines(1)?.pop().map(NewPassword::Is),
         _ => None,
     };
     let change = AccountChange {
@@ -89,7 +89,7 @@ async fn set(args: UsersSet, global: &Global) -> Result<(), Failure> {
     )
 }
 
-/// Where a role applies.
+/// Formats a scope, or `everywhere` if there is none.
 pub(super) fn scope_text(scope: Option<&Scope>) -> String {
     scope.map_or_else(|| "everywhere".to_owned(), |scope| sanitize(&scope.to_string()))
 }
@@ -121,7 +121,7 @@ async fn rm(args: UsersRm, global: &Global) -> Result<(), Failure> {
         Ok(created_access) if created_access.items.is_empty() => Ok(()),
         Ok(created_access) => output::line(&format!(
             "\nReview the access that {name} created:\n{}",
-            review(&created_access.items)
+            access_table(&created_access.items)
         )),
         Err(error) => {
             output::warning(&format!("cannot list the access that {name} created: {error}"));
@@ -134,15 +134,15 @@ async fn access(args: &UsersAccess, global: &Global) -> Result<(), Failure> {
     let list = client(&args.connection, global)?.created_access(&args.name).await?;
     let table = || match list.items.is_empty() {
         true => format!("No access created by {}.", sanitize(&args.name)),
-        false => review(&list.items),
+        false => access_table(&list.items),
     };
     output::value(args.output.format, &list, table, || {
         list.items.iter().map(|it| format!("{}/{}", it.kind, it.name)).collect()
     })
 }
 
-/// Each item with the command that ends its access.
-fn review(items: &[CreatedAccess]) -> String {
+/// Formats a table of the items, each with the command that revokes its access.
+fn access_table(items: &[CreatedAccess]) -> String {
     let rows = items.iter().map(|item| {
         let name = sanitize(&item.name);
         let command = match item.kind.as_str() {
@@ -164,7 +164,7 @@ fn review(items: &[CreatedAccess]) -> String {
 pub fn passwd(args: &PasswdArgs, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let change = if args.password_stdin {
-        let mut lines = lines(2)?.into_iter();
+        let mut lines = read_stdin_lines(2)?.into_iter();
         PasswordChange { current: lines.next().unwrap_or_default(), new: lines.next().unwrap_or_default() }
     } else {
         prompt_password_change()?
@@ -189,7 +189,7 @@ fn prompt_password_change() -> Result<PasswordChange, Failure> {
 }
 
 /// Reads exactly `count` non-empty lines from standard input.
-fn lines(count: usize) -> Result<Vec<String>, Failure> {
+fn read_stdin_lines(count: usize) -> Result<Vec<String>, Failure> {
     let text = crate::input::secret_text(io::stdin(), "the password")
         .map_err(|it| Failure::usage(it.to_string()))?;
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();

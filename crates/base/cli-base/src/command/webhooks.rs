@@ -41,15 +41,15 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
             output::value(output.format, &created, table, || vec![created.secret.clone()])
         }
         WebhooksVerb::Test(NamedWebhook { name, output, connection }) => {
-            let sent = client(&connection, global)?.test_webhook(&name).await?;
-            let line = || format!("Test event {}: {}", sanitize(&sent.id), sanitize(&sent.state));
-            output::value(output.format, &sent, line, || vec![sent.id.clone()])?;
-            sent.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, sanitize(&error))))
+            let delivery = client(&connection, global)?.test_webhook(&name).await?;
+            let line = || format!("Test event {}: {}", sanitize(&delivery.id), sanitize(&delivery.state));
+            output::value(output.format, &delivery, line, || vec![delivery.id.clone()])?;
+            delivery.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, sanitize(&error))))
         }
         WebhooksVerb::Deliveries(NamedWebhook { name, output, connection }) => {
             let list = client(&connection, global)?.webhook_deliveries(&name).await?;
-            let head = ["time", "event", "state", "attempts", "next attempt", "text"];
-            let table = || output::table(&head, list.items.iter().map(delivery_row));
+            let header = ["time", "event", "state", "attempts", "next attempt", "text"];
+            let table = || output::table(&header, list.items.iter().map(delivery_row));
             output::value(output.format, &list, table, || list.items.iter().map(|it| it.id.clone()).collect())
         }
         WebhooksVerb::Rm { name, yes, connection } => {
@@ -63,24 +63,29 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
     }
 }
 
-fn row(it: &Webhook) -> Vec<String> {
-    let events = if it.events.is_empty() { "all".to_owned() } else { it.events.join(",") };
-    let last = it.last_delivery.as_ref().map_or_else(|| "none".to_owned(), state);
-    vec![sanitize(&it.name), sanitize(&it.origin), sanitize(&events), last]
+fn row(webhook: &Webhook) -> Vec<String> {
+    let events = if webhook.events.is_empty() { "all".to_owned() } else { webhook.events.join(",") };
+    let last = webhook.last_delivery.as_ref().map_or_else(|| "none".to_owned(), delivery_state);
+    vec![sanitize(&webhook.name), sanitize(&webhook.origin), sanitize(&events), last]
 }
 
-fn delivery_row(it: &WebhookDelivery) -> Vec<String> {
-    let next = it.next_attempt_at.clone().unwrap_or_default();
+fn delivery_row(delivery: &WebhookDelivery) -> Vec<String> {
+    let next = delivery.next_attempt_at.clone().unwrap_or_default();
     vec![
-        it.created_at.clone(),
-        sanitize(&it.event),
-        state(it),
-        it.attempts.to_string(),
+        delivery.created_at.clone(),
+        sanitize(&delivery.event),
+        delivery_state(delivery),
+        delivery.attempts.to_string(),
         next,
-        sanitize(&it.text),
+        sanitize(&delivery.text),
     ]
 }
 
-pub(super) fn state(it: &WebhookDelivery) -> String {
-    sanitize(&it.error.as_ref().map_or_else(|| it.state.clone(), |error| format!("{} ({error})", it.state)))
+pub(super) fn delivery_state(delivery: &WebhookDelivery) -> String {
+    sanitize(
+        &delivery
+            .error
+            .as_ref()
+            .map_or_else(|| delivery.state.clone(), |error| format!("{} ({error})", delivery.state)),
+    )
 }

@@ -22,7 +22,7 @@ pub struct Evaluation<'a> {
     pub now: UnixMillis,
 }
 
-/// What to store.
+/// Alert changes to persist.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Changes {
     /// New and changed alerts.
@@ -35,11 +35,11 @@ pub struct Changes {
 pub fn step(open: &[Alert], evaluation: Evaluation<'_>) -> Changes {
     let Evaluation { conditions, rules, now, .. } = evaluation;
     // A condition younger than the delay neither starts an alert nor keeps one open.
-    let counts = |it: &&Condition| {
+    let is_eligible = |it: &&Condition| {
         rules.is_enabled(it.rule) && it.since.is_none_or(|since| now.since(since) >= rules.delay(it.rule))
     };
     let mut found: BTreeMap<(Rule, &str), &Condition> =
-        conditions.iter().filter(counts).map(|it| (it.key(), it)).collect();
+        conditions.iter().filter(is_eligible).map(|it| (it.key(), it)).collect();
     let keys: BTreeSet<_> = open.iter().map(|it| it.condition.key()).collect();
     let mut changes = Changes::default();
     for before in open {
@@ -51,7 +51,8 @@ pub fn step(open: &[Alert], evaluation: Evaluation<'_>) -> Changes {
             Some(condition) if condition.is_unknown => alert.clear_since = None,
             Some(condition) => {
                 observe(&mut alert, condition, evaluation);
-                // The services of a host that has just returned are still starting.
+                // Keep the cause while its alert is open: the services of a host that has just reconnected are still
+                // starting.
                 if condition.cause.is_none()
                     && before.condition.cause_key().is_some_and(|it| keys.contains(&it))
                 {

@@ -20,10 +20,10 @@ const MAX_LINE: usize = 300;
 
 /// Record of the notification sent to a channel for a firing alert.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sent {
-    /// Identifies the first message about it.
+pub struct SentNotification {
+    /// Thread ID of the first message about the alert.
     pub thread: String,
-    /// Its count in the latest message.
+    /// The alert's count in the latest message.
     pub count: u64,
 }
 
@@ -32,7 +32,7 @@ pub struct Sent {
 pub struct Message {
     /// The rule of its alerts; `None` in a test message.
     pub rule: Option<Rule>,
-    /// Whether they resolved.
+    /// Whether the alerts resolved.
     pub resolved: bool,
     /// Shared by a message and the one that resolves all of its alerts.
     pub thread: String,
@@ -54,19 +54,22 @@ pub struct AlertSnapshot<'a> {
     pub now: UnixMillis,
 }
 
-/// One channel.
+/// A channel's route and notification state.
 #[derive(Debug, Clone, Copy)]
 pub struct Receiver<'a> {
     /// Which alerts it receives.
     pub route: &'a Route,
     /// The notifications sent to it, by alert ID.
-    pub sent: &'a BTreeMap<i64, Sent>,
+    pub sent: &'a BTreeMap<i64, SentNotification>,
     /// Whether it tracks a thread as one incident, which may be resolved only with the last of its alerts.
     pub tracks_incidents: bool,
 }
 
-/// The messages that are due, each with the new [`Sent`] of its alerts; none for those that resolved.
-pub fn due(snapshot: AlertSnapshot<'_>, receiver: Receiver<'_>) -> Vec<(Message, BTreeMap<i64, Sent>)> {
+/// Returns the messages that are due, each with the new `SentNotification` of its firing alerts.
+pub fn due_messages(
+    snapshot: AlertSnapshot<'_>,
+    receiver: Receiver<'_>,
+) -> Vec<(Message, BTreeMap<i64, SentNotification>)> {
     let open = || snapshot.alerts.iter().filter(|it| it.resolved_at.is_none());
     // A channel that does not receive a host's alert must still be notified about the host's services.
     let causes: BTreeMap<_, _> = open()
@@ -115,7 +118,7 @@ fn message(
     snapshot: AlertSnapshot<'_>,
     receiver: Receiver<'_>,
     group: &[&Alert],
-) -> Option<(Message, BTreeMap<i64, Sent>)> {
+) -> Option<(Message, BTreeMap<i64, SentNotification>)> {
     let first = group.first()?;
     let (rule, resolved) = (first.condition.rule, first.resolved_at.is_some());
     // The time keeps it unique after a restore.
@@ -129,20 +132,25 @@ fn message(
     let effects = snapshot.alerts.iter().filter(|_| !resolved).filter(is_effect);
     let listed: Vec<&Alert> = group.iter().copied().chain(effects).collect();
     let prefix = if resolved { "Was: " } else { "" };
-    let mut lines: Vec<_> =
-        listed.iter().take(MAX_LINES).map(|it| line(&format!("{prefix}{}", it.condition.summary))).collect();
+    let mut lines: Vec<_> = listed
+        .iter()
+        .take(MAX_LINES)
+        .map(|it| sanitize_line(&format!("{prefix}{}", it.condition.summary)))
+        .collect();
     lines.extend((listed.len() > MAX_LINES).then(|| format!("And {} more.", listed.len() - MAX_LINES)));
     let others = if group.len() > 1 { format!(" and {} more", group.len() - 1) } else { String::new() };
     let state = if resolved { State::Resolved.as_str() } else { rule.severity().as_str() }.to_uppercase();
-    let title = line(&format!("[{state}] {}: {}{others}", rule.as_str(), first.condition.subject));
+    let title = sanitize_line(&format!("[{state}] {}: {}{others}", rule.as_str(), first.condition.subject));
     let firing = group.iter().filter(|_| !resolved);
-    let sent = firing.map(|it| (it.id, Sent { thread: thread.clone(), count: it.condition.count })).collect();
+    let sent = firing
+        .map(|it| (it.id, SentNotification { thread: thread.clone(), count: it.condition.count }))
+        .collect();
     let alerts = group.iter().map(|it| it.id).collect();
     Some((Message { rule: Some(rule), resolved, thread, title, lines, alerts }, sent))
 }
 
 /// Truncates text and replaces characters that could start another line or header.
-pub fn line(text: &str) -> String {
+pub fn sanitize_line(text: &str) -> String {
     let is_break = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
     text.chars().take(MAX_LINE).map(|c| if is_break(c) { ' ' } else { c }).collect()
 }

@@ -1,10 +1,10 @@
-//! The state machine and the notifications together, on a virtual clock with the default rules.
+//! Tests the alert state machine and notifications together, on a virtual clock with the default rules.
 
 use super::machine::{Evaluation, step};
-use super::notify::{AlertSnapshot, Message, Receiver, Sent, due};
+use super::notify::{AlertSnapshot, Message, Receiver, SentNotification, due_messages};
 use super::*;
 
-const EVERYTHING: Route = Route { min_severity: Severity::Warning, scope: None };
+const ROUTE_ALL: Route = Route { min_severity: Severity::Warning, scope: None };
 
 struct Sim {
     alerts: Vec<Alert>,
@@ -12,7 +12,7 @@ struct Sim {
     silences: Vec<Silence>,
     route: Route,
     tracks_incidents: bool,
-    sent: BTreeMap<i64, Sent>,
+    sent: BTreeMap<i64, SentNotification>,
     messages: Vec<Message>,
     watched_since: UnixMillis,
     now: UnixMillis,
@@ -24,7 +24,7 @@ impl Sim {
             alerts: Vec::new(),
             rules: Rules::default(),
             silences: Vec::new(),
-            route: EVERYTHING,
+            route: ROUTE_ALL,
             tracks_incidents: false,
             sent: BTreeMap::new(),
             messages: Vec::new(),
@@ -52,7 +52,7 @@ impl Sim {
             let snapshot = AlertSnapshot { alerts: &self.alerts, silences: &self.silences, rules, now };
             let receiver =
                 Receiver { route: &self.route, sent: &self.sent, tracks_incidents: self.tracks_incidents };
-            for (message, sent) in due(snapshot, receiver) {
+            for (message, sent) in due_messages(snapshot, receiver) {
                 self.sent.retain(|id, _| !message.alerts.contains(id));
                 self.sent.extend(sent);
                 self.messages.push(message);
@@ -93,7 +93,7 @@ fn on_host(name: &str) -> Condition {
     Condition { cause: Some((Rule::HostOffline, "h1".to_owned())), ..service(name) }
 }
 
-fn gone(count: u64, since: UnixMillis) -> Condition {
+fn agents_gone(count: u64, since: UnixMillis) -> Condition {
     Condition {
         count,
         since: Some(since),
@@ -101,7 +101,7 @@ fn gone(count: u64, since: UnixMillis) -> Condition {
     }
 }
 
-fn shop() -> Option<Scope> {
+fn shop_scope() -> Option<Scope> {
     Scope::parse(&["shop".to_owned()], &[], &[], &[]).ok()
 }
 
@@ -146,7 +146,7 @@ fn a_host_and_its_services_are_one_message() {
         ["[CRITICAL] service_down: shop/db", "[RESOLVED] host_offline: h1"]
     );
 
-    let mut sim = Sim { route: Route { scope: shop(), ..EVERYTHING }, ..Sim::new() };
+    let mut sim = Sim { route: Route { scope: shop_scope(), ..ROUTE_ALL }, ..Sim::new() };
     assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] service_down: shop/db and 1 more"]);
 }
 
@@ -154,13 +154,13 @@ fn a_host_and_its_services_are_one_message() {
 fn agents_are_one_message_until_ten_times_as_many_are_affected() {
     let mut sim = Sim::new();
     for _ in 0..100 {
-        sim.assert_quiet(60, &[gone(3, sim.now)]);
+        sim.assert_quiet(60, &[agents_gone(3, sim.now)]);
     }
     let since = sim.now;
-    sim.assert_quiet(590, &[gone(500, since)]);
-    assert_eq!(sim.run(60, &[gone(500, since)]).len(), 1);
-    sim.assert_quiet(3_600, &[gone(4_999, since)]);
-    assert_eq!(sim.run(3_600, &[gone(5_000, since)]).len(), 1);
+    sim.assert_quiet(590, &[agents_gone(500, since)]);
+    assert_eq!(sim.run(60, &[agents_gone(500, since)]).len(), 1);
+    sim.assert_quiet(3_600, &[agents_gone(4_999, since)]);
+    assert_eq!(sim.run(3_600, &[agents_gone(5_000, since)]).len(), 1);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn an_incident_resolves_with_the_last_of_its_alerts() {
 
 #[test]
 fn a_silence_delays_what_still_fires_and_stays_in_its_scope() {
-    let silence = Silence { scope: shop(), until: UnixMillis(3_600_000), ..Silence::default() };
+    let silence = Silence { scope: shop_scope(), until: UnixMillis(3_600_000), ..Silence::default() };
     let mut sim = Sim { silences: vec![silence], ..Sim::new() };
     assert_eq!(sim.run(600, &[service("web"), service("db"), host("h1")]), ["[CRITICAL] host_offline: h1"]);
     sim.assert_quiet(2_990, &[service("web"), host("h1")]);
@@ -187,8 +187,8 @@ fn a_silence_delays_what_still_fires_and_stays_in_its_scope() {
 
 #[test]
 fn a_route_has_a_lowest_severity_and_a_disabled_rule_ends_its_alerts() {
-    let mut sim = Sim { route: Route { min_severity: Severity::Critical, ..EVERYTHING }, ..Sim::new() };
-    let conditions = [gone(1, sim.now), service("web")];
+    let mut sim = Sim { route: Route { min_severity: Severity::Critical, ..ROUTE_ALL }, ..Sim::new() };
+    let conditions = [agents_gone(1, sim.now), service("web")];
     assert_eq!(sim.run(3_600, &conditions), ["[CRITICAL] service_down: shop/web"]);
     sim.rules.0.insert(Rule::ServiceDown, RuleSettings { disabled: true, ..RuleSettings::default() });
     assert_eq!(sim.run(3_600, &conditions), ["[RESOLVED] service_down: shop/web"]);

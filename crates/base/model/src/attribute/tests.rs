@@ -80,7 +80,7 @@ proptest! {
 
     #[test]
     fn s5_text_is_matches_display(value in value(), other in ".{0,3}") {
-        prop_assert!(value.text_is(&value.to_string()));
-        prop_assert_eq!(value.text_is(&other), value.to_string() == other);
+        prop_assert!(value.text_equals(&value.to_string()));
+        prop_assert_eq!(value.text_equals(&other), value.to_string() == other);
     }
 }

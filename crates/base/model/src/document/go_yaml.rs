@@ -8,9 +8,9 @@ use std::ops::Range;
 
 use crate::document::tree::ParseError;
 
-/// How many bytes all retries together may parse.
+/// Maximum total number of bytes parsed across all retries.
 const MAX_RETRY_BYTES: usize = 16 << 20;
-/// The widest indentation that is added to a line.
+/// Maximum indentation added to a line.
 const MAX_INDENT: usize = 128;
 
 /// Runs `strict` on the text, and again after each rewrite. Its errors must carry the parser's own reasons.
@@ -37,7 +37,7 @@ pub fn parse<T>(text: &str, strict: impl Fn(&str) -> Result<T, ParseError>) -> R
     }
 }
 
-/// The edit that gets the parser past `error`, if go-yaml would not have stopped there.
+/// Returns the edit that gets the parser past `error`, or `None` if go-yaml would fail there too.
 fn rewrite(
     text: &str,
     error: &ParseError,
@@ -82,7 +82,8 @@ fn rewrite(
     }
 }
 
-/// The quoted scalar at the start of `text`. `None` if its closing quote is missing, which the first error reports best.
+/// Returns the quoted scalar at the start of `text`, or `None` if its closing quote is missing, so that the original
+/// error is reported.
 fn quoted(text: &str) -> Option<&str> {
     let bytes = text.as_bytes();
     let quote = *bytes.first().filter(|byte| b"'\"".contains(byte))?;

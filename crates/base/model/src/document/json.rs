@@ -14,8 +14,8 @@ pub fn parse(text: &str, file: u16) -> Result<Arc<Node>, ParseError> {
     let mut reader = serde_json::Deserializer::from_str(text);
     let read = Seed(position).deserialize(&mut reader).and_then(|node| reader.end().map(|()| node));
     read.map_err(|error| {
-        let whole = error.to_string();
-        let reason = whole.rsplit_once(" at line ").map_or(whole.as_str(), |(reason, _)| reason);
+        let message = error.to_string();
+        let reason = message.rsplit_once(" at line ").map_or(message.as_str(), |(reason, _)| reason);
         let number = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let position = Position { file, line: number(error.line()), column: number(error.column()) };
         ParseError { position, reason: reason.to_owned() }
@@ -28,7 +28,7 @@ struct Seed(Position);
 
 impl Seed {
     fn plain(self, text: String) -> Arc<Node> {
-        Arc::new(Node::new(self.0, Value::Scalar(Scalar { text, is_text: false })))
+        Arc::new(Node::new(self.0, Value::Scalar(Scalar { text, is_string: false })))
     }
 }
 
@@ -68,7 +68,7 @@ impl<'de> Visitor<'de> for Seed {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<Arc<Node>, E> {
-        let scalar = Scalar { text: text.to_owned(), is_text: true };
+        let scalar = Scalar { text: text.to_owned(), is_string: true };
         Ok(Arc::new(Node::new(self.0, Value::Scalar(scalar))))
     }
 

@@ -59,7 +59,7 @@ pub struct Scalar {
     /// Its text without quotes.
     pub text: String,
     /// Whether it is always a string: quoted, a block scalar or tagged `!!str`.
-    pub is_text: bool,
+    pub is_string: bool,
 }
 
 /// A scalar's typed value, as far as all YAML parsers agree on it.
@@ -169,16 +169,16 @@ pub fn index(entries: &[Entry]) -> HashMap<&str, &Entry> {
 impl Scalar {
     /// Resolves the type by YAML's core schema, plus the integer forms that go-yaml accepts.
     pub fn resolve(&self) -> ResolvedScalar<'_> {
-        if self.is_text {
+        if self.is_string {
             return ResolvedScalar::Text(&self.text);
         }
         match self.text.as_str() {
             "" | "~" | "null" | "Null" | "NULL" => ResolvedScalar::Null,
             "true" | "True" | "TRUE" => ResolvedScalar::Bool(true),
             "false" | "False" | "FALSE" => ResolvedScalar::Bool(false),
-            text => int(text)
+            text => parse_int(text)
                 .map(ResolvedScalar::Int)
-                .or_else(|| float(text).map(ResolvedScalar::Float))
+                .or_else(|| parse_float(text).map(ResolvedScalar::Float))
                 .unwrap_or(ResolvedScalar::Text(text)),
         }
     }
@@ -194,7 +194,7 @@ impl Scalar {
     }
 }
 
-fn int(text: &str) -> Option<i128> {
+fn parse_int(text: &str) -> Option<i128> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     if !digits.starts_with(|c: char| c.is_ascii_digit()) || digits.len() > 130 {
         return None;
@@ -214,7 +214,7 @@ fn int(text: &str) -> Option<i128> {
     Some(if text.starts_with('-') { -number } else { number })
 }
 
-fn float(text: &str) -> Option<f64> {
+fn parse_float(text: &str) -> Option<f64> {
     let (sign, unsigned) = match text.strip_prefix('-') {
         Some(rest) => (-1.0, rest),
         None => (1.0, text.strip_prefix('+').unwrap_or(text)),
@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     fn plain(text: &str) -> Scalar {
-        Scalar { text: text.to_owned(), is_text: false }
+        Scalar { text: text.to_owned(), is_string: false }
     }
 
     fn same(a: &str, b: &str) -> bool {
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn quoted_scalar_is_a_string() {
-        let quoted = |text: &str| Scalar { text: text.to_owned(), is_text: true };
+        let quoted = |text: &str| Scalar { text: text.to_owned(), is_string: true };
         assert!(quoted("1s").is_equivalent(&plain("1s")));
         assert!(!quoted("16").is_equivalent(&plain("16")));
         assert!(!quoted("").is_equivalent(&plain("")));

@@ -21,13 +21,13 @@ const MAX_FLOW_MARKS: usize = 200_000;
 pub struct Yaml {
     /// The first document; `None` when there is none.
     pub root: Option<Arc<Node>>,
-    /// Where the second document begins, which most agents ignore.
-    pub second: Option<Position>,
+    /// Start of the second document, which most agents ignore.
+    pub second_document: Option<Position>,
     /// Custom tags, such as `!reset`, with the position of the tagged value.
     pub tags: Vec<(Position, String)>,
 }
 
-/// How many more nodes may be read; shared by all files of a configuration.
+/// Remaining number of nodes that may be parsed, shared by all files of a configuration.
 #[derive(Debug, Clone)]
 pub struct Budget(usize);
 
@@ -50,7 +50,7 @@ pub fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Yaml, ParseEr
     }
     let mut builder = Builder::new(file, budget);
     builder.read(&mut Parser::new_from_str(text))?;
-    Ok(Yaml { root: builder.root, second: builder.second, tags: builder.tags })
+    Ok(Yaml { root: builder.root, second_document: builder.second_document, tags: builder.tags })
 }
 
 /// A collection that is not closed yet.
@@ -77,14 +77,14 @@ struct Builder<'b> {
     anchors: HashMap<usize, Arc<Node>>,
     documents: usize,
     root: Option<Arc<Node>>,
-    second: Option<Position>,
+    second_document: Option<Position>,
     tags: Vec<(Position, String)>,
 }
 
 impl<'b> Builder<'b> {
     fn new(file: u16, budget: &'b mut Budget) -> Self {
         let (open, anchors, tags) = (Vec::new(), HashMap::new(), Vec::new());
-        Self { file, budget, open, anchors, documents: 0, root: None, second: None, tags }
+        Self { file, budget, open, anchors, documents: 0, root: None, second_document: None, tags }
     }
 
     fn read(&mut self, parser: &mut Parser<'_, StrInput<'_>>) -> Result<(), ParseError> {
@@ -102,7 +102,7 @@ impl<'b> Builder<'b> {
             Event::DocumentStart(_) => {
                 self.documents += 1;
                 if self.documents == 2 {
-                    self.second = Some(position);
+                    self.second_document = Some(position);
                 }
                 Ok(())
             }
@@ -114,7 +114,7 @@ impl<'b> Builder<'b> {
             Event::Scalar(text, style, anchor, tag) => {
                 self.record_tag(tag.as_deref(), position);
                 let is_text = style != ScalarStyle::Plain || tag.is_some_and(|tag| is_text_tag(&tag));
-                let scalar = Scalar { text: text.into_owned(), is_text };
+                let scalar = Scalar { text: text.into_owned(), is_string: is_text };
                 self.finish_node(Node::new(position, Value::Scalar(scalar)), anchor)
             }
             Event::SequenceStart(anchor, tag) => {
@@ -177,7 +177,7 @@ impl<'b> Builder<'b> {
 
     fn spend(&mut self, nodes: usize, position: Position) -> Result<(), ParseError> {
         match self.budget.0.checked_sub(nodes) {
-            Some(left) => self.budget.0 = left,
+            Some(remaining) => self.budget.0 = remaining,
             None => {
                 let reason = format!("more than {MAX_NODES} values after expanding aliases");
                 return Err(ParseError { position, reason });

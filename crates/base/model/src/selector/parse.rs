@@ -74,12 +74,12 @@ impl Reader<'_> {
             self.bump();
             self.skip_spaces();
             let key = self.word("a key")?;
-            return located(start, Requirement::try_new(key, Predicate::Missing));
+            return with_column(start, Requirement::try_new(key, Predicate::Missing));
         }
         let key = self.word("a key")?;
         self.skip_spaces();
         let predicate = self.predicate()?;
-        located(start, Requirement::try_new(key, predicate))
+        with_column(start, Requirement::try_new(key, predicate))
     }
 
     /// Parses the operator and values after a key.
@@ -189,7 +189,7 @@ impl Reader<'_> {
     }
 }
 
-fn located(
+fn with_column(
     column: usize,
     requirement: Result<Requirement, InvalidSelector>,
 ) -> Result<Requirement, ParseError> {

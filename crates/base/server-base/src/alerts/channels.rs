@@ -22,9 +22,9 @@ use crate::clock;
 use crate::http::caller::Caller;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
-use crate::http::request::{Body, PathPart};
+use crate::http::request::{Body, PathParam};
 use crate::webhooks::endpoint::Endpoint;
-use crate::webhooks::routes::{check_name, delivery, send_now};
+use crate::webhooks::routes::{check_name, delivery_to_api, send_now};
 
 const MAX_CHANNELS: usize = 100;
 
@@ -42,7 +42,7 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Ale
     caller.require(Role::Admin)?;
     let mut items = Vec::new();
     for channel in context.store.channels().await? {
-        items.push(item(&context, channel).await?);
+        items.push(channel_to_api(&context, channel).await?);
     }
     Ok(Json(AlertChannelList { items }))
 }
@@ -72,7 +72,7 @@ async fn create(
     let channel = Channel {
         name: new.name,
         destination: String::new(),
-        settings: ChannelSettings { kind, route: route(&new.route)? },
+        settings: ChannelSettings { kind, route: route_from_api(&new.route)? },
         created_by: caller.name(),
         created_at: clock::now(),
     };
@@ -86,13 +86,13 @@ async fn create(
 async fn change(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     Body(change): Body<AlertChannelChange>,
 ) -> Result<Json<SavedAlertChannel>, ApiError> {
     caller.require(Role::Admin)?;
     let mut channel = find(&context, &name).await?;
     if let Some(new) = &change.route {
-        channel.settings.route = route(new)?;
+        channel.settings.route = route_from_api(new)?;
     }
     save(&context, &caller, (channel, false), change.destination).await
 }
@@ -104,11 +104,11 @@ async fn change(
 async fn delete(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     let entry = caller.entry("alert-channel.delete", format!("alert-channel/{name}"));
-    context.store.delete_webhook(find(&context, &name).await?.outbox(), entry).await?;
+    context.store.delete_webhook(find(&context, &name).await?.outbox_name(), entry).await?;
     context.hub.alerts_changed();
     Ok(StatusCode::NO_CONTENT)
 }
@@ -120,7 +120,7 @@ async fn delete(
 async fn send_test(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<WebhookDelivery>, ApiError> {
     caller.require(Role::Admin)?;
     let (channel, now) = (find(&context, &name).await?, clock::now());
@@ -129,13 +129,13 @@ async fn send_test(
         resolved: false,
         thread: format!("muster-test-{}", now.0),
         title: format!("[TEST] Alert channel {name}"),
-        lines: vec![notify::line(&format!("{} sent this test. Nothing is wrong.", caller.name()))],
+        lines: vec![notify::sanitize_line(&format!("{} sent this test. Nothing is wrong.", caller.name()))],
         alerts: Vec::new(),
     };
     let entry = caller.entry("alert-channel.test", format!("alert-channel/{name}"));
-    let sent = send_now(&context, channel.delivery(&message, now), entry).await?;
+    let result = send_now(&context, channel.delivery(&message, now), entry).await?;
     context.hub.alerts_changed();
-    Ok(Json(sent))
+    Ok(Json(result))
 }
 
 async fn save(
@@ -149,7 +149,7 @@ async fn save(
     if let Some(destination) = destination {
         let (endpoint, masked) = Endpoint::for_channel(kind, destination)?;
         channel.destination = masked;
-        sealed = Some(endpoint.seal(context, &channel.outbox())?);
+        sealed = Some(endpoint.seal(context, &channel.outbox_name())?);
         secret = (kind == ChannelKind::Webhook).then(|| endpoint.signing_secret());
     }
     let action = if is_new { "alert-channel.create" } else { "alert-channel.set" };
@@ -163,10 +163,10 @@ async fn save(
         });
     }
     context.hub.alerts_changed();
-    Ok(Json(SavedAlertChannel { item: item(context, channel).await?, secret }))
+    Ok(Json(SavedAlertChannel { item: channel_to_api(context, channel).await?, secret }))
 }
 
-fn route(route: &AlertRoute) -> Result<Route, ApiError> {
+fn route_from_api(route: &AlertRoute) -> Result<Route, ApiError> {
     let min_severity = route.min_severity.as_deref().map_or(Some(Severity::Warning), Severity::of);
     let min_severity = min_severity
         .ok_or_else(|| invalid("route.min_severity", "the severity must be warning or critical"))?;
@@ -181,7 +181,7 @@ fn not_found(name: &str) -> ApiError {
     ApiError::not_found(format!("channel {name:?} not found; see `muster alerts channels list`"))
 }
 
-async fn item(context: &Context, channel: Channel) -> Result<AlertChannel, ApiError> {
+async fn channel_to_api(context: &Context, channel: Channel) -> Result<AlertChannel, ApiError> {
     let status = context.store.channel_status(&channel).await?;
     let (mut item, ChannelSettings { kind, route }) = (AlertChannel::default(), channel.settings);
     item.name = channel.name;
@@ -192,6 +192,6 @@ async fn item(context: &Context, channel: Channel) -> Result<AlertChannel, ApiEr
     item.created_by = channel.created_by;
     item.created_at = clock::rfc3339(channel.created_at);
     item.pending = status.pending;
-    item.last_delivery = status.last.map(delivery);
+    item.last_delivery = status.last.map(delivery_to_api);
     Ok(item)
 }

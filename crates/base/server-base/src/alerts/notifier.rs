@@ -9,10 +9,10 @@ use store::{Store, StoreError};
 use crate::tasks::every;
 use crate::{clock, error_chain};
 
-const PERIOD: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(store: Store) {
-    let mut ticks = every(PERIOD);
+    let mut ticks = every(POLL_INTERVAL);
     loop {
         ticks.tick().await;
         if let Err(error) = queue_due(&store).await {
@@ -34,7 +34,7 @@ async fn queue_due(store: &Store) -> Result<(), StoreError> {
         let (settings, sent) = (&channel.settings, store.sent_alerts(channel).await?);
         let tracks_incidents = settings.kind == ChannelKind::PagerDuty;
         for message in
-            notify::due(snapshot, Receiver { route: &settings.route, sent: &sent, tracks_incidents })
+            notify::due_messages(snapshot, Receiver { route: &settings.route, sent: &sent, tracks_incidents })
         {
             store.queue_message(channel, message, now).await?;
         }

@@ -1,4 +1,5 @@
-//! /api/v1/alerts, /alert-rules and /alert-silences. A caller with a scope sees and silences only its alerts.
+//! /api/v1/alerts, /alert-rules and /alert-silences. A scoped caller can see and silence only the alerts in their
+//! scope.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
-use crate::http::request::{Body, Parameters, PathPart};
+use crate::http::request::{Body, Parameters, PathParam};
 
 const DAY: u64 = 86_400;
 const MAX_SILENCES: usize = 1_000;
@@ -90,14 +91,14 @@ async fn list_rules(State(context): State<Context>, _: Caller) -> Result<Json<Al
     Ok(Json(AlertRuleList { items: Rule::ALL.map(|rule| rule_json(&rules, rule)).to_vec() }))
 }
 
-/// Enables or disables a rule, or changes its times. Requires the admin role.
+/// Enables or disables a rule, or changes its delay or resolve time. Requires the admin role.
 #[utoipa::path(patch, path = "/alert-rules/{name}", operation_id = "change_alert_rule", tag = "server",
     params(("name" = String, Path, description = "The rule's name.")), request_body = AlertRuleChange,
     responses((status = OK, description = "The rule.", body = AlertRule)))]
 async fn change_rule(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     Body(change): Body<AlertRuleChange>,
 ) -> Result<Json<AlertRule>, ApiError> {
     caller.require(Role::Admin)?;
@@ -131,7 +132,7 @@ async fn list_silences(
 ) -> Result<Json<SilenceList>, ApiError> {
     let silences = context.store.silences(clock::now()).await?;
     Ok(Json(SilenceList {
-        items: silences.into_iter().filter(|it| owns(&caller, it)).map(silence_json).collect(),
+        items: silences.into_iter().filter(|it| is_within_scope(&caller, it)).map(silence_json).collect(),
     }))
 }
 
@@ -152,7 +153,9 @@ async fn create_silence(
         return Err(invalid("duration_seconds", "a silence must last between 1 second and 366 days"));
     }
     let now = clock::now();
-    if context.store.silences(now).await?.iter().filter(|it| owns(&caller, it)).count() >= MAX_SILENCES {
+    if context.store.silences(now).await?.iter().filter(|it| is_within_scope(&caller, it)).count()
+        >= MAX_SILENCES
+    {
         return Err(ApiError::conflict(format!("there are already {MAX_SILENCES} silences; end one first")));
     }
     let mut silence = Silence {
@@ -161,7 +164,7 @@ async fn create_silence(
         project: new.project,
         subject: new.subject,
         scope: caller.scope().cloned(),
-        comment: notify::line(&new.comment),
+        comment: notify::sanitize_line(&new.comment),
         created_by: caller.name(),
         created_at: now,
         until: now.after(Duration::from_secs(new.duration_seconds)),
@@ -179,11 +182,11 @@ async fn create_silence(
 async fn delete_silence(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let silences = context.store.silences(clock::now()).await?;
-    let silence = silences.iter().find(|it| it.id.to_string() == id && owns(&caller, it));
+    let silence = silences.iter().find(|it| it.id.to_string() == id && is_within_scope(&caller, it));
     let silence = silence.ok_or_else(|| {
         ApiError::not_found(format!("silence {id:?} not found; see `muster alerts silences`"))
     })?;
@@ -195,10 +198,10 @@ async fn delete_silence(
 }
 
 /// Whether a silence can match only alerts in the caller's scope.
-fn owns(caller: &Caller, silence: &Silence) -> bool {
-    caller.scope().is_none_or(|own| {
-        silence.scope.as_ref().is_some_and(|it| own.contains(it))
-            || silence.project.as_ref().is_some_and(|it| own.allows_project(it))
+fn is_within_scope(caller: &Caller, silence: &Silence) -> bool {
+    caller.scope().is_none_or(|caller_scope| {
+        silence.scope.as_ref().is_some_and(|it| caller_scope.contains(it))
+            || silence.project.as_ref().is_some_and(|it| caller_scope.allows_project(it))
     })
 }
 
@@ -207,7 +210,7 @@ pub(super) fn invalid(field: &str, detail: impl Into<String>) -> ApiError {
 }
 
 fn unknown_rule(name: &str) -> String {
-    format!("rule {:?} not found; see `muster alerts rules`", notify::line(name))
+    format!("rule {:?} not found; see `muster alerts rules`", notify::sanitize_line(name))
 }
 
 fn audit_details(Silence { rule, project, subject, comment, until, .. }: &Silence) -> serde_json::Value {

@@ -51,8 +51,8 @@ impl SessionSecret {
 
     /// Whether the headers carry the matching CSRF token.
     fn csrf_matches(&self, headers: &HeaderMap) -> bool {
-        let given = headers.get(CSRF_HEADER).map_or(&b""[..], |value| value.as_bytes());
-        self.csrf().as_bytes().ct_eq(given).into()
+        let presented = headers.get(CSRF_HEADER).map_or(&b""[..], |value| value.as_bytes());
+        self.csrf().as_bytes().ct_eq(presented).into()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Ways to sign in besides a plain password: OpenID Connect for people (`flow`, `recheck`) and for CI jobs (`ci`),
+//! Sign-in methods other than a plain password: OpenID Connect for users (`flow`, `recheck`) and for CI jobs (`ci`),
 //! and second factors (`totp`). `provider`, `issuer` and `jwt` implement the protocol.
 
 mod ci;
@@ -62,12 +62,12 @@ impl From<OidcError> for ApiError {
     fn from(error: OidcError) -> Self {
         match error {
             OidcError::Unavailable(detail) => Self::unavailable(detail, Duration::from_secs(5)),
-            OidcError::Invalid(detail) | OidcError::Revoked(detail) => refused(detail),
+            OidcError::Invalid(detail) | OidcError::Revoked(detail) => sign_in_failed(detail),
         }
     }
 }
 
-fn refused(detail: impl Into<String>) -> ApiError {
+fn sign_in_failed(detail: impl Into<String>) -> ApiError {
     ApiError::unauthorized("sign-in-failed", detail)
 }
 
@@ -80,8 +80,11 @@ fn quoted(text: &str) -> String {
     format!("{:?}", text.chars().take(200).collect::<String>())
 }
 
-/// Reads the fields `role` and `scope`.
-fn grant(role: &str, scope: Option<&api_base::scopes::Scope>) -> Result<(Role, Option<Scope>), ApiError> {
+/// Parses and validates the `role` and `scope` fields.
+fn parse_grant(
+    role: &str,
+    scope: Option<&api_base::scopes::Scope>,
+) -> Result<(Role, Option<Scope>), ApiError> {
     let role = role.parse::<Role>().map_err(|error| invalid("role", error.to_string()))?;
     let scope = scope.map(scope_from_api).transpose()?;
     crate::auth::routes::scope::check_role(role, scope.as_ref())?;
@@ -89,7 +92,7 @@ fn grant(role: &str, scope: Option<&api_base::scopes::Scope>) -> Result<(Role, O
 }
 
 /// Parses a duration field between one second and `max`.
-fn duration(field: &str, text: &str, max: Duration) -> Result<Duration, ApiError> {
+fn parse_duration_field(field: &str, text: &str, max: Duration) -> Result<Duration, ApiError> {
     let parsed = model::duration::parse_duration(text).filter(|it| !it.is_zero() && *it <= max);
     parsed.ok_or_else(|| {
         invalid(field, format!("{field} must be a duration from 1s to {}", duration_text(max)))
@@ -104,8 +107,8 @@ fn duration_text(duration: Duration) -> String {
     }
 }
 
-/// Reads a field that holds one line of text.
-fn line(field: &str, text: &str) -> Result<String, ApiError> {
+/// Validates a field that holds a single line of text.
+fn parse_line_field(field: &str, text: &str) -> Result<String, ApiError> {
     if text.is_empty() || text.len() > 512 || text.contains(char::is_control) {
         return Err(invalid(field, format!("{field} must be one line of 1 to 512 bytes")));
     }

@@ -7,10 +7,10 @@ use store::Store;
 use crate::clock;
 use crate::http::idempotency::RESPONSE_TTL;
 
-const PERIOD: Duration = Duration::from_secs(600);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(store: Store) {
-    let mut ticks = crate::tasks::every(PERIOD);
+    let mut ticks = crate::tasks::every(CLEANUP_INTERVAL);
     loop {
         ticks.tick().await;
         let now = clock::now();

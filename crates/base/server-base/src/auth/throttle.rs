@@ -58,7 +58,7 @@ struct Budgets {
     addresses: Buckets<IpAddr>,
     accounts: Buckets<String>,
     networks: Buckets<(IpAddr, String)>,
-    /// When each address stops being known to an account.
+    /// Expiry of each known (address, account) pair.
     known: HashMap<(IpAddr, String), UnixMillis>,
 }
 

@@ -15,7 +15,7 @@ use tokio_util::io::ReaderStream;
 use super::location::BlobLocation;
 use super::s3::{Bucket, Chunks, Object};
 
-/// Where files are written before they get their key.
+/// Staging directory for files that are not yet stored under their key.
 pub(super) const UPLOADS: &str = "blobs/uploads";
 /// A temporary file that was not written for this long is abandoned. Upload sessions may idle for an hour.
 const ABANDONED_AFTER: Duration = Duration::from_hours(3);
@@ -24,13 +24,13 @@ const ABANDONED_AFTER: Duration = Duration::from_hours(3);
 #[derive(Debug, Clone)]
 pub struct Backend {
     location: BlobLocation,
-    /// The store itself, or with a bucket the data directory, where uploads are staged.
+    /// The store's directory or, with a bucket, the data directory, where uploads are staged.
     directory: PathBuf,
     bucket: Option<Bucket>,
 }
 
 impl Backend {
-    /// The store in a directory.
+    /// Creates a store in a directory.
     pub fn directory(path: &Path) -> Self {
         Self { location: BlobLocation::Directory(path.to_owned()), directory: path.to_owned(), bucket: None }
     }

@@ -1,5 +1,6 @@
-//! Ties a blob store to one database with a marker file whose name is a setting. This catches servers of a cluster
-//! that use different stores, and installations that share one and would collect each other's files as garbage.
+//! Binds a blob store to one database with a marker file, whose name is recorded in a database setting. This detects
+//! servers of a cluster that use different stores, and installations that share a store and would garbage-collect each
+//! other's files.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,9 +15,9 @@ use crate::random;
 /// The directory of markers, which are named `INSTALLATION-CLAIM`.
 const MARKERS: &str = "blobs/owner";
 /// The setting that identifies an installation.
-pub const INSTALLATION: &str = "installation_id";
+pub const INSTALLATION_SETTING: &str = "installation_id";
 /// The setting with the name of the current marker.
-pub const MARKER: &str = "blob_store_marker";
+pub const MARKER_SETTING: &str = "blob_store_marker";
 /// A member with an older lease has probably crashed.
 const MAX_LEASE_AGE: Duration = Duration::from_secs(8);
 
@@ -57,16 +58,16 @@ pub enum ClaimError {
     Store(#[from] StoreError),
 }
 
-/// Checks that `backend` is this database's store, and makes it so if no server or file depends on another one.
-/// The caller must already be a member, so that servers that start together see each other.
+/// Checks that `backend` is this database's store, and claims it if no server or file depends on another store. The
+/// caller must already be a cluster member, so that servers that start concurrently see each other.
 pub async fn claim(backend: &Backend, store: &Store) -> Result<(), ClaimError> {
     let location = backend.location().to_string();
     let failed = |source| ClaimError::Io(location.clone(), source);
     let new_id = || random::bytes::<8>().map(hex::encode).map_err(failed);
-    store.swap_setting(INSTALLATION, None, new_id()?, None).await?;
-    let installation = store.setting(INSTALLATION).await?.unwrap_or_default();
+    store.swap_setting(INSTALLATION_SETTING, None, new_id()?, None).await?;
+    let installation = store.setting(INSTALLATION_SETTING).await?.unwrap_or_default();
     loop {
-        let current = store.setting(MARKER).await?;
+        let current = store.setting(MARKER_SETTING).await?;
         if let Some(name) = &current
             && has_marker(backend, name).await.map_err(failed)?
         {
@@ -77,16 +78,16 @@ pub async fn claim(backend: &Backend, store: &Store) -> Result<(), ClaimError> {
             return Err(ClaimError::NotShared(location));
         }
         let name = format!("{installation}-{}", new_id()?);
-        let count = missing(backend, store.file_blobs().await?).await.map_err(failed)?;
+        let count = count_missing(backend, store.file_blobs().await?).await.map_err(failed)?;
         if count > 0 {
             // Without a recorded marker, the one that the message names would not be recognised.
-            store.swap_setting(MARKER, None, name, None).await?;
-            let marker = format!("{MARKERS}/{}", store.setting(MARKER).await?.unwrap_or_default());
+            store.swap_setting(MARKER_SETTING, None, name, None).await?;
+            let marker = format!("{MARKERS}/{}", store.setting(MARKER_SETTING).await?.unwrap_or_default());
             return Err(ClaimError::Incomplete { location, count, marker });
         }
         let key = format!("{MARKERS}/{name}");
         backend.persist(backend.temporary().map_err(failed)?, &key).await.map_err(failed)?;
-        if store.swap_setting(MARKER, current, name, None).await? {
+        if store.swap_setting(MARKER_SETTING, current, name, None).await? {
             tracing::info!("using {location} as the blob store");
             return Ok(());
         }
@@ -94,7 +95,7 @@ pub async fn claim(backend: &Backend, store: &Store) -> Result<(), ClaimError> {
     }
 }
 
-/// Refuses a store that another installation has marked.
+/// Rejects a store that has another installation's marker.
 pub async fn require_not_foreign(backend: &Backend, installation: Option<&str>) -> Result<(), ClaimError> {
     let location = backend.location().to_string();
     let markers = backend.list(MARKERS).await.map_err(|error| ClaimError::Io(location.clone(), error))?;
@@ -102,8 +103,8 @@ pub async fn require_not_foreign(backend: &Backend, installation: Option<&str>) 
     markers.iter().all(is_ours).then_some(()).ok_or(ClaimError::Foreign(location))
 }
 
-/// How many of these blobs the store lacks.
-pub async fn missing(backend: &Backend, mut blobs: BTreeSet<String>) -> io::Result<usize> {
+/// Returns the number of these blobs that are missing from the store.
+pub async fn count_missing(backend: &Backend, mut blobs: BTreeSet<String>) -> io::Result<usize> {
     for name in backend.list(DIRECTORY).await? {
         blobs.remove(&name);
     }

@@ -17,34 +17,36 @@ use crate::error_chain;
 /// Small enough to still be in the CPU cache when TLS encrypts it.
 const CHUNK_SIZE: u64 = 64 << 10;
 
-/// The response to a GET or HEAD request for a blob. The caller has authorised it.
+/// Responds to a GET or HEAD request for a blob. The caller must have authorised the request.
 pub async fn respond(blobs: &FileBlobs, sha256: &str, headers: &HeaderMap) -> io::Result<Response> {
     if !is_digest(sha256) {
         return Err(io::ErrorKind::NotFound.into());
     }
     let key = key(sha256);
     if let Some(object) = blobs.backend().object(&key) {
-        return ranged(sha256, object.size().await?, headers, |range| stream_object(object, range));
+        return range_response(sha256, object.size().await?, headers, |range| stream_object(object, range));
     }
     let file = tokio::fs::File::open(blobs.backend().path(&key)).await?;
     let (size, file) = (file.metadata().await?.len(), file.into_std().await);
-    ranged(sha256, size, headers, |range| stream(file, range))
+    range_response(sha256, size, headers, |range| stream(file, range))
 }
 
-fn ranged(
+fn range_response(
     sha256: &str,
     size: u64,
     headers: &HeaderMap,
     body: impl FnOnce(Range<u64>) -> Body,
 ) -> io::Result<Response> {
-    let tag = format!("\"{sha256}\"");
-    let unchanged = headers.get(header::IF_RANGE).is_none_or(|known| *known == tag);
-    let range =
-        headers.get(header::RANGE).filter(|_| unchanged).and_then(|value| range(value.to_str().ok()?, size));
+    let etag = format!("\"{sha256}\"");
+    let unchanged = headers.get(header::IF_RANGE).is_none_or(|known| *known == etag);
+    let range = headers
+        .get(header::RANGE)
+        .filter(|_| unchanged)
+        .and_then(|value| parse_range(value.to_str().ok()?, size));
     let response = Response::builder()
         .header(header::ACCEPT_RANGES, "bytes")
         .header(header::CONTENT_TYPE, "application/octet-stream")
-        .header(header::ETAG, tag);
+        .header(header::ETAG, etag);
     let (response, range) = match range {
         None => (response, 0..size),
         Some(range) if range.is_empty() => {
@@ -52,8 +54,8 @@ fn ranged(
             (response.status(StatusCode::RANGE_NOT_SATISFIABLE), 0..0)
         }
         Some(range) => {
-            let part = format!("bytes {}-{}/{size}", range.start, range.end - 1);
-            (response.status(StatusCode::PARTIAL_CONTENT).header(header::CONTENT_RANGE, part), range)
+            let content_range = format!("bytes {}-{}/{size}", range.start, range.end - 1);
+            (response.status(StatusCode::PARTIAL_CONTENT).header(header::CONTENT_RANGE, content_range), range)
         }
     };
     let response = response.header(header::CONTENT_LENGTH, range.end - range.start);
@@ -61,7 +63,7 @@ fn ranged(
 }
 
 /// The bytes that a Range header selects. `None` for anything but one valid range: then the header is ignored.
-fn range(header: &str, size: u64) -> Option<Range<u64>> {
+fn parse_range(header: &str, size: u64) -> Option<Range<u64>> {
     match header.strip_prefix("bytes=")?.split_once('-')? {
         ("", suffix) => Some(size.saturating_sub(suffix.parse().ok()?)..size),
         (first, "") => Some(first.parse().ok()?..size),

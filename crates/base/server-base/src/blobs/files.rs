@@ -1,8 +1,9 @@
 //! Large blobs: one immutable, unencrypted file per SHA-256. An upload is streamed to a temporary file, and stored once
 //! it is complete. The database decides which files are in use. In a cluster, only the leader uploads and deletes.
 //!
-//! A frozen leader can carry out a delete at any time after its eviction. So each delete is recorded until it is done,
-//! an upload of a recorded blob also stores a spare copy, and a late delete is undone from that copy.
+//! A stalled leader can execute a delete at any time after its eviction. Each delete is therefore recorded until it
+//! completes, an upload of a blob with a recorded delete also stores a spare copy, and a late delete is undone from
+//! that copy.
 
 use std::io;
 use std::sync::Arc;
@@ -22,10 +23,10 @@ use super::backend::{Backend, UPLOADS, remove_abandoned};
 use crate::error_chain;
 use crate::http::problem::ApiError;
 
-/// Where the files are, relative to the blob store.
+/// Directory of the blob files, relative to the blob store.
 pub const DIRECTORY: &str = "blobs/sha256";
-/// Where the spare copies are. There is at most one for each evicted leader, and none is deleted.
-const SPARES: &str = "blobs/spare";
+/// Directory of the spare copies. There is at most one for each evicted leader, and they are never deleted.
+const SPARE_DIR: &str = "blobs/spare";
 /// The setting that lists blobs with an unfinished deletion, separated by spaces.
 const PENDING_DELETIONS: &str = "blob_collected";
 /// Idle timeout for an upload.
@@ -42,7 +43,7 @@ pub struct FileBlobs {
     backend: Backend,
     is_shared: bool,
     /// Held exclusively by garbage collection.
-    collecting: Arc<RwLock<()>>,
+    gc_lock: Arc<RwLock<()>>,
 }
 
 /// A complete upload. Dropping it deletes the file.
@@ -97,7 +98,7 @@ impl PartialUpload {
         Ok(self)
     }
 
-    /// Writes the file to disk.
+    /// Syncs the file to disk.
     pub async fn finish(self) -> Result<Upload, ApiError> {
         fs::File::open(&self.path).await.map_err(disk_error)?.sync_all().await.map_err(disk_error)?;
         Ok(Upload { path: self.path, sha256: hex::encode(self.digest.finalize()), size: self.size })
@@ -111,7 +112,7 @@ impl FileBlobs {
             true => remove_abandoned(&backend.path(UPLOADS)),
             false => drop(std::fs::remove_dir_all(backend.path(UPLOADS))),
         }
-        Self { backend, is_shared, collecting: Arc::default() }
+        Self { backend, is_shared, gc_lock: Arc::default() }
     }
 
     /// The directory or bucket.
@@ -132,14 +133,14 @@ impl FileBlobs {
 
     /// Moves an upload into the store, durably. Hold the guard until the database refers to the blob.
     pub async fn commit(&self, store: &Store, upload: Upload) -> Result<RwLockReadGuard<'_, ()>, ApiError> {
-        let guard = self.collecting.read().await;
+        let guard = self.gc_lock.read().await;
         let key = key(&upload.sha256);
         let is_at_risk = self.is_shared
             && store.setting(PENDING_DELETIONS).await?.is_some_and(|it| it.contains(&upload.sha256));
         let persist = async {
-            // The spare comes first: a deleter that finds none has not deleted this upload.
+            // Store the spare copy first: if a late delete finds no spare, it cannot have deleted this upload.
             if is_at_risk {
-                self.backend.copy_from(&upload.path, &format!("{SPARES}/{}", upload.sha256)).await?;
+                self.backend.copy_from(&upload.path, &format!("{SPARE_DIR}/{}", upload.sha256)).await?;
             }
             self.backend.persist(upload.path, &key).await
         };
@@ -158,7 +159,7 @@ impl FileBlobs {
 
     /// Deletes the files that nothing refers to. A failure is logged, and the next call tries again.
     pub async fn collect_garbage(&self, store: &Store) {
-        let _exclusive = self.collecting.write().await;
+        let _exclusive = self.gc_lock.write().await;
         remove_abandoned(&self.backend.path(UPLOADS));
         let collect = async {
             let stored = self.backend.list(DIRECTORY).await?;
@@ -182,7 +183,7 @@ impl FileBlobs {
         }
     }
 
-    /// Fails after an eviction.
+    /// Records the pending deletions in a shared store. Fails if this server was evicted.
     async fn record_deletions(&self, store: &Store, names: String) -> io::Result<()> {
         if self.is_shared {
             store.put_setting(PENDING_DELETIONS, names).await.map_err(io::Error::other)
@@ -203,7 +204,7 @@ impl FileBlobs {
 
     /// Puts a blob back from its spare copy, if it has one.
     async fn restore(&self, name: &str) -> io::Result<()> {
-        let mut chunks = match self.backend.read(&format!("{SPARES}/{name}")).await {
+        let mut chunks = match self.backend.read(&format!("{SPARE_DIR}/{name}")).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             other => other?,
         };
@@ -223,7 +224,7 @@ pub fn key(sha256: &str) -> String {
     format!("{DIRECTORY}/{sha256}")
 }
 
-/// The API's error for a failed write.
+/// Converts a write error to an API error.
 pub fn disk_error(error: io::Error) -> ApiError {
     match error.kind() {
         io::ErrorKind::StorageFull => {
@@ -258,7 +259,7 @@ mod tests {
         blobs.collect_garbage(&current).await;
         assert!(!dir.path().join(key(&name)).exists());
         upload().await;
-        assert!(!dir.path().join(SPARES).exists(), "a finished delete needs no spare");
+        assert!(!dir.path().join(SPARE_DIR).exists(), "a finished delete needs no spare");
 
         blobs.record_deletions(&evicted, name.clone()).await.unwrap();
         evicted.close();

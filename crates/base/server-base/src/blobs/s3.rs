@@ -23,11 +23,11 @@ use tokio::io::AsyncReadExt;
 const MIN_PART_SIZE: u64 = 8 << 20;
 /// Maximum number of parts per upload. AWS allows 10,000, but Scaleway only 1,000.
 const MAX_PARTS: u64 = 1_000;
-/// Backoff for our retries, which follow the client's own. Those cover less than a second.
+/// Backoff for this module's retries. They follow the client's own retries, which last less than a second in total.
 const BACKOFF: Exponential = Exponential::seconds(1, 30);
 /// Retries of a transfer's first request. Few, so that an outage is reported soon.
 const FIRST_RETRIES: u32 = 2;
-/// Retries of each later request, which last about a minute.
+/// Retries of each later request. They last about a minute in total.
 const LATER_RETRIES: u32 = 6;
 
 /// A stream of a file's bytes.
@@ -51,8 +51,8 @@ impl DnsResolver for Resolver {
 struct Client {
     s3: AmazonS3,
     builder: AmazonS3Builder,
-    /// The client for writes once the bucket has required checksums, as one with Object Lock does. Some stores reject
-    /// them.
+    /// Client for writes after the bucket has required checksums, as a bucket with Object Lock does. It is not the
+    /// default, because some stores reject checksums.
     with_checksums: OnceLock<AmazonS3>,
 }
 
@@ -272,9 +272,8 @@ impl Object {
     /// Downloads the object or a non-empty range of it. An interrupted download resumes at its offset.
     pub async fn read(&self, range: Option<Range<u64>>) -> io::Result<Chunks> {
         let response = self.get(FIRST_RETRIES, GetOptions::new().with_range(range)).await?;
-        let (rest, version) = (response.range.clone(), response.meta.e_tag.clone());
-        let download =
-            Download { object: self.clone(), remaining: rest, version, body: response.into_stream() };
+        let (rest, etag) = (response.range.clone(), response.meta.e_tag.clone());
+        let download = Download { object: self.clone(), remaining: rest, etag, body: response.into_stream() };
         Ok(stream::try_unfold(download, Download::next).boxed())
     }
 
@@ -298,7 +297,7 @@ fn part_size(size: u64) -> u64 {
 struct Download {
     object: Object,
     remaining: Range<u64>,
-    version: Option<String>,
+    etag: Option<String>,
     body: BoxStream<'static, object_store::Result<Bytes>>,
 }
 
@@ -317,7 +316,7 @@ impl Download {
             tokio::time::sleep(delays.next().ok_or(error)?).await;
             let rest = GetOptions::new().with_range(Some(self.remaining.clone()));
             let response = self.object.get(LATER_RETRIES, rest).await?;
-            if response.meta.e_tag != self.version {
+            if response.meta.e_tag != self.etag {
                 return Err(io::Error::other("the object changed during its download"));
             }
             self.body = response.into_stream();
@@ -330,7 +329,7 @@ fn io_error(error: object_store::Error) -> io::Error {
     io::Error::new(if is_missing { io::ErrorKind::NotFound } else { io::ErrorKind::Other }, describe(error))
 }
 
-/// An error in one bounded line. An S3 error document is reduced to its code and message.
+/// Formats an error as one line of bounded length. An S3 error document is reduced to its code and message.
 pub fn describe(error: impl std::error::Error) -> String {
     let mut text = error.to_string();
     let element = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split('<').next()?.to_owned());

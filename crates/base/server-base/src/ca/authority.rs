@@ -133,12 +133,16 @@ mod tests {
     #[test]
     fn h43_h44_new_certificates_tolerate_one_day_of_clock_skew() {
         let now = crate::clock::now_utc();
-        let (authority, _) = CertificateAuthority::generate(now).unwrap();
-        let (leaf, _) = authority.issue(&[SanType::IpAddress([127, 0, 0, 1].into())], now).unwrap();
-        let behind = (now - Duration::days(1)).unix_timestamp();
+        let (ca, _) = CertificateAuthority::generate(now).unwrap();
+        let (leaf, _) = ca.issue(&[SanType::IpAddress([127, 0, 0, 1].into())], now).unwrap();
+        let skewed_now = (now - Duration::days(1)).unix_timestamp();
         for certificate in &leaf.cert {
             let (_, parsed) = X509Certificate::from_der(certificate).unwrap();
-            assert!(parsed.validity().not_before.timestamp() <= behind, "{}", parsed.validity().not_before);
+            assert!(
+                parsed.validity().not_before.timestamp() <= skewed_now,
+                "{}",
+                parsed.validity().not_before
+            );
         }
     }
 
@@ -151,9 +155,9 @@ mod tests {
         assert_eq!(generated.fingerprint().len(), 64);
         let (leaf, renew) = loaded.issue(&[SanType::IpAddress([127, 0, 0, 1].into())], now).unwrap();
         assert!(renew > now && renew < now + Duration::days(LEAF_DAYS));
-        let (_, authority) = X509Certificate::from_der(&leaf.cert[1]).unwrap();
+        let (_, ca) = X509Certificate::from_der(&leaf.cert[1]).unwrap();
         let (_, leaf) = X509Certificate::from_der(&leaf.cert[0]).unwrap();
-        leaf.verify_signature(Some(authority.public_key())).unwrap();
-        assert!(authority.is_ca() && !leaf.is_ca());
+        leaf.verify_signature(Some(ca.public_key())).unwrap();
+        assert!(ca.is_ca() && !leaf.is_ca());
     }
 }

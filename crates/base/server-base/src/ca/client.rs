@@ -52,14 +52,14 @@ pub fn csr_public_key(pem: &[u8], sender: InstanceUid) -> Result<Vec<u8>, CsrErr
         return Err(CsrError::Key);
     }
     csr.verify_signature().map_err(|_| CsrError::Signature)?;
-    match names(&csr).into_iter().flat_map(uids).find(|uid| *uid != sender) {
+    match csr_names(&csr).into_iter().flat_map(uids).find(|uid| *uid != sender) {
         Some(other) => Err(CsrError::WrongAgent(other)),
         None => Ok(key.raw.to_vec()),
     }
 }
 
 /// The subject's attributes and the alternative names.
-fn names<'a>(csr: &'a X509CertificationRequest<'_>) -> Vec<&'a str> {
+fn csr_names<'a>(csr: &'a X509CertificationRequest<'_>) -> Vec<&'a str> {
     let subject = csr.certification_request_info.subject.iter_attributes();
     let mut names: Vec<&str> = subject.filter_map(|attribute| attribute.as_str().ok()).collect();
     for extension in csr.requested_extensions().into_iter().flatten() {
@@ -104,8 +104,8 @@ pub struct ClientAuthority(CertificateAuthority);
 impl ClientAuthority {
     /// A new CA: its certificate and private key as PEM.
     pub fn generate(id: i64, now: UnixMillis) -> Result<(String, Zeroizing<String>), CaError> {
-        let (authority, key) = CertificateAuthority::named(&format!("Muster client CA {id}"), date(now))?;
-        Ok((authority.certificate_pem().to_owned(), key.into()))
+        let (ca, key) = CertificateAuthority::named(&format!("Muster client CA {id}"), to_datetime(now))?;
+        Ok((ca.certificate_pem().to_owned(), key.into()))
     }
 
     /// A stored CA.
@@ -136,14 +136,14 @@ impl ClientAuthority {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         // Agents renew at a fraction of the validity, so a short-lived certificate is backdated only a little.
-        params.not_before = date(now) - BACKDATE.min((date(until) - date(now)) / 20);
-        params.not_after = date(until);
+        params.not_before = to_datetime(now) - BACKDATE.min((to_datetime(until) - to_datetime(now)) / 20);
+        params.not_after = to_datetime(until);
         params.serial_number = Some(serial()?);
         let leaf = params.signed_by(&SubjectPublicKeyInfo::from_der(&public_key)?, &self.0.issuer)?;
         Ok(ClientCertificate { pem: leaf.pem(), sha256: opamp_proto::hash::sha256(leaf.der()), private_key })
     }
 }
 
-fn date(at: UnixMillis) -> OffsetDateTime {
+fn to_datetime(at: UnixMillis) -> OffsetDateTime {
     OffsetDateTime::UNIX_EPOCH.saturating_add(Duration::milliseconds(at.0))
 }

@@ -85,7 +85,7 @@ impl CertificateSource {
     }
 
     /// SHA-256 of the built-in CA's public key; `None` for a certificate from files.
-    pub fn authority_fingerprint(&self) -> Option<String> {
+    pub fn ca_fingerprint(&self) -> Option<String> {
         match &self.origin {
             Origin::BuiltInCa { authority, .. } => Some(authority.fingerprint()),
             Origin::Files { .. } => None,
@@ -113,11 +113,11 @@ impl CertificateSource {
     fn config_with(
         &self,
         protocols: &[&[u8]],
-        clients: Arc<dyn ClientCertVerifier>,
+        client_verifier: Arc<dyn ClientCertVerifier>,
     ) -> Result<Arc<ServerConfig>, rustls::Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(clients)
+            .with_client_cert_verifier(client_verifier)
             .with_cert_resolver(self.current.clone());
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
         Ok(Arc::new(config))
@@ -203,8 +203,8 @@ mod tests {
     #[test]
     fn certificate_renews_after_two_thirds_of_lifetime() {
         let now = crate::clock::now_utc();
-        let (authority, _) = CertificateAuthority::generate(now).unwrap();
-        let source = CertificateSource::from_ca(authority, Vec::new(), now).unwrap();
+        let (ca, _) = CertificateAuthority::generate(now).unwrap();
+        let source = CertificateSource::from_ca(ca, Vec::new(), now).unwrap();
         let first = source.current.0.load_full();
         assert!(!source.refresh(now + time::Duration::days(59)).unwrap());
         assert!(source.refresh(now + time::Duration::days(61)).unwrap());

@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::ca::CertificateSource;
 
 /// Polling is cheap: it only stats two files.
-const PERIOD: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(certificates: Arc<CertificateSource>) {
-    let mut ticks = crate::tasks::every(PERIOD);
+    let mut ticks = crate::tasks::every(POLL_INTERVAL);
     loop {
         ticks.tick().await;
         match certificates.refresh(crate::clock::now_utc()) {

@@ -61,7 +61,7 @@ impl ClientCertVerifier for ProofOfPossession {
 pub struct BootstrapCas(Arc<dyn ClientCertVerifier>);
 
 impl BootstrapCas {
-    /// `None` unless `pem` holds at least one certificate, and only valid ones.
+    /// Parses CA certificates. Returns `None` unless `pem` contains at least one certificate and all are valid.
     pub fn parse(pem: &str) -> Option<Self> {
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(pem.trim_start_matches('\u{feff}').as_bytes()) {
@@ -71,7 +71,7 @@ impl BootstrapCas {
         WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build().ok().map(Self)
     }
 
-    /// Whether one of them signed this leaf (DER), and it is valid for client authentication now.
+    /// Whether one of the CAs signed this leaf certificate (DER) and it is currently valid for client authentication.
     pub fn accepts(&self, leaf: &[u8]) -> bool {
         self.0.verify_client_cert(&leaf.into(), &[], UnixTime::now()).is_ok()
     }

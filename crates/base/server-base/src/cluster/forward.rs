@@ -1,5 +1,5 @@
-//! Passes a client's request to another server, including streamed bodies and WebSockets. That server authenticates
-//! the client itself; it takes only the client's address on trust.
+//! Proxies a client's request to another server, including streamed bodies and WebSockets. That server authenticates
+//! the client itself, and trusts the forwarder only for the client's address and whether it used TLS.
 
 use std::io;
 
@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use super::{Cluster, Member, PeerError};
 use crate::http::client_address::Client;
 
-/// What a forwarded request's path is prefixed with, so that no client can name an internal route.
+/// Path prefix of forwarded requests, so that clients cannot reach internal routes.
 pub const FORWARD_PREFIX: &str = "/forward";
 const CLIENT_HEADER: &str = "muster-client";
 
@@ -22,7 +22,7 @@ impl Cluster {
     /// Proxies a request to another server.
     pub async fn forward(
         &self,
-        to: &Member,
+        peer: &Member,
         client: Client,
         mut request: Request,
     ) -> Result<Response, PeerError> {
@@ -34,12 +34,12 @@ impl Cluster {
         if let Some(host) = head.uri.authority().and_then(|it| HeaderValue::from_str(it.as_str()).ok()) {
             head.headers.entry(header::HOST).or_insert(host);
         }
-        let origin = HeaderValue::try_from(format!("{} {}", client.address, client.secure));
-        head.headers.insert(CLIENT_HEADER, origin.map_err(|error| PeerError::new(to, error))?);
+        let client_header = HeaderValue::try_from(format!("{} {}", client.address, client.secure));
+        head.headers.insert(CLIENT_HEADER, client_header.map_err(|error| PeerError::new(peer, error))?);
         let path = format!("{FORWARD_PREFIX}{}", head.uri.path_and_query().map_or("/", |it| it.as_str()));
-        let mut response = self.send(to, &path, Request::from_parts(head, body)).await?;
+        let mut response = self.send(peer, &path, Request::from_parts(head, body)).await?;
 
-        let departure = self.departure(to.epoch);
+        let departure = self.departure(peer.epoch);
         if let Some(upgrade) = upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
             tokio::spawn(splice(upgrade, hyper::upgrade::on(&mut response), departure));
             return Ok(response);
@@ -51,19 +51,19 @@ impl Cluster {
 
 /// Restores a forwarded request's path and client. `None` if it is malformed.
 pub fn accept_forwarded(mut request: Request) -> Option<Request> {
-    let origin = request.headers_mut().remove(CLIENT_HEADER)?;
-    let (address, secure) = origin.to_str().ok()?.split_once(' ')?;
+    let client_header = request.headers_mut().remove(CLIENT_HEADER)?;
+    let (address, secure) = client_header.to_str().ok()?.split_once(' ')?;
     request.extensions_mut().insert(Client { address: address.parse().ok()?, secure: secure.parse().ok()? });
     *request.uri_mut() =
         request.uri().path_and_query()?.as_str().strip_prefix(FORWARD_PREFIX)?.parse().ok()?;
     Some(request)
 }
 
-fn strip_hop_by_hop(headers: &mut HeaderMap, upgrades: bool) {
+fn strip_hop_by_hop(headers: &mut HeaderMap, is_upgrade: bool) {
     for name in ["keep-alive", "te", "transfer-encoding", "expect"] {
         headers.remove(name);
     }
-    if !upgrades {
+    if !is_upgrade {
         headers.remove(header::CONNECTION);
         headers.remove(header::UPGRADE);
     }

@@ -57,7 +57,7 @@ pub(super) async fn run(cluster: Weak<Cluster>) {
                 for (epoch, age) in
                     expired(&leases, (cluster.epoch, &address), streak.renewed(Instant::now()))
                 {
-                    // It waits for the write lock, which must not delay the next renewal.
+                    // Eviction waits for the write lock, which must not delay the next renewal.
                     tokio::spawn(evict(cluster.store.clone(), epoch, age));
                 }
                 update(&cluster, leases, std::mem::take(&mut failing));
@@ -110,7 +110,7 @@ fn update(cluster: &Cluster, leases: Vec<Lease>, recovered: bool) {
     cluster.view.send_if_modified(|view| {
         let changed = recovered || view.members != members;
         view.recoveries += u64::from(recovered);
-        view.newest = members.iter().fold(view.newest, |newest, one| newest.max(one.epoch));
+        view.newest_epoch = members.iter().fold(view.newest_epoch, |newest, member| newest.max(member.epoch));
         view.members = members;
         changed
     });

@@ -22,8 +22,8 @@ const NAME: &str = "muster-cluster";
 /// What precedes the 32 key bytes in an Ed25519 private key (RFC 8410, section 7).
 const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Shorter than the time after which the listener closes an idle connection.
-const POOL_IDLE: Duration = Duration::from_secs(10);
+/// Shorter than the listener's idle timeout.
+const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An error generating the cluster's certificates.
 #[derive(Debug, thiserror::Error)]
@@ -54,10 +54,11 @@ impl Transport {
         let mut roots = RootCertStore::empty();
         roots.add(ca.der().clone())?;
         let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
+        let client_verifier =
+            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
         let server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])?
-            .with_client_cert_verifier(clients)
+            .with_client_cert_verifier(client_verifier)
             .with_single_cert(chain.clone(), key.clone_key())?;
         let client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -76,7 +77,7 @@ impl Transport {
             .wrap_connector(tcp);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(POOL_IDLE)
+            .pool_idle_timeout(POOL_IDLE_TIMEOUT)
             .build(connector);
         Ok(Self { server: Arc::new(server), client })
     }

@@ -17,25 +17,27 @@ pub(super) struct Filter {
 
 impl Filter {
     pub(super) async fn new(store: &Store, scope: &Scope) -> Result<Self, StoreError> {
-        let assignments = store.assignments_in(scope.clone()).await?;
-        Ok(Self { scope: scope.clone(), assignments, hosts: store.hosts_in(scope.clone()).await? })
+        let assignments = store.assignments_in_scope(scope.clone()).await?;
+        Ok(Self { scope: scope.clone(), assignments, hosts: store.hosts_in_scope(scope.clone()).await? })
     }
 
     /// The part of a change that is in the scope; `None` if there is none.
     pub(super) async fn apply(
         &mut self,
         store: &Store,
-        next: HubEvent,
+        event: HubEvent,
     ) -> Result<Option<HubEvent>, StoreError> {
         let scope = &self.scope;
-        Ok(match next {
+        Ok(match event {
             HubEvent::Agents(id, uids) => {
-                let visible: Arc<[_]> = store.agents_in(scope.clone(), uids.to_vec()).await?.into();
+                let visible: Arc<[_]> = store.agents_in_scope(scope.clone(), uids.to_vec()).await?.into();
                 (!visible.is_empty()).then_some(HubEvent::Agents(id, visible))
             }
             HubEvent::Assignments(id, ids) => {
-                let before =
-                    std::mem::replace(&mut self.assignments, store.assignments_in(scope.clone()).await?);
+                let before = std::mem::replace(
+                    &mut self.assignments,
+                    store.assignments_in_scope(scope.clone()).await?,
+                );
                 filter_nonempty(&ids, |it| before.contains(it) || self.assignments.contains(it))
                     .map(|it| HubEvent::Assignments(id, it))
             }
@@ -43,7 +45,8 @@ impl Filter {
                 let visible = match kind {
                     _ if names.is_empty() => Some(names),
                     ResourceKind::Hosts => {
-                        let before = std::mem::replace(&mut self.hosts, store.hosts_in(scope.clone()).await?);
+                        let before =
+                            std::mem::replace(&mut self.hosts, store.hosts_in_scope(scope.clone()).await?);
                         filter_nonempty(&names, |it| before.contains(it) || self.hosts.contains(it))
                     }
                     ResourceKind::Configs => filter_nonempty(&names, |it| scope.allows_config(it)),

@@ -38,8 +38,8 @@ pub(crate) async fn follow(
 ) -> Result<Response, ApiError> {
     let permit = context.streams.open(caller.user_name())?;
     let (newest, position) = context.hub.subscribe();
-    let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let after = match last {
+    let last_event_id = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let after = match last_event_id {
         None => position,
         // An unparsable id is an unknown position, which causes a reset.
         Some(text) => text.parse().unwrap_or(EventId { epoch: 0, seq: 0 }),

@@ -28,7 +28,7 @@ pub struct Caller {
 
 /// Request extension that marks a route as open to scoped callers. Without it they are rejected.
 #[derive(Debug, Clone, Copy)]
-pub struct ScopesAdmitted;
+pub struct AllowScopedCallers;
 
 impl Caller {
     /// Creates an operator identity for an internal task. Put it in the extensions of a request that never leaves the
@@ -97,11 +97,11 @@ impl Caller {
     }
 
     /// Rejects a caller with a lower role.
-    pub fn require(&self, needed: Role) -> Result<(), ApiError> {
-        if self.role() >= needed {
+    pub fn require(&self, required: Role) -> Result<(), ApiError> {
+        if self.role() >= required {
             return Ok(());
         }
-        Err(ApiError::forbidden(format!("this requires the role {needed}; your role is {}", self.role())))
+        Err(ApiError::forbidden(format!("this requires the role {required}; your role is {}", self.role())))
     }
 
     /// Replaces the hash of a text that may be masked with a keyed one for viewers, who could otherwise test guesses
@@ -220,7 +220,7 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Caller {
             return Err(ApiError::cross_origin());
         }
         let caller = Self { access, presented, address: address.ip(), is_server: false };
-        if parts.extensions.get::<ScopesAdmitted>().is_none() {
+        if parts.extensions.get::<AllowScopedCallers>().is_none() {
             caller.require_unscoped("this")?;
         }
         parts.extensions.insert(caller.clone());

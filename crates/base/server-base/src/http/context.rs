@@ -91,7 +91,6 @@ impl Context {
         });
     }
 
-    /// Shares `inner` between handlers.
     pub fn new(inner: Inner) -> Self {
         Self(Arc::new(inner))
     }

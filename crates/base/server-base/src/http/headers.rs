@@ -20,9 +20,9 @@ const SECURITY_HEADERS: [(HeaderName, &str); 6] = [
 ];
 
 /// Middleware that adds the security headers.
-pub async fn secure(request: Request, next: Next) -> Response {
-    let first = request.uri().path().trim_start_matches('/').split('/').next();
-    let is_api = first.is_some_and(|first| first.eq_ignore_ascii_case("api"));
+pub async fn add_security_headers(request: Request, next: Next) -> Response {
+    let first_segment = request.uri().path().trim_start_matches('/').split('/').next();
+    let is_api = first_segment.is_some_and(|first_segment| first_segment.eq_ignore_ascii_case("api"));
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
     for (name, value) in SECURITY_HEADERS {

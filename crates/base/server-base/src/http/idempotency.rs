@@ -10,7 +10,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use opamp_proto::hash::sha256;
 use serde::{Deserialize, Serialize};
-use store::idempotency::actor_of;
+use store::idempotency::actor_key;
 use store::{Claim, KeyedRequest};
 
 use super::caller::Caller;
@@ -28,18 +28,18 @@ pub const RESPONSE_TTL: Duration = Duration::from_secs(24 * 3600);
 /// A claim older than this is abandoned; no request takes longer than a minute.
 const STALE_AFTER: Duration = Duration::from_secs(120);
 /// Maximum request body size. Each route also has its own limit.
-const MAX_REQUEST: usize = 8 * 1024 * 1024;
+const MAX_REQUEST_BYTES: usize = 8 * 1024 * 1024;
 /// Maximum size of a stored response body. For a larger one, only completion is recorded.
-const MAX_RESPONSE: usize = 4 * 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 /// Timeout for reading the request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Response headers that are stored for replay.
-const HEADERS: [HeaderName; 4] =
+const REPLAYED_HEADERS: [HeaderName; 4] =
     [header::CONTENT_TYPE, header::ETAG, header::LOCATION, header::CACHE_CONTROL];
 
 /// Metadata stored in front of a response body.
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct ResponseMetadata {
     headers: Vec<(String, String)>,
     /// Whether the body was omitted because it was too large.
     cut: bool,
@@ -70,12 +70,12 @@ async fn classify(context: &Context, request: Request) -> Result<Classified, Api
         return Ok(Classified::Unauthenticated(Request::from_parts(parts, body)));
     };
     let key = key(&parts.headers)?;
-    let body = match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, MAX_REQUEST)).await {
+    let body = match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, MAX_REQUEST_BYTES)).await {
         Ok(Ok(body)) => body,
-        Ok(Err(_)) => return Err(ApiError::too_large(MAX_REQUEST)),
+        Ok(Err(_)) => return Err(ApiError::too_large(MAX_REQUEST_BYTES)),
         Err(_) => return Err(ApiError::malformed("timed out reading the request body")),
     };
-    let actor = actor_of(caller.user_id(), caller.api_token().map(|token| token.id), caller.role());
+    let actor = actor_key(caller.user_id(), caller.api_token().map(|token| token.id), caller.role());
     let target = parts.uri.path_and_query().map_or("", |target| target.as_str());
     // A response given under another scope is never replayed.
     let scope = caller.scope().map(|scope| serde_json::json!(scope).to_string()).unwrap_or_default();
@@ -101,8 +101,8 @@ fn key(headers: &HeaderMap) -> Result<String, ApiError> {
 /// Hashes everything that identifies a request.
 fn fingerprint(target: &str, headers: &HeaderMap, body: &[u8]) -> [u8; 32] {
     let header = |name: HeaderName| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
-    let (media, version) = (header(header::CONTENT_TYPE), header(header::IF_MATCH));
-    sha256(&[target.as_bytes(), media, version, body].join(&0))
+    let (content_type, version) = (header(header::CONTENT_TYPE), header(header::IF_MATCH));
+    sha256(&[target.as_bytes(), content_type, version, body].join(&0))
 }
 
 async fn execute(context: Context, keyed: KeyedRequest, request: Request, next: Next) -> Response {
@@ -160,10 +160,11 @@ fn seal_response(
     headers: &HeaderMap,
     body: &Bytes,
 ) -> Result<Vec<u8>, ApiError> {
-    let stored = HEADERS.iter().filter_map(|name| Some((name, headers.get(name)?.to_str().ok()?)));
+    let stored = REPLAYED_HEADERS.iter().filter_map(|name| Some((name, headers.get(name)?.to_str().ok()?)));
     let headers = stored.map(|(name, value)| (name.as_str().to_owned(), value.to_owned())).collect();
-    let cut = body.len() > MAX_RESPONSE;
-    let mut text = serde_json::to_vec(&Head { headers, cut }).map_err(|error| ApiError::internal(&error))?;
+    let cut = body.len() > MAX_RESPONSE_BYTES;
+    let mut text =
+        serde_json::to_vec(&ResponseMetadata { headers, cut }).map_err(|error| ApiError::internal(&error))?;
     text.push(b'\n');
     if !cut {
         text.extend_from_slice(body);
@@ -187,9 +188,11 @@ fn unseal_response(
     ciphertext: Vec<u8>,
 ) -> Result<Response, ApiError> {
     let name = sealed_name(keyed);
-    let text = context.sealer.open_own(&name, ciphertext).map_err(|error| ApiError::internal(&error))?;
+    let text =
+        context.sealer.open_ciphertext(&name, ciphertext).map_err(|error| ApiError::internal(&error))?;
     let end = text.iter().position(|byte| *byte == b'\n').unwrap_or(text.len());
-    let head: Head = serde_json::from_slice(&text[..end]).map_err(|error| ApiError::internal(&error))?;
+    let head: ResponseMetadata =
+        serde_json::from_slice(&text[..end]).map_err(|error| ApiError::internal(&error))?;
     if head.cut {
         return Err(ApiError::conflict(
             "the request was processed, but its response was too large to replay; fetch the resource",

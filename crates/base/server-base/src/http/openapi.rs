@@ -47,13 +47,13 @@ pub fn base_document() -> Document {
     let cookie = format!("The console's session cookie. Writes also require the {CSRF_HEADER} header.");
     let cookie = ApiKey::Cookie(ApiKeyValue::with_description(COOKIE, &cookie));
     components.add_security_scheme("cookie", SecurityScheme::ApiKey(cookie));
-    let either = |name| SecurityRequirement::new::<_, [&str; 0], &str>(name, []);
-    document.security = Some(vec![either("bearer"), either("cookie")]);
+    let requirement = |name| SecurityRequirement::new::<_, [&str; 0], &str>(name, []);
+    document.security = Some(vec![requirement("bearer"), requirement("cookie")]);
     document
 }
 
 /// Adds the parameters and error response that operations share.
-pub fn complete(mut document: Document) -> Document {
+pub fn add_common_definitions(mut document: Document) -> Document {
     for item in document.paths.paths.values_mut() {
         for (method, operation) in operations(item) {
             // A login has no caller yet to scope the key to.
@@ -106,7 +106,7 @@ pub fn operations(item: &mut PathItem) -> impl Iterator<Item = (HttpMethod, &mut
     all.into_iter().filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
 }
 
-/// This document.
+/// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/openapi.json", operation_id = "describe_api", tag = "server", security(()),
     responses((status = OK, description = "This document.", body = serde_json::Value)))]
 pub async fn show(
@@ -120,7 +120,6 @@ pub async fn show(
 pub struct SerializedDocument(Bytes);
 
 impl SerializedDocument {
-    /// Serializes the document.
     pub fn new(document: &Document) -> Self {
         // Serializing plain structs with string keys cannot fail.
         Self(serde_json::to_vec(document).unwrap_or_default().into())

@@ -46,13 +46,13 @@ impl ApiError {
     }
 
     /// 401: the host token is missing or invalid (CONNECT-8).
-    pub fn not_a_host() -> Self {
+    pub fn invalid_host_token() -> Self {
         let detail = "the host token is missing, unknown, revoked or expired; join the machine again";
         Self::new(StatusCode::UNAUTHORIZED, "not-a-host", detail.to_owned())
     }
 
     /// 401: failed login.
-    pub fn wrong_login() -> Self {
+    pub fn invalid_credentials() -> Self {
         let detail = "incorrect username or password";
         Self::new(StatusCode::UNAUTHORIZED, "wrong-login", detail.to_owned())
     }
@@ -62,7 +62,7 @@ impl ApiError {
         Self::new(StatusCode::UNAUTHORIZED, kind, detail.into())
     }
 
-    /// Converts `wrong_login` to a 422 on `field`, for a logged-in caller who sent an incorrect password.
+    /// Converts `invalid_credentials` to a 422 on `field`, for a logged-in caller who sent an incorrect password.
     pub fn or_wrong_password(self, field: &str) -> Self {
         match self.kind {
             "wrong-login" => Self::unprocessable(Some(field.to_owned()), "incorrect password"),
@@ -153,7 +153,7 @@ impl ApiError {
     }
 
     /// 429.
-    pub fn too_many(wait: Duration) -> Self {
+    pub fn too_many_attempts(wait: Duration) -> Self {
         let detail = format!("too many attempts, try again in {} s", seconds(wait));
         let error = Self::new(StatusCode::TOO_MANY_REQUESTS, "too-many-attempts", detail);
         Self { retry_after: Some(wait), ..error }

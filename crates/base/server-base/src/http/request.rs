@@ -33,9 +33,9 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Client {
 }
 
 /// A single path parameter.
-pub struct PathPart(pub String);
+pub struct PathParam(pub String);
 
-impl<S: Send + Sync> FromRequestParts<S> for PathPart {
+impl<S: Send + Sync> FromRequestParts<S> for PathParam {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
@@ -47,9 +47,9 @@ impl<S: Send + Sync> FromRequestParts<S> for PathPart {
 }
 
 /// Several path parameters.
-pub struct PathParts<T>(pub T);
+pub struct PathParams<T>(pub T);
 
-impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathParts<T> {
+impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathParams<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
@@ -67,10 +67,10 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for LargeBody<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
-        must_be_json(&request)?;
+        require_json(&request)?;
         let bytes = axum::body::to_bytes(request.into_body(), MAX_LARGE_BODY).await;
         let bytes = bytes.map_err(|_| ApiError::too_large(MAX_LARGE_BODY))?;
-        serde_json::from_slice(&bytes).map(Self).map_err(|error| invalid(&error))
+        serde_json::from_slice(&bytes).map(Self).map_err(|error| json_error(&error))
     }
 }
 
@@ -84,14 +84,14 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for HugeBody<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
-        must_be_json(&request)?;
+        require_json(&request)?;
         let bytes = axum::body::to_bytes(request.into_body(), MAX_HUGE_BODY).await;
         let bytes = bytes.map_err(|_| ApiError::too_large(MAX_HUGE_BODY))?;
-        serde_json::from_slice(&bytes).map(Self).map_err(|error| invalid(&error))
+        serde_json::from_slice(&bytes).map(Self).map_err(|error| json_error(&error))
     }
 }
 
-fn must_be_json(request: &Request) -> Result<(), ApiError> {
+fn require_json(request: &Request) -> Result<(), ApiError> {
     let media = request.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let media = media.and_then(|value| value.split(';').next()).unwrap_or_default().trim();
     match media.eq_ignore_ascii_case("application/json") {
@@ -107,18 +107,18 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
-        must_be_json(&request)?;
+        require_json(&request)?;
         let bytes = Bytes::from_request(request, state).await.map_err(|rejection| match rejection {
             BytesRejection::FailedToBufferBody(FailedToBufferBody::LengthLimitError(_)) => {
                 ApiError::too_large(MAX_BODY)
             }
             other => ApiError::malformed(format!("cannot read the request body: {other}")),
         })?;
-        serde_json::from_slice(&bytes).map(Self).map_err(|error| invalid(&error))
+        serde_json::from_slice(&bytes).map(Self).map_err(|error| json_error(&error))
     }
 }
 
-fn invalid(error: &serde_json::Error) -> ApiError {
+fn json_error(error: &serde_json::Error) -> ApiError {
     let text = error.to_string();
     match error.classify() {
         serde_json::error::Category::Data => ApiError::unprocessable(named_field(&text), text),

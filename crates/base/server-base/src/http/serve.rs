@@ -32,8 +32,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Idle timeout. Longer than any response takes to produce or download, and than a load balancer's idle timeout, so
 /// that it does not reuse a connection just as we close it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Room for a package signature in a query.
-const MAX_HEADERS: u32 = 80 << 10;
+/// Maximum total header size, in bytes. Large enough for a package signature in the query string.
+const MAX_HEADER_BYTES: u32 = 80 << 10;
 /// Maximum number of open connections. These are users and scripts, not agents.
 const MAX_CONNECTIONS: usize = 2048;
 /// How long open requests may take to finish at shutdown.
@@ -98,7 +98,14 @@ pub async fn serve_stream<I>(io: I, peer: SocketAddr, router: Router, shutdown: 
 where
     I: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static,
 {
-    connection(io, peer, router, Arc::new(Activity::new(HANDSHAKE_TIMEOUT, IDLE_TIMEOUT)), shutdown).await;
+    connection(
+        io,
+        peer,
+        router,
+        Arc::new(ConnectionActivity::new(HANDSHAKE_TIMEOUT, IDLE_TIMEOUT)),
+        shutdown,
+    )
+    .await;
 }
 
 async fn accept_connection(
@@ -118,13 +125,13 @@ async fn accept_connection(
         };
         peer = client.unwrap_or(peer);
     }
-    let usage = || Arc::new(Activity::new(HANDSHAKE_TIMEOUT, IDLE_TIMEOUT));
+    let activity = || Arc::new(ConnectionActivity::new(HANDSHAKE_TIMEOUT, IDLE_TIMEOUT));
     match tls {
         None => serve_stream(stream, peer, router, shutdown).await,
         Some(config) => {
             let Some(stream) = expect_tls(stream).await else { return };
             match tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
-                Ok(Ok(stream)) => connection(stream, peer, router, usage(), shutdown).await,
+                Ok(Ok(stream)) => connection(stream, peer, router, activity(), shutdown).await,
                 _ => tracing::debug!(%peer, "the TLS handshake failed"),
             }
         }
@@ -156,45 +163,45 @@ async fn connection<I>(
     io: I,
     peer: SocketAddr,
     router: Router,
-    usage: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     mut shutdown: watch::Receiver<bool>,
 ) where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let request_usage = usage.clone();
+    let request_activity = activity.clone();
     let service = router
         .map_request(move |mut request: hyper::Request<hyper::body::Incoming>| {
-            request_usage.touch();
+            request_activity.touch();
             request.extensions_mut().insert(ConnectInfo(PeerAddress(peer)));
             if !matches!(request.method().as_str(), "PUT" | "PATCH" | "POST") {
                 return request.map(Body::new);
             }
             // An upload that makes progress is not idle, however long it takes.
-            let usage = request_usage.clone();
+            let activity = request_activity.clone();
             let touch = move |frame| {
-                usage.touch();
+                activity.touch();
                 frame
             };
             request.map(|body| Body::new(http_body_util::BodyExt::map_frame(body, touch)))
         })
         .map_response({
-            let usage = usage.clone();
+            let activity = activity.clone();
             move |response: axum::response::Response| {
-                usage.touch();
+                activity.touch();
                 match is_stream(response.headers()) {
-                    true => response.map(|body| Body::new(Streaming::new(body, usage.clone()))),
+                    true => response.map(|body| Body::new(StreamingBody::new(body, activity.clone()))),
                     false => response,
                 }
             }
         });
     let mut builder = auto::Builder::new(TokioExecutor::new());
     // This timeout also runs between requests.
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(usage.idle);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(activity.idle_timeout);
     builder
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(100)
-        .max_header_list_size(MAX_HEADERS)
+        .max_header_list_size(MAX_HEADER_BYTES)
         .keep_alive_interval(Duration::from_secs(40))
         .keep_alive_timeout(HANDSHAKE_TIMEOUT);
     let connection =
@@ -204,7 +211,7 @@ async fn connection<I>(
         // An error here means that the peer disconnected or did not speak HTTP; there is nothing to do.
         _ = connection.as_mut() => return,
         () = stopped(&mut shutdown) => {}
-        () = usage.timed_out() => {}
+        () = activity.timed_out() => {}
     }
     connection.as_mut().graceful_shutdown();
     let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, connection).await;
@@ -217,20 +224,19 @@ fn is_stream(headers: &HeaderMap) -> bool {
 }
 
 /// Tracks a connection's activity for the idle timeout.
-struct Activity {
+struct ConnectionActivity {
     opened: Instant,
     /// Time of the last activity, in milliseconds since `opened`; 0 before the first request.
     last_activity: AtomicU64,
     streams: AtomicUsize,
-    /// Timeouts until the first request, and after the last one.
     first_request_timeout: Duration,
-    idle: Duration,
+    idle_timeout: Duration,
 }
 
-impl Activity {
+impl ConnectionActivity {
     fn new(first_request_timeout: Duration, idle: Duration) -> Self {
         let (last_activity, streams) = (AtomicU64::new(0), AtomicUsize::new(0));
-        Self { opened: Instant::now(), last_activity, streams, first_request_timeout, idle }
+        Self { opened: Instant::now(), last_activity, streams, first_request_timeout, idle_timeout: idle }
     }
 
     /// Records activity: a request, a response or the end of a stream.
@@ -244,10 +250,10 @@ impl Activity {
         loop {
             let until = match self.last_activity.load(Ordering::Relaxed) {
                 0 => self.opened + self.first_request_timeout,
-                last_activity => self.opened + Duration::from_millis(last_activity) + self.idle,
+                last_activity => self.opened + Duration::from_millis(last_activity) + self.idle_timeout,
             };
             if self.streams.load(Ordering::Relaxed) > 0 {
-                tokio::time::sleep(self.idle).await;
+                tokio::time::sleep(self.idle_timeout).await;
             } else if until > Instant::now() {
                 tokio::time::sleep_until(until).await;
             } else {
@@ -258,26 +264,26 @@ impl Activity {
 }
 
 /// A streaming response body, which keeps its connection from timing out.
-struct Streaming {
+struct StreamingBody {
     body: Body,
-    usage: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
 }
 
-impl Streaming {
-    fn new(body: Body, usage: Arc<Activity>) -> Self {
-        usage.streams.fetch_add(1, Ordering::Relaxed);
-        Self { body, usage }
+impl StreamingBody {
+    fn new(body: Body, activity: Arc<ConnectionActivity>) -> Self {
+        activity.streams.fetch_add(1, Ordering::Relaxed);
+        Self { body, activity }
     }
 }
 
-impl Drop for Streaming {
+impl Drop for StreamingBody {
     fn drop(&mut self) {
-        self.usage.touch();
-        self.usage.streams.fetch_sub(1, Ordering::Relaxed);
+        self.activity.touch();
+        self.activity.streams.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl HttpBody for Streaming {
+impl HttpBody for StreamingBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -298,21 +304,21 @@ mod tests {
 
     #[tokio::test]
     async fn unused_connection_times_out_sooner_than_used_one() {
-        let usage = Activity::new(SHORT, LONG);
-        usage.timed_out().await;
-        assert!((SHORT..LONG).contains(&usage.opened.elapsed()));
-        usage.touch();
-        usage.timed_out().await;
-        assert!(usage.opened.elapsed() >= SHORT + LONG);
+        let activity = ConnectionActivity::new(SHORT, LONG);
+        activity.timed_out().await;
+        assert!((SHORT..LONG).contains(&activity.opened.elapsed()));
+        activity.touch();
+        activity.timed_out().await;
+        assert!(activity.opened.elapsed() >= SHORT + LONG);
     }
 
     #[tokio::test]
     async fn idle_connection_outlives_load_balancer_timeout() {
         let ((mut client, server), (_stop, shutdown)) = (tokio::io::duplex(4096), watch::channel(false));
-        let usage = Arc::new(Activity::new(SHORT, IDLE_TIMEOUT));
-        assert!(usage.idle > Duration::from_secs(90));
-        usage.touch();
-        tokio::spawn(connection(server, ([127, 0, 0, 1], 1).into(), Router::new(), usage, shutdown));
+        let activity = Arc::new(ConnectionActivity::new(SHORT, IDLE_TIMEOUT));
+        assert!(activity.idle_timeout > Duration::from_secs(90));
+        activity.touch();
+        tokio::spawn(connection(server, ([127, 0, 0, 1], 1).into(), Router::new(), activity, shutdown));
         for _ in 0..2 {
             client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
             let mut response = [0; 4096];
@@ -323,10 +329,10 @@ mod tests {
 
     #[tokio::test]
     async fn event_stream_keeps_connection_open() {
-        let usage = Arc::new(Activity::new(SHORT, LONG));
-        let stream = Streaming::new(Body::empty(), usage.clone());
-        assert!(tokio::time::timeout(3 * LONG, usage.timed_out()).await.is_err());
+        let activity = Arc::new(ConnectionActivity::new(SHORT, LONG));
+        let stream = StreamingBody::new(Body::empty(), activity.clone());
+        assert!(tokio::time::timeout(3 * LONG, activity.timed_out()).await.is_err());
         drop(stream);
-        usage.timed_out().await;
+        activity.timed_out().await;
     }
 }

@@ -10,9 +10,9 @@ use store::Expected;
 use super::problem::ApiError;
 
 /// A response with its resource's version as the `ETag`.
-pub struct Tagged<T>(pub u64, pub T);
+pub struct WithEtag<T>(pub u64, pub T);
 
-impl<T: IntoResponse> IntoResponse for Tagged<T> {
+impl<T: IntoResponse> IntoResponse for WithEtag<T> {
     fn into_response(self) -> Response {
         let Self(version, inner) = self;
         let mut response = inner.into_response();

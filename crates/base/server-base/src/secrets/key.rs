@@ -20,7 +20,7 @@ pub struct MasterKey {
 /// An error loading or creating the master key.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// The file of the database's key is missing.
+    /// The database's key file is missing.
     #[error(
         "the key file {} is missing, but the database has secrets encrypted with key {key_id}; restore \
          the file, or pass it with --key-file",
@@ -31,7 +31,7 @@ pub enum KeyError {
         /// The expected key id.
         key_id: String,
     },
-    /// A key file that must exist does not.
+    /// A required key file does not exist.
     #[error(
         "the key file {0} does not exist; copy it from another server, or for a new installation create it \
          with `muster admin generate-key {0}`",
@@ -60,7 +60,7 @@ pub enum KeyError {
         path.display())]
     Exposed {
         path: PathBuf,
-        /// Its permissions.
+        /// The file's permission bits.
         mode: u32,
     },
     /// The file cannot be read or created.
@@ -137,54 +137,54 @@ impl MasterKey {
     }
 
     fn read(path: &Path) -> Result<Option<Self>, KeyError> {
-        let failed = |source| KeyError::File { action: "read", path: path.to_owned(), source };
+        let io_error = |source| KeyError::File { action: "read", path: path.to_owned(), source };
         let mode = match fs::metadata(path) {
             Ok(metadata) if !metadata.is_file() => return Err(KeyError::NotAFile { path: path.to_owned() }),
             Ok(metadata) => metadata.mode() & 0o777,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(failed(error)),
+            Err(error) => return Err(io_error(error)),
         };
         if mode & 0o077 != 0 {
             return Err(KeyError::Exposed { path: path.to_owned(), mode });
         }
-        let text = Zeroizing::new(fs::read_to_string(path).map_err(failed)?);
+        let text = Zeroizing::new(fs::read_to_string(path).map_err(io_error)?);
         parse(&text).map(Some).ok_or_else(|| KeyError::Corrupt { path: path.to_owned() })
     }
 
     /// Creates the key file atomically: a partial file left by a crash or a full disk would block every later start.
     fn create(path: &Path) -> Result<Self, KeyError> {
-        let failed = |source| KeyError::File { action: "make", path: path.to_owned(), source };
-        let key = Self::generate().map_err(failed)?;
+        let io_error = |source| KeyError::File { action: "make", path: path.to_owned(), source };
+        let key = Self::generate().map_err(io_error)?;
         let mut digits = hex::encode(key.bytes);
         let line = Zeroizing::new(format!("{FORMAT} {} {digits}\n", key.id));
         digits.zeroize();
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(".new");
         match fs::remove_file(&temporary) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error(error)),
             _ => {}
         }
         let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary).map_err(failed)?;
-        file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
+            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary).map_err(io_error)?;
+        file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(io_error)?;
         // Unlike a rename, a link never replaces a key that another process created concurrently.
-        fs::hard_link(&temporary, path).and_then(|()| fs::remove_file(&temporary)).map_err(failed)?;
-        if let Some(directory) = std::path::absolute(path).map_err(failed)?.parent() {
+        fs::hard_link(&temporary, path).and_then(|()| fs::remove_file(&temporary)).map_err(io_error)?;
+        if let Some(directory) = std::path::absolute(path).map_err(io_error)?.parent() {
             // Sync the directory: losing the key in a power failure would lose every secret.
-            fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
+            fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(io_error)?;
         }
         Ok(key)
     }
 }
 
 fn parse(text: &str) -> Option<MasterKey> {
-    let mut words = text.trim_start_matches('\u{feff}').split_ascii_whitespace();
-    let (format, id, digits) = (words.next()?, words.next()?, words.next()?);
+    let mut fields = text.trim_start_matches('\u{feff}').split_ascii_whitespace();
+    let (format, id, digits) = (fields.next()?, fields.next()?, fields.next()?);
     let mut bytes = [0; 32];
     hex::decode_to_slice(digits, &mut bytes).ok()?;
     let key = MasterKey::new(bytes);
     bytes.zeroize();
-    (format == FORMAT && words.next().is_none() && key.id == id).then_some(key)
+    (format == FORMAT && fields.next().is_none() && key.id == id).then_some(key)
 }
 
 #[cfg(test)]

@@ -51,9 +51,9 @@ impl Sealer {
     }
 
     /// Encrypts plaintext under a name.
-    pub fn seal(&self, name: &str, text: &[u8]) -> Result<SealedSecret, SealError> {
+    pub fn seal(&self, name: &str, plaintext: &[u8]) -> Result<SealedSecret, SealError> {
         let nonce = crate::random::bytes::<NONCE_LEN>().map_err(SealError::Random)?;
-        let payload = Payload { msg: text, aad: &self.associated_data(name) };
+        let payload = Payload { msg: plaintext, aad: &self.associated_data(name) };
         let sealed = self
             .cipher
             .encrypt(&XNonce::from(nonce), payload)
@@ -71,23 +71,23 @@ impl Sealer {
         let corrupt = || SealError::Corrupt(name.to_owned());
         let (nonce, ciphertext) = sealed.ciphertext.split_first_chunk::<NONCE_LEN>().ok_or_else(corrupt)?;
         let payload = Payload { msg: ciphertext, aad: &self.associated_data(name) };
-        let text = self.cipher.decrypt(&XNonce::from(*nonce), payload).map_err(|_| corrupt())?;
-        Ok(Zeroizing::new(text))
+        let plaintext = self.cipher.decrypt(&XNonce::from(*nonce), payload).map_err(|_| corrupt())?;
+        Ok(Zeroizing::new(plaintext))
     }
 
     /// Like `open`, for a bare ciphertext that was sealed with this sealer's key.
-    pub fn open_own(&self, name: &str, ciphertext: Vec<u8>) -> Result<Zeroizing<Vec<u8>>, SealError> {
+    pub fn open_ciphertext(&self, name: &str, ciphertext: Vec<u8>) -> Result<Zeroizing<Vec<u8>>, SealError> {
         self.open(name, &SealedSecret { key_id: self.key_id.clone(), ciphertext })
     }
 
-    /// Computes a keyed hash of `text` under `name`. It allows equality checks without storing the text, and short
-    /// texts cannot be guessed from it.
-    pub fn fingerprint(&self, name: &str, text: &[u8]) -> [u8; 32] {
+    /// Computes a keyed hash of `plaintext` under `name`. It allows equality checks without storing the plaintext, and
+    /// short values cannot be guessed from it.
+    pub fn fingerprint(&self, name: &str, plaintext: &[u8]) -> [u8; 32] {
         let mut hasher = Sha256::new();
         hasher.update(self.fingerprint_key.as_slice());
         hasher.update(u64::try_from(name.len()).unwrap_or(u64::MAX).to_le_bytes());
         hasher.update(name.as_bytes());
-        hasher.update(text);
+        hasher.update(plaintext);
         // Hash again to prevent length extension.
         Sha256::digest(hasher.finalize()).into()
     }
@@ -98,8 +98,8 @@ impl Sealer {
 }
 
 impl store::vault::Cipher for Sealer {
-    fn seal(&self, name: &str, text: &[u8]) -> Option<SealedSecret> {
-        Self::seal(self, name, text).ok()
+    fn seal(&self, name: &str, plaintext: &[u8]) -> Option<SealedSecret> {
+        Self::seal(self, name, plaintext).ok()
     }
 
     fn open(&self, name: &str, sealed: &SealedSecret) -> Option<Vec<u8>> {

@@ -13,8 +13,8 @@ use super::mail::Mailer;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
 
-const MAX_URL: usize = 4096;
-const PAGERDUTY: &str = "https://events.pagerduty.com/v2/enqueue";
+const MAX_URL_LEN: usize = 4096;
+const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Endpoint {
@@ -26,61 +26,69 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// An HTTP endpoint with a new signing key, and the URL's origin.
+    /// Creates an HTTP endpoint with a new signing key. Also returns the URL's origin.
     pub(super) fn http(url: &str) -> Result<(Self, String), ApiError> {
-        let parsed =
-            Url::parse(url).ok().filter(|it| matches!(it.scheme(), "http" | "https") && url.len() <= MAX_URL);
+        let parsed = Url::parse(url)
+            .ok()
+            .filter(|it| matches!(it.scheme(), "http" | "https") && url.len() <= MAX_URL_LEN);
         let url = parsed.ok_or_else(|| {
-            invalid("url", &format!("expected an http:// or https:// URL of at most {MAX_URL} bytes"))
+            invalid("url", &format!("expected an http:// or https:// URL of at most {MAX_URL_LEN} bytes"))
         })?;
         let key = crate::random::bytes().map_err(|error| ApiError::internal(&error))?;
         Ok((Self { url: url.to_string(), key, channel: None }, url.origin().ascii_serialization()))
     }
 
     /// Validates a channel's destination. Also returns the part of it that may be shown.
-    pub(crate) fn for_channel(kind: ChannelKind, to: ChannelDestination) -> Result<(Self, String), ApiError> {
+    pub(crate) fn for_channel(
+        kind: ChannelKind,
+        destination: ChannelDestination,
+    ) -> Result<(Self, String), ApiError> {
         use ChannelKind::{Mail, Ntfy, PagerDuty};
         let unused = [
-            ("username", to.username.is_some() && !matches!(kind, Mail | Ntfy)),
-            ("secret", to.secret.is_some() && !matches!(kind, Mail | Ntfy | PagerDuty)),
-            ("from", to.from.is_some() && kind != Mail),
-            ("to", !to.to.is_empty() && kind != Mail),
-            ("ca_pem", to.ca_pem.is_some() && kind != Mail),
+            ("username", destination.username.is_some() && !matches!(kind, Mail | Ntfy)),
+            ("secret", destination.secret.is_some() && !matches!(kind, Mail | Ntfy | PagerDuty)),
+            ("from", destination.from.is_some() && kind != Mail),
+            ("to", !destination.to.is_empty() && kind != Mail),
+            ("ca_pem", destination.ca_pem.is_some() && kind != Mail),
         ];
         if let Some((field, _)) = unused.into_iter().find(|(_, is_unused)| *is_unused) {
             return Err(invalid(field, &format!("a {} channel does not use `{field}`", kind.as_str())));
         }
-        if to.secret.as_deref().is_none_or(str::is_empty) && (kind == PagerDuty || to.username.is_some()) {
+        if destination.secret.as_deref().is_none_or(str::is_empty)
+            && (kind == PagerDuty || destination.username.is_some())
+        {
             let credential = if kind == PagerDuty { "integration key" } else { "user's password" };
             return Err(invalid("secret", &format!("the {credential} is required as the secret")));
         }
         let (endpoint, summary) = match kind {
             Mail => {
-                let summary = Mailer::new(&to).map_err(|(field, detail)| invalid(field, detail))?.to_string();
+                let summary =
+                    Mailer::new(&destination).map_err(|(field, detail)| invalid(field, detail))?.to_string();
                 (Self { url: String::new(), key: [0; 32], channel: None }, summary)
             }
-            PagerDuty if to.url.is_empty() => Self::http(PAGERDUTY)?,
-            _ => Self::http(&to.url)?,
+            PagerDuty if destination.url.is_empty() => Self::http(PAGERDUTY_URL)?,
+            _ => Self::http(&destination.url)?,
         };
         if kind == Ntfy && super::payloads::ntfy_topic(&endpoint.url).is_none() {
             return Err(invalid("url", "expected the URL of a topic, such as https://ntfy.sh/TOPIC"));
         }
-        Ok((Self { channel: Some((kind, to)), ..endpoint }, summary))
+        Ok((Self { channel: Some((kind, destination)), ..endpoint }, summary))
     }
 
-    /// The key as Standard Webhooks libraries take it.
+    /// Returns the signing key in the format that Standard Webhooks libraries expect.
     pub(crate) fn signing_secret(&self) -> String {
         format!("whsec_{}", STANDARD.encode(self.key))
     }
 
     pub(crate) fn seal(&self, context: &Context, webhook: &str) -> Result<SealedSecret, ApiError> {
-        let sealed =
-            context.sealer.seal(&Webhook::sealed_as(webhook), serde_json::json!(self).to_string().as_bytes());
+        let sealed = context
+            .sealer
+            .seal(&Webhook::secret_name(webhook), serde_json::json!(self).to_string().as_bytes());
         sealed.map_err(|error| ApiError::internal(&error))
     }
 
     pub(super) async fn open(context: &Context, webhook: &str) -> Result<Self, String> {
-        let name = Webhook::sealed_as(webhook);
+        let name = Webhook::secret_name(webhook);
         let sealed = context.store.secret(&name).await.map_err(|error| error.to_string())?;
         let opened = context.sealer.open(&name, &sealed.ok_or("the webhook was deleted")?);
         serde_json::from_slice(&opened.map_err(|error| error.to_string())?)

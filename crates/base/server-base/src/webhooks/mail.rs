@@ -38,18 +38,18 @@ pub(super) struct Mailer {
 impl Mailer {
     /// The error names the field and what is wrong with it.
     pub(super) fn new(destination: &ChannelDestination) -> Result<Self, (&'static str, &'static str)> {
-        const URL: (&str, &str) =
+        const INVALID_URL: (&str, &str) =
             ("url", "expected smtp://HOST[:PORT] (STARTTLS), smtps://… (TLS) or smtp+insecure://…");
         let url = Url::parse(&destination.url)
             .ok()
             .filter(|url| url.has_host() && url.path().len() <= 1)
-            .ok_or(URL)?;
+            .ok_or(INVALID_URL)?;
         let (security, port) = match url.scheme() {
-            _ if url.query().is_some() => return Err(URL),
+            _ if url.query().is_some() => return Err(INVALID_URL),
             "smtp" => (Security::StartTls, 587),
             "smtps" => (Security::Tls, 465),
             "smtp+insecure" => (Security::None, 25),
-            _ => return Err(URL),
+            _ => return Err(INVALID_URL),
         };
         if !url.username().is_empty() || url.password().is_some() {
             return Err((
@@ -119,7 +119,7 @@ impl Mailer {
     }
 
     async fn submit(&self, mail: &lettre::Message) -> Result<u16, String> {
-        let failed =
+        let step_error =
             |step: &'static str| move |error: lettre::transport::smtp::Error| format!("{step}: {error}");
         let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let tls = || {
@@ -130,7 +130,7 @@ impl Mailer {
                 }
                 None => builder,
             };
-            builder.build_rustls().map_err(failed("cannot set up TLS"))
+            builder.build_rustls().map_err(step_error("cannot set up TLS"))
         };
         let implicit = (self.security == Security::Tls).then(tls).transpose()?;
         let addresses = outbound::dns::addresses(host).await.map_err(|error| error.to_string())?;
@@ -139,16 +139,16 @@ impl Mailer {
         let name = ClientId::Domain(self.from.email.domain().to_owned());
         let connection =
             AsyncSmtpConnection::connect_tokio1(&addresses[..], Some(TIMEOUT / 4), &name, implicit, None);
-        let mut connection = connection.await.map_err(failed("cannot connect to the mail server"))?;
+        let mut connection = connection.await.map_err(step_error("cannot connect to the mail server"))?;
         if self.security == Security::StartTls {
-            connection.starttls(tls()?, &name).await.map_err(failed("STARTTLS failed"))?;
+            connection.starttls(tls()?, &name).await.map_err(step_error("STARTTLS failed"))?;
         }
         if let Some(credentials) = &self.credentials {
             let mechanisms = [Mechanism::Plain, Mechanism::Login];
-            connection.auth(&mechanisms, credentials).await.map_err(failed("authentication failed"))?;
+            connection.auth(&mechanisms, credentials).await.map_err(step_error("authentication failed"))?;
         }
         let reply = connection.send(mail.envelope(), &mail.formatted()).await;
-        let code = reply.map_err(failed("the mail server refused the message"))?.code().into();
+        let code = reply.map_err(step_error("the mail server refused the message"))?.code().into();
         // The mail is accepted, so a slow QUIT must not cause a retry.
         tokio::spawn(async move { drop(tokio::time::timeout(TIMEOUT, connection.quit()).await) });
         Ok(code)

@@ -6,7 +6,7 @@ use model::alert::notify::Message;
 use serde_json::{Value, json};
 use url::Url;
 
-const OMITTED: &str = "The list is too long to show in full.";
+const TRUNCATION_NOTE: &str = "The list is too long to show in full.";
 
 /// Slack reads `<...>` as a link or a mention.
 pub(super) fn slack_escape(text: &str) -> String {
@@ -18,7 +18,7 @@ pub(super) fn slack(message: &Message, link: &str) -> Value {
     let section =
         |text: &str| json!({"type": "section", "text": {"type": "plain_text", "text": text, "emoji": false}});
     let title = slack_escape(&message.title);
-    let lines = fit(message.lines.iter().map(|it| slack_escape(it)), 3_000).join("\n");
+    let lines = fit_lines(message.lines.iter().map(|it| slack_escape(it)), 3_000).join("\n");
     let footer = json!({"type": "context", "elements": [{"type": "mrkdwn", "text": format!("<{}|Alerts in Muster>", slack_escape(link))}]});
     json!({"text": title, "mrkdwn": false, "blocks": [section(&title), section(&lines), footer]})
 }
@@ -32,7 +32,7 @@ pub(super) fn teams(message: &Message, link: &str) -> Value {
         json!({"type": "RichTextBlock", "inlines": [run]})
     };
     let mut body = vec![block(&message.title, "Bolder")];
-    body.extend(fit(message.lines.iter().cloned(), 6_000).iter().map(|it| block(it, "Default")));
+    body.extend(fit_lines(message.lines.iter().cloned(), 6_000).iter().map(|it| block(it, "Default")));
     let card = json!({
         "$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "type": "AdaptiveCard", "version": "1.2",
         "body": body, "actions": [{"type": "Action.OpenUrl", "title": "Alerts in Muster", "url": link}],
@@ -44,7 +44,7 @@ pub(super) fn teams(message: &Message, link: &str) -> Value {
 /// A webhook message of at most 2,000 characters, in a code block that its text cannot close.
 pub(super) fn discord(message: &Message, link: &str) -> Value {
     let lines = [&message.title].into_iter().chain(&message.lines).map(|it| it.replace('`', "'"));
-    let text = fit(lines, 1_980_usize.saturating_sub(link.len())).join("\n");
+    let text = fit_lines(lines, 1_980_usize.saturating_sub(link.len())).join("\n");
     json!({"content": format!("```\n{text}\n```\n<{link}>"), "allowed_mentions": {"parse": []}})
 }
 
@@ -66,7 +66,8 @@ pub(super) fn ntfy(message: &Message, link: &str, topic: &str) -> Value {
         Some(Severity::Warning) => (4, "warning"),
         None => (3, "bell"),
     };
-    let (title, text) = (truncate(&message.title, 250), fit(message.lines.iter().cloned(), 3_000).join("\n"));
+    let (title, text) =
+        (truncate(&message.title, 250), fit_lines(message.lines.iter().cloned(), 3_000).join("\n"));
     json!({"topic": topic, "title": title, "message": text, "priority": priority, "tags": [tag], "click": link})
 }
 
@@ -96,11 +97,11 @@ fn truncate(text: &str, bytes: usize) -> &str {
 }
 
 /// The first lines that fit into this many bytes with their line breaks, and a note if there are more.
-fn fit(lines: impl Iterator<Item = String>, bytes: usize) -> Vec<String> {
-    let (mut remaining, mut fitting) = (bytes.saturating_sub(OMITTED.len()), Vec::new());
+fn fit_lines(lines: impl Iterator<Item = String>, bytes: usize) -> Vec<String> {
+    let (mut remaining, mut fitting) = (bytes.saturating_sub(TRUNCATION_NOTE.len()), Vec::new());
     for line in lines {
         let Some(rest) = remaining.checked_sub(line.len() + 1) else {
-            fitting.push(OMITTED.to_owned());
+            fitting.push(TRUNCATION_NOTE.to_owned());
             break;
         };
         remaining = rest;

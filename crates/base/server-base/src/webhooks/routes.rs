@@ -20,10 +20,10 @@ use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
-use crate::http::request::{Body, PathPart};
+use crate::http::request::{Body, PathParam};
 
 const MAX_WEBHOOKS: usize = 100;
-const MAX_NAME: usize = 63;
+const MAX_NAME_LEN: usize = 63;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
@@ -41,7 +41,7 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Web
     let mut items = Vec::new();
     for webhook in context.store.webhooks().await? {
         let last = context.store.deliveries(webhook.name.clone(), 1).await?.pop();
-        items.push(item(webhook, last));
+        items.push(webhook_to_api(webhook, last));
     }
     Ok(Json(WebhookList { items, event_types: EventKind::ALL.map(|it| it.as_str().to_owned()).to_vec() }))
 }
@@ -75,7 +75,7 @@ async fn create(
         return Err(ApiError::conflict(format!("webhook {:?} already exists", webhook.name)));
     }
     let secret = endpoint.signing_secret();
-    Ok((StatusCode::CREATED, Json(CreatedWebhook { item: item(webhook, None), secret })))
+    Ok((StatusCode::CREATED, Json(CreatedWebhook { item: webhook_to_api(webhook, None), secret })))
 }
 
 /// Deletes a webhook and its pending deliveries. Requires the admin role.
@@ -85,7 +85,7 @@ async fn create(
 async fn delete(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     require_exists(&context, &name).await?;
@@ -103,7 +103,7 @@ async fn delete(
 async fn send_test(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<WebhookDelivery>, ApiError> {
     caller.require(Role::Admin)?;
     require_exists(&context, &name).await?;
@@ -128,7 +128,7 @@ pub(crate) async fn send_now(
     pending.number = context.store.add_delivery(pending.clone(), entry).await?;
     let attempted = send::attempt(context, pending).await;
     context.store.record_attempt(attempted.clone()).await?;
-    Ok(delivery(attempted))
+    Ok(delivery_to_api(attempted))
 }
 
 /// Lists a webhook's latest 100 deliveries. Requires the admin role.
@@ -138,18 +138,18 @@ pub(crate) async fn send_now(
 async fn deliveries(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<WebhookDeliveryList>, ApiError> {
     caller.require(Role::Admin)?;
     require_exists(&context, &name).await?;
-    let items = context.store.deliveries(name, 100).await?.into_iter().map(delivery).collect();
+    let items = context.store.deliveries(name, 100).await?.into_iter().map(delivery_to_api).collect();
     Ok(Json(WebhookDeliveryList { items }))
 }
 
 pub(crate) fn check_name(name: &str) -> Result<(), ApiError> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-    if name.is_empty() || name.len() > MAX_NAME || !name.chars().all(allowed) {
-        let detail = format!("the name must be 1 to {MAX_NAME} letters, digits, '-' or '_'");
+    if name.is_empty() || name.len() > MAX_NAME_LEN || !name.chars().all(allowed) {
+        let detail = format!("the name must be 1 to {MAX_NAME_LEN} letters, digits, '-' or '_'");
         return Err(ApiError::unprocessable(Some("name".to_owned()), detail));
     }
     Ok(())
@@ -174,7 +174,7 @@ fn not_found(name: &str) -> ApiError {
     ApiError::not_found(format!("webhook {name:?} not found; see `muster webhooks list`"))
 }
 
-fn item(webhook: stored::Webhook, last: Option<Delivery>) -> Webhook {
+fn webhook_to_api(webhook: stored::Webhook, last: Option<Delivery>) -> Webhook {
     let stored::Webhook { name, origin, events, created_by, created_at } = webhook;
     Webhook {
         name,
@@ -182,26 +182,26 @@ fn item(webhook: stored::Webhook, last: Option<Delivery>) -> Webhook {
         events,
         created_by,
         created_at: rfc3339(created_at),
-        last_delivery: last.map(delivery),
+        last_delivery: last.map(delivery_to_api),
     }
 }
 
-pub(crate) fn delivery(it: Delivery) -> WebhookDelivery {
-    let state = match (it.due_at, it.status, &it.error) {
+pub(crate) fn delivery_to_api(stored_delivery: Delivery) -> WebhookDelivery {
+    let state = match (stored_delivery.due_at, stored_delivery.status, &stored_delivery.error) {
         (None, Some(_), None) => DeliveryState::Delivered,
         (None, _, Some(_)) => DeliveryState::Failed,
         _ => DeliveryState::Pending,
     };
     WebhookDelivery {
-        id: send::message_id(&it),
+        id: send::message_id(&stored_delivery),
         state: state.into(),
-        event: it.event,
-        text: it.text,
-        created_at: rfc3339(it.created_at),
-        attempts: it.attempts,
-        attempted_at: it.attempted_at.map(rfc3339),
-        next_attempt_at: it.due_at.map(rfc3339),
-        status: it.status,
-        error: it.error,
+        event: stored_delivery.event,
+        text: stored_delivery.text,
+        created_at: rfc3339(stored_delivery.created_at),
+        attempts: stored_delivery.attempts,
+        attempted_at: stored_delivery.attempted_at.map(rfc3339),
+        next_attempt_at: stored_delivery.due_at.map(rfc3339),
+        status: stored_delivery.status,
+        error: stored_delivery.error,
     }
 }

@@ -40,8 +40,8 @@ async fn send(context: &Context, delivery: &Delivery) -> Result<StatusCode, Stri
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let endpoint = Endpoint::open(context, &delivery.webhook).await?;
     let (url, link) = (endpoint.url.as_str(), format!("{}/alerts", context.info.public_url));
-    let Some((kind, to)) = &endpoint.channel else {
-        return status(signed(context, &endpoint, delivery)?).await;
+    let Some((kind, destination)) = &endpoint.channel else {
+        return send_request(signed_request(context, &endpoint, delivery)?).await;
     };
     let message: Message =
         serde_json::from_value(delivery.data.clone()).map_err(|_| "the message is corrupt")?;
@@ -49,10 +49,13 @@ async fn send(context: &Context, delivery: &Delivery) -> Result<StatusCode, Stri
     let request = match kind {
         ChannelKind::Mail => {
             // SMTP reports success with 2xx as well.
-            let code = Mailer::new(to).map_err(|(_, detail)| detail)?.send(delivery, &message, &link).await?;
+            let code = Mailer::new(destination)
+                .map_err(|(_, detail)| detail)?
+                .send(delivery, &message, &link)
+                .await?;
             return StatusCode::from_u16(code).map_err(|error| error.to_string());
         }
-        ChannelKind::Webhook => signed(context, &endpoint, delivery)?,
+        ChannelKind::Webhook => signed_request(context, &endpoint, delivery)?,
         ChannelKind::Slack => json(url, payloads::slack(&message, &link))?,
         ChannelKind::Teams => json(url, payloads::teams(&message, &link))?,
         ChannelKind::Discord => {
@@ -64,17 +67,18 @@ async fn send(context: &Context, delivery: &Delivery) -> Result<StatusCode, Stri
         ChannelKind::Ntfy => {
             let (url, topic) = payloads::ntfy_topic(url).ok_or("the URL has no topic")?;
             let request = json(url.as_str(), payloads::ntfy(&message, &link, &topic))?;
-            match (&to.username, &to.secret) {
+            match (&destination.username, &destination.secret) {
                 (Some(user), password) => request.basic_auth(user, password.as_ref()),
                 (None, Some(token)) => request.bearer_auth(token),
                 (None, None) => request,
             }
         }
-        ChannelKind::PagerDuty => {
-            json(url, payloads::pagerduty(&message, &link, to.secret.as_deref().unwrap_or_default()))?
-        }
+        ChannelKind::PagerDuty => json(
+            url,
+            payloads::pagerduty(&message, &link, destination.secret.as_deref().unwrap_or_default()),
+        )?,
     };
-    status(request).await
+    send_request(request).await
 }
 
 fn post(context: &Context, url: &str) -> Result<RequestBuilder, String> {
@@ -84,7 +88,11 @@ fn post(context: &Context, url: &str) -> Result<RequestBuilder, String> {
         .header("user-agent", format!("muster/{}", context.info.version)))
 }
 
-fn signed(context: &Context, endpoint: &Endpoint, delivery: &Delivery) -> Result<RequestBuilder, String> {
+fn signed_request(
+    context: &Context,
+    endpoint: &Endpoint,
+    delivery: &Delivery,
+) -> Result<RequestBuilder, String> {
     let (id, seconds) = (message_id(delivery), clock::now().0 / 1000);
     let body = payload(delivery, &context.info.public_url);
     Ok(post(context, &endpoint.url)?
@@ -94,7 +102,7 @@ fn signed(context: &Context, endpoint: &Endpoint, delivery: &Delivery) -> Result
         .body(body))
 }
 
-async fn status(request: RequestBuilder) -> Result<StatusCode, String> {
+async fn send_request(request: RequestBuilder) -> Result<StatusCode, String> {
     Ok(request.send().await.map_err(describe)?.status())
 }
 

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub use ci::CiRule;
-pub use identities::{Check, Identity, SignIn};
-pub use totp::{Proof, Totp, TotpVerdict};
+pub use identities::{Identity, IdentityCheck, SignIn};
+pub use totp::{Totp, TotpProof, TotpVerdict};
 
-use crate::accounts::{role, scope, scope_text};
+use crate::accounts::{parse_role, parse_scope, scope_text};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::secrets::SealedSecret;
@@ -58,7 +58,7 @@ pub struct Group {
     /// The name in the groups claim.
     pub name: String,
     pub role: Role,
-    /// `None` means everywhere.
+    /// `None` means unrestricted.
     pub scope: Option<Scope>,
 }
 
@@ -208,7 +208,11 @@ fn provider(conn: &Connection) -> Result<Option<Provider>, StoreError> {
 fn groups(conn: &Connection) -> Result<Vec<Group>, StoreError> {
     let mut select = conn.prepare_cached("SELECT name, role, scope FROM sso_group ORDER BY name")?;
     let rows = select.query_and_then([], |row| {
-        Ok(Group { name: row.get(0)?, role: role(&row.get::<_, String>(1)?)?, scope: scope(row.get(2)?)? })
+        Ok(Group {
+            name: row.get(0)?,
+            role: parse_role(&row.get::<_, String>(1)?)?,
+            scope: parse_scope(row.get(2)?)?,
+        })
     })?;
     rows.collect()
 }

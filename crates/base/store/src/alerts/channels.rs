@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::UnixMillis;
-use model::alert::notify::{Message, Sent};
+use model::alert::notify::{Message, SentNotification};
 use model::alert::{ChannelKind, Route};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use crate::secrets::SealedSecret;
 use crate::sql::OptionalExtension;
 use crate::store::Store;
 use crate::value::{millis, signed, unsigned};
-use crate::webhooks::{self, DELIVERY, Delivery, Webhook};
+use crate::webhooks::{self, Delivery, SELECT_DELIVERY, Webhook};
 use crate::writer::Durability;
 
 const PREFIX: &str = "channel/";
@@ -48,8 +48,8 @@ pub struct ChannelStatus {
 }
 
 impl Channel {
-    /// Its name in the outbox.
-    pub fn outbox(&self) -> String {
+    /// Returns the channel's name in the outbox.
+    pub fn outbox_name(&self) -> String {
         format!("{PREFIX}{}", self.name)
     }
 
@@ -61,7 +61,7 @@ impl Channel {
             Some(_) => "alert.firing",
         };
         Delivery {
-            webhook: self.outbox(),
+            webhook: self.outbox_name(),
             event: event.to_owned(),
             text: message.title.clone(),
             data: serde_json::json!(message),
@@ -102,7 +102,7 @@ impl Store {
         entry: AuditEntry,
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            let (name, settings, at) = (channel.outbox(), encode(&channel.settings)?, entry.at.0);
+            let (name, settings, at) = (channel.outbox_name(), encode(&channel.settings)?, entry.at.0);
             let written = if is_new {
                 let sql = "INSERT INTO webhook (name, origin, channel, created_by, created_at, events)
                            VALUES ($1, $2, $3, $4, $5, '') ON CONFLICT DO NOTHING";
@@ -120,7 +120,8 @@ impl Store {
                 let sql = "INSERT INTO secret (name, key_id, ciphertext, updated_at) VALUES ($1, $2, $3, $4)
                            ON CONFLICT (name) DO UPDATE SET key_id = excluded.key_id,
                            ciphertext = excluded.ciphertext, updated_at = excluded.updated_at";
-                db.conn.execute(sql, (Webhook::sealed_as(&name), &sealed.key_id, &sealed.ciphertext, at))?;
+                db.conn
+                    .execute(sql, (Webhook::secret_name(&name), &sealed.key_id, &sealed.ciphertext, at))?;
             }
             audit::record(db, &entry).map(|()| true)
         })
@@ -129,28 +130,31 @@ impl Store {
 
     /// Returns a channel's delivery status.
     pub async fn channel_status(&self, channel: &Channel) -> Result<ChannelStatus, StoreError> {
-        let name = channel.outbox();
+        let name = channel.outbox_name();
         self.read(move |reader| {
             let sql = "SELECT count(*) FROM webhook_delivery WHERE webhook = $1 AND due_at IS NOT NULL";
             let pending = unsigned(reader.conn.query_row(sql, [&name], |row| row.get(0))?);
             let sql = format!(
-                "{DELIVERY} FROM webhook_delivery WHERE webhook = $1 AND attempted_at IS NOT NULL
+                "{SELECT_DELIVERY} FROM webhook_delivery WHERE webhook = $1 AND attempted_at IS NOT NULL
                  ORDER BY attempted_at DESC, number DESC LIMIT 1"
             );
-            let last = reader.conn.query_row(&sql, [&name], webhooks::delivery).optional()?;
+            let last = reader.conn.query_row(&sql, [&name], webhooks::delivery_from_row).optional()?;
             Ok(ChannelStatus { pending, last })
         })
         .await
     }
 
     /// Returns the alerts that were last sent to a channel as firing.
-    pub async fn sent_alerts(&self, channel: &Channel) -> Result<BTreeMap<i64, Sent>, StoreError> {
-        let name = channel.outbox();
+    pub async fn sent_alerts(
+        &self,
+        channel: &Channel,
+    ) -> Result<BTreeMap<i64, SentNotification>, StoreError> {
+        let name = channel.outbox_name();
         self.read(move |reader| {
             let sql = "SELECT alert_id, thread, quantity FROM alert_sent WHERE webhook = $1";
             let mut statement = reader.conn.prepare_cached(sql)?;
             let rows = statement.query_map([&name], |row| {
-                Ok((row.get(0)?, Sent { thread: row.get(1)?, count: unsigned(row.get(2)?) }))
+                Ok((row.get(0)?, SentNotification { thread: row.get(1)?, count: unsigned(row.get(2)?) }))
             })?;
             Ok(rows.collect::<Result<_, _>>()?)
         })
@@ -161,7 +165,7 @@ impl Store {
     pub async fn queue_message(
         &self,
         channel: &Channel,
-        (message, sent): (Message, BTreeMap<i64, Sent>),
+        (message, sent): (Message, BTreeMap<i64, SentNotification>),
         now: UnixMillis,
     ) -> Result<(), StoreError> {
         let delivery = Delivery { due_at: Some(now), ..channel.delivery(&message, now) };
@@ -170,7 +174,7 @@ impl Store {
             for id in &message.alerts {
                 db.conn.execute("DELETE FROM alert_sent WHERE webhook = $1 AND alert_id = $2", (name, id))?;
             }
-            for (id, Sent { thread, count }) in &sent {
+            for (id, SentNotification { thread, count }) in &sent {
                 let sql =
                     "INSERT INTO alert_sent (webhook, alert_id, thread, quantity) VALUES ($1, $2, $3, $4)";
                 db.conn.execute(sql, (name, id, thread, signed(*count)))?;

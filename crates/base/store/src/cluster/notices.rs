@@ -18,12 +18,12 @@ const MAX_NOTICES: i64 = 20_000;
 /// How often the listener checks its connection.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What was published after a given id.
+/// The notices published after a given id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Notices {
     /// The id to continue from.
     pub last: u64,
-    /// Some were pruned before they were read: the caller must reload everything that it caches.
+    /// Whether notices were pruned before they were read. If so, the caller must reload everything that it caches.
     pub missed: bool,
     /// The publisher's epoch and the payload, in order.
     pub items: Vec<(u64, String)>,

@@ -16,7 +16,7 @@ use super::{ErrorKind, PostgresError, Target};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What a session is used for.
-pub(crate) enum Role {
+pub(crate) enum SessionRole {
     /// The writer of this server epoch.
     Write(u64),
     Read,
@@ -28,7 +28,7 @@ pub(crate) enum Role {
     Maintenance,
 }
 
-impl Role {
+impl SessionRole {
     /// Returns the statement timeout.
     pub(super) const fn timeout(&self) -> Duration {
         Duration::from_secs(match self {
@@ -71,15 +71,15 @@ impl Role {
     }
 }
 
-type Connected = Result<(Client, JoinHandle<()>), PostgresError>;
+type ConnectResult = Result<(Client, JoinHandle<()>), PostgresError>;
 
-pub(super) async fn connect(target: &Target, role: &Role) -> Connected {
-    let limit = target.config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
+pub(super) async fn connect(target: &Target, role: &SessionRole) -> ConnectResult {
+    let connect_timeout = target.config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT);
     let timed_out = || PostgresError::new(ErrorKind::Unavailable, "connection timed out");
     let (mut failures, mut refused) = (Vec::new(), false);
     for (host, port) in &target.hosts {
         let mut failure = timed_out();
-        let configs = match timeout(limit, configs(target, host, *port)).await {
+        let configs = match timeout(connect_timeout, configs(target, host, *port)).await {
             Ok(Ok(configs)) => configs,
             Ok(Err(error)) => {
                 failure.message = error.to_string();
@@ -88,7 +88,9 @@ pub(super) async fn connect(target: &Target, role: &Role) -> Connected {
             Err(_) => Vec::new(),
         };
         for config in configs {
-            match timeout(limit, connect_to(&config, target, role)).await.unwrap_or_else(|_| Err(timed_out()))
+            match timeout(connect_timeout, connect_to(&config, target, role))
+                .await
+                .unwrap_or_else(|_| Err(timed_out()))
             {
                 Ok(connected) => return Ok(connected),
                 Err(error) if failure.is_transient() => failure = error,
@@ -99,7 +101,7 @@ pub(super) async fn connect(target: &Target, role: &Role) -> Connected {
         failures.push(format!("{host}:{port}: {failure}"));
     }
     // Settings that worked at startup are not treated as misconfigured later.
-    let is_final = refused && matches!(role, Role::Maintenance);
+    let is_final = refused && matches!(role, SessionRole::Maintenance);
     Err(PostgresError::new(
         if is_final { ErrorKind::Refused } else { ErrorKind::Unavailable },
         failures.join("; "),
@@ -117,9 +119,9 @@ async fn configs(target: &Target, host: &str, port: u16) -> std::io::Result<Vec<
     Ok(addresses.into_iter().map(|address| config.clone().hostaddr(address).clone()).collect())
 }
 
-async fn connect_to(config: &Config, target: &Target, role: &Role) -> Connected {
+async fn connect_to(config: &Config, target: &Target, role: &SessionRole) -> ConnectResult {
     let (client, mut connection) = config.connect(target.tls.clone()).await?;
-    let wake = if let Role::Listen(wake) = role { Some(Arc::clone(wake)) } else { None };
+    let wake = if let SessionRole::Listen(wake) = role { Some(Arc::clone(wake)) } else { None };
     let notified = wake.clone();
     let driver = tokio::spawn(async move {
         while let Some(Ok(message)) = std::future::poll_fn(|cx| connection.poll_message(cx)).await {

@@ -1,4 +1,5 @@
-//! Where libpq finds what a URL omits: the service file, `PG*` variables, the password file and `~/.postgresql`.
+//! libpq's defaults for parameters that a URL omits: the service file, `PG*` variables, the password file and
+//! `~/.postgresql`.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -6,7 +7,8 @@ use std::path::PathBuf;
 /// Looks up an environment variable. Empty ones count as unset.
 pub(super) type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Each parameter's variable. Those for session formats and host selection are absent: Muster sets these itself.
+/// The environment variable for each parameter. Session format and host selection variables are omitted, because Muster
+/// sets those itself.
 const VARIABLES: [(&str, &str); 23] = [
     ("host", "PGHOST"),
     ("hostaddr", "PGHOSTADDR"),
@@ -57,7 +59,7 @@ pub(super) fn parameters(service: Option<String>, env: Env<'_>) -> Result<Vec<(S
 }
 
 fn service_parameters(name: &str, env: Env<'_>) -> Result<Vec<(String, String)>, String> {
-    let own = env("PGSERVICEFILE").or_else(|| home_file(".pg_service.conf", env));
+    let user_file = env("PGSERVICEFILE").or_else(|| home_file(".pg_service.conf", env));
     let system = PathBuf::from(env("PGSYSCONFDIR").as_deref().unwrap_or("/etc/postgresql-common"));
     let section = |file: PathBuf| {
         let text = std::fs::read_to_string(file).ok()?;
@@ -66,22 +68,22 @@ fn service_parameters(name: &str, env: Env<'_>) -> Result<Vec<(String, String)>,
         let pairs = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
         Some(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     };
-    let mut files = own.map(PathBuf::from).into_iter().chain([system.join("pg_service.conf")]);
+    let mut files = user_file.map(PathBuf::from).into_iter().chain([system.join("pg_service.conf")]);
     files.find_map(section).ok_or_else(|| format!("service {name:?} not found; check PGSERVICEFILE"))
 }
 
 /// The path of a file in the home directory, if it exists.
 pub(super) fn home_file(name: &str, env: Env<'_>) -> Option<String> {
-    let path = format!("{}/{name}", env("HOME").or_else(|| account(5))?);
+    let path = format!("{}/{name}", env("HOME").or_else(|| passwd_field(5))?);
     std::fs::exists(&path).ok()?.then_some(path)
 }
 
 /// The process's account name. The driver would ask NSS for it, which a static binary must not.
 pub(super) fn user(env: Env<'_>) -> Option<String> {
-    account(0).or_else(|| env("USER"))
+    passwd_field(0).or_else(|| env("USER"))
 }
 
-fn account(field: usize) -> Option<String> {
+fn passwd_field(field: usize) -> Option<String> {
     let uid = nix::unistd::geteuid().to_string();
     let passwd = std::fs::read_to_string("/etc/passwd").ok()?;
     let line = passwd.lines().find(|line| line.split(':').nth(2) == Some(&uid))?;
@@ -89,14 +91,17 @@ fn account(field: usize) -> Option<String> {
 }
 
 /// The password for a host, port, database and user. As in libpq, a file that others can access is ignored.
-pub(super) fn password(file: &str, wanted: [&str; 4]) -> Option<String> {
+pub(super) fn password(file: &str, target_fields: [&str; 4]) -> Option<String> {
     if std::fs::metadata(file).ok()?.permissions().mode() & 0o077 != 0 {
         tracing::warn!(file, "ignoring a password file that other users can access; set its mode to 0600");
         return None;
     }
     let text = std::fs::read_to_string(file).ok()?;
     text.lines().filter(|line| !line.starts_with('#')).map(fields).find_map(|fields| {
-        let matches = fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
+        let matches = fields
+            .iter()
+            .zip(target_fields)
+            .all(|(field, target_fields)| field == "*" || field == target_fields);
         fields.into_iter().nth(4).filter(|_| matches)
     })
 }

@@ -10,9 +10,9 @@ pub(super) fn statement(sql: &str) -> String {
     replace_placeholders(&sql, "$")
 }
 
-/// One statement that does what `sql` does for each element of parameter arrays of these types. It takes
+/// Rewrites `sql` into one statement that runs it for each element of parameter arrays of the given types. Supports
 /// `INSERT … VALUES (…)`, `UPDATE … WHERE …` without a subquery in its condition, and `SELECT`. A query gains a last
-/// column: the element's position, from 1.
+/// column: the element's 1-based position.
 pub(super) fn batched(sql: &str, types: &[&str]) -> String {
     let arrays: Vec<_> = (1..).zip(types).map(|(n, name)| format!("CAST(${n} AS {name}[])")).collect();
     let columns: String = (1..=types.len()).map(|n| format!("p{n}, ")).collect();

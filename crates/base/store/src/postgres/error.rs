@@ -36,7 +36,7 @@ impl From<tokio_postgres::Error> for PostgresError {
     fn from(error: tokio_postgres::Error) -> Self {
         if let Some(error) = error.as_db_error() {
             // The error's detail can quote a row.
-            return Self::new(kind_of(error.code().code()), error.message());
+            return Self::new(classify_sqlstate(error.code().code()), error.message());
         }
         let io = error.source().and_then(|source| source.downcast_ref::<std::io::Error>());
         let kind = match io {
@@ -53,7 +53,7 @@ impl From<tokio_postgres::Error> for PostgresError {
 }
 
 /// See "PostgreSQL Error Codes" in its manual.
-fn kind_of(sqlstate: &str) -> ErrorKind {
+fn classify_sqlstate(sqlstate: &str) -> ErrorKind {
     match (sqlstate.get(..2).unwrap_or_default(), sqlstate) {
         // Shutdown, crash, and the timeouts of idle sessions.
         ("08", _) | (_, "57P01" | "57P02" | "57P05" | "25P03") => ErrorKind::Disconnected,

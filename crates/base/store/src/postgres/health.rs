@@ -1,6 +1,6 @@
 //! PostgreSQL health information, for `muster doctor`.
 
-use super::{Role, Session, Target, off_runtime, schema};
+use super::{Session, SessionRole, Target, off_runtime, schema};
 use crate::error::StoreError;
 use crate::sql::Connection;
 use crate::store::Store;
@@ -30,14 +30,14 @@ pub struct DatabaseHealth {
 impl DatabaseHealth {
     /// Whether opening the database would migrate it.
     pub fn is_outdated(&self) -> bool {
-        (1..crate::migrate::supported()).contains(&self.schema)
+        (1..crate::migrate::supported_version()).contains(&self.schema)
     }
 }
 
 /// Connects and reads the database's state without changing it. Blocks.
 pub fn inspect(url: &str) -> Result<DatabaseHealth, StoreError> {
     let target = Target::new(url)?;
-    off_runtime(|| health(&Session::connection(&target, Role::Maintenance)?, &target.location))
+    off_runtime(|| health(&Session::connection(&target, SessionRole::Maintenance)?, &target.location))
 }
 
 impl Store {

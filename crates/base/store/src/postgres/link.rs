@@ -18,11 +18,11 @@ const MAX_STATEMENTS: usize = 512;
 /// Maximum number of pipelined statements with outstanding results.
 const MAX_PIPELINE: usize = 512;
 /// Batches are sent when they hold about this many bytes together.
-const MAX_BATCHED: usize = 1 << 20;
+const MAX_BATCHED_BYTES: usize = 1 << 20;
 
 type Result<T, E = PostgresError> = std::result::Result<T, E>;
 
-pub(super) struct Link {
+pub(super) struct PipelinedConnection {
     client: Arc<Client>,
     driver: JoinHandle<()>,
     statements: HashMap<String, Statement>,
@@ -32,7 +32,7 @@ pub(super) struct Link {
     batched_bytes: usize,
 }
 
-impl Link {
+impl PipelinedConnection {
     pub(super) fn new(client: Client, driver: JoinHandle<()>) -> Self {
         let (statements, pipeline, batches) = Default::default();
         Self { client: Arc::new(client), driver, statements, pipeline, batches, batched_bytes: 0 }
@@ -43,7 +43,7 @@ impl Link {
         self.driver
     }
 
-    /// The client, once every submitted statement has succeeded.
+    /// Waits for every submitted statement to succeed, then returns the client.
     pub(super) async fn drained(&mut self) -> Result<&Client> {
         self.send_batches().await?;
         self.await_pipeline().await?;
@@ -93,7 +93,7 @@ impl Link {
             Some((_, rows)) => rows.push(row),
             None => self.batches.push((sql.to_owned(), vec![row])),
         }
-        if self.batched_bytes >= MAX_BATCHED {
+        if self.batched_bytes >= MAX_BATCHED_BYTES {
             self.drained().await?;
         }
         Ok(())

@@ -13,7 +13,7 @@ use crate::sql::{Connection, OptionalExtension};
 const ADDITIONS: &[(u32, &str)] = &[(19, include_str!("../../migrations/postgres.sql"))];
 
 /// A server whose lease is younger than this, in milliseconds, counts as running.
-const FRESH_LEASE: i64 = 15_000;
+const MAX_LEASE_AGE_MS: i64 = 15_000;
 
 /// Brings the schema up to date. The caller holds the write lock.
 pub(crate) fn upgrade(
@@ -23,14 +23,14 @@ pub(crate) fn upgrade(
     now: UnixMillis,
 ) -> Result<(), StoreError> {
     let found = version(conn, location)?;
-    if found == migrate::supported() {
+    if found == migrate::supported_version() {
         return Ok(());
     }
     if found > 0 && running_servers(conn)? > 0 {
         return Err(StoreError::ServersRunning { location: location.to_owned() });
     }
     apply(conn, found)?;
-    for version in found + 1..=migrate::supported() {
+    for version in found + 1..=migrate::supported_version() {
         conn.execute(
             "INSERT INTO migration (version, build, applied_at, backup) VALUES (?1, ?2, ?3, '')",
             (version, build, now.0),
@@ -51,7 +51,7 @@ pub(super) fn apply(conn: &Connection, found: u32) -> Result<(), StoreError> {
 }
 
 pub(super) fn running_servers(conn: &Connection) -> Result<u32, StoreError> {
-    let sql = format!("SELECT count(*) FROM server_lease WHERE renewed_at > {NOW} - {FRESH_LEASE}");
+    let sql = format!("SELECT count(*) FROM server_lease WHERE renewed_at > {NOW} - {MAX_LEASE_AGE_MS}");
     Ok(conn.query_row(&sql, [], |row| row.get(0))?)
 }
 
@@ -77,7 +77,8 @@ pub(super) fn version(conn: &Connection, location: &str) -> Result<u32, StoreErr
         return unusable("no schema in its search_path exists; create one".to_owned());
     }
     if is_muster {
-        let newest = conn.query_row(migrate::NEWEST, [], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)));
+        let newest =
+            conn.query_row(migrate::SELECT_NEWEST, [], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)));
         return migrate::check_supported(newest.optional()?, Path::new(location));
     }
     let mut select = conn.prepare_cached(
@@ -86,7 +87,7 @@ pub(super) fn version(conn: &Connection, location: &str) -> Result<u32, StoreErr
     let present = select.query_map([], |row| row.get(0))?.collect::<Result<Vec<String>, _>>()?;
     if !present.is_empty()
         && let Some(table) =
-            migrate::tables(migrate::supported())?.iter().find(|it| present.contains(&it.name))
+            migrate::tables(migrate::supported_version())?.iter().find(|it| present.contains(&it.name))
     {
         return unusable(format!(
             "its table \"{}\" belongs to another application; use an empty database",

@@ -9,8 +9,8 @@ use rusqlite::types::Value;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use super::connect::{self, Role};
-use super::link::Link;
+use super::connect::{self, SessionRole};
+use super::link::PipelinedConnection;
 use super::prefetch::Prefetched;
 use super::value::cells;
 use super::{ErrorKind, PostgresError, Table, Target};
@@ -26,7 +26,7 @@ type Result<T, E = PostgresError> = std::result::Result<T, E>;
 
 pub struct Session {
     target: Arc<Target>,
-    role: Role,
+    role: SessionRole,
     state: RefCell<State>,
     prefetched: RefCell<Prefetched>,
     runtime: Runtime,
@@ -34,9 +34,10 @@ pub struct Session {
 
 #[derive(Default)]
 struct State {
-    link: Option<Link>,
+    link: Option<PipelinedConnection>,
     in_transaction: bool,
-    /// What aborted the open transaction. PostgreSQL would answer its COMMIT with a rollback and no error.
+    /// The error that aborted the open transaction. PostgreSQL would respond to its COMMIT with a rollback and no
+    /// error.
     aborted: Option<PostgresError>,
     backoff: Option<(Instant, PostgresError)>,
     planned_at: Option<Instant>,
@@ -44,14 +45,17 @@ struct State {
 
 impl Session {
     /// Connects on first use.
-    pub(crate) fn new(target: &Arc<Target>, role: Role) -> Result<Self> {
+    pub(crate) fn new(target: &Arc<Target>, role: SessionRole) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build();
         let runtime = runtime.map_err(|error| PostgresError::new(ErrorKind::Unavailable, error))?;
         let (state, prefetched) = Default::default();
         Ok(Self { target: Arc::clone(target), role, state, prefetched, runtime })
     }
 
-    pub(crate) fn connection(target: &Arc<Target>, role: Role) -> Result<Connection, crate::StoreError> {
+    pub(crate) fn connection(
+        target: &Arc<Target>,
+        role: SessionRole,
+    ) -> Result<Connection, crate::StoreError> {
         Ok(Connection::Postgres(Box::new(Self::new(target, role)?)))
     }
 
@@ -95,7 +99,7 @@ impl Session {
     }
 
     pub(crate) fn begin(&self, sql: &str) -> Result<()> {
-        let replan = matches!(self.role, Role::Write(_))
+        let replan = matches!(self.role, SessionRole::Write(_))
             && self.state.borrow().planned_at.is_none_or(|at| at.elapsed() >= MAX_PLAN_AGE);
         let result = self.execute_batch(&format!("{sql}{}", if replan { "; DISCARD PLANS" } else { "" }));
         let state = &mut *self.state.borrow_mut();
@@ -125,8 +129,9 @@ impl Session {
             && let Some(link) = &mut state.link
         {
             link.discard_pending();
-            let mut rollback =
-                async |link: &mut Link| Ok(link.drained().await?.batch_execute("ROLLBACK").await?);
+            let mut rollback = async |link: &mut PipelinedConnection| {
+                Ok(link.drained().await?.batch_execute("ROLLBACK").await?)
+            };
             if self.attempt(state, &mut rollback).is_err() {
                 self.disconnect(state);
             }
@@ -140,7 +145,10 @@ impl Session {
 
     /// Outside a transaction, `work` runs again on a new connection if the old one turns out to be closed. Statements
     /// there are therefore reads or idempotent.
-    pub(super) fn run<T>(&self, mut work: impl AsyncFnMut(&mut Link) -> Result<T>) -> Result<T> {
+    pub(super) fn run<T>(
+        &self,
+        mut work: impl AsyncFnMut(&mut PipelinedConnection) -> Result<T>,
+    ) -> Result<T> {
         let state = &mut *self.state.borrow_mut();
         if let Some(error) = &state.aborted {
             return Err(error.clone());
@@ -155,7 +163,11 @@ impl Session {
         }
     }
 
-    fn attempt<T>(&self, state: &mut State, work: &mut impl AsyncFnMut(&mut Link) -> Result<T>) -> Result<T> {
+    fn attempt<T>(
+        &self,
+        state: &mut State,
+        work: &mut impl AsyncFnMut(&mut PipelinedConnection) -> Result<T>,
+    ) -> Result<T> {
         let link = match &mut state.link {
             Some(link) => link,
             none => none.insert(self.connect(&mut state.backoff)?),
@@ -174,13 +186,13 @@ impl Session {
         outcome
     }
 
-    fn connect(&self, backoff: &mut Option<(Instant, PostgresError)>) -> Result<Link> {
+    fn connect(&self, backoff: &mut Option<(Instant, PostgresError)>) -> Result<PipelinedConnection> {
         let started = Instant::now();
         if let Some((_, error)) = backoff.as_ref().filter(|(until, _)| started < *until) {
             return Err(error.clone());
         }
         match self.runtime.block_on(connect::connect(&self.target, &self.role)) {
-            Ok((client, driver)) => Ok(Link::new(client, driver)),
+            Ok((client, driver)) => Ok(PipelinedConnection::new(client, driver)),
             Err(error) => {
                 *backoff = Some((Instant::now() + (started.elapsed() / 4).min(MAX_BACKOFF), error.clone()));
                 Err(error)
@@ -190,7 +202,7 @@ impl Session {
 
     /// Closes the socket, so that PostgreSQL releases the connection's locks.
     fn disconnect(&self, state: &mut State) {
-        if let Some(driver) = state.link.take().map(Link::into_driver) {
+        if let Some(driver) = state.link.take().map(PipelinedConnection::into_driver) {
             driver.abort();
             let _ = self.runtime.block_on(driver);
         }
@@ -200,7 +212,7 @@ impl Session {
 impl Drop for Session {
     /// Lets the driver close the connection cleanly, which keeps an unexpected EOF out of PostgreSQL's log.
     fn drop(&mut self) {
-        let driver = self.state.get_mut().link.take().map(Link::into_driver);
+        let driver = self.state.get_mut().link.take().map(PipelinedConnection::into_driver);
         if let Some(driver) = driver {
             self.idle(Duration::from_millis(200), async { drop(driver.await) });
         }

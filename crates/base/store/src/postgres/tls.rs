@@ -80,7 +80,7 @@ fn identity(chain: &str, file: &str) -> Result<CertifiedKey, String> {
     let key = PrivateKeyDer::from_pem_file(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).map_err(unusable)?;
     let identity = CertifiedKey::new(certificates(chain)?, key);
-    if identity.cert.first().and_then(certificate::version_1).is_none() {
+    if identity.cert.first().and_then(certificate::parse_version_1).is_none() {
         identity.keys_match().map_err(unusable)?;
     }
     Ok(identity)
@@ -98,7 +98,7 @@ struct Policy(Option<Verification>);
 #[derive(Debug)]
 struct Verification {
     roots: Vec<CertificateDer<'static>>,
-    authorities: TrustedRoots,
+    trusted_roots: TrustedRoots,
     check_name: bool,
 }
 
@@ -106,17 +106,17 @@ impl Verification {
     fn new(roots: Vec<CertificateDer<'static>>, check_name: bool) -> Result<Self, String> {
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(roots.iter().cloned());
-        let authorities =
+        let trusted_roots =
             TrustedRoots::new(store).map_err(|_| "no CA certificate found; check sslrootcert")?;
-        Ok(Self { roots, authorities, check_name })
+        Ok(Self { roots, trusted_roots, check_name })
     }
 }
 
 impl TrustPolicy for Policy {
     fn verify_chain(&self, presented: &PresentedChain<'_>) -> Result<(), Error> {
-        let Some(Verification { roots, authorities, check_name }) = &self.0 else { return Ok(()) };
+        let Some(Verification { roots, trusted_roots, check_name }) = &self.0 else { return Ok(()) };
         let is_root = roots.iter().any(|root| root[..] == presented.leaf[..]);
-        let verdict = match certificate::version_1(presented.leaf) {
+        let verdict = match certificate::parse_version_1(presented.leaf) {
             Some(leaf) => certificate::verify_version_1(&leaf, is_root, roots)
                 .and(Err(CertificateError::NotValidForName.into())),
             // A self-signed certificate that is its own root is marked as a CA, which webpki rejects in a server.
@@ -124,7 +124,7 @@ impl TrustPolicy for Policy {
                 &ParsedCertificate::try_from(presented.leaf)?,
                 presented.name,
             ),
-            None => authorities.verify(presented),
+            None => trusted_roots.verify(presented),
         };
         match verdict {
             // The name is checked last, so the chain is valid.
@@ -140,6 +140,6 @@ impl TrustPolicy for Policy {
     }
 
     fn public_key(&self, leaf: &CertificateDer<'_>) -> Option<Vec<u8>> {
-        Some(certificate::version_1(leaf)?.public_key().subject_public_key.data.to_vec())
+        Some(certificate::parse_version_1(leaf)?.public_key().subject_public_key.data.to_vec())
     }
 }

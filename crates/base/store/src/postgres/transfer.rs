@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
 
 use super::value::{Cell, encode};
-use super::{ErrorKind, PostgresError, Role, Session, Target, off_runtime, schema};
+use super::{ErrorKind, PostgresError, Session, SessionRole, Target, off_runtime, schema};
 use crate::copy::DatabaseCopy;
 use crate::error::StoreError;
 use crate::migrate::{self, TableSchema};
@@ -64,13 +64,13 @@ pub fn import(
 /// A SQLite database at this build's schema that no server has open.
 struct Source {
     conn: rusqlite::Connection,
-    _upgraded: Option<Temporary>,
+    _upgraded: Option<TempFile>,
     _lock: Option<std::fs::File>,
 }
 
-struct Temporary(PathBuf);
+struct TempFile(PathBuf);
 
-impl Drop for Temporary {
+impl Drop for TempFile {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.0);
     }
@@ -81,10 +81,10 @@ impl Source {
         // A file that no server ever used has no lock file, and needs none.
         let lock = file.with_added_extension("lock").exists().then(|| crate::open::lock(file)).transpose()?;
         let copy = DatabaseCopy::open(file)?;
-        if copy.schema() == migrate::supported() {
+        if copy.schema() == migrate::supported_version() {
             return Ok(Self { conn: copy.open_read_only()?, _upgraded: None, _lock: lock });
         }
-        let upgraded = Temporary(file.with_added_extension(format!("import-{}", std::process::id())));
+        let upgraded = TempFile(file.with_added_extension(format!("import-{}", std::process::id())));
         DatabaseCopy::create(file, &upgraded.0)?;
         let conn = rusqlite::Connection::open(&upgraded.0)?;
         conn.execute_batch("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")?;
@@ -99,14 +99,14 @@ fn copy_in(
     target: &Arc<Target>,
     progress: impl Fn(&str, u64),
 ) -> Result<(), StoreError> {
-    let conn = Session::connection(target, Role::Maintenance)?;
+    let conn = Session::connection(target, SessionRole::Maintenance)?;
     let _snapshot = source.unchecked_transaction()?;
     conn.begin_write()?;
     if schema::version(&conn, &target.location)? != 0 {
         return Err(StoreError::NotEmpty { location: target.location.clone() });
     }
     schema::apply(&conn, 0)?;
-    for table in copied_tables(migrate::supported())? {
+    for table in copied_tables(migrate::supported_version())? {
         let sent = send_rows(source, session(&conn)?, &table)?;
         let mut stored = Checksum::default();
         receive_rows(session(&conn)?, &table, |row| {
@@ -134,7 +134,7 @@ fn copy_in(
 /// Writes a snapshot of the database into an empty SQLite file.
 pub(crate) fn export(target: &Arc<Target>, file: &Path) -> Result<(), StoreError> {
     off_runtime(|| {
-        let conn = Session::connection(target, Role::Maintenance)?;
+        let conn = Session::connection(target, SessionRole::Maintenance)?;
         let _snapshot = conn.snapshot()?;
         let version = schema::version(&conn, &target.location)?;
         let copy = rusqlite::Connection::open(file)?;
@@ -202,14 +202,14 @@ fn send_rows(
 fn receive_rows(
     session: &Session,
     table: &TableSchema,
-    mut each: impl FnMut(Vec<Value>) -> Result<(), StoreError>,
+    mut on_row: impl FnMut(Vec<Value>) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let select = format!("SELECT {} FROM {}", table.columns.join(", "), table.name);
     session.run(async |link| {
         let mut rows = pin!(link.drained().await?.query_raw(&select, Vec::<Cell>::new()).await?);
         while let Some(row) = rows.try_next().await? {
             let values = (0..row.len()).map(|column| row.try_get(column).map(|Cell(value)| value));
-            if let Err(error) = each(values.collect::<Result<_, _>>()?) {
+            if let Err(error) = on_row(values.collect::<Result<_, _>>()?) {
                 return Ok(Err(error));
             }
         }

@@ -71,8 +71,8 @@ impl Target {
         if let (None, Some(file)) = (config.get_password(), &self.passfile) {
             let user = self.config.get_user().unwrap_or_default();
             let name = if host == DEFAULT_SOCKET { "localhost" } else { host };
-            let wanted = [name, &port.to_string(), self.config.get_dbname().unwrap_or(user), user];
-            if let Some(password) = defaults::password(file, wanted) {
+            let lookup_key = [name, &port.to_string(), self.config.get_dbname().unwrap_or(user), user];
+            if let Some(password) = defaults::password(file, lookup_key) {
                 config.password(password);
             }
         }

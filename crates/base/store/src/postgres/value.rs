@@ -12,7 +12,7 @@ use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
 use super::PostgresError;
 
-type Converted<T> = Result<T, Box<dyn std::error::Error + Sync + Send>>;
+type ConversionResult<T> = Result<T, Box<dyn std::error::Error + Sync + Send>>;
 
 /// A query result.
 #[derive(Default)]
@@ -60,7 +60,7 @@ impl fmt::Debug for Cell {
 }
 
 impl ToSql for Cell {
-    fn to_sql(&self, ty: &Type, out: &mut BytesMut) -> Converted<IsNull> {
+    fn to_sql(&self, ty: &Type, out: &mut BytesMut) -> ConversionResult<IsNull> {
         match (&self.0, ty) {
             (Value::Null, _) => Ok(IsNull::Yes),
             (Value::Integer(number), &Type::BOOL) => (*number != 0).to_sql(ty, out),
@@ -80,7 +80,7 @@ impl ToSql for Cell {
 }
 
 impl<'a> FromSql<'a> for Cell {
-    fn from_sql(ty: &Type, raw: &'a [u8]) -> Converted<Self> {
+    fn from_sql(ty: &Type, raw: &'a [u8]) -> ConversionResult<Self> {
         Ok(Self(match *ty {
             Type::INT8 => Value::Integer(i64::from_sql(ty, raw)?),
             Type::INT4 => Value::Integer(i32::from_sql(ty, raw)?.into()),
@@ -92,7 +92,7 @@ impl<'a> FromSql<'a> for Cell {
         }))
     }
 
-    fn from_sql_null(_: &Type) -> Converted<Self> {
+    fn from_sql_null(_: &Type) -> ConversionResult<Self> {
         Ok(Self(Value::Null))
     }
 

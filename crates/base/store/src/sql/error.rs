@@ -8,7 +8,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Also value conversions and missing rows, on both databases.
+    /// A SQLite error. Also used for value conversions and missing rows on both databases.
     #[error(transparent)]
     Sqlite(#[from] rusqlite::Error),
     #[error(transparent)]

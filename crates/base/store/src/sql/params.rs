@@ -11,7 +11,7 @@ pub trait Bind {
 }
 
 pub trait Params: Sized {
-    fn bind_to(self, to: &mut impl Bind) -> Result<()>;
+    fn bind_to(self, sink: &mut impl Bind) -> Result<()>;
 
     fn into_values(self) -> Result<Vec<Value>> {
         let mut values = Vec::new();
@@ -44,12 +44,12 @@ impl Bind for SqliteBinder<'_, '_> {
 
 impl Bind for Vec<Value> {
     fn bind(&mut self, value: impl ToSql) -> Result<()> {
-        self.push(owned(&value)?);
+        self.push(to_owned_value(&value)?);
         Ok(())
     }
 }
 
-fn owned(value: &dyn ToSql) -> Result<Value> {
+fn to_owned_value(value: &dyn ToSql) -> Result<Value> {
     match value.to_sql()? {
         ToSqlOutput::Borrowed(value) => Ok(Value::try_from(value)?),
         ToSqlOutput::Owned(value) => Ok(value),
@@ -64,14 +64,14 @@ pub const fn params_from_iter<I: IntoIterator<Item: ToSql>>(values: I) -> FromIt
 }
 
 impl<I: IntoIterator<Item: ToSql>> Params for FromIter<I> {
-    fn bind_to(self, to: &mut impl Bind) -> Result<()> {
-        self.0.into_iter().try_for_each(|value| to.bind(value))
+    fn bind_to(self, sink: &mut impl Bind) -> Result<()> {
+        self.0.into_iter().try_for_each(|value| sink.bind(value))
     }
 }
 
 impl Params for &[&dyn ToSql] {
-    fn bind_to(self, to: &mut impl Bind) -> Result<()> {
-        self.iter().try_for_each(|value| to.bind(value))
+    fn bind_to(self, sink: &mut impl Bind) -> Result<()> {
+        self.iter().try_for_each(|value| sink.bind(value))
     }
 }
 

@@ -53,7 +53,7 @@ impl<'r> Row<'r> {
 
 pub enum Rows<'s> {
     Sqlite(rusqlite::Rows<'s>),
-    /// With the number of rows already returned.
+    /// A result table and the number of rows already returned.
     Postgres(Arc<Table>, usize),
 }
 
@@ -71,9 +71,9 @@ impl Rows<'_> {
 }
 
 /// Rows converted by a function.
-pub struct Mapped<'s, F>(pub(super) Rows<'s>, pub(super) F);
+pub struct MappedRows<'s, F>(pub(super) Rows<'s>, pub(super) F);
 
-impl<T, E: From<Error>, F: FnMut(&Row<'_>) -> Result<T, E>> Iterator for Mapped<'_, F> {
+impl<T, E: From<Error>, F: FnMut(&Row<'_>) -> Result<T, E>> Iterator for MappedRows<'_, F> {
     type Item = Result<T, E>;
 
     fn next(&mut self) -> Option<Self::Item> {

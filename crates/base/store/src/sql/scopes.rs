@@ -13,7 +13,7 @@ use crate::store::Store;
 
 impl Store {
     /// Returns the agents among `uids` that are in a scope.
-    pub async fn agents_in(
+    pub async fn agents_in_scope(
         &self,
         scope: Scope,
         uids: Vec<InstanceUid>,
@@ -33,7 +33,7 @@ impl Store {
     }
 
     /// Returns the IDs of the hosts in a scope.
-    pub async fn hosts_in(&self, scope: Scope) -> Result<BTreeSet<String>, StoreError> {
+    pub async fn hosts_in_scope(&self, scope: Scope) -> Result<BTreeSet<String>, StoreError> {
         self.read(move |reader| {
             let mut select = reader.conn.prepare_cached("SELECT id, labels FROM host")?;
             let mut visible = BTreeSet::new();
@@ -57,7 +57,7 @@ impl Store {
             )?;
             let mut all = Vec::new();
             for text in statement.query_map([], |row| row.get(0))? {
-                all.extend(crate::accounts::scope(text?)?);
+                all.extend(crate::accounts::parse_scope(text?)?);
             }
             Ok(all)
         })
@@ -65,7 +65,7 @@ impl Store {
     }
 
     /// The assignments of a scope's configurations that cannot reach an agent outside it.
-    pub async fn assignments_in(&self, scope: Scope) -> Result<BTreeSet<AssignmentId>, StoreError> {
+    pub async fn assignments_in_scope(&self, scope: Scope) -> Result<BTreeSet<AssignmentId>, StoreError> {
         self.read(move |reader| assignments(&reader.conn, &scope)).await
     }
 }
@@ -116,10 +116,10 @@ pub(crate) fn audit_condition(
     scope: &Scope,
     values: &mut Vec<Sql>,
 ) -> Result<String, StoreError> {
-    let of_project = |kind: &str| name_condition("object", kind, &scope.projects);
-    let mut all = Vec::from(["project/", "service/", "secret/", "volume/", "image/"].map(of_project));
+    let project_condition = |kind: &str| name_condition("object", kind, &scope.projects);
+    let mut all = Vec::from(["project/", "service/", "secret/", "volume/", "image/"].map(project_condition));
     // A project's file is config/PROJECT/NAME.
-    all.push(format!("(object LIKE 'config/%/%' AND {})", of_project("config/")));
+    all.push(format!("(object LIKE 'config/%/%' AND {})", project_condition("config/")));
     all.push(format!(
         "(object NOT LIKE 'config/%/%' AND {})",
         name_condition("object", "config/", &scope.configs)

@@ -1,12 +1,12 @@
 //! A prepared statement on either database.
 
-use super::row::Mapped;
+use super::row::MappedRows;
 use super::{Error, Params, Result, Row, Rows};
 use crate::postgres::Session;
 
 pub enum Statement<'c> {
     Sqlite(rusqlite::CachedStatement<'c>),
-    /// The session prepares the text, again after each reconnect.
+    /// The session and the SQL text. The session prepares it again after each reconnect.
     Postgres(&'c Session, String),
 }
 
@@ -86,18 +86,18 @@ impl Statement<'_> {
         Ok(self.query(params)?.next_row()?.is_some())
     }
 
-    pub fn query_map<T, F>(&mut self, params: impl Params, read: F) -> Result<Mapped<'_, F>>
+    pub fn query_map<T, F>(&mut self, params: impl Params, read: F) -> Result<MappedRows<'_, F>>
     where
         F: FnMut(&Row<'_>) -> Result<T>,
     {
         self.query_and_then(params, read)
     }
 
-    pub fn query_and_then<T, E, F>(&mut self, params: impl Params, read: F) -> Result<Mapped<'_, F>>
+    pub fn query_and_then<T, E, F>(&mut self, params: impl Params, read: F) -> Result<MappedRows<'_, F>>
     where
         E: From<Error>,
         F: FnMut(&Row<'_>) -> Result<T, E>,
     {
-        Ok(Mapped(self.query(params)?, read))
+        Ok(MappedRows(self.query(params)?, read))
     }
 }

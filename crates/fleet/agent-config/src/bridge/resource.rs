@@ -37,14 +37,14 @@ pub(crate) fn config(root: &Node) -> Option<Arc<Node>> {
 }
 
 /// The resources and deletions of a revision by name, whatever their content types.
-pub(crate) fn of_revision(files: &ConfigFiles) -> BTreeMap<&str, Arc<Node>> {
+pub(crate) fn from_revision(files: &ConfigFiles) -> BTreeMap<&str, Arc<Node>> {
     let named = files.iter().filter(|file| is_resource_key(&file.name));
     let roots = named.filter_map(|file| Some((file.name.as_str(), parse(file.body.as_bytes())?)));
     roots.filter(|(_, root)| is_resource(root) || is_deletion(root)).collect()
 }
 
 /// The resources in an effective configuration, by name.
-pub(crate) fn of_effective(reported: &Files) -> BTreeMap<&str, Arc<Node>> {
+pub(crate) fn from_effective(reported: &Files) -> BTreeMap<&str, Arc<Node>> {
     let mut budget = Budget::default();
     let named = reported.iter().filter(|(name, _)| is_resource_key(name));
     let roots = named.filter_map(|(name, file)| {
@@ -56,7 +56,7 @@ pub(crate) fn of_effective(reported: &Files) -> BTreeMap<&str, Arc<Node>> {
 /// The UIDs that the API server gave to the reported resources. No two clusters share one.
 pub fn uids(reported: &Files) -> BTreeSet<String> {
     let uid = |root: Arc<Node>| text(Some(&root), &["metadata", "uid"]).map(str::to_owned);
-    of_effective(reported).into_values().filter_map(uid).filter(|uid| !uid.is_empty()).collect()
+    from_effective(reported).into_values().filter_map(uid).filter(|uid| !uid.is_empty()).collect()
 }
 
 /// Normalises a file for saving. A resource is named `NAMESPACE/NAME`, from its path without the extension or else from
@@ -111,7 +111,7 @@ pub(crate) fn diagnostics(name: &str, root: &Node) -> Vec<Diagnostic> {
     let mut all = Vec::new();
     let mut report = |path: &[&str], is_error, message: String| {
         let nearest = (0..=path.len()).rev().find_map(|length| root.at(&path[..length]));
-        all.push(Diagnostic { place: nearest.unwrap_or(root).position, is_error, message });
+        all.push(Diagnostic { position: nearest.unwrap_or(root).position, is_error, message });
     };
     let at = |path: &[&str]| text(Some(root), path);
     match name.split_once('/').filter(|_| is_resource_key(name)) {

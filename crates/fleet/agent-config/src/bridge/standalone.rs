@@ -4,31 +4,31 @@
 use model::Attributes;
 use opamp_proto::wire::AgentConfigFile;
 
-use super::{Files, MODE};
+use super::{Files, MODE_ATTRIBUTE};
 use crate::{document, yaml};
 
 /// Whether an agent is a workload of a Bridge in standalone mode.
 pub fn is_workload(attributes: &Attributes) -> bool {
-    attributes.get(MODE).is_some_and(|value| value.text_is("standalone"))
+    attributes.get(MODE_ATTRIBUTE).is_some_and(|value| value.text_equals("standalone"))
 }
 
-/// Maps `wanted` onto the file names that a workload has `reported`. A workload with one file gets all of `wanted`
-/// merged into it. Returns `None` if `wanted` configures nothing, since a ConfigMap cannot be cleared.
+/// Maps `desired` onto the file names that a workload has `reported`. A workload with one file gets all of `desired`
+/// merged into it. Returns `None` if `desired` configures nothing, since a ConfigMap cannot be cleared.
 ///
 /// # Errors
 /// The names cannot be matched, or the files cannot be merged.
-pub fn offer(mut wanted: Files, reported: &Files) -> Result<Option<Files>, String> {
-    wanted.retain(|_, file| yaml::parse(&file.body).map_or(true, |root| root.is_some()));
-    let Some(unknown) = wanted.keys().find(|name| !reported.contains_key(*name)) else {
-        return Ok((!wanted.is_empty()).then(|| reported.clone().into_iter().chain(wanted).collect()));
+pub fn offer(mut desired: Files, reported: &Files) -> Result<Option<Files>, String> {
+    desired.retain(|_, file| yaml::parse(&file.body).map_or(true, |root| root.is_some()));
+    let Some(unknown) = desired.keys().find(|name| !reported.contains_key(*name)) else {
+        return Ok((!desired.is_empty()).then(|| reported.clone().into_iter().chain(desired).collect()));
     };
     let names: Vec<_> = reported.keys().collect();
     let [name] = names[..] else {
         return Err(format!("the workload has no file {unknown:?}; name each file after one of {names:?}"));
     };
-    let file = match wanted.first_key_value() {
-        Some((_, file)) if wanted.len() == 1 => file.clone(),
-        _ => merged(wanted)?,
+    let file = match desired.first_key_value() {
+        Some((_, file)) if desired.len() == 1 => file.clone(),
+        _ => merged(desired)?,
     };
     Ok(Some([(name.clone(), file)].into()))
 }

@@ -18,9 +18,9 @@ fn wire(all: &[(&str, &str)]) -> Files {
 #[test]
 fn bridge_is_detected_by_mode_or_service_name() {
     for (pairs, expected) in [
-        (&[(MODE, "operator")][..], true),
-        (&[("service.name", SERVICE)], true),
-        (&[("service.name", SERVICE), (MODE, "standalone")], false),
+        (&[(MODE_ATTRIBUTE, "operator")][..], true),
+        (&[("service.name", SERVICE_NAME)], true),
+        (&[("service.name", SERVICE_NAME), (MODE_ATTRIBUTE, "standalone")], false),
         (&[("service.name", "otelcol")], false),
     ] {
         let attribute = |(key, value): &(&str, &str)| KeyValue {
@@ -47,7 +47,7 @@ fn plain_files_and_resources_each_go_only_to_their_kind_of_agent() {
     ] {
         let contents = Contents::of(&files(all));
         assert_eq!(
-            [true, false].map(|is| contents.refusal(is).is_none()),
+            [true, false].map(|is| contents.rejection_reason(is).is_none()),
             [for_bridge, for_others],
             "{all:?}"
         );
@@ -82,11 +82,11 @@ fn a_replaced_resource_is_kept_without_what_the_api_server_set() {
 
 #[test]
 fn a_standalone_workload_gets_exactly_the_file_names_that_it_has() {
-    let offer = |wanted: &[(&str, &str)], reported: &[(&str, &str)]| {
+    let offer = |desired: &[(&str, &str)], reported: &[(&str, &str)]| {
         let line = |(name, file): (String, AgentConfigFile)| {
             format!("{name}={}", String::from_utf8_lossy(&file.body))
         };
-        standalone::offer(wire(wanted), &wire(reported))
+        standalone::offer(wire(desired), &wire(reported))
             .map(|files| Some(files?.into_iter().map(line).collect::<Vec<_>>().join(" ")))
     };
     let (one, two) = ([("relay", "a: 0")], [("a", "a: 0"), ("b", "b: 0")]);

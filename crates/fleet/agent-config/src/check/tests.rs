@@ -13,7 +13,7 @@ fn check_all(files: &[(&str, &str)]) -> Vec<String> {
         .collect()
 }
 
-const GOOD: &str = "\
+const VALID_CONFIG: &str = "\
 receivers: {otlp: {protocols: {grpc: null}}}
 processors: {batch: null}
 connectors: {spanmetrics: null}
@@ -28,7 +28,7 @@ service:
 
 #[test]
 fn a_good_configuration_has_no_problem() {
-    assert_eq!(check_all(&[("", GOOD)]), [""; 0]);
+    assert_eq!(check_all(&[("", VALID_CONFIG)]), [""; 0]);
     assert_eq!(check_all(&[("a.txt", "[{"), ("b.json", "{\"a\": 1}")]), [""; 0]);
 }
 
@@ -174,13 +174,13 @@ fn an_overlay_with_a_partial_pipeline_is_accepted_with_a_warning() {
 fn an_overwritten_value_is_a_warning_that_names_the_merge_order_and_the_winner() {
     let overlay = "service::pipelines::metrics::exporters: [debug, spanmetrics]";
     assert_eq!(
-        check_all(&[("base.yaml", GOOD), ("a.yaml", overlay)]),
+        check_all(&[("base.yaml", VALID_CONFIG), ("a.yaml", overlay)]),
         [
             "base.yaml:10:52 warning: service.pipelines.metrics.exporters is also set in a.yaml, and base.yaml wins: \
           files merge in name order (a.yaml, base.yaml); rename them to change the order"
         ]
     );
-    assert_eq!(check_all(&[("a.yaml", GOOD), ("b.yaml", GOOD)]), [""; 0], "equal values");
+    assert_eq!(check_all(&[("a.yaml", VALID_CONFIG), ("b.yaml", VALID_CONFIG)]), [""; 0], "equal values");
     assert_eq!(check_all(&[("a.yaml", "level: 1"), ("b.yaml", "level: 2")]), [""; 0], "not a Collector");
 }
 
@@ -193,12 +193,12 @@ fn an_unnamed_file_beside_named_ones_is_accepted_and_merged_last() {
 #[test]
 fn extension_lists_of_several_files_are_concatenated() {
     let overlay = "extensions: {pprof: }\nservice: {extensions: [pprof]}";
-    assert_eq!(check_all(&[("a.yaml", GOOD), ("b.yaml", overlay)]), [""; 0]);
+    assert_eq!(check_all(&[("a.yaml", VALID_CONFIG), ("b.yaml", overlay)]), [""; 0]);
 }
 
 #[test]
 fn secret_references_are_accepted() {
-    let text = GOOD.replace("{debug: null}", "\n  debug:\n    key: ${secret:KEY}");
+    let text = VALID_CONFIG.replace("{debug: null}", "\n  debug:\n    key: ${secret:KEY}");
     assert_eq!(check_all(&[("", &text)]), [""; 0]);
 }
 
@@ -228,6 +228,6 @@ fn common_syntax_errors_name_their_cause() {
 
 #[test]
 fn a_flow_sequence_may_close_at_the_indentation_of_its_key() {
-    let text = GOOD.replace("[health_check]", "[\n    \"health_check\"\n  ]");
+    let text = VALID_CONFIG.replace("[health_check]", "[\n    \"health_check\"\n  ]");
     assert_eq!(check_all(&[("", &text)]), [""; 0]);
 }

@@ -7,17 +7,17 @@ use crate::ConfigFile;
 const PROVIDERS: [&str; 3] = ["secret", "env", "file"];
 const SECTIONS: [&str; 5] = ["receivers", "processors", "exporters", "connectors", "extensions"];
 
-/// The word that `text` is a misspelling of.
+/// Returns the entry of `words` that `text` is a likely misspelling of.
 pub(crate) fn misspelling<'w>(text: &str, words: &[&'w str]) -> Option<&'w str> {
     if text.len() > 32 || words.contains(&text) {
         return None;
     }
     let lower = text.to_ascii_lowercase();
-    words.iter().copied().find(|word| distance(lower.as_bytes(), word.as_bytes()) <= 1 + word.len() / 8)
+    words.iter().copied().find(|word| edit_distance(lower.as_bytes(), word.as_bytes()) <= 1 + word.len() / 8)
 }
 
 /// Edit distance, in which swapping two neighbours is one edit.
-fn distance(a: &[u8], b: &[u8]) -> usize {
+fn edit_distance(a: &[u8], b: &[u8]) -> usize {
     let mut rows = vec![(0..=b.len()).collect::<Vec<_>>()];
     for i in 0..a.len() {
         let mut row = vec![i + 1];
@@ -32,7 +32,7 @@ fn distance(a: &[u8], b: &[u8]) -> usize {
 }
 
 /// Misspelt sections in a configuration without pipelines, which may be an overlay or another agent's.
-pub(super) fn sections(root: &Node) -> Vec<(Position, String)> {
+pub(super) fn misspelt_sections(root: &Node) -> Vec<(Position, String)> {
     let find = |node: &Node, words: &[&str]| {
         let warning = |entry: &Entry| {
             let word = misspelling(entry.key.split("::").next()?, words)?;
@@ -49,17 +49,21 @@ pub(super) fn sections(root: &Node) -> Vec<(Position, String)> {
 }
 
 /// Returns warnings for misleading `${…}` references in the file with this index.
-pub(super) fn references(files: &[&ConfigFile], number: usize) -> Vec<(Position, String)> {
+pub(super) fn reference_warnings(files: &[&ConfigFile], file_index: usize) -> Vec<(Position, String)> {
     let mut all = Vec::new();
-    let lines = (1..).zip(files[number].body.lines()).filter(|(_, text)| !text.trim_start().starts_with('#'));
+    let lines =
+        (1..).zip(files[file_index].body.lines()).filter(|(_, text)| !text.trim_start().starts_with('#'));
     for (line, text) in lines {
         for (at, _) in text.match_indices("${") {
             let is_escaped = text[..at].bytes().rev().take_while(|byte| *byte == b'$').count() % 2 == 1;
             let rest = &text[at + 2..];
             let end = rest.bytes().take(512).position(|byte| byte == b'}').filter(|_| !is_escaped);
-            let Some(message) = end.and_then(|end| reference(&rest[..end], files)) else { continue };
+            let Some(message) = end.and_then(|end| reference_warning(&rest[..end], files)) else { continue };
             let column = u32::try_from(text[..at].chars().count() + 1).unwrap_or(0);
-            all.push((Position { file: u16::try_from(number).unwrap_or(u16::MAX), line, column }, message));
+            all.push((
+                Position { file: u16::try_from(file_index).unwrap_or(u16::MAX), line, column },
+                message,
+            ));
             if all.len() >= super::MAX_PROBLEMS {
                 return all;
             }
@@ -69,7 +73,7 @@ pub(super) fn references(files: &[&ConfigFile], number: usize) -> Vec<(Position,
 }
 
 /// Returns a warning for `${inner}`. It omits the key, which may be a secret value written by mistake.
-fn reference(inner: &str, files: &[&ConfigFile]) -> Option<String> {
+fn reference_warning(inner: &str, files: &[&ConfigFile]) -> Option<String> {
     // `${NAME:-default}` names a variable.
     let (scheme, key) = inner.split_once(':').filter(|(_, key)| !key.starts_with('-'))?;
     if scheme == "file" {

@@ -1,4 +1,4 @@
-//! Line diff of two texts, using `similar` for what lies between the common prefix and suffix.
+//! Line diff of two texts, using `similar` for the range between the common prefix and suffix.
 
 use similar::{Algorithm, DiffOp, capture_diff_slices};
 
@@ -6,7 +6,7 @@ use super::{Line, LineKind};
 
 /// Maximum number of differing lines, on both sides together, that are compared. Larger ranges are shown as one
 /// replacement, since the worst case is superlinear and such diffs are unreadable anyway.
-const MAX_COMPARED: usize = 20_000;
+const MAX_COMPARED_LINES: usize = 20_000;
 
 /// Returns every line of both texts. The originals are compared, and the `masked` versions are shown.
 pub(super) fn lines((old, new): (&str, &str), masked: (&str, &str)) -> Vec<Line> {
@@ -21,34 +21,34 @@ pub(super) fn lines((old, new): (&str, &str), masked: (&str, &str)) -> Vec<Line>
         if let DiffOp::Equal { old_index, new_index, len } = op {
             for step in 0..len {
                 let (old, new) = (old_index + step, new_index + step);
-                push(LineKind::Same { old: number(old), new: number(new) }, &new_masked, new);
+                push(LineKind::Same { old: line_number(old), new: line_number(new) }, &new_masked, new);
             }
             continue;
         }
         for old in op.old_range() {
-            push(LineKind::Removed { old: number(old) }, &old_masked, old);
+            push(LineKind::Removed { old: line_number(old) }, &old_masked, old);
         }
         for new in op.new_range() {
-            push(LineKind::Added { new: number(new) }, &new_masked, new);
+            push(LineKind::Added { new: line_number(new) }, &new_masked, new);
         }
     }
     lines
 }
 
 fn operations(old: &[&str], new: &[&str]) -> Vec<DiffOp> {
-    let same_start = old.iter().zip(new).take_while(|(old, new)| old == new).count();
-    let (old_rest, new_rest) = (&old[same_start..], &new[same_start..]);
-    let same_end =
+    let prefix_len = old.iter().zip(new).take_while(|(old, new)| old == new).count();
+    let (old_rest, new_rest) = (&old[prefix_len..], &new[prefix_len..]);
+    let suffix_len =
         old_rest.iter().rev().zip(new_rest.iter().rev()).take_while(|(old, new)| old == new).count();
-    if old_rest.len() + new_rest.len() - 2 * same_end <= MAX_COMPARED {
+    if old_rest.len() + new_rest.len() - 2 * suffix_len <= MAX_COMPARED_LINES {
         return capture_diff_slices(Algorithm::Myers, old, new);
     }
-    let (old_len, new_len) = (old_rest.len() - same_end, new_rest.len() - same_end);
-    let (old_end, new_end) = (same_start + old_len, same_start + new_len);
+    let (old_len, new_len) = (old_rest.len() - suffix_len, new_rest.len() - suffix_len);
+    let (old_end, new_end) = (prefix_len + old_len, prefix_len + new_len);
     vec![
-        DiffOp::Equal { old_index: 0, new_index: 0, len: same_start },
-        DiffOp::Replace { old_index: same_start, old_len, new_index: same_start, new_len },
-        DiffOp::Equal { old_index: old_end, new_index: new_end, len: same_end },
+        DiffOp::Equal { old_index: 0, new_index: 0, len: prefix_len },
+        DiffOp::Replace { old_index: prefix_len, old_len, new_index: prefix_len, new_len },
+        DiffOp::Equal { old_index: old_end, new_index: new_end, len: suffix_len },
     ]
 }
 
@@ -57,6 +57,6 @@ fn split(text: &str) -> Vec<&str> {
     text.split_inclusive('\n').collect()
 }
 
-fn number(index: usize) -> u32 {
+fn line_number(index: usize) -> u32 {
     u32::try_from(index + 1).unwrap_or(u32::MAX)
 }

@@ -19,19 +19,19 @@ pub const MAX_CHANGES: usize = 500;
 const MAX_DETAILS: usize = 6;
 
 pub(super) fn changes(from: &ConfigFiles, to: &ConfigFiles) -> Vec<ComponentChange> {
-    let resources = resource::of_revision(to);
+    let resources = resource::from_revision(to);
     if !resources.is_empty() {
-        return of_resources(&resource::of_revision(from), &resources);
+        return diff_resources(&resource::from_revision(from), &resources);
     }
-    let (Some(from), Some(to)) = (root(from), root(to)) else { return Vec::new() };
+    let (Some(from), Some(to)) = (merged_root(from), merged_root(to)) else { return Vec::new() };
     if !collector::is_collector(&from) && !collector::is_collector(&to) {
         return Vec::new();
     }
-    of_collector(&from, &to)
+    diff_collector(&from, &to)
 }
 
 /// Returns the changes in each Bridge resource. A resource that the new revision omits is left unchanged.
-fn of_resources(from: &BTreeMap<&str, Arc<Node>>, to: &BTreeMap<&str, Arc<Node>>) -> Vec<ComponentChange> {
+fn diff_resources(from: &BTreeMap<&str, Arc<Node>>, to: &BTreeMap<&str, Arc<Node>>) -> Vec<ComponentChange> {
     let mut changes = Changes(Vec::new());
     for (name, new) in to {
         let old = from.get(name).filter(|old| !resource::is_deletion(old));
@@ -52,8 +52,13 @@ fn of_resources(from: &BTreeMap<&str, Arc<Node>>, to: &BTreeMap<&str, Arc<Node>>
                 if !details.is_empty() {
                     changes.push(Area::Other, name, Change::Changed, join_details(details));
                 }
-                for one in configs.iter().flat_map(|(old, new)| of_collector(old, new)) {
-                    changes.push(one.area, &format!("{name}: {}", one.name), one.change, one.detail);
+                for nested in configs.iter().flat_map(|(old, new)| diff_collector(old, new)) {
+                    changes.push(
+                        nested.area,
+                        &format!("{name}: {}", nested.name),
+                        nested.change,
+                        nested.detail,
+                    );
                 }
             }
         }
@@ -61,26 +66,26 @@ fn of_resources(from: &BTreeMap<&str, Arc<Node>>, to: &BTreeMap<&str, Arc<Node>>
     changes.0
 }
 
-fn of_collector(from: &Arc<Node>, to: &Arc<Node>) -> Vec<ComponentChange> {
+fn diff_collector(from: &Arc<Node>, to: &Arc<Node>) -> Vec<ComponentChange> {
     let mut changes = Changes(Vec::new());
     for area in Area::COMPONENTS {
         let section = area.section().unwrap_or_default();
         let (old, new) = (collector::components(from, area), collector::components(to, area));
-        changes.of_entries(area, &[section], old, new, |_| false);
+        changes.diff_entries(area, &[section], old, new, |_| false);
     }
     let pipelines = |root: &Arc<Node>| collector::pipelines(root).unwrap_or_default().to_vec();
-    changes.of_pipelines(&pipelines(from), &pipelines(to));
+    changes.diff_pipelines(&pipelines(from), &pipelines(to));
     let service =
         |root: &Arc<Node>| root.get("service").map(|node| node.entries().to_vec()).unwrap_or_default();
-    changes.of_entries(Area::Service, &["service"], &service(from), &service(to), |key| key == "pipelines");
+    changes.diff_entries(Area::Service, &["service"], &service(from), &service(to), |key| key == "pipelines");
     let has_area =
         |key: &str| key == "service" || Area::COMPONENTS.iter().any(|area| area.section() == Some(key));
-    changes.of_entries(Area::Other, &[], from.entries(), to.entries(), has_area);
+    changes.diff_entries(Area::Other, &[], from.entries(), to.entries(), has_area);
     changes.0
 }
 
 /// Merges all files into one document. Returns `None` if one cannot be parsed.
-fn root(files: &ConfigFiles) -> Option<Arc<Node>> {
+fn merged_root(files: &ConfigFiles) -> Option<Arc<Node>> {
     let mut budget = Budget::default();
     let roots: Result<Vec<_>, _> = files
         .in_merge_order()
@@ -94,13 +99,13 @@ struct Changes(Vec<ComponentChange>);
 impl Changes {
     fn push(&mut self, area: Area, name: &str, change: Change, detail: String) {
         if self.0.len() < MAX_CHANGES {
-            let name = name.chars().take(super::super::show::MAX_SHOWN).collect();
+            let name = name.chars().take(super::super::show::MAX_DISPLAY_CHARS).collect();
             self.0.push(ComponentChange { area, name, change, detail });
         }
     }
 
     /// Compares the entries of two maps. `parent` is the path to them.
-    fn of_entries(
+    fn diff_entries(
         &mut self,
         area: Area,
         parent: &[&str],
@@ -117,13 +122,13 @@ impl Changes {
         });
     }
 
-    fn of_pipelines(&mut self, old: &[Entry], new: &[Entry]) {
+    fn diff_pipelines(&mut self, old: &[Entry], new: &[Entry]) {
         self.compare_maps(
             Area::Pipeline,
             old,
             new,
             |_| false,
-            |_, old, new| join_details(pipeline(old, new)),
+            |_, old, new| join_details(pipeline_details(old, new)),
         );
     }
 
@@ -187,7 +192,7 @@ fn collect_differences<'a>(
 }
 
 /// Describes the changes in a pipeline, such as `receivers +otlp -jaeger`.
-fn pipeline(old: &Node, new: &Node) -> Vec<String> {
+fn pipeline_details(old: &Node, new: &Node) -> Vec<String> {
     let mut details = Vec::new();
     for area in [Area::Receiver, Area::Processor, Area::Exporter] {
         let section = area.section().unwrap_or_default();

@@ -90,24 +90,24 @@ const OMITTED_WHEN_ZERO: &[&str] = &[
 /// Returns the differences. `is_raw` means that the report is the configuration as written, with nothing omitted.
 pub(super) fn compare(offered: &Node, reported: Option<&Node>, is_raw: bool) -> Vec<Drift> {
     let has_defaults = !is_raw && reported.is_some_and(has_defaults);
-    let mut walk = Walk { drifts: Vec::new(), is_raw, has_defaults };
+    let mut walk = ReportComparer { drifts: Vec::new(), is_raw, has_defaults };
     walk.differs(&[], offered, reported);
     walk.drifts
 }
 
-struct Walk {
+struct ReportComparer {
     has_defaults: bool,
     drifts: Vec<Drift>,
     is_raw: bool,
 }
 
-impl Walk {
+impl ReportComparer {
     /// Whether anything at or below `path` differs. Records the differences; a list counts as one value.
     fn differs(&mut self, path: &[&str], offered: &Node, reported: Option<&Node>) -> bool {
         let is_map = |node: &Node| matches!(node.value, Value::Map(_));
         let is_section = matches!(path, [] | [_] | ["service", "pipelines"]);
         let differs = match reported {
-            _ if is_section && is_map(offered) => return self.maps(path, offered, reported),
+            _ if is_section && is_map(offered) => return self.maps_differ(path, offered, reported),
             None => self.is_missing(path, offered),
             Some(reported) if is_null(reported) => self.is_unset(path, offered),
             Some(reported)
@@ -115,7 +115,7 @@ impl Walk {
             {
                 // A component whose fields are all unexported.
                 let is_opaque = !self.is_raw && is_component(path) && reported.is_null_or_empty();
-                return !is_opaque && self.maps(path, offered, Some(reported));
+                return !is_opaque && self.maps_differ(path, offered, Some(reported));
             }
             Some(reported) => !self.values_match(path, offered, reported),
         };
@@ -125,7 +125,7 @@ impl Walk {
         differs
     }
 
-    fn maps(&mut self, path: &[&str], offered: &Node, reported: Option<&Node>) -> bool {
+    fn maps_differ(&mut self, path: &[&str], offered: &Node, reported: Option<&Node>) -> bool {
         let mut found = HashMap::new();
         if let Some(reported) = reported {
             // A log operator's settings move below `builder`, and the HTTP idle settings below `keepalive`.
@@ -154,11 +154,11 @@ impl Walk {
             ["receivers", _, "protocols", _] => !is_disabled(offered),
             // A disabled optional section is null. One that is present is enabled, without a key that says so.
             [.., "sending_queue" | "batch" | "grpc" | "http", "enabled"] => is_false(offered),
-            _ if is_zero(last(path), offered) => false,
+            _ if is_zero(last_segment(path), offered) => false,
             _ if self.is_raw => true,
             ["service", "pipelines" | "extensions", ..] => true,
             [_, _, .., parent, _] if DATA_MAPS.contains(parent) => true,
-            _ => !path.contains(&ITEM) && OMITTED_WHEN_ZERO.contains(&last(path)),
+            _ => !path.contains(&ITEM) && OMITTED_WHEN_ZERO.contains(&last_segment(path)),
         }
     }
 
@@ -167,7 +167,7 @@ impl Walk {
         match path {
             // A bare `grpc:` enables the protocol.
             ["receivers", _, "protocols", _] if self.has_defaults => !is_disabled(offered),
-            _ => !is_zero(last(path), offered),
+            _ => !is_zero(last_segment(path), offered),
         }
     }
 
@@ -182,7 +182,7 @@ impl Walk {
                     || is_mask(&actual.text)
                     || is_escape(&expected.text, &actual.text)
                     || has_secret_reference(offered)
-                    || equivalent(last(path), is_data(path), expected, actual)
+                    || equivalent(last_segment(path), is_data(path), expected, actual)
             }
             (Value::Scalar(expected), _) if is_template(&expected.text) => true,
             (Value::List(_), Value::List(_)) if path == ["service", "extensions"] => {
@@ -217,7 +217,7 @@ impl Walk {
         // Bare OTTL statements and conditions are reported in groups.
         let is_bare = |items: &[Arc<Node>]| items.iter().all(|item| item.text().is_some());
         if !offered.is_empty() && is_bare(offered) && !is_bare(reported) {
-            let key = last_word(last(path));
+            let key = last_word(last_segment(path));
             let groups: Option<Vec<_>> = reported.iter().map(|group| group.get(key)).collect();
             let Some(groups) = groups else { return true };
             items = groups.into_iter().flat_map(|group| group.items()).collect();
@@ -280,11 +280,11 @@ fn is_component(path: &[&str]) -> bool {
 }
 
 fn is_data(path: &[&str]) -> bool {
-    DATA_KEYS.contains(&last_word(last(path)))
+    DATA_KEYS.contains(&last_word(last_segment(path)))
         || matches!(path, [_, _, .., parent, _] if DATA_MAPS.contains(parent))
 }
 
-fn last<'a>(path: &[&'a str]) -> &'a str {
+fn last_segment<'a>(path: &[&'a str]) -> &'a str {
     path.last().copied().unwrap_or_default()
 }
 

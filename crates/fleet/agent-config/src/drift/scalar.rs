@@ -29,7 +29,7 @@ pub(super) fn equivalent(key: &str, is_data: bool, offered: &Scalar, reported: &
             (is_word && !is_data && expected.eq_ignore_ascii_case(actual))
                 || same_quantity(expected, actual)
                 || is_normalized(key, expected, actual)
-                || (!offered.is_text && is_timestamp_of(expected, actual))
+                || (!offered.is_string && is_timestamp_of(expected, actual))
         }
     }
 }
@@ -57,7 +57,8 @@ fn around_references(text: &str) -> Option<(String, String)> {
     Some((prefix.replace('\0', "$"), suffix.replace('\0', "$")))
 }
 
-/// What unmarshalers rewrite: aliases, a default in place of zero, a missing scheme or slash.
+/// Whether `actual` is `expected` after normalisation by an unmarshaler: an alias, a default in place of zero, or an
+/// added scheme or slash.
 fn is_normalized(key: &str, expected: &str, actual: &str) -> bool {
     match key {
         "level" => expected.eq_ignore_ascii_case("warning") && actual == "warn",

@@ -18,7 +18,7 @@ fn effective(list: &[(&str, &str)]) -> AgentConfigMap {
     AgentConfigMap { config_map }
 }
 
-fn files(desired: &[(&str, &str)], actual: &[(&str, &str)]) -> Option<Vec<String>> {
+fn drift_lines(desired: &[(&str, &str)], actual: &[(&str, &str)]) -> Option<Vec<String>> {
     let drifts = drift(&offered(desired), &effective(actual))?.into_iter();
     let lines = drifts.map(|Drift { path, offered, effective }| {
         format!("{path}: {offered} | {}", effective.as_deref().unwrap_or("-"))
@@ -27,7 +27,11 @@ fn files(desired: &[(&str, &str)], actual: &[(&str, &str)]) -> Option<Vec<String
 }
 
 fn check(desired: &str, actual: &str, expected: &[&str]) {
-    assert_eq!(files(&[("a.yaml", desired)], &[("", actual)]).unwrap(), expected, "{desired} | {actual}");
+    assert_eq!(
+        drift_lines(&[("a.yaml", desired)], &[("", actual)]).unwrap(),
+        expected,
+        "{desired} | {actual}"
+    );
 }
 
 #[test]
@@ -86,47 +90,50 @@ fn s18_drift_shows_no_secret() {
 #[test]
 fn files_are_merged_unless_the_agent_reports_them_by_name() {
     let desired = [("a.yaml", "x: 1\ny: 1\n"), ("b.yaml", "x: 2\n")];
-    assert_eq!(files(&desired, &[("effective", "{x: 2, y: 1}")]), None, "no format is known");
-    assert_eq!(files(&desired, &[("", "{x: 2, y: 1}")]).unwrap(), [""; 0]);
-    assert_eq!(files(&desired, &[("", "{x: 1, y: 1}")]).unwrap(), ["x: 2 | 1"]);
-    assert_eq!(files(&desired, &[("a.yaml", "{x: 5, y: 1}"), ("b.yaml", "x: 2")]).unwrap(), ["x: 1 | 5"]);
+    assert_eq!(drift_lines(&desired, &[("effective", "{x: 2, y: 1}")]), None, "no format is known");
+    assert_eq!(drift_lines(&desired, &[("", "{x: 2, y: 1}")]).unwrap(), [""; 0]);
+    assert_eq!(drift_lines(&desired, &[("", "{x: 1, y: 1}")]).unwrap(), ["x: 2 | 1"]);
+    assert_eq!(
+        drift_lines(&desired, &[("a.yaml", "{x: 5, y: 1}"), ("b.yaml", "x: 2")]).unwrap(),
+        ["x: 1 | 5"]
+    );
 }
 
 #[test]
 fn other_files_are_compared_byte_for_byte() {
     let desired = [("a.yaml", "x: 1\n"), ("b.pem", "abc")];
-    assert_eq!(files(&desired, &[("a.yaml", "x: 1"), ("b.pem", "abc")]).unwrap(), [""; 0]);
+    assert_eq!(drift_lines(&desired, &[("a.yaml", "x: 1"), ("b.pem", "abc")]).unwrap(), [""; 0]);
     assert_eq!(
-        files(&desired, &[("a.yaml", "x: 1"), ("b.pem", "abcd")]).unwrap(),
+        drift_lines(&desired, &[("a.yaml", "x: 1"), ("b.pem", "abcd")]).unwrap(),
         ["b.pem: 3 bytes | 4 bytes"]
     );
-    assert_eq!(files(&desired, &[("a.yaml", "x: 1")]).unwrap(), ["b.pem: 3 bytes | -"]);
-    assert_eq!(files(&desired, &[("", "x: 1")]).unwrap(), [""; 0]);
+    assert_eq!(drift_lines(&desired, &[("a.yaml", "x: 1")]).unwrap(), ["b.pem: 3 bytes | -"]);
+    assert_eq!(drift_lines(&desired, &[("", "x: 1")]).unwrap(), [""; 0]);
 }
 
 #[test]
 fn unparsable_reports_give_no_result() {
-    assert_eq!(files(&[("a.yaml", "x: 1")], &[]), None);
-    assert_eq!(files(&[("a.yaml", "x: 1")], &[("", "x: [")]), None);
+    assert_eq!(drift_lines(&[("a.yaml", "x: 1")], &[]), None);
+    assert_eq!(drift_lines(&[("a.yaml", "x: 1")], &[("", "x: [")]), None);
     let bomb: String = (1..30).map(|n| format!("a{n}: &a{n} [*a{0},*a{0},*a{0},*a{0}]\n", n - 1)).collect();
-    assert_eq!(files(&[("a.yaml", "x: 1")], &[("", &format!("a0: &a0 [x]\n{bomb}"))]), None);
+    assert_eq!(drift_lines(&[("a.yaml", "x: 1")], &[("", &format!("a0: &a0 [x]\n{bomb}"))]), None);
 }
 
 #[test]
 fn drift_list_is_capped() {
     let many = |value: u32| (0..20_000).map(|n| format!("k{n}: {value}\n")).collect::<String>();
-    assert_eq!(files(&[("", &many(1))], &[("", &many(2))]).unwrap().len(), MAX_DRIFTS);
+    assert_eq!(drift_lines(&[("", &many(1))], &[("", &many(2))]).unwrap().len(), MAX_DRIFTS);
     let list = |value: u32| {
         format!(
             "service: {{extensions: [{}]}}",
             (0..20_000).map(|n| format!("e{},", n * 2 + value)).collect::<String>()
         )
     };
-    assert_eq!(files(&[("", &list(0))], &[("", &list(1))]).unwrap().len(), 1);
+    assert_eq!(drift_lines(&[("", &list(0))], &[("", &list(1))]).unwrap().len(), 1);
 }
 
 /// Generates random sequences of YAML fragments.
-fn pieces() -> impl Strategy<Value = String> {
+fn yaml_fragments() -> impl Strategy<Value = String> {
     let piece = prop::sample::select(vec![
         "a",
         "b: ",
@@ -161,14 +168,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn identical_configs_have_no_drift(text in pieces()) {
-        let drifts = files(&[("", &text)], &[("", &text)]);
+    fn identical_configs_have_no_drift(text in yaml_fragments()) {
+        let drifts = drift_lines(&[("", &text)], &[("", &text)]);
         prop_assert!(drifts.as_ref().is_none_or(Vec::is_empty), "{drifts:?}");
     }
 
     #[test]
-    fn arbitrary_inputs_give_a_bounded_result(given in pieces(), runs in pieces()) {
-        let drifts = files(&[("", &given)], &[("", &runs)]);
+    fn arbitrary_inputs_give_a_bounded_result(desired in yaml_fragments(), actual in yaml_fragments()) {
+        let drifts = drift_lines(&[("", &desired)], &[("", &actual)]);
         prop_assert!(drifts.is_none_or(|drifts| drifts.len() <= MAX_DRIFTS));
     }
 }
@@ -176,7 +183,7 @@ proptest! {
 /// Whether a component with these settings is in sync with this report of it.
 fn in_sync(desired: &str, actual: &str) -> bool {
     let actual = format!("exporters: {{x: {{added: 1, {actual}}}}}");
-    files(&[("", &format!("exporters::x: {{{desired}}}"))], &[("", &actual)]).unwrap().is_empty()
+    drift_lines(&[("", &format!("exporters::x: {{{desired}}}"))], &[("", &actual)]).unwrap().is_empty()
 }
 
 #[test]

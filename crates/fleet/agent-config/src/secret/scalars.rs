@@ -55,14 +55,14 @@ pub(super) fn parse(source: &str) -> Option<Vec<Scalar>> {
 
 /// The source with the edits applied; `None` unless the result parses back to exactly these scalars.
 pub(super) fn splice(source: &str, scalars: &[Scalar]) -> Option<String> {
-    let (mut out, mut done) = (String::new(), 0);
+    let (mut out, mut copied_to) = (String::new(), 0);
     for Scalar { text, span, .. } in scalars.iter().filter(|scalar| scalar.is_edited) {
-        out.extend([source.get(done..span.start)?, "\"", &escape(text), "\""]);
-        done = source[..span.end].trim_ascii_end().len();
+        out.extend([source.get(copied_to..span.start)?, "\"", &escape(text), "\""]);
+        copied_to = source[..span.end].trim_ascii_end().len();
     }
-    out.push_str(&source[done..]);
+    out.push_str(&source[copied_to..]);
     let is_faithful =
-        done == 0 || parse(&out)?.iter().map(|it| &it.text).eq(scalars.iter().map(|it| &it.text));
+        copied_to == 0 || parse(&out)?.iter().map(|it| &it.text).eq(scalars.iter().map(|it| &it.text));
     is_faithful.then_some(out)
 }
 

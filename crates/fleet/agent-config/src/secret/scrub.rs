@@ -39,8 +39,8 @@ impl Scrubber {
         let mut patterns: Vec<Vec<Pattern>> = Vec::new();
         for (name, value) in secrets {
             patterns.resize_with(256, Vec::new);
-            let whole = quotings(value).into_iter().map(|text| (text, format!("{PREFIX}{name}}}")));
-            let derived = derived(value).into_iter().map(|text| (text, MASK.to_owned()));
+            let whole = quoted_forms(value).into_iter().map(|text| (text, format!("{PREFIX}{name}}}")));
+            let derived = derived_forms(value).into_iter().map(|text| (text, MASK.to_owned()));
             for (text, replacement) in whole.chain(derived) {
                 let Some(first) = text.bytes().next() else { continue };
                 let all = |test: fn(&u8) -> bool| text.len() < 12 && text.as_bytes().iter().all(test);
@@ -60,28 +60,30 @@ impl Scrubber {
         self.patterns.is_empty()
     }
 
-    /// Free text without the values. Scrubbing twice changes nothing.
-    pub fn text(&self, text: &str) -> String {
+    /// Removes secret values from free text. Idempotent.
+    pub fn scrub_text(&self, text: &str) -> String {
         self.replace(text, true)
     }
 
-    /// An attribute that selectors match on. Ordinary words are kept: a secret `web` must not rename the host `web-1`.
-    pub fn attribute(&self, text: &str) -> String {
+    /// Scrubs an attribute that selectors match on. Ordinary words are kept: a secret `web` must not rename the host
+    /// `web-1`.
+    pub fn scrub_attribute(&self, text: &str) -> String {
         self.replace(text, false)
     }
 
-    /// A file without the values. YAML and JSON scalars are decoded first, so quoting and line folding hide nothing.
-    pub fn file(&self, format: Format, body: &str) -> String {
+    /// Removes secret values from a file. YAML and JSON scalars are decoded first, so quoting and line folding hide
+    /// nothing.
+    pub fn scrub_file(&self, format: Format, body: &str) -> String {
         let parsed = (format != Format::Other && !self.is_empty()).then(|| scalars::parse(body)).flatten();
         let spliced = parsed.and_then(|mut all| {
-            all.iter_mut().for_each(|scalar| scalar.set(self.text(&scalar.text)));
+            all.iter_mut().for_each(|scalar| scalar.set(self.scrub_text(&scalar.text)));
             scalars::splice(body, &all)
         });
-        self.text(spliced.as_deref().unwrap_or(body))
+        self.scrub_text(spliced.as_deref().unwrap_or(body))
     }
 
     fn replace(&self, text: &str, match_words: bool) -> String {
-        let (mut out, mut done, mut marker_end) = (String::new(), 0, 0);
+        let (mut out, mut copied_to, mut marker_end) = (String::new(), 0, 0);
         for (at, _) in text.char_indices() {
             let rest = &text[at..];
             let Some(bucket) = self.patterns.get(usize::from(rest.as_bytes()[0])) else { break };
@@ -91,19 +93,19 @@ impl Scrubber {
             }
             let found = bucket.iter().find(|pattern| {
                 let end = at + pattern.text.len();
-                end > done.max(marker_end)
+                end > copied_to.max(marker_end)
                     && rest.starts_with(&pattern.text)
                     && (!pattern.is_word || (match_words && is_whole_word(text.as_bytes(), at, end)))
             });
             if let Some(pattern) = found {
                 // A match that overlaps the previous one extends it.
-                if at >= done {
-                    out.extend([&text[done..at], &pattern.replacement]);
+                if at >= copied_to {
+                    out.extend([&text[copied_to..at], &pattern.replacement]);
                 }
-                done = at + pattern.text.len();
+                copied_to = at + pattern.text.len();
             }
         }
-        out + &text[done..]
+        out + &text[copied_to..]
     }
 }
 
@@ -116,7 +118,7 @@ fn is_whole_word(text: &[u8], start: usize, end: usize) -> bool {
 }
 
 /// Returns the forms in which offers, Go's `%q`, YAML emitters and JSON logs write a value.
-fn quotings(value: &str) -> BTreeSet<String> {
+fn quoted_forms(value: &str) -> BTreeSet<String> {
     let forms = [value.to_owned(), value.replace('$', "$$")].into_iter().flat_map(|text| {
         let escaped = escape(&text);
         let html_safe = escaped.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026");
@@ -126,7 +128,7 @@ fn quotings(value: &str) -> BTreeSet<String> {
 }
 
 /// The lines of a value, and its base64 and URL encodings.
-fn derived(value: &str) -> BTreeSet<String> {
+fn derived_forms(value: &str) -> BTreeSet<String> {
     let percent = |unreserved: &[u8]| -> String {
         let encode = |byte: u8| match byte.is_ascii_alphanumeric() || unreserved.contains(&byte) {
             true => char::from(byte).to_string(),
@@ -136,7 +138,7 @@ fn derived(value: &str) -> BTreeSet<String> {
     };
     let base64 = AttributeValue::Bytes(value.as_bytes().to_vec().into()).to_string();
     let (query, userinfo, path) = (percent(b"-._~"), percent(b"-._~$&+,;="), percent(b"-._~$&+,;=:@/"));
-    let lines = value.lines().map(str::trim).filter(|line| !line.starts_with("-----")).flat_map(quotings);
+    let lines = value.lines().map(str::trim).filter(|line| !line.starts_with("-----")).flat_map(quoted_forms);
     let all = lines.chain([base64, query.replace("%20", "+"), query, userinfo, path]);
     all.filter(|text| text.len() >= MIN_FRAGMENT).chain([value.trim().to_owned()]).collect()
 }

@@ -9,11 +9,11 @@ use super::{PREFIX, Renderer, leading_reference, scalars};
 use crate::{ConfigFile, ConfigFiles, Problem};
 
 /// Private-use character that stands in for a reference while a file is rewritten.
-pub(super) const MARK: char = '\u{e000}';
-const VARIABLE: &str = "${var:";
-const ATTRIBUTE: &str = "${attr:";
+pub(super) const MARKER: char = '\u{e000}';
+const VARIABLE_PREFIX: &str = "${var:";
+const ATTRIBUTE_PREFIX: &str = "${attr:";
 /// Maximum length of an attribute value, in bytes.
-const MAX_ATTRIBUTE: usize = 1024;
+const MAX_ATTRIBUTE_BYTES: usize = 1024;
 
 /// `${var:KEY}` or `${attr:KEY}`, with an optional `|number` and `:-DEFAULT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,7 +86,9 @@ pub fn has_variables(files: &ConfigFiles) -> bool {
 /// `${var:-x}` is not a reference: other agents read it as an environment variable with a default.
 fn variable_prefix(text: &str) -> Option<&'static str> {
     let is_key = |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphanumeric());
-    [VARIABLE, ATTRIBUTE].into_iter().find(|prefix| text.strip_prefix(prefix).is_some_and(is_key))
+    [VARIABLE_PREFIX, ATTRIBUTE_PREFIX]
+        .into_iter()
+        .find(|prefix| text.strip_prefix(prefix).is_some_and(is_key))
 }
 
 /// Whether `key` can name a variable. Every label key can.
@@ -111,7 +113,7 @@ impl Variable {
         let (name, default) = inner.split_once(":-").map_or((inner, None), |(name, to)| (name, Some(to)));
         let key = name.strip_suffix("|number").unwrap_or(name);
         let variable = Self {
-            is_attribute: prefix == ATTRIBUTE,
+            is_attribute: prefix == ATTRIBUTE_PREFIX,
             key: key.to_owned(),
             default: default.map(str::to_owned),
             is_number: key != name,
@@ -123,7 +125,7 @@ impl Variable {
 
 impl Reference {
     /// Whether `text` starts like a reference.
-    pub(super) fn starts(text: &str) -> bool {
+    pub(super) fn starts_at(text: &str) -> bool {
         text.starts_with(PREFIX) || variable_prefix(text).is_some()
     }
 
@@ -159,7 +161,7 @@ impl Reference {
         Ok((Self::Selected(before.to_owned(), variable, after.to_owned()), length))
     }
 
-    /// Its variable, if it has one.
+    /// Returns the reference's variable, if any.
     pub const fn variable(&self) -> Option<&Variable> {
         match self {
             Self::Secret(_) => None,
@@ -182,7 +184,7 @@ impl Placeholder {
         let is_word = || value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:@+".contains(&byte));
         if self.is_number() && !is_number(value) {
             Err("is not a number")
-        } else if is_reported && value.len() > MAX_ATTRIBUTE {
+        } else if is_reported && value.len() > MAX_ATTRIBUTE_BYTES {
             Err("is longer than 1024 bytes")
         } else if is_reported && !is_isolated && (!is_word() || value.ends_with(':')) {
             Err("is used inside other text, where it can have only letters, digits and . _ - / : @ +")
@@ -216,7 +218,7 @@ impl Template {
         for file in files {
             let marked = renderer.render_file(file)?;
             let mut placeholders = renderer.placeholders.replace(Vec::new()).unwrap_or_default();
-            let pieces = split_at_marks(&marked, &mut placeholders).map_err(|message| Problem {
+            let pieces = split_at_markers(&marked, &mut placeholders).map_err(|message| Problem {
                 file: file.name.clone(),
                 line: 0,
                 column: 0,
@@ -239,7 +241,7 @@ impl Template {
         &self.digest
     }
 
-    /// Its size in bytes, without values.
+    /// Returns the template's size in bytes, without values.
     pub fn size(&self) -> usize {
         let size = |(file, pieces): &(ConfigFile, Vec<String>)| {
             file.name.len() + pieces.iter().map(String::len).sum::<usize>()
@@ -264,12 +266,12 @@ impl Template {
     }
 }
 
-/// Splits the text at the marks. Records which placeholders are whole strings, and unquotes those that are numbers.
-fn split_at_marks(marked: &str, placeholders: &mut [Placeholder]) -> Result<Vec<String>, &'static str> {
+/// Splits the text at the markers. Records which placeholders are whole strings, and unquotes those that are numbers.
+fn split_at_markers(marked: &str, placeholders: &mut [Placeholder]) -> Result<Vec<String>, &'static str> {
     if placeholders.is_empty() {
         return Ok(vec![marked.to_owned()]);
     }
-    let mut pieces: Vec<_> = marked.split(MARK).map(str::to_owned).collect();
+    let mut pieces: Vec<_> = marked.split(MARKER).map(str::to_owned).collect();
     if pieces.len() != placeholders.len() + 1 {
         return Err("a file with variables cannot contain the character U+E000; remove it");
     }
@@ -310,8 +312,11 @@ mod tests {
         for written in ["${attr:a}", "'${attr:a}'", "\"${attr:a}\"", "|-\n      ${attr:a}", "&x ${attr:a}"] {
             for value in values {
                 let filled = fill("c.yaml", &format!("exporters:\n  b:\n    c: {written}\n"), value).unwrap();
-                let wanted = yaml::set(None, &["exporters", "b", "c"], yaml::literal(value));
-                assert!(yaml::parse(filled.as_bytes()).unwrap().unwrap().is_equivalent(&wanted), "{filled}");
+                let expected = yaml::set(None, &["exporters", "b", "c"], yaml::literal(value));
+                assert!(
+                    yaml::parse(filled.as_bytes()).unwrap().unwrap().is_equivalent(&expected),
+                    "{filled}"
+                );
             }
         }
     }

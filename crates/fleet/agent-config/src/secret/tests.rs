@@ -40,7 +40,7 @@ proptest! {
             let root = read(&text);
             prop_assert_eq!(root.get("k").unwrap().text().unwrap(), expected.replace('@', &value));
             prop_assert_eq!(root.get("z").unwrap().text(), Some("1"));
-            let scrubbed = scrubber.file(format, &text);
+            let scrubbed = scrubber.scrub_file(format, &text);
             prop_assert!(!scrubbed.contains("Xq7Zk9") && read(&scrubbed).get("z").is_some(), "{}", scrubbed);
         }
     }
@@ -84,7 +84,7 @@ fn a_bad_reference_is_reported_with_its_position_and_fix() {
         );
     }
     assert_eq!(rendered("key.pem", "${secret:S}\n", "two\nlines").unwrap(), "two\nlines\n");
-    let large = rendered("a.conf", &"${secret:S}".repeat(50_000), &"x".repeat(MAX_VALUE));
+    let large = rendered("a.conf", &"${secret:S}".repeat(50_000), &"x".repeat(MAX_VALUE_BYTES));
     assert!(large.unwrap_err().message.contains("exceeds"));
 }
 
@@ -98,18 +98,18 @@ fn quoted_encoded_folded_and_overlapping_values_are_scrubbed() {
         ("cEBzcyAidyRyZCI=", "<redacted>"),
         ("near second-line-three.", "near <redacted>."),
     ] {
-        assert_eq!(scrubber.text(text), expected);
+        assert_eq!(scrubber.scrub_text(text), expected);
     }
     let yaml = "a: p@ss\n  \"w$rd\"\nb: |-\n  first-line\n  second-line\nc: [line-three]\n";
     let expected = "a: \"${secret:S}\"\nb: \"${secret:T}\"\nc: [\"${secret:U}\"]\n";
-    assert_eq!(scrubber.file(Format::Yaml, yaml), expected);
+    assert_eq!(scrubber.scrub_file(Format::Yaml, yaml), expected);
 }
 
 #[test]
 fn an_ordinary_word_is_scrubbed_only_as_a_whole_word() {
     let scrubber = Scrubber::new([("S", "postgres"), ("T", "secret")]);
-    let once = scrubber.text("postgresql://u:postgres@db");
+    let once = scrubber.scrub_text("postgresql://u:postgres@db");
     assert_eq!(once, "postgresql://u:${secret:S}@db");
-    assert_eq!(scrubber.text(&once), once);
-    assert_eq!(scrubber.attribute("postgres-1"), "postgres-1");
+    assert_eq!(scrubber.scrub_text(&once), once);
+    assert_eq!(scrubber.scrub_attribute("postgres-1"), "postgres-1");
 }

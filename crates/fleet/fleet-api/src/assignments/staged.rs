@@ -70,7 +70,8 @@ pub struct RolloutStage {
     pub started_at: String,
 }
 
-/// How many agents each gate of a rollout covers. `null` means that the gate is off; 0, that it sees nothing.
+/// The number of agents that each gate of a rollout covers. `null` means that the gate is disabled; 0, that it covers
+/// no agents.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GateCoverage {
     /// In a preview, the connected agents that would get the revision. Later, the agents released so far.

@@ -2,7 +2,7 @@
 
 use api_base::ClientError;
 use api_base::client::path::with_query;
-use api_base::client::path_part;
+use api_base::client::percent_encode;
 use reqwest::Method;
 
 use super::Client;
@@ -28,7 +28,7 @@ impl Client {
 
     /// `DELETE /trust/rules/{name}`.
     pub async fn remove_approval_rule(&self, name: &str) -> Result<TrustStatus, ClientError> {
-        self.send(Method::DELETE, &format!("/trust/rules/{}", path_part(name)), None::<&()>).await
+        self.send(Method::DELETE, &format!("/trust/rules/{}", percent_encode(name)), None::<&()>).await
     }
 
     /// `POST /trust/authorities`.
@@ -38,7 +38,7 @@ impl Client {
 
     /// `DELETE /trust/authorities/{id}`.
     pub async fn retire_client_ca(&self, id: &str, force: bool) -> Result<TrustStatus, ClientError> {
-        let path = format!("/trust/authorities/{}?force={force}", path_part(id));
+        let path = format!("/trust/authorities/{}?force={force}", percent_encode(id));
         self.send(Method::DELETE, &path, None::<&()>).await
     }
 
@@ -55,7 +55,7 @@ impl Client {
 
     /// `GET /trust/agents/{uid}`.
     pub async fn agent_trust(&self, uid: &str) -> Result<AgentTrust, ClientError> {
-        self.get(&format!("/trust/agents/{}", path_part(uid))).await
+        self.get(&format!("/trust/agents/{}", percent_encode(uid))).await
     }
 
     /// `POST /trust/decisions`.

@@ -1,7 +1,7 @@
 //! Calls for agents and enrolment tokens.
 
 use api_base::ClientError;
-use api_base::client::path_part;
+use api_base::client::percent_encode;
 use reqwest::Method;
 
 use super::Client;
@@ -21,17 +21,17 @@ impl Client {
 
     /// `GET /agents/{uid}`.
     pub async fn agent(&self, uid: &str) -> Result<AgentDetail, ClientError> {
-        self.get(&format!("/agents/{}", path_part(uid))).await
+        self.get(&format!("/agents/{}", percent_encode(uid))).await
     }
 
     /// `GET /agents/{uid}/timeline`.
     pub async fn timeline(&self, uid: &str) -> Result<Timeline, ClientError> {
-        self.get(&format!("/agents/{}/timeline", path_part(uid))).await
+        self.get(&format!("/agents/{}/timeline", percent_encode(uid))).await
     }
 
     /// `GET /agents/{uid}/messages`.
     pub async fn messages(&self, uid: &str) -> Result<Messages, ClientError> {
-        self.get(&format!("/agents/{}/messages", path_part(uid))).await
+        self.get(&format!("/agents/{}/messages", percent_encode(uid))).await
     }
 
     /// `GET /tokens`.
@@ -46,6 +46,6 @@ impl Client {
 
     /// `DELETE /tokens/{id}`.
     pub async fn revoke_token(&self, id: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/tokens/{}", path_part(id))).await
+        self.delete(&format!("/tokens/{}", percent_encode(id))).await
     }
 }

@@ -1,7 +1,7 @@
 //! Client methods for assignments, rollouts and overrides.
 
-use api_base::client::{path_part, with_query};
-use api_base::{Answer, ClientError};
+use api_base::client::{percent_encode, with_query};
+use api_base::{ClientError, TaggedResponse};
 use reqwest::Method;
 
 use super::Client;
@@ -13,7 +13,7 @@ use crate::impact::Impact;
 use crate::layers::RenderedConfig;
 
 fn path(id: &str) -> String {
-    format!("/assignments/{}", path_part(id))
+    format!("/assignments/{}", percent_encode(id))
 }
 
 impl Client {
@@ -36,7 +36,7 @@ impl Client {
     }
 
     /// `GET /assignments/{id}`.
-    pub async fn assignment(&self, id: &str) -> Result<Answer<Assignment>, ClientError> {
+    pub async fn assignment(&self, id: &str) -> Result<TaggedResponse<Assignment>, ClientError> {
         self.exchange((Method::GET, &path(id)), None, None::<&()>).await
     }
 
@@ -114,7 +114,7 @@ impl Client {
 
     /// `GET /agents/{uid}/config/rendered`.
     pub async fn rendered_config(&self, uid: &str) -> Result<RenderedConfig, ClientError> {
-        self.get(&format!("/agents/{}/config/rendered", path_part(uid))).await
+        self.get(&format!("/agents/{}/config/rendered", percent_encode(uid))).await
     }
 
     /// `GET /assignments/{id}/clear-preview`.
@@ -123,17 +123,17 @@ impl Client {
     }
 
     /// `POST /agents/{uid}/config/preview`.
-    pub async fn preview_pin(&self, uid: &str, to: &NewOverride) -> Result<Impact, ClientError> {
-        self.send(Method::POST, &format!("/agents/{}/config/preview", path_part(uid)), Some(to)).await
+    pub async fn preview_pin(&self, uid: &str, pin: &NewOverride) -> Result<Impact, ClientError> {
+        self.send(Method::POST, &format!("/agents/{}/config/preview", percent_encode(uid)), Some(pin)).await
     }
 
     /// `PUT /agents/{uid}/config`.
-    pub async fn pin_agent(&self, uid: &str, to: &NewOverride) -> Result<Override, ClientError> {
-        self.send(Method::PUT, &format!("/agents/{}/config", path_part(uid)), Some(to)).await
+    pub async fn pin_agent(&self, uid: &str, pin: &NewOverride) -> Result<Override, ClientError> {
+        self.send(Method::PUT, &format!("/agents/{}/config", percent_encode(uid)), Some(pin)).await
     }
 
     /// `DELETE /agents/{uid}/config`.
     pub async fn unpin_agent(&self, uid: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/agents/{}/config", path_part(uid))).await
+        self.delete(&format!("/agents/{}/config", percent_encode(uid))).await
     }
 }

@@ -1,7 +1,7 @@
 //! Client methods for restarts, custom messages and validation on an agent.
 
 use api_base::ClientError;
-use api_base::client::path_part;
+use api_base::client::percent_encode;
 use reqwest::Method;
 
 use super::Client;
@@ -23,7 +23,7 @@ impl Client {
 
     /// `GET /restarts/{id}`.
     pub async fn agent_restart(&self, id: &str) -> Result<AgentRestart, ClientError> {
-        self.get(&format!("/restarts/{}", path_part(id))).await
+        self.get(&format!("/restarts/{}", percent_encode(id))).await
     }
 
     /// `POST /agents/{uid}/custom-messages`.
@@ -32,11 +32,12 @@ impl Client {
         uid: &str,
         message: &NewCustomMessage,
     ) -> Result<CustomMessage, ClientError> {
-        self.send(Method::POST, &format!("/agents/{}/custom-messages", path_part(uid)), Some(message)).await
+        self.send(Method::POST, &format!("/agents/{}/custom-messages", percent_encode(uid)), Some(message))
+            .await
     }
 
-    /// `GET /agents/{uid}/custom-messages`: those after a sequence number.
+    /// `GET /agents/{uid}/custom-messages`: the messages after sequence number `after`.
     pub async fn custom_messages(&self, uid: &str, after: u64) -> Result<CustomMessageList, ClientError> {
-        self.get(&format!("/agents/{}/custom-messages?after={after}", path_part(uid))).await
+        self.get(&format!("/agents/{}/custom-messages?after={after}", percent_encode(uid))).await
     }
 }

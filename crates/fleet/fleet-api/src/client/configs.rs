@@ -1,8 +1,8 @@
 //! Client methods for configurations.
 
-use api_base::client::{path_part, with_query};
+use api_base::client::{percent_encode, with_query};
 use api_base::secrets::SetSecret;
-use api_base::{Answer, ClientError};
+use api_base::{ClientError, TaggedResponse};
 use reqwest::Method;
 
 use super::Client;
@@ -13,7 +13,7 @@ use crate::configs::{
 };
 
 fn path(name: &str) -> String {
-    format!("/configs/{}", path_part(name))
+    format!("/configs/{}", percent_encode(name))
 }
 
 impl Client {
@@ -30,7 +30,7 @@ impl Client {
     }
 
     /// `GET /configs/{name}`.
-    pub async fn config(&self, name: &str) -> Result<Answer<ConfigDetail>, ClientError> {
+    pub async fn config(&self, name: &str) -> Result<TaggedResponse<ConfigDetail>, ClientError> {
         self.exchange((Method::GET, &path(name)), None, None::<&()>).await
     }
 
@@ -51,7 +51,7 @@ impl Client {
         &self,
         name: &str,
         new: &NewRevision,
-    ) -> Result<Answer<Revision>, ClientError> {
+    ) -> Result<TaggedResponse<Revision>, ClientError> {
         self.exchange((Method::POST, &(path(name) + "/revisions")), None, Some(new)).await
     }
 
@@ -88,12 +88,12 @@ impl Client {
         name: &str,
         secret: &SetSecret,
     ) -> Result<ConfigSecret, ClientError> {
-        self.send(Method::PUT, &format!("/config-secrets/{}", path_part(name)), Some(secret)).await
+        self.send(Method::PUT, &format!("/config-secrets/{}", percent_encode(name)), Some(secret)).await
     }
 
     /// `DELETE /config-secrets/{name}`.
     pub async fn remove_config_secret(&self, name: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/config-secrets/{}", path_part(name))).await
+        self.delete(&format!("/config-secrets/{}", percent_encode(name))).await
     }
 
     /// `POST /configs/import`.

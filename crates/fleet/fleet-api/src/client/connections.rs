@@ -1,7 +1,7 @@
 //! Client methods for connection profiles and token rotation.
 
 use api_base::ClientError;
-use api_base::client::{path_part, with_query};
+use api_base::client::{percent_encode, with_query};
 use reqwest::Method;
 
 use super::Client;
@@ -10,7 +10,7 @@ use crate::connections::{
 };
 
 fn path(name: &str) -> String {
-    format!("/connections/{}", path_part(name))
+    format!("/connections/{}", percent_encode(name))
 }
 
 impl Client {
@@ -44,7 +44,7 @@ impl Client {
 
     /// `POST /tokens/{id}/rotate`.
     pub async fn rotate_token(&self, id: &str) -> Result<RotatedToken, ClientError> {
-        self.send(Method::POST, &format!("/tokens/{}/rotate", path_part(id)), None::<&()>).await
+        self.send(Method::POST, &format!("/tokens/{}/rotate", percent_encode(id)), None::<&()>).await
     }
 
     /// `GET /token-rotations`.

@@ -1,7 +1,7 @@
 //! Client methods for labels, forgetting agents and saved views.
 
 use api_base::ClientError;
-use api_base::client::path_part;
+use api_base::client::percent_encode;
 use reqwest::Method;
 
 use super::Client;
@@ -32,6 +32,6 @@ impl Client {
 
     /// `DELETE /views/{id}`.
     pub async fn delete_view(&self, id: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/views/{}", path_part(id))).await
+        self.delete(&format!("/views/{}", percent_encode(id))).await
     }
 }

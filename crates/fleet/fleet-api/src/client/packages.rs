@@ -1,15 +1,15 @@
 //! Calls for packages.
 
 use api_base::ClientError;
-use api_base::client::{path_part, with_query};
+use api_base::client::{percent_encode, with_query};
 use reqwest::Method;
 
 use super::Client;
 use crate::packages::{Package, PackageList, PackageUpload};
 
 fn path(name: &str, version: Option<&str>) -> String {
-    let version = version.map(|version| format!("/versions/{}", path_part(version)));
-    format!("/packages/{}{}", path_part(name), version.unwrap_or_default())
+    let version = version.map(|version| format!("/versions/{}", percent_encode(version)));
+    format!("/packages/{}{}", percent_encode(name), version.unwrap_or_default())
 }
 
 impl Client {
@@ -43,7 +43,7 @@ impl Client {
         // with an empty file stores nothing and gets that response again.
         match self.read(&path, request().timeout(std::time::Duration::from_secs(10))).await {
             Err(ClientError::Problem(problem)) if problem.field.as_deref() == Some("file") => result,
-            refusal => refusal,
+            retry_result => retry_result,
         }
     }
 

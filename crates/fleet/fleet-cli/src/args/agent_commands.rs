@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
 use super::agents::AgentsShow;
 use crate::complete::{Noun, names};
@@ -35,7 +35,7 @@ pub(crate) struct AgentsRestart {
     #[arg(long)]
     pub(crate) no_wait: bool,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) struct AgentsForget {
     #[arg(long, value_name = "DURATION")]
     pub(crate) disconnected_for: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

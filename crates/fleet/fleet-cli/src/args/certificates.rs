@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
 use super::agent_commands::AgentTargets;
 use super::agents::AgentsShow;
@@ -19,35 +19,35 @@ pub struct CertificatesArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertificatesVerb {
     /// Show the trust policy, approval rules, client CAs and rotation progress
-    Status(Common),
+    Status(CommonArgs),
     /// List agents' approvals and credentials
     List {
         /// Filter by state; `old` lists agents still on a credential that is being rotated
         #[arg(long, value_parser = ["pending", "approved", "rejected", "revoked", "old"])]
         state: Option<String>,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// List agents and CSRs that wait for approval
-    Pending(Common),
+    Pending(CommonArgs),
     /// Show one agent's approval and credentials
     Show(AgentsShow),
     /// Approve pending agents and their CSRs
     Approve {
         #[command(flatten)]
-        decision: Decision,
+        decision: DecisionArgs,
         /// Approve only if the CSR's public key has this SHA-256 fingerprint
         #[arg(long, value_name = "SHA256")]
         csr_fingerprint: Option<String>,
     },
     /// Reject pending agents, or the CSRs of approved agents
-    Reject(Decision),
+    Reject(DecisionArgs),
     /// Disconnect agents and refuse them from now on
-    Revoke(Decision),
+    Revoke(DecisionArgs),
     /// Discard agents' credentials and return them to the approval queue
-    Reset(Decision),
+    Reset(DecisionArgs),
     /// Issue new credentials; each old one works until the agent has switched
-    Rotate(Decision),
+    Rotate(DecisionArgs),
     /// Change who may connect and which credentials are issued
     Policy(PolicyArgs),
     /// Add a rule that approves matching agents and CSRs automatically
@@ -57,14 +57,14 @@ pub(crate) enum CertificatesVerb {
         /// Rule name
         name: String,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// Create a new client CA and reissue all certificates from it
     RotateCa {
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// Stop accepting the certificates of a previous client CA
     RetireCa {
@@ -74,13 +74,13 @@ pub(crate) enum CertificatesVerb {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
 }
 
 /// Flags of every subcommand.
 #[derive(Debug, Args)]
-pub(crate) struct Common {
+pub(crate) struct CommonArgs {
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -89,13 +89,13 @@ pub(crate) struct Common {
 
 /// Arguments of the subcommands that apply a trust decision to agents.
 #[derive(Debug, Args)]
-pub(crate) struct Decision {
+pub(crate) struct DecisionArgs {
     #[command(flatten)]
     pub(crate) targets: AgentTargets,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: CommonArgs,
 }
 
 /// `muster certificates policy`.
@@ -120,7 +120,7 @@ pub(crate) struct PolicyArgs {
     #[arg(long, conflicts_with = "bootstrap_ca")]
     pub(crate) no_bootstrap_ca: bool,
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: CommonArgs,
 }
 
 /// `muster certificates add-rule`.
@@ -138,5 +138,5 @@ pub(crate) struct RuleArgs {
     #[arg(long, conflicts_with = "selector")]
     pub(crate) all: bool,
     #[command(flatten)]
-    pub(crate) common: Common,
+    pub(crate) common: CommonArgs,
 }

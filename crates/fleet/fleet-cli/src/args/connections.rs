@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
 use super::assignments::RolloutOptions;
 use crate::complete::{Noun, names};
@@ -50,7 +50,7 @@ pub enum ConnectionsVerb {
         #[arg(add = names(Noun::Connection))]
         name: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -60,7 +60,7 @@ pub enum ConnectionsVerb {
         #[arg(add = names(Noun::EnrolmentToken))]
         id: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         output: Output,
         #[command(flatten)]

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
 use super::assignments::RolloutOptions;
 use crate::complete::{Noun, names};
@@ -48,7 +48,7 @@ pub enum PackagesVerb {
         /// Version [default: all]
         version: Option<String>,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },

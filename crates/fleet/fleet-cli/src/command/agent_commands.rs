@@ -14,7 +14,9 @@ use cli_base::output;
 use cli_base::output::{pluralize, sanitize};
 use fleet_api::Client;
 use fleet_api::agents::{AgentQuery, ForgetAgents};
-use fleet_api::commands::{AgentRestart, CustomMessage, MAX_CUSTOM_DATA, NewAgentRestart, NewCustomMessage};
+use fleet_api::commands::{
+    AgentRestart, CustomMessage, MAX_CUSTOM_DATA_BYTES, NewAgentRestart, NewCustomMessage,
+};
 
 use super::agents::resolve_uid;
 use super::selection;
@@ -39,14 +41,14 @@ pub(super) async fn resolve(
 
 /// Reads a file, or standard input for `-`, of at most `limit` bytes.
 pub(super) fn read_limited(path: &Path, limit: usize) -> Result<Vec<u8>, Failure> {
-    let failed = |error| Failure::usage(format!("cannot read {}: {error}", path.display()));
+    let read_error = |error| Failure::usage(format!("cannot read {}: {error}", path.display()));
     let source: Box<dyn Read> = if path == Path::new("-") {
         Box::new(io::stdin())
     } else {
-        Box::new(File::open(path).map_err(failed)?)
+        Box::new(File::open(path).map_err(read_error)?)
     };
     let mut bytes = Vec::new();
-    source.take(limit as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
+    source.take(limit as u64 + 1).read_to_end(&mut bytes).map_err(read_error)?;
     if bytes.len() > limit {
         return Err(Failure::usage(format!("{} is larger than {} KiB", path.display(), limit / 1024)));
     }
@@ -89,7 +91,7 @@ pub(super) async fn forget(args: AgentsForget, global: &Global) -> Result<(), Fa
     if needs_confirmation && !confirm_changes_as(args.consent, args.output.format, &plan, &question)? {
         return Ok(());
     }
-    // Only the agents of the plan: others may have disconnected since.
+    // Forget only the agents in the plan: others may have disconnected since.
     let mut outcome = plan.clone();
     outcome.forgotten.clear();
     request.selector = None;
@@ -120,19 +122,18 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
         return Ok(());
     }
     let mut restart = client.restart_agents(&new).await?;
-    let mut shown = 0;
+    let mut last_waiting = 0;
     while !restart.done && !args.no_wait {
         let waiting = restart.agents.iter().filter(|agent| agent.state == "requested").count();
-        if std::mem::replace(&mut shown, waiting) != waiting {
+        if std::mem::replace(&mut last_waiting, waiting) != waiting {
             output::note(&format!("Waiting for {}...", pluralize(waiting, "agent", "agents")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         restart = client.agent_restart(&restart.id).await?;
     }
-    let rows = restart
-        .agents
-        .iter()
-        .map(|one| vec![cell(&one.name), cell(&one.host), one.state.clone(), one.instance_uid.clone()]);
+    let rows = restart.agents.iter().map(|agent| {
+        vec![cell(&agent.name), cell(&agent.host), agent.state.clone(), agent.instance_uid.clone()]
+    });
     let table = || output::table(&["name", "host", "outcome", "instance_uid"], rows);
     output::value(args.output.format, &restart, table, || vec![restart.id.clone()])?;
     check_outcome(&restart)
@@ -160,7 +161,7 @@ fn check_outcome(restart: &AgentRestart) -> Result<(), Failure> {
 pub(super) async fn send(args: AgentsSend, global: &Global) -> Result<(), Failure> {
     let timeout = duration("timeout", &args.timeout)?;
     let data = match &args.file {
-        Some(path) => read_limited(path, MAX_CUSTOM_DATA)?,
+        Some(path) => read_limited(path, MAX_CUSTOM_DATA_BYTES)?,
         None => args.data.unwrap_or_default().into_bytes(),
     };
     let client = client(&args.agent.connection, global)?;
@@ -192,7 +193,7 @@ async fn wait_for_reply(
     loop {
         let mut later = client.custom_messages(uid, sent.sequence).await?.items.into_iter();
         if let Some(reply) =
-            later.find(|one| one.direction == "from_agent" && one.capability == sent.capability)
+            later.find(|message| message.direction == "from_agent" && message.capability == sent.capability)
         {
             return Ok(reply);
         }
@@ -226,16 +227,16 @@ fn print_payload(message: &CustomMessage) -> Result<(), Failure> {
 pub(super) async fn custom_messages(args: AgentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let list = client.custom_messages(&resolve_uid(&client, &args.instance_uid).await?, 0).await?;
-    let rows = list.items.iter().map(|one| {
-        let text = payload(one).and_then(|data| String::from_utf8(data).ok());
-        let start = cell(&text.map(|text| text.chars().take(60).collect()));
+    let rows = list.items.iter().map(|message| {
+        let text = payload(message).and_then(|data| String::from_utf8(data).ok());
+        let preview = cell(&text.map(|text| text.chars().take(60).collect()));
         vec![
-            one.at.clone(),
-            one.direction.replace('_', " "),
-            sanitize(&one.capability),
-            sanitize(&one.kind),
-            one.size.to_string(),
-            start,
+            message.at.clone(),
+            message.direction.replace('_', " "),
+            sanitize(&message.capability),
+            sanitize(&message.kind),
+            message.size.to_string(),
+            preview,
         ]
     });
     let table = || match list.items.is_empty() {
@@ -243,6 +244,6 @@ pub(super) async fn custom_messages(args: AgentsShow, global: &Global) -> Result
         false => output::table(&["time", "direction", "capability", "type", "bytes", "data"], rows),
     };
     output::value(args.output.format, &list, table, || {
-        list.items.iter().map(|one| one.sequence.to_string()).collect()
+        list.items.iter().map(|message| message.sequence.to_string()).collect()
     })
 }

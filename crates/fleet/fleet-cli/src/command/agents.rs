@@ -36,7 +36,7 @@ pub fn agents(args: AgentsArgs, global: &Global) -> Result<(), Failure> {
 
 async fn list(args: AgentsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    selection::warn_of_pattern(args.selector.as_deref().unwrap_or_default());
+    selection::warn_about_patterns(args.selector.as_deref().unwrap_or_default());
     if !args.watch {
         let page = fetch(&client, &args).await?;
         return print(&args, &page);
@@ -108,8 +108,8 @@ fn print(args: &AgentsList, page: &AgentPage) -> Result<(), Failure> {
         if page.items.is_empty() {
             return "No agents match.".to_owned();
         }
-        let head = ["name", "version", "host", "state", "health", "config", "last seen", "instance_uid"];
-        output::table(&head, page.items.iter().map(row))
+        let headers = ["name", "version", "host", "state", "health", "config", "last seen", "instance_uid"];
+        output::table(&headers, page.items.iter().map(row))
     };
     let names = || page.items.iter().map(|agent| agent.instance_uid.clone()).collect();
     output::value(args.output.format, page, table, names)

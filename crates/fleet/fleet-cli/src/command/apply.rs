@@ -10,7 +10,7 @@ use fleet_api::Client;
 use fleet_api::configs::{CheckRequest, NewConfig, NewRevision};
 use serde::Serialize;
 
-use super::files::{Item, items, read_all};
+use super::files::{LocalConfig, read_all, read_configs};
 use crate::args::configs::ConfigsApply;
 use crate::client;
 
@@ -32,8 +32,8 @@ pub(super) async fn apply(args: ConfigsApply, global: &Global) -> Result<(), Fai
     let client = client(&args.connection, global)?;
     let paths = &args.sources.files;
     let items = match &args.name {
-        Some(name) => vec![Item { name: name.clone(), source: read_all(paths)? }],
-        None => items(paths)?,
+        Some(name) => vec![LocalConfig { name: name.clone(), source: read_all(paths)? }],
+        None => read_configs(paths)?,
     };
     if items.is_empty() {
         return Err(Failure::usage("no files to apply"));
@@ -60,8 +60,9 @@ pub(super) async fn apply(args: ConfigsApply, global: &Global) -> Result<(), Fai
     if matches!(args.output.format, Format::Table | Format::Name) {
         outcomes.iter().flat_map(|one| &one.warnings).for_each(|one| output::note(&output::problem(one)));
     }
-    let table = || outcomes.iter().map(|one| describe(one, args.dry_run)).collect::<Vec<_>>().join("\n");
-    let names = || outcomes.iter().map(|one| one.config.clone()).collect();
+    let table =
+        || outcomes.iter().map(|outcome| describe(outcome, args.dry_run)).collect::<Vec<_>>().join("\n");
+    let names = || outcomes.iter().map(|outcome| outcome.config.clone()).collect();
     output::value(args.output.format, &outcomes, table, names)?;
     let (failed, all) = (failures.len(), outcomes.len());
     match failures.into_iter().next() {
@@ -91,13 +92,13 @@ fn describe(outcome: &Outcome, dry_run: bool) -> String {
     if dry_run { text + " (--dry-run)" } else { text }
 }
 
-async fn apply_one(client: &Client, item: Item, args: &ConfigsApply) -> Result<Outcome, Failure> {
+async fn apply_one(client: &Client, item: LocalConfig, args: &ConfigsApply) -> Result<Outcome, Failure> {
     let existing = match client.config(&item.name).await {
         Ok(existing) => Some(existing.value),
         Err(ClientError::Problem(problem)) if problem.status == 404 => None,
         Err(error) => return Err(error.into()),
     };
-    let Item { name: config, source } = item;
+    let LocalConfig { name: config, source } = item;
     let (before, latest, assignments) = match existing {
         Some(existing) => (existing.files, Some(existing.summary.revision), existing.summary.assignments),
         None => (Vec::new(), None, 0),

@@ -1,7 +1,7 @@
 //! `muster assignments create|set-revision|rollback|retry|set`. Each previews the affected agents before it changes
 //! anything, and warns if there are none.
 
-use cli_base::args::{Consent, Format, Global};
+use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::consent::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
@@ -15,7 +15,7 @@ use fleet_api::packages::PackageVersion;
 use fleet_model::assignment::slot::{LAYER_PREFIX, PACKAGE_PREFIX};
 use model::Selector;
 
-use super::assignments::{find, plan, request};
+use super::assignments::{find, plan, preview_request_from_args};
 use super::configs::format_diff;
 use super::impact::with_impact;
 use super::rollout::{self, finish};
@@ -43,13 +43,18 @@ async fn fetch_preview(client: &Client, preview_request: &PreviewRequest) -> Res
     Ok(preview)
 }
 
-/// Shows the plan, with `head` between its destructive effects and the affected agents, and asks for confirmation.
-fn confirm_plan(consent: Consent, format: Format, preview: &Preview, head: &str) -> Result<bool, Failure> {
+/// Shows the plan, with `heading` between its destructive effects and the affected agents, and asks for confirmation.
+fn confirm_plan(
+    consent: ConfirmFlags,
+    format: Format,
+    preview: &Preview,
+    heading: &str,
+) -> Result<bool, Failure> {
     let gates = rollout::stages::gates(preview.gates.as_ref(), "can validate it first");
-    let plan = with_impact(&preview.impact, consent, &format!("{head}\n{}{gates}", plan(preview)));
-    let agreed = confirm_changes_as(consent, format, preview, &plan)?;
+    let plan = with_impact(&preview.impact, consent, &format!("{heading}\n{}{gates}", plan(preview)));
+    let confirmed = confirm_changes_as(consent, format, preview, &plan)?;
     preview.gates.iter().for_each(rollout::stages::warn_of_uncovered_gates);
-    Ok(agreed)
+    Ok(confirmed)
 }
 
 /// The versions of a package, newest first; empty for any other resource.
@@ -59,13 +64,13 @@ async fn versions(client: &Client, resource: &str) -> Result<Vec<PackageVersion>
 }
 
 fn label(versions: &[PackageVersion], revision: u32) -> String {
-    let version = versions.iter().find(|one| one.revision == revision);
-    version.map_or_else(|| format!("revision {revision}"), |one| format!("version {}", one.version))
+    let version = versions.iter().find(|version| version.revision == revision);
+    version.map_or_else(|| format!("revision {revision}"), |version| format!("version {}", version.version))
 }
 
 pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(), Failure> {
-    let limit = rollout::limit(&args.waiting)?;
-    let preview_request = request(&args.target, MAX_LISTED_AGENTS)?;
+    let limit = rollout::wait_timeout(&args.waiting)?;
+    let preview_request = preview_request_from_args(&args.target, MAX_LISTED_AGENTS)?;
     let client = client(&args.connection, global)?;
     let versions = versions(&client, &preview_request.config).await?;
     let latest = match versions.first() {
@@ -82,10 +87,13 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
     let revision = preview_request.revision.unwrap_or(latest);
     let preview_request = PreviewRequest { revision: Some(revision), ..preview_request };
     let preview = fetch_preview(&client, &preview_request).await?;
-    let to = selector_text(&preview_request.selector);
-    let head =
-        format!("Assign {} {} to {to}.", sanitize(&preview_request.config), label(&versions, revision));
-    if !confirm_plan(args.consent, args.output.format, &preview, &head)? {
+    let selector_label = selector_text(&preview_request.selector);
+    let heading = format!(
+        "Assign {} {} to {selector_label}.",
+        sanitize(&preview_request.config),
+        label(&versions, revision)
+    );
+    if !confirm_plan(args.consent, args.output.format, &preview, &heading)? {
         return Ok(());
     }
     let PreviewRequest {
@@ -112,42 +120,48 @@ pub(super) enum TargetRevision {
 }
 
 impl TargetRevision {
-    fn resolve(self, one: &Assignment) -> Result<u32, Failure> {
+    fn resolve(self, assignment: &Assignment) -> Result<u32, Failure> {
         match self {
             Self::Number(number) => Ok(number),
-            Self::Current => Ok(one.revision),
-            Self::Previous if one.revision <= 1 => {
-                let text = format!("assignment {} is at revision 1; there is no earlier revision", one.id);
+            Self::Current => Ok(assignment.revision),
+            Self::Previous if assignment.revision <= 1 => {
+                let text =
+                    format!("assignment {} is at revision 1; there is no earlier revision", assignment.id);
                 Err(Failure::new(Kind::Conflict, text)
-                    .hint(format!("To remove it: muster assignments rm {}", one.id)))
+                    .hint(format!("To remove it: muster assignments rm {}", assignment.id)))
             }
-            Self::Previous => Ok(one.settled_revision.unwrap_or(u32::MAX).min(one.revision - 1)),
+            Self::Previous => {
+                Ok(assignment.settled_revision.unwrap_or(u32::MAX).min(assignment.revision - 1))
+            }
         }
     }
 }
 
 pub(super) async fn set_revision(
     args: RolloutArgs,
-    goal: TargetRevision,
+    target: TargetRevision,
     global: &Global,
 ) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let limit = rollout::limit(&args.waiting)?;
-    let one = ensure_changeable(find(&client, &args.id).await?.value)?;
-    let versions = versions(&client, &one.config).await?;
-    let (from, mut revision) = (one.revision, goal.resolve(&one)?);
-    if goal == TargetRevision::Previous {
+    let limit = rollout::wait_timeout(&args.waiting)?;
+    let assignment = ensure_changeable(find(&client, &args.id).await?.value)?;
+    let versions = versions(&client, &assignment.config).await?;
+    let (from, mut revision) = (assignment.revision, target.resolve(&assignment)?);
+    if target == TargetRevision::Previous {
         // Deleted versions leave gaps in a package's revisions.
-        revision =
-            versions.iter().map(|one| one.revision).find(|number| *number <= revision).unwrap_or(revision);
+        revision = versions
+            .iter()
+            .map(|version| version.revision)
+            .find(|number| *number <= revision)
+            .unwrap_or(revision);
     }
     // The server rolls back in a single batch by default.
     let is_rollback = revision < from;
     let strategy = args.strategy.request();
-    let default = match goal {
+    let default = match target {
         _ if strategy.stages.is_some() => None,
         TargetRevision::Current => {
-            let status = client.assignment_status(&one.id).await?;
+            let status = client.assignment_status(&assignment.id).await?;
             status
                 .rollout_batch_percent
                 .filter(|_| status.rollout_strategy.stages.as_ref().is_none_or(Vec::is_empty))
@@ -155,93 +169,102 @@ pub(super) async fn set_revision(
         _ => is_rollback.then_some(100),
     };
     let batch_percent = args.batch_percent.or(default);
-    let preview_request =
-        PreviewRequest { revision: Some(revision), batch_percent, strategy, ..preview_of(&one) };
+    let preview_request = PreviewRequest {
+        revision: Some(revision),
+        batch_percent,
+        strategy,
+        ..preview_request_for(&assignment)
+    };
     let preview = fetch_preview(&client, &preview_request).await?;
-    let subject = format!("assignment {} ({})", one.id, sanitize(&one.config));
-    let head = if !versions.is_empty() {
+    let subject = format!("assignment {} ({})", assignment.id, sanitize(&assignment.config));
+    let heading = if !versions.is_empty() {
         format!(
             "Roll out {} for {subject}, which is at {}.",
             label(&versions, revision),
             label(&versions, from)
         )
-    } else if goal == TargetRevision::Current {
+    } else if target == TargetRevision::Current {
         format!(
             "Retry {subject}: offer revision {revision} again to failed agents that rolled themselves back."
         )
     } else {
-        let diff =
-            client.diff_revisions(&one.config, DiffQuery { from: Some(from), to: Some(revision) }).await?;
+        let diff = client
+            .diff_revisions(&assignment.config, DiffQuery { from: Some(from), to: Some(revision) })
+            .await?;
         let verb = if is_rollback { "Roll back" } else { "Bring" };
         format!("{verb} {subject} from revision {from} to {revision}.\n{}", format_diff(&diff))
     };
-    if !confirm_plan(args.consent, args.output.format, &preview, &(head + "\n"))? {
+    if !confirm_plan(args.consent, args.output.format, &preview, &(heading + "\n"))? {
         return Ok(());
     }
     let set = SetRevision { revision, batch_percent, strategy: preview_request.strategy };
     // No `If-Match`: a running rollout changes the version with each batch, and a rollback must not wait.
-    let changed = client.set_revision(&one.id, None, &set).await?;
+    let changed = client.set_revision(&assignment.id, None, &set).await?;
     let status_text = format!("is {}", changed.state);
     finish(&client, args.output.format, &status_text, changed, limit).await
 }
 
 /// Builds a preview request from an assignment's current settings.
-fn preview_of(one: &Assignment) -> PreviewRequest {
+fn preview_request_for(assignment: &Assignment) -> PreviewRequest {
     PreviewRequest {
-        config: one.config.clone(),
-        revision: Some(one.revision),
-        selector: one.selector.clone(),
-        priority: Some(one.priority),
+        config: assignment.config.clone(),
+        revision: Some(assignment.revision),
+        selector: assignment.selector.clone(),
+        priority: Some(assignment.priority),
         batch_percent: None,
         strategy: RolloutStrategy::default(),
-        assignment: Some(one.id.clone()),
+        assignment: Some(assignment.id.clone()),
         limit: Some(MAX_LISTED_AGENTS),
     }
 }
 
-fn ensure_changeable(one: Assignment) -> Result<Assignment, Failure> {
-    if one.state == "clearing" {
-        let text = format!("assignment {} is being cleared and can no longer be changed", one.id);
+fn ensure_changeable(assignment: Assignment) -> Result<Assignment, Failure> {
+    if assignment.state == "clearing" {
+        let text = format!("assignment {} is being cleared and can no longer be changed", assignment.id);
         return Err(Failure::new(Kind::Conflict, text).hint("Create a new one: muster assignments create"));
     }
-    Ok(one)
+    Ok(assignment)
 }
 
 pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Failure> {
     let selector = selection::optional_selector(args.selector.as_deref(), args.all)?;
     let client = client(&args.connection, global)?;
     let response = find(&client, &args.id).await?;
-    let (tag, one) = (response.tag, ensure_changeable(response.value)?);
-    let status = client.assignment_status(&one.id).await?;
+    let (tag, assignment) = (response.etag, ensure_changeable(response.value)?);
+    let status = client.assignment_status(&assignment.id).await?;
     let has_stages = [&status.strategy, &status.rollout_strategy]
         .iter()
         .any(|strategy| strategy.stages.iter().flatten().next().is_some());
-    let in_effect = status.rollout_batch_percent.unwrap_or(one.batch_percent);
+    let in_effect = status.rollout_batch_percent.unwrap_or(assignment.batch_percent);
     let patch = AssignmentPatch {
-        selector: selector.filter(|text| !is_same_selector(text, &one.selector)),
-        priority: args.priority.filter(|priority| *priority != one.priority),
+        selector: selector.filter(|text| !is_same_selector(text, &assignment.selector)),
+        priority: args.priority.filter(|priority| *priority != assignment.priority),
         batch_percent: args
             .batch_percent
-            .filter(|percent| *percent != one.batch_percent || *percent != in_effect || has_stages),
+            .filter(|percent| *percent != assignment.batch_percent || *percent != in_effect || has_stages),
         strategy: args.strategy.request(),
     };
     if patch == AssignmentPatch::default() {
-        return finish(&client, args.output.format, "unchanged", one, None).await;
+        return finish(&client, args.output.format, "unchanged", assignment, None).await;
     }
-    let before = preview_of(&one);
+    let before = preview_request_for(&assignment);
     let preview_request = PreviewRequest {
         selector: patch.selector.clone().unwrap_or(before.selector),
         priority: patch.priority.or(before.priority),
         batch_percent: patch.batch_percent,
         strategy: patch.strategy.clone(),
-        ..preview_of(&one)
+        ..preview_request_for(&assignment)
     };
     let preview = fetch_preview(&client, &preview_request).await?;
-    if !confirm_plan(args.consent, args.output.format, &preview, &describe_patch(&one, &patch, status.layer))?
-    {
+    if !confirm_plan(
+        args.consent,
+        args.output.format,
+        &preview,
+        &describe_patch(&assignment, &patch, status.layer),
+    )? {
         return Ok(());
     }
-    let changed = change(&client, &one, tag, &patch).await?;
+    let changed = apply_patch(&client, &assignment, tag, &patch).await?;
     finish(&client, args.output.format, "changed", changed, None).await
 }
 
@@ -250,21 +273,25 @@ pub(super) fn is_same_selector(text: &str, selector: &str) -> bool {
 }
 
 /// Describes a patch, one line per changed setting.
-fn describe_patch(one: &Assignment, patch: &AssignmentPatch, is_layer: bool) -> String {
+fn describe_patch(assignment: &Assignment, patch: &AssignmentPatch, is_layer: bool) -> String {
     let AssignmentPatch { selector, priority, batch_percent, strategy } = patch;
-    let mut lines = vec![format!("Change assignment {} ({}).", one.id, sanitize(&one.config))];
+    let mut lines = vec![format!("Change assignment {} ({}).", assignment.id, sanitize(&assignment.config))];
     if let Some(selector) = selector {
-        lines.push(format!("selector: {} -> {}", selector_text(&one.selector), selector_text(selector)));
+        lines.push(format!(
+            "selector: {} -> {}",
+            selector_text(&assignment.selector),
+            selector_text(selector)
+        ));
         lines.push(String::from(match is_layer {
             true => "Agents that no longer match lose the layer at once, unless it is all that they run.",
             false => "Agents that no longer match keep their configuration, unless another assignment matches them.",
         }));
     }
     if let Some(priority) = priority {
-        lines.push(format!("priority: {} -> {priority}", one.priority));
+        lines.push(format!("priority: {} -> {priority}", assignment.priority));
     }
     if let Some(percent) = batch_percent {
-        lines.push(format!("batches: {} % -> {percent} %", one.batch_percent));
+        lines.push(format!("batches: {} % -> {percent} %", assignment.batch_percent));
     }
     if !strategy.is_empty() {
         lines.push(format!("strategy: {}", rollout::stages::strategy(strategy)));
@@ -274,7 +301,7 @@ fn describe_patch(one: &Assignment, patch: &AssignmentPatch, is_layer: bool) -> 
 
 /// Applies the patch to the version that was shown. Retries if only the rollout progressed in the meantime, and fails
 /// if someone changed the settings.
-async fn change(
+async fn apply_patch(
     client: &Client,
     shown: &Assignment,
     mut tag: Option<String>,
@@ -287,7 +314,7 @@ async fn change(
                 if !has_same_settings(shown, &current.value) {
                     return Err(error.into());
                 }
-                tag = current.tag;
+                tag = current.etag;
             }
             other => return Ok(other?),
         }
@@ -296,6 +323,8 @@ async fn change(
 }
 
 fn has_same_settings(shown: &Assignment, current: &Assignment) -> bool {
-    let settings = |one: &Assignment| (one.selector.clone(), one.priority, one.batch_percent, one.revision);
+    let settings = |assignment: &Assignment| {
+        (assignment.selector.clone(), assignment.priority, assignment.batch_percent, assignment.revision)
+    };
     settings(shown) == settings(current)
 }

@@ -1,7 +1,7 @@
 //! `muster assignments`: the read-only commands. Changes are in `super::assign`, and rollout control is in
 //! `super::rollout_control`.
 
-use api_base::Answer;
+use api_base::TaggedResponse;
 use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
@@ -41,8 +41,8 @@ pub fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), Failure
             global,
         )),
         AssignmentsVerb::Rollback(args) => {
-            let goal = args.revision.map_or(TargetRevision::Previous, TargetRevision::Number);
-            runtime.block_on(assign::set_revision(args.rollout, goal, global))
+            let target_revision = args.revision.map_or(TargetRevision::Previous, TargetRevision::Number);
+            runtime.block_on(assign::set_revision(args.rollout, target_revision, global))
         }
         AssignmentsVerb::Retry(args) => {
             runtime.block_on(assign::set_revision(args, TargetRevision::Current, global))
@@ -74,20 +74,20 @@ async fn list(args: AssignmentsList, global: &Global) -> Result<(), Failure> {
 }
 
 /// Finds an assignment by ID, or by configuration name if exactly one assignment uses it.
-pub(super) async fn find(client: &Client, text: &str) -> Result<Answer<Assignment>, Failure> {
+pub(super) async fn find(client: &Client, text: &str) -> Result<TaggedResponse<Assignment>, Failure> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(client.assignment(text).await?);
     }
     let query = AssignmentQuery { config: Some(text.to_owned()), ..AssignmentQuery::default() };
     let found = client.assignments(&query).await?.items;
     match found.as_slice() {
-        [one] => Ok(client.assignment(&one.id).await?),
+        [assignment] => Ok(client.assignment(&assignment.id).await?),
         [] => {
             let text = format!("assignment {text:?} not found by ID or configuration name");
             Err(Failure::new(Kind::NotFound, text).hint("See `muster assignments list`."))
         }
         several => {
-            let ids: Vec<_> = several.iter().map(|one| one.id.as_str()).collect();
+            let ids: Vec<_> = several.iter().map(|assignment| assignment.id.as_str()).collect();
             let text = format!("several assignments use {}: {}", sanitize(text), ids.join(", "));
             Err(Failure::usage(text).hint("Specify the assignment ID."))
         }
@@ -121,72 +121,84 @@ fn print(args: &AssignmentsList, page: &AssignmentPage) -> Result<(), Failure> {
             }
             .to_owned();
         }
-        let head =
+        let headers =
             ["id", "config", "revision", "state", "applied", "failed", "offline", "priority", "selector"];
-        output::table(&head, page.items.iter().map(row))
+        output::table(&headers, page.items.iter().map(row))
     };
-    let names = || page.items.iter().map(|one| one.id.clone()).collect();
+    let names = || page.items.iter().map(|assignment| assignment.id.clone()).collect();
     output::value(args.output.format, page, table, names)
 }
 
-fn config_text(one: &Assignment) -> String {
-    sanitize(&one.config) + if one.layer { " (layer)" } else { "" }
+fn config_text(assignment: &Assignment) -> String {
+    sanitize(&assignment.config) + if assignment.layer { " (layer)" } else { "" }
 }
 
-fn row(one: &Assignment) -> Vec<String> {
-    let Progress { eligible, applied, failed, offline, .. } = one.progress;
+fn row(assignment: &Assignment) -> Vec<String> {
+    let Progress { eligible, applied, failed, offline, .. } = assignment.progress;
     vec![
-        one.id.clone(),
-        config_text(one),
-        one.revision.to_string(),
-        one.stage
+        assignment.id.clone(),
+        config_text(assignment),
+        assignment.revision.to_string(),
+        assignment
+            .stage
             .phase
             .clone()
             .filter(|phase| phase == "awaiting approval")
-            .unwrap_or_else(|| one.state.clone()),
-        format!("{applied}/{eligible}{}", rollout::note(one.unhealthy, "unhealthy")),
+            .unwrap_or_else(|| assignment.state.clone()),
+        format!("{applied}/{eligible}{}", rollout::count_suffix(assignment.unhealthy, "unhealthy")),
         failed.to_string(),
         offline.to_string(),
-        one.priority.to_string(),
-        selector_text(&one.selector),
+        assignment.priority.to_string(),
+        selector_text(&assignment.selector),
     ]
 }
 
 async fn show(args: AssignmentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let one = client.assignment_status(&find(&client, &args.id).await?.value.id).await?;
-    output::value(args.output.format, &one, || detail_text(&one), || vec![one.id.clone()])
+    let assignment = client.assignment_status(&find(&client, &args.id).await?.value.id).await?;
+    output::value(
+        args.output.format,
+        &assignment,
+        || detail_text(&assignment),
+        || vec![assignment.id.clone()],
+    )
 }
 
-fn detail_text(one: &Assignment) -> String {
-    let settled = one.settled_revision.map_or_else(|| "-".to_owned(), |number| number.to_string());
-    let batches = match one.rollout_batch_percent.filter(|percent| *percent != one.batch_percent) {
-        _ if one.rollout_strategy.stages.as_ref().is_some_and(|stages| !stages.is_empty()) => {
-            "growing stages".to_owned()
-        }
-        Some(percent) => format!("{percent} % each in this rollout (default: {} %)", one.batch_percent),
-        None => format!("{} % each", one.batch_percent),
-    };
+fn detail_text(assignment: &Assignment) -> String {
+    let settled = assignment.settled_revision.map_or_else(|| "-".to_owned(), |number| number.to_string());
+    let batches =
+        match assignment.rollout_batch_percent.filter(|percent| *percent != assignment.batch_percent) {
+            _ if assignment.rollout_strategy.stages.as_ref().is_some_and(|stages| !stages.is_empty()) => {
+                "growing stages".to_owned()
+            }
+            Some(percent) => {
+                format!("{percent} % each in this rollout (default: {} %)", assignment.batch_percent)
+            }
+            None => format!("{} % each", assignment.batch_percent),
+        };
     let mut lines = vec![
-        ("id", one.id.clone()),
-        ("config", config_text(one)),
-        ("selector", selector_text(&one.selector)),
-        ("priority", one.priority.to_string()),
-        ("state", one.state.clone()),
-        ("revision", format!("{} (settled: {settled})", one.revision)),
+        ("id", assignment.id.clone()),
+        ("config", config_text(assignment)),
+        ("selector", selector_text(&assignment.selector)),
+        ("priority", assignment.priority.to_string()),
+        ("state", assignment.state.clone()),
+        ("revision", format!("{} (settled: {settled})", assignment.revision)),
         ("batches", batches),
-        ("strategy", rollout::stages::strategy(&one.rollout_strategy)),
-        ("progress", rollout::progress(one)),
-        ("created", format!("{} by {}", one.created_at, sanitize(&one.created_by))),
-        ("updated", one.updated_at.clone()),
+        ("strategy", rollout::stages::strategy(&assignment.rollout_strategy)),
+        ("progress", rollout::progress(assignment)),
+        ("created", format!("{} by {}", assignment.created_at, sanitize(&assignment.created_by))),
+        ("updated", assignment.updated_at.clone()),
     ];
-    if let Some(pause) = &one.pause {
+    if let Some(pause) = &assignment.pause {
         lines.insert(
             5,
-            (if one.state.ends_with(" back") { "reason" } else { "paused" }, rollout::pause_text(pause)),
+            (
+                if assignment.state.ends_with(" back") { "reason" } else { "paused" },
+                rollout::pause_text(pause),
+            ),
         );
     }
-    if let Some(stage) = rollout::stages::stage(one) {
+    if let Some(stage) = rollout::stages::stage(assignment) {
         lines.insert(5, ("stage", stage));
     }
     lines.iter().map(|(name, value)| format!("{name:<10} {value}")).collect::<Vec<_>>().join("\n")
@@ -207,8 +219,8 @@ async fn agents(args: AssignmentsAgents, global: &Global) -> Result<(), Failure>
         if all.items.is_empty() {
             return "No agents match.".to_owned();
         }
-        let head = ["name", "host", "connection", "state", "revision", "error", "instance_uid"];
-        output::table(&head, all.items.iter().map(agent_row))
+        let headers = ["name", "host", "connection", "state", "revision", "error", "instance_uid"];
+        output::table(&headers, all.items.iter().map(agent_row))
     };
     let names = || all.items.iter().map(|agent| agent.instance_uid.clone()).collect();
     output::value(args.output.format, &all, table, names)
@@ -227,7 +239,7 @@ fn agent_row(agent: &AssignedAgent) -> Vec<String> {
     ]
 }
 
-pub(super) fn request(target: &Target, limit: u32) -> Result<PreviewRequest, Failure> {
+pub(super) fn preview_request_from_args(target: &Target, limit: u32) -> Result<PreviewRequest, Failure> {
     Ok(PreviewRequest {
         config: match target.layer && !target.config.starts_with(LAYER_PREFIX) {
             true => format!("{LAYER_PREFIX}{}", target.config),
@@ -245,7 +257,7 @@ pub(super) fn request(target: &Target, limit: u32) -> Result<PreviewRequest, Fai
 
 async fn preview(args: AssignmentsPreview, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let preview = &client.preview(&request(&args.target, args.limit)?).await?;
+    let preview = &client.preview(&preview_request_from_args(&args.target, args.limit)?).await?;
     super::components::warn(&preview.missing_components);
     if let Some(text) = selection::no_agents_warning(preview) {
         output::warning(&text);
@@ -289,23 +301,23 @@ pub(super) fn plan(preview: &Preview) -> String {
     }
     let rows = agents.iter().map(|agent| {
         let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), sanitize);
-        let now = agent
-            .now
-            .as_ref()
-            .map_or_else(|| "-".to_owned(), |now| format!("{} {}", sanitize(&now.config), now.revision));
+        let current = agent.now.as_ref().map_or_else(
+            || "-".to_owned(),
+            |current| format!("{} {}", sanitize(&current.config), current.revision),
+        );
         let (name, host, reason) = (text(&agent.name), text(&agent.host), text(&agent.reason));
         vec![
             name,
             host,
             agent.connection.clone(),
             agent.outcome.clone(),
-            now,
+            current,
             reason,
             agent.instance_uid.clone(),
         ]
     });
-    let head = ["name", "host", "connection", "outcome", "now", "reason", "instance_uid"];
-    text.push_str(&format!("\n\n{}", output::table(&head, rows)));
+    let headers = ["name", "host", "connection", "outcome", "now", "reason", "instance_uid"];
+    text.push_str(&format!("\n\n{}", output::table(&headers, rows)));
     let rest = total.saturating_sub(agents.len() as u64);
     if rest > 0 {
         text.push_str(&format!("\n… and {rest} more"));

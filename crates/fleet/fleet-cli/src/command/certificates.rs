@@ -16,11 +16,11 @@ use super::agents::resolve_uid;
 use super::selection;
 use crate::args::agents::AgentsShow;
 use crate::args::certificates::{
-    CertificatesArgs, CertificatesVerb as Verb, Common, Decision, PolicyArgs, RuleArgs,
+    CertificatesArgs, CertificatesVerb as Verb, CommonArgs, DecisionArgs, PolicyArgs, RuleArgs,
 };
 use crate::client;
 
-const MAX_CA_FILE: usize = 48 * 1024;
+const MAX_CA_FILE_BYTES: usize = 48 * 1024;
 
 /// Manages approvals, per-agent credentials and the client CA.
 pub fn certificates(args: CertificatesArgs, global: &Global) -> Result<(), Failure> {
@@ -28,7 +28,7 @@ pub fn certificates(args: CertificatesArgs, global: &Global) -> Result<(), Failu
 }
 
 async fn run(verb: Verb, global: &Global) -> Result<(), Failure> {
-    let connect = |common: &Common| client(&common.connection, global);
+    let connect = |common: &CommonArgs| client(&common.connection, global);
     match verb {
         Verb::Status(common) => print_status(&common, &connect(&common)?.trust_status().await?),
         Verb::List { state, common } => list(state, &common, global).await,
@@ -64,7 +64,7 @@ async fn run(verb: Verb, global: &Global) -> Result<(), Failure> {
 
 async fn decide(
     action: &str,
-    args: Decision,
+    args: DecisionArgs,
     csr_fingerprint: Option<String>,
     global: &Global,
 ) -> Result<(), Failure> {
@@ -111,7 +111,7 @@ async fn decide(
 }
 
 async fn policy(args: PolicyArgs, global: &Global) -> Result<(), Failure> {
-    let pem = args.bootstrap_ca.as_deref().map(|path| read_limited(path, MAX_CA_FILE)).transpose()?;
+    let pem = args.bootstrap_ca.as_deref().map(|path| read_limited(path, MAX_CA_FILE_BYTES)).transpose()?;
     let pem = pem.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     if pem.as_ref().is_some_and(String::is_empty) {
         return Err(Failure::usage("--bootstrap-ca: the file is empty"));
@@ -143,7 +143,7 @@ async fn add_rule(args: RuleArgs, global: &Global) -> Result<(), Failure> {
     print_status(&args.common, &client(&args.common.connection, global)?.add_approval_rule(&rule).await?)
 }
 
-fn print_status(common: &Common, status: &TrustStatus) -> Result<(), Failure> {
+fn print_status(common: &CommonArgs, status: &TrustStatus) -> Result<(), Failure> {
     let TrustStatus { policy, rules, authorities, pending, registered, on_old_credential } = status;
     let switch = |on: bool| if on { "on" } else { "off" }.to_owned();
     let mut units = [(86_400, 'd'), (3600, 'h'), (60, 'm')].into_iter();
@@ -178,7 +178,7 @@ fn fields(pairs: &[(&str, String)]) -> String {
     pairs.iter().map(|(name, value)| format!("{name:20}{value}")).collect::<Vec<_>>().join("\n")
 }
 
-async fn list(state: Option<String>, common: &Common, global: &Global) -> Result<(), Failure> {
+async fn list(state: Option<String>, common: &CommonArgs, global: &Global) -> Result<(), Failure> {
     let client = client(&common.connection, global)?;
     let mut all = client.trust_agents(state.clone(), None).await?;
     while let Some(cursor) = all.next_cursor.take() {
@@ -186,14 +186,14 @@ async fn list(state: Option<String>, common: &Common, global: &Global) -> Result
         all.items.extend(page.items);
         all.next_cursor = page.next_cursor;
     }
-    let head = ["name", "host", "address", "origin", "state", "credential", "instance_uid"];
+    let headers = ["name", "host", "address", "origin", "state", "credential", "instance_uid"];
     let table = || match (all.items.is_empty(), state.as_deref()) {
         (true, Some("pending")) => "No agents are waiting for approval.".to_owned(),
         (true, _) => "No agents match. Agents that only use an enrolment token are not listed.".to_owned(),
-        (false, _) => output::table(&head, all.items.iter().map(row)),
+        (false, _) => output::table(&headers, all.items.iter().map(row)),
     };
     output::value(common.output.format, &all, table, || {
-        all.items.iter().map(|one| one.instance_uid.clone()).collect()
+        all.items.iter().map(|agent| agent.instance_uid.clone()).collect()
     })
 }
 
@@ -216,14 +216,16 @@ fn row(agent: &AgentTrust) -> Vec<String> {
     ]
 }
 
-fn describe(one: &AgentCredential) -> String {
-    format!("{}{} until {}", if one.old { "old " } else { "" }, one.kind, one.expires_at)
+fn describe(credential: &AgentCredential) -> String {
+    format!("{}{} until {}", if credential.old { "old " } else { "" }, credential.kind, credential.expires_at)
 }
 
 async fn show(args: AgentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let agent = client.agent_trust(&resolve_uid(&client, &args.instance_uid).await?).await?;
-    let long = |one: &AgentCredential| format!("{}, SHA-256 {}", describe(one), one.fingerprint);
+    let describe_in_full = |credential: &AgentCredential| {
+        format!("{}, SHA-256 {}", describe(credential), credential.fingerprint)
+    };
     let text = fields(&[
         ("Agent", format!("{} ({})", cell(&agent.name), agent.instance_uid)),
         ("Address", cell(&agent.address)),
@@ -231,8 +233,8 @@ async fn show(args: AgentsShow, global: &Global) -> Result<(), Failure> {
         ("State", format!("{} since {}", agent.state, agent.since)),
         ("Decided by", cell(&agent.decided_by)),
         ("Pending CSR", cell(&agent.csr_fingerprint)),
-        ("Credential", cell(&agent.credential.as_ref().map(long))),
-        ("Offered", cell(&agent.offered.as_ref().map(long))),
+        ("Credential", cell(&agent.credential.as_ref().map(describe_in_full))),
+        ("Offered", cell(&agent.offered.as_ref().map(describe_in_full))),
     ]);
     output::value(args.output.format, &agent, || text, || vec![agent.instance_uid.clone()])
 }

@@ -3,7 +3,7 @@
 use api_base::secrets::SetSecret;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cli_base::args::{Consent, Format, Global};
+use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::consent::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::read_secret;
@@ -32,21 +32,21 @@ pub(super) async fn run(verb: ConfigSecretsVerb, global: &Global) -> Result<(), 
 
 async fn list(client: &Client, format: Format) -> Result<(), Failure> {
     let list = client.config_secrets().await?;
-    let row = |it: &ConfigSecret| {
-        let users = if it.used_by.is_empty() { "-".to_owned() } else { users(it) };
+    let row = |secret: &ConfigSecret| {
+        let used_by = if secret.used_by.is_empty() { "-".to_owned() } else { used_by_text(secret) };
         vec![
-            sanitize(&it.name),
-            it.version.to_string(),
-            users,
-            it.created_at.clone(),
-            sanitize(&it.created_by),
+            sanitize(&secret.name),
+            secret.version.to_string(),
+            used_by,
+            secret.created_at.clone(),
+            sanitize(&secret.created_by),
         ]
     };
     let table = || match list.items.is_empty() {
         true => "No secrets yet. Create one: muster configs secrets set NAME".to_owned(),
         false => output::table(&["name", "version", "used by", "set", "by"], list.items.iter().map(row)),
     };
-    output::value(format, &list, table, || list.items.iter().map(|it| it.name.clone()).collect())
+    output::value(format, &list, table, || list.items.iter().map(|secret| secret.name.clone()).collect())
 }
 
 async fn set(client: &Client, name: &str, value: &[u8], format: Format) -> Result<(), Failure> {
@@ -56,22 +56,25 @@ async fn set(client: &Client, name: &str, value: &[u8], format: Format) -> Resul
     let line = value.strip_suffix(b"\r\n").or_else(|| value.strip_suffix(b"\n"));
     let value = line.filter(|line| !line.contains(&b'\n')).unwrap_or(value);
     let secret = client.set_config_secret(name, &SetSecret { content: STANDARD.encode(value) }).await?;
-    let next = match secret.used_by.is_empty() {
+    let usage_hint = match secret.used_by.is_empty() {
         true => format!("reference it as ${{secret:{name}}}"),
-        false => format!("used by {}", users(&secret)),
+        false => format!("used by {}", used_by_text(&secret)),
     };
-    let table = || format!("config-secret/{name} is at version {}; {next}", secret.version);
+    let table = || format!("config-secret/{name} is at version {}; {usage_hint}", secret.version);
     output::value(format, &secret, table, || vec![name.to_owned()])
 }
 
-async fn rm(client: &Client, name: &str, consent: Consent) -> Result<(), Failure> {
+async fn rm(client: &Client, name: &str, consent: ConfirmFlags) -> Result<(), Failure> {
     let Some(secret) = client.config_secrets().await?.items.into_iter().find(|it| it.name == name) else {
         let text = format!("secret {name:?} not found; see `muster configs secrets list`");
         return Err(Failure::new(Kind::NotFound, text));
     };
     if !secret.used_by.is_empty() {
-        return Err(Failure::new(Kind::Conflict, format!("secret {name:?} is used by {}", users(&secret)))
-            .hint("Save and roll out a revision without it first."));
+        return Err(Failure::new(
+            Kind::Conflict,
+            format!("secret {name:?} is used by {}", used_by_text(&secret)),
+        )
+        .hint("Save and roll out a revision without it first."));
     }
     if confirm_changes(consent, &format!("Remove secret {name}; no configuration uses it."))? {
         client.remove_config_secret(name).await?;
@@ -80,6 +83,6 @@ async fn rm(client: &Client, name: &str, consent: Consent) -> Result<(), Failure
     Ok(())
 }
 
-fn users(secret: &ConfigSecret) -> String {
+fn used_by_text(secret: &ConfigSecret) -> String {
     sanitize(&secret.used_by.join(", "))
 }

@@ -56,10 +56,12 @@ async fn list(args: ConfigsList, global: &Global) -> Result<(), Failure> {
         if all.items.is_empty() {
             return "No configurations yet. Create one: muster configs apply -f FILE".to_owned();
         }
-        let head = ["name", "revision", "assignments", "agents", "updated", "author", "description"];
-        output::table(&head, all.items.iter().map(row))
+        let headers = ["name", "revision", "assignments", "agents", "updated", "author", "description"];
+        output::table(&headers, all.items.iter().map(row))
     };
-    output::value(args.output.format, &all, table, || all.items.iter().map(|one| one.name.clone()).collect())
+    output::value(args.output.format, &all, table, || {
+        all.items.iter().map(|config| config.name.clone()).collect()
+    })
 }
 
 fn row(config: &ConfigSummary) -> Vec<String> {
@@ -80,7 +82,7 @@ async fn show(args: ConfigsShow, global: &Global) -> Result<(), Failure> {
     if let Some(number) = args.revision {
         let revision = client.revision(&args.name, number).await?;
         let table = || {
-            let head = format!(
+            let heading = format!(
                 "{} revision {} of {} by {}: {}",
                 sanitize(&revision.config),
                 revision.number,
@@ -88,7 +90,7 @@ async fn show(args: ConfigsShow, global: &Global) -> Result<(), Failure> {
                 sanitize(&revision.author),
                 sanitize(&revision.message)
             );
-            head + &bodies(&revision.files)
+            heading + &format_files(&revision.files)
         };
         return output::value(args.output.format, &revision, table, names);
     }
@@ -97,20 +99,23 @@ async fn show(args: ConfigsShow, global: &Global) -> Result<(), Failure> {
 }
 
 fn detail_text(config: &ConfigDetail) -> String {
-    let head = &config.summary;
+    let summary = &config.summary;
     let lines = [
-        ("name", sanitize(&head.name)),
-        ("description", sanitize(&head.description)),
-        ("revision", format!("{} of {} by {}", head.revision, head.updated_at, sanitize(&head.author))),
+        ("name", sanitize(&summary.name)),
+        ("description", sanitize(&summary.description)),
+        (
+            "revision",
+            format!("{} of {} by {}", summary.revision, summary.updated_at, sanitize(&summary.author)),
+        ),
         ("hash", config.hash.clone()),
-        ("assignments", head.assignments.to_string()),
-        ("agents", head.agents.to_string()),
+        ("assignments", summary.assignments.to_string()),
+        ("agents", summary.agents.to_string()),
     ];
     let lines: Vec<_> = lines.iter().map(|(name, value)| format!("{name:<12} {value}")).collect();
-    lines.join("\n") + &bodies(&config.files)
+    lines.join("\n") + &format_files(&config.files)
 }
 
-fn bodies(files: &[File]) -> String {
+fn format_files(files: &[File]) -> String {
     let mut text = String::new();
     for file in files {
         text.push_str(&format!("\n\nfile {:?} ({})", sanitize(&file.name), sanitize(&file.content_type)));
@@ -122,17 +127,17 @@ fn bodies(files: &[File]) -> String {
 async fn history(args: ConfigsHistory, global: &Global) -> Result<(), Failure> {
     let revisions = client(&args.connection, global)?.revisions(&args.name).await?;
     let table = || {
-        let rows = revisions.items.iter().map(|one| {
-            let size: u64 = one.files.iter().map(|file| file.size).sum();
-            let files = format!("{} ({size} bytes)", one.files.len());
-            let (author, message) = (sanitize(&one.author), sanitize(&one.message));
-            let used = one.assignments.to_string();
-            vec![one.number.to_string(), one.created_at.clone(), author, used, files, message]
+        let rows = revisions.items.iter().map(|revision| {
+            let size: u64 = revision.files.iter().map(|file| file.size).sum();
+            let files = format!("{} ({size} bytes)", revision.files.len());
+            let (author, message) = (sanitize(&revision.author), sanitize(&revision.message));
+            let used = revision.assignments.to_string();
+            vec![revision.number.to_string(), revision.created_at.clone(), author, used, files, message]
         });
         output::table(&["revision", "written", "author", "assignments", "files", "message"], rows)
     };
     output::value(args.output.format, &revisions, table, || {
-        revisions.items.iter().map(|one| one.number.to_string()).collect()
+        revisions.items.iter().map(|revision| revision.number.to_string()).collect()
     })
 }
 
@@ -225,12 +230,12 @@ pub(super) fn format_diff(diff: &Diff) -> String {
             if std::mem::take(&mut gap) {
                 lines.push("  ...".to_owned());
             }
-            let mark = match line.kind.as_str() {
+            let prefix = match line.kind.as_str() {
                 "added" => '+',
                 "removed" => '-',
                 _ => ' ',
             };
-            lines.push(format!("{mark} {}", sanitize(&line.text)));
+            lines.push(format!("{prefix} {}", sanitize(&line.text)));
         }
     }
     lines.join("\n").trim_start().to_owned()
@@ -239,21 +244,21 @@ pub(super) fn format_diff(diff: &Diff) -> String {
 async fn rm(args: ConfigsRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let config = client.config(&args.name).await?;
-    let head = &config.value.summary;
-    if head.assignments > 0 {
-        let name = sanitize(&head.name);
-        let users = pluralize(head.assignments, "assignment uses", "assignments use");
+    let summary = &config.value.summary;
+    if summary.assignments > 0 {
+        let name = sanitize(&summary.name);
+        let users = pluralize(summary.assignments, "assignment uses", "assignments use");
         let text = format!("{users} the configuration {name}: it cannot be removed");
         let hint = format!("See them with muster assignments list --config {name}");
         return Err(Failure::new(Kind::Conflict, text).hint(hint));
     }
     let plan = format!(
         "Remove the configuration {} with its {} revisions; no assignment uses it.",
-        sanitize(&head.name),
-        head.revision
+        sanitize(&summary.name),
+        summary.revision
     );
     if confirm_changes(args.consent, &plan)? {
-        client.delete_config(&args.name, config.tag.as_deref()).await?;
+        client.delete_config(&args.name, config.etag.as_deref()).await?;
         output::line(&format!("config/{} removed", sanitize(&args.name)))?;
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use agent_config::document;
-use cli_base::args::{Consent, Format, Global};
+use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::consent::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
@@ -18,7 +18,7 @@ use fleet_model::assignment::slot::CONNECTION_PREFIX;
 use model::document::tree::{self, Node, ResolvedScalar};
 use serde_json::Value;
 
-use super::rollout::note;
+use super::rollout::count_suffix;
 use super::{files, resources};
 use crate::args::connections::{ConnectionsSet, ConnectionsVerb};
 use crate::client;
@@ -63,7 +63,7 @@ async fn run(verb: ConnectionsVerb, global: &Global) -> Result<(), Failure> {
         }
         ConnectionsVerb::Rotations { output, connection } => {
             let list = client(&connection, global)?.token_rotations().await?;
-            let names = || list.items.iter().map(|one| one.old_token.clone()).collect();
+            let names = || list.items.iter().map(|rotation| rotation.old_token.clone()).collect();
             output::value(output.format, &list, || rotations(&list.items), names)
         }
     }
@@ -73,13 +73,13 @@ fn table(profiles: &[ConnectionProfile]) -> String {
     if profiles.is_empty() {
         return "No connection profiles yet. Add one: muster connections set NAME --heartbeat 60s".to_owned();
     }
-    let row = |one: &ConnectionProfile| {
+    let row = |profile: &ConnectionProfile| {
         vec![
-            one.name.clone(),
-            one.kind.clone(),
-            one.revision.to_string(),
-            one.assignments.to_string(),
-            one.updated_at.clone(),
+            profile.name.clone(),
+            profile.kind.clone(),
+            profile.revision.to_string(),
+            profile.assignments.to_string(),
+            profile.updated_at.clone(),
         ]
     };
     output::table(&["name", "kind", "revision", "assignments", "updated"], profiles.iter().map(row))
@@ -89,7 +89,7 @@ async fn set(args: &ConnectionsSet, global: &Global) -> Result<(), Failure> {
     let settings = args.file.as_deref().map_or_else(|| from_flags(args), from_file)?;
     let profile = client(&args.connection, global)?.set_connection(&args.name, &settings).await?;
     let signals = [settings.own_metrics, settings.own_traces, settings.own_logs];
-    if signals.iter().flatten().any(|to| to.endpoint.starts_with("http://")) {
+    if signals.iter().flatten().any(|destination| destination.endpoint.starts_with("http://")) {
         output::warning("telemetry sent to an http:// endpoint is not encrypted, and agents may refuse it");
     }
     let ConnectionProfile { name, revision, .. } = &profile;
@@ -111,7 +111,7 @@ fn from_flags(args: &ConnectionsSet) -> Result<ConnectionSettings, Failure> {
         .iter()
         .map(|header| header.split_once('=').map(|(name, value)| (name.into(), value.into())));
     let heartbeat = args.heartbeat.as_deref().map(|text| duration("heartbeat", text)).transpose()?;
-    let to = Destination {
+    let destination = Destination {
         endpoint: args.endpoint.clone().unwrap_or_default(),
         headers: headers
             .collect::<Option<_>>()
@@ -121,21 +121,27 @@ fn from_flags(args: &ConnectionsSet) -> Result<ConnectionSettings, Failure> {
         ..Default::default()
     };
     let Some(base) = &args.own_telemetry else {
-        return Ok(ConnectionSettings { opamp: Some(to), ..Default::default() });
+        return Ok(ConnectionSettings { opamp: Some(destination), ..Default::default() });
     };
     let [own_metrics, own_traces, own_logs] = ["metrics", "traces", "logs"].map(|signal| {
-        Some(Destination { endpoint: format!("{}/v1/{signal}", base.trim_end_matches('/')), ..to.clone() })
+        Some(Destination {
+            endpoint: format!("{}/v1/{signal}", base.trim_end_matches('/')),
+            ..destination.clone()
+        })
     });
     Ok(ConnectionSettings { own_metrics, own_traces, own_logs, ..Default::default() })
 }
 
 fn from_file(path: &Path) -> Result<ConnectionSettings, Failure> {
     let invalid = |reason: String| Failure::usage(format!("{}: {}", path.display(), sanitize(&reason)));
-    let text =
-        if path == Path::new("-") { cli_base::input::standard_input()? } else { files::file(path, "")?.body };
+    let text = if path == Path::new("-") {
+        cli_base::input::read_stdin()?
+    } else {
+        files::read_file(path, "")?.body
+    };
     let read = document::read(agent_config::Format::Yaml, &text, 0, &mut Default::default());
     let read = read.map_err(|error| invalid(format!("line {}: {error}", error.position.line)))?;
-    let root = read.root.filter(|root| read.second.is_none() && !root.entries().is_empty());
+    let root = read.root.filter(|root| read.second_document.is_none() && !root.entries().is_empty());
     let root =
         root.ok_or_else(|| invalid("expected one YAML or JSON document with a map of settings".into()))?;
     serde_json::from_value(to_json("", &root).map_err(invalid)?).map_err(|error| invalid(error.to_string()))
@@ -164,7 +170,7 @@ fn to_json(key: &str, node: &Node) -> Result<Value, String> {
     }
 }
 
-async fn rotate(client: &Client, id: &str, consent: Consent, format: Format) -> Result<(), Failure> {
+async fn rotate(client: &Client, id: &str, consent: ConfirmFlags, format: Format) -> Result<(), Failure> {
     let token = client.tokens().await?.items.into_iter().find(|token| token.id == id);
     let token = token.ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("token {id:?} not found; see `muster tokens list`"))
@@ -195,15 +201,16 @@ fn rotations(rotations: &[TokenRotation]) -> String {
     if rotations.is_empty() {
         return "No token rotations. Start one: muster connections rotate-token ID".to_owned();
     }
-    let row = |one: &TokenRotation| {
-        let notes = note(one.remaining_offline, "offline") + &note(one.remaining_incapable, "cannot rotate");
+    let row = |rotation: &TokenRotation| {
+        let notes = count_suffix(rotation.remaining_offline, "offline")
+            + &count_suffix(rotation.remaining_incapable, "cannot rotate");
         vec![
-            one.old_token.clone(),
-            one.new_token.clone(),
-            sanitize(&one.label),
-            one.state.clone(),
-            one.moved.to_string(),
-            format!("{}{notes}", one.remaining),
+            rotation.old_token.clone(),
+            rotation.new_token.clone(),
+            sanitize(&rotation.label),
+            rotation.state.clone(),
+            rotation.moved.to_string(),
+            format!("{}{notes}", rotation.remaining),
         ]
     };
     output::table(

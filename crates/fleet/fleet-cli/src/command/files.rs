@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 use agent_config::Format;
 use cli_base::failure::Failure;
-use cli_base::input::{standard_input, text, unreadable};
+use cli_base::input::{read_failure, read_stdin, text};
 use fleet_api::configs::{File, NewFile};
 
 /// Maximum directory nesting depth.
 const MAX_DEPTH: usize = 16;
 
 /// A configuration to be written.
-pub(super) struct Item {
+pub(super) struct LocalConfig {
     pub(super) name: String,
     pub(super) source: Source,
 }
@@ -20,22 +20,22 @@ pub(super) struct Item {
 /// The local files of one configuration.
 pub(super) struct Source {
     files: Vec<NewFile>,
-    /// Whether this is a single file that was passed directly. Its local name then says little about its name on the
-    /// server, whereas names in a directory are deliberate.
+    /// Whether this is a single file that was passed directly. If so, its local name need not match its name on the
+    /// server, whereas names in a directory are used as they are.
     is_single_file: bool,
 }
 
 impl Source {
-    /// Returns the files to send. A single file replaces the only stored file, regardless of their names; `wanted`
-    /// renames it. The stored content type is kept unless `renamed_type` returns one.
+    /// Returns the files to send. A single file replaces the only stored file, regardless of their names;
+    /// `name_override` renames it. The stored content type is kept unless `renamed_type` returns one.
     pub(super) fn into_request_files(
         self,
         before: &[File],
-        wanted: Option<&str>,
+        name_override: Option<&str>,
     ) -> Result<Vec<NewFile>, Failure> {
         let Self { mut files, is_single_file } = self;
         let local_names: Vec<_> = files.iter().map(|file| file.name.clone()).collect();
-        match (wanted, files.as_mut_slice(), before) {
+        match (name_override, files.as_mut_slice(), before) {
             (Some(name), [file], _) => name.clone_into(&mut file.name),
             (Some(_), ..) => {
                 return Err(Failure::usage(format!("--file-name: expected one file, got {}", files.len())));
@@ -46,7 +46,7 @@ impl Source {
         }
         for (file, local_name) in files.iter_mut().zip(&local_names) {
             let stored = before.iter().find(|old| old.name == file.name).map(|old| old.content_type.as_str());
-            let content_type = renamed_type(local_name, file, stored, wanted.is_some()).or(stored);
+            let content_type = renamed_type(local_name, file, stored, name_override.is_some()).or(stored);
             if Format::of(&file.name, content_type.unwrap_or_default()) == Format::Json {
                 // Windows editors write a byte order mark, which JSON parsers reject.
                 file.body = file.body.trim_start_matches('\u{feff}').to_owned();
@@ -89,18 +89,18 @@ pub(super) fn read_all(paths: &[PathBuf]) -> Result<Source, Failure> {
     let mut files = Vec::new();
     for path in paths {
         if path.as_os_str() == "-" {
-            files.push(NewFile { name: String::new(), content_type: None, body: standard_input()? });
+            files.push(NewFile { name: String::new(), content_type: None, body: read_stdin()? });
         } else if path.is_dir() {
-            directory(path, "", 0, &mut files)?;
+            read_directory(path, "", 0, &mut files)?;
         } else {
-            files.push(file(path, &base_name(path)?)?);
+            files.push(read_file(path, &base_name(path)?)?);
         }
     }
     Ok(Source { files, is_single_file })
 }
 
 /// Reads the paths as separate configurations: one per file, and one per entry of each directory.
-pub(super) fn items(paths: &[PathBuf]) -> Result<Vec<Item>, Failure> {
+pub(super) fn read_configs(paths: &[PathBuf]) -> Result<Vec<LocalConfig>, Failure> {
     let mut items = Vec::new();
     for path in paths {
         if path.as_os_str() == "-" {
@@ -108,45 +108,45 @@ pub(super) fn items(paths: &[PathBuf]) -> Result<Vec<Item>, Failure> {
                 .hint("muster configs apply NAME -f -"));
         }
         if !path.is_dir() {
-            items.push(item(path)?);
+            items.push(read_config(path)?);
             continue;
         }
         for path in entries(path)? {
-            items.push(item(&path)?);
+            items.push(read_config(&path)?);
         }
     }
     Ok(items)
 }
 
-fn item(path: &Path) -> Result<Item, Failure> {
+fn read_config(path: &Path) -> Result<LocalConfig, Failure> {
     let base = base_name(path)?;
     let name = if path.is_dir() { base } else { base.split('.').next().unwrap_or_default().to_owned() };
-    Ok(Item { name, source: read_all(&[path.to_owned()])? })
+    Ok(LocalConfig { name, source: read_all(&[path.to_owned()])? })
 }
 
 /// Lists a directory, sorted by name and without hidden entries.
 fn entries(path: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let failed = |error: std::io::Error| unreadable(&path.display().to_string(), &error);
-    let entries = std::fs::read_dir(path).map_err(failed)?;
+    let read_error = |error: std::io::Error| read_failure(&path.display().to_string(), &error);
+    let entries = std::fs::read_dir(path).map_err(read_error)?;
     let mut paths = entries
         .map(|entry| entry.map(|entry| entry.path()))
         .collect::<Result<Vec<_>, _>>()
-        .map_err(failed)?;
+        .map_err(read_error)?;
     paths.retain(|path| !path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")));
     paths.sort();
     Ok(paths)
 }
 
-fn directory(path: &Path, prefix: &str, depth: usize, files: &mut Vec<NewFile>) -> Result<(), Failure> {
+fn read_directory(path: &Path, prefix: &str, depth: usize, files: &mut Vec<NewFile>) -> Result<(), Failure> {
     if depth >= MAX_DEPTH {
         return Err(Failure::usage(format!("{} is nested too deeply", path.display())));
     }
     for path in entries(path)? {
         let name = format!("{prefix}{}", base_name(&path)?);
         if path.is_dir() {
-            directory(&path, &format!("{name}/"), depth + 1, files)?;
+            read_directory(&path, &format!("{name}/"), depth + 1, files)?;
         } else {
-            files.push(file(&path, &name)?);
+            files.push(read_file(&path, &name)?);
         }
     }
     Ok(())
@@ -157,9 +157,9 @@ fn base_name(path: &Path) -> Result<String, Failure> {
     name.map(str::to_owned).ok_or_else(|| Failure::usage(format!("{} has no usable name", path.display())))
 }
 
-pub(super) fn file(path: &Path, name: &str) -> Result<NewFile, Failure> {
+pub(super) fn read_file(path: &Path, name: &str) -> Result<NewFile, Failure> {
     let opened = std::fs::File::open(path);
-    let opened = opened.map_err(|error| unreadable(&path.display().to_string(), &error))?;
+    let opened = opened.map_err(|error| read_failure(&path.display().to_string(), &error))?;
     Ok(NewFile {
         name: name.to_owned(),
         content_type: None,
@@ -180,28 +180,36 @@ mod tests {
         Source { files: names.iter().map(file).collect(), is_single_file }
     }
 
-    fn sent(source: Source, before: &[&str], wanted: Option<&str>) -> Vec<String> {
+    fn request_file_names(source: Source, before: &[&str], name_override: Option<&str>) -> Vec<String> {
         let old = |name: &&str| File { name: (*name).to_owned(), ..File::default() };
         let before: Vec<_> = before.iter().map(old).collect();
-        source.into_request_files(&before, wanted).unwrap().into_iter().map(|file| file.name).collect()
+        source.into_request_files(&before, name_override).unwrap().into_iter().map(|file| file.name).collect()
     }
 
     #[test]
     fn one_file_keeps_the_name_that_it_has_on_the_server() {
-        assert_eq!(sent(source(&["a.yaml"], true), &[], None), ["a.yaml"], "the first revision");
-        assert_eq!(sent(source(&["b.yaml"], true), &["a.yaml"], None), ["a.yaml"]);
-        assert_eq!(sent(source(&[""], true), &["a.yaml"], None), ["a.yaml"], "standard input");
-        assert_eq!(sent(source(&["a.yaml"], true), &[""], None), [""]);
-        assert_eq!(sent(source(&["b.yaml"], true), &["a.yaml"], Some("b.yaml")), ["b.yaml"]);
-        assert_eq!(sent(source(&["b.yaml"], false), &["a.yaml"], None), ["b.yaml"], "from a directory");
-        assert_eq!(sent(source(&["b.yaml"], true), &["a.yaml", "c.yaml"], None), ["b.yaml"]);
+        assert_eq!(
+            request_file_names(source(&["a.yaml"], true), &[], None),
+            ["a.yaml"],
+            "the first revision"
+        );
+        assert_eq!(request_file_names(source(&["b.yaml"], true), &["a.yaml"], None), ["a.yaml"]);
+        assert_eq!(request_file_names(source(&[""], true), &["a.yaml"], None), ["a.yaml"], "standard input");
+        assert_eq!(request_file_names(source(&["a.yaml"], true), &[""], None), [""]);
+        assert_eq!(request_file_names(source(&["b.yaml"], true), &["a.yaml"], Some("b.yaml")), ["b.yaml"]);
+        assert_eq!(
+            request_file_names(source(&["b.yaml"], false), &["a.yaml"], None),
+            ["b.yaml"],
+            "from a directory"
+        );
+        assert_eq!(request_file_names(source(&["b.yaml"], true), &["a.yaml", "c.yaml"], None), ["b.yaml"]);
         assert!(source(&["a", "b"], false).into_request_files(&[], Some("c")).is_err());
     }
 
     #[test]
     fn a_renamed_file_keeps_the_content_type_of_its_local_name() {
         let json = Some("application/json");
-        for (local, wanted, stored, expected) in [
+        for (local, name_override, stored, expected) in [
             ("p.json", Some("elastic"), None, json),
             ("p.json", Some(""), None, json),
             ("p.json", None, Some("text/plain"), json),
@@ -216,8 +224,8 @@ mod tests {
                 |kind: &str| File { name: "elastic".into(), content_type: kind.into(), ..File::default() };
             let mut source = source(&[local], true);
             source.files[0].body = "{}".to_owned();
-            let sent = source.into_request_files(stored.map(old).as_slice(), wanted).unwrap();
-            assert_eq!(sent[0].content_type.as_deref(), expected, "{local} {wanted:?} {stored:?}");
+            let sent = source.into_request_files(stored.map(old).as_slice(), name_override).unwrap();
+            assert_eq!(sent[0].content_type.as_deref(), expected, "{local} {name_override:?} {stored:?}");
         }
     }
 
@@ -241,7 +249,7 @@ mod tests {
         }
         assert_eq!(names(&read_all(&[at("gateway")]).unwrap()), ["conf.d/a.yaml", "main.yaml"]);
         assert_eq!(names(&read_all(&[at("otel.prod.yaml"), at("gateway")]).unwrap()).len(), 3);
-        let items = items(&[dir.path().to_owned()]).unwrap();
+        let items = read_configs(&[dir.path().to_owned()]).unwrap();
         let items: Vec<_> = items.iter().map(|item| (item.name.as_str(), names(&item.source))).collect();
         assert_eq!(
             items,
@@ -258,6 +266,6 @@ mod tests {
         assert!(error_of(&path).contains("a.yaml is not valid UTF-8"));
         std::fs::write(&path, vec![b'a'; (1 << 20) + 1]).unwrap();
         assert!(error_of(&path).contains("exceeds 1 MiB"));
-        assert!(items(&[PathBuf::from("-")]).is_err());
+        assert!(read_configs(&[PathBuf::from("-")]).is_err());
     }
 }

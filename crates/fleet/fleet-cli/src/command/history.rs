@@ -56,10 +56,10 @@ pub(super) async fn messages(args: AgentsShow, global: &Global) -> Result<(), Fa
 
 fn show(message: &AgentMessage, format: Format) -> Result<(), Failure> {
     let table = || {
-        let head = format!("{} {}, {} bytes", message.at, message.direction, message.size);
+        let heading = format!("{} {}, {} bytes", message.at, message.direction, message.size);
         let body = message.body.as_ref().and_then(|body| serde_json::to_string_pretty(body).ok());
         let body = body.unwrap_or_else(|| "too large to store".to_owned());
-        format!("{head}\n{}", body.lines().map(sanitize).collect::<Vec<_>>().join("\n"))
+        format!("{heading}\n{}", body.lines().map(sanitize).collect::<Vec<_>>().join("\n"))
     };
     output::value(format, message, table, || vec![message.at.clone()])
 }

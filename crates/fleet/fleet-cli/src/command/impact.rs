@@ -1,7 +1,7 @@
 //! The first part of a plan that changes agents' configurations: what it deletes, stops or withholds.
 
 use api_base::ClientError;
-use cli_base::args::Consent;
+use cli_base::args::ConfirmFlags;
 use cli_base::failure::Failure;
 use cli_base::output;
 use cli_base::output::{pluralize, sanitize};
@@ -10,7 +10,7 @@ use fleet_api::impact::{Impact, ImpactItem};
 /// Formats an impact, followed by a blank line. Empty if there is no impact.
 pub(super) fn text(impact: &Impact) -> String {
     let mut text = String::new();
-    for (list, verb, one, many) in [
+    for (list, verb, singular, plural) in [
         (&impact.deleted_resources, "Deletes", "Kubernetes resource", "Kubernetes resources"),
         (&impact.stopped_collectors, "Stops", "Collector", "Collectors"),
         (&impact.withheld, "Offers nothing to", "agent", "agents"),
@@ -18,7 +18,7 @@ pub(super) fn text(impact: &Impact) -> String {
         if list.total == 0 {
             continue;
         }
-        text += &format!("{verb} {}:\n", pluralize(list.total, one, many));
+        text += &format!("{verb} {}:\n", pluralize(list.total, singular, plural));
         list.items.iter().for_each(|item| text += &line(item));
         match list.total.saturating_sub(list.items.len() as u64) {
             0 => text.push('\n'),
@@ -47,7 +47,7 @@ fn line(item: &ImpactItem) -> String {
 }
 
 /// Prepends the impact to a plan. `--yes` shows no plan, so the impact is then printed to standard error.
-pub(super) fn with_impact(impact: &Impact, consent: Consent, plan: &str) -> String {
+pub(super) fn with_impact(impact: &Impact, consent: ConfirmFlags, plan: &str) -> String {
     let text = text(impact);
     if consent.yes && !consent.dry_run {
         text.lines().for_each(output::note);

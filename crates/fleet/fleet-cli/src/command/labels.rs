@@ -49,8 +49,8 @@ async fn list(args: LabelsList, global: &Global) -> Result<(), Failure> {
     output::value(args.output.format, &all, table, || all.keys().map(|uid| (*uid).clone()).collect())
 }
 
-fn change(arguments: &[String]) -> Result<LabelChange, Failure> {
-    let LabelEdits { set, remove } = cli_base::labels::change(arguments)?;
+fn parse_change(arguments: &[String]) -> Result<LabelChange, Failure> {
+    let LabelEdits { set, remove } = cli_base::labels::parse_label_edits(arguments)?;
     Ok(LabelChange { set, remove, ..LabelChange::default() })
 }
 
@@ -64,7 +64,7 @@ fn describe_change(change: &LabelChange) -> String {
 async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
     let selector = selection::selector(&args.selector_args)?;
     let client = client(&args.connection, global)?;
-    let change = LabelChange { selector: Some(selector.clone()), ..change(&args.labels)? };
+    let change = LabelChange { selector: Some(selector.clone()), ..parse_change(&args.labels)? };
     let query = AgentQuery {
         selector: Some(selector.clone()),
         replaced: Some(true),
@@ -102,7 +102,7 @@ async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
 pub(super) async fn label(args: AgentsLabel, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let uid = resolve_uid(&client, &args.instance_uid).await?;
-    let change = LabelChange { agents: Some(vec![uid.clone()]), ..change(&args.labels)? };
+    let change = LabelChange { agents: Some(vec![uid.clone()]), ..parse_change(&args.labels)? };
     let before = client.agent(&uid).await?.summary.labels;
     let current = if before.is_empty() { "no labels".to_owned() } else { labels_text(&before) };
     let plan = format!("On agent {uid} ({current}): {}.", describe_change(&change));
@@ -135,13 +135,16 @@ pub(super) async fn pin(args: AgentsOverride, global: &Global) -> Result<(), Fai
         sanitize(&args.config),
         describe_config(&agent.config)
     );
-    let to = NewOverride { config: args.config, revision: Some(revision) };
-    let plan =
-        impact::with_impact(&impact::or_empty(client.preview_pin(&uid, &to).await)?, args.consent, &plan);
+    let new_override = NewOverride { config: args.config, revision: Some(revision) };
+    let plan = impact::with_impact(
+        &impact::or_empty(client.preview_pin(&uid, &new_override).await)?,
+        args.consent,
+        &plan,
+    );
     if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
-    let pinned = client.pin_agent(&uid, &to).await?;
+    let pinned = client.pin_agent(&uid, &new_override).await?;
     output::line(&format!(
         "agent/{uid} is pinned to {} revision {}",
         sanitize(&pinned.config),
@@ -192,8 +195,8 @@ mod tests {
     #[test]
     fn labels_use_kubectl_syntax() {
         let arguments = ["team=a=b", "ring-", "empty="].map(str::to_owned);
-        let read = change(&arguments).unwrap();
+        let read = parse_change(&arguments).unwrap();
         assert_eq!(describe_change(&read), "set empty=,team=a=b and remove ring");
-        assert!(change(&["team".to_owned()]).is_err());
+        assert!(parse_change(&["team".to_owned()]).is_err());
     }
 }

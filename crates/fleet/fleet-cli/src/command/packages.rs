@@ -39,7 +39,7 @@ async fn run(verb: PackagesVerb, global: &Global) -> Result<(), Failure> {
             output::value(
                 output.format,
                 &package,
-                || format!("{}\n\n{status}", versions(&package)),
+                || format!("{}\n\n{status}", versions_table(&package)),
                 || vec![name],
             )
         }
@@ -67,8 +67,9 @@ async fn run(verb: PackagesVerb, global: &Global) -> Result<(), Failure> {
 
 /// The revision of a version, by default of the newest.
 fn revision(package: &Package, version: Option<&str>) -> Result<u32, Failure> {
-    let found = package.versions.iter().find(|one| version.is_none_or(|version| one.version == version));
-    found.map(|one| one.revision).ok_or_else(|| {
+    let found =
+        package.versions.iter().find(|candidate| version.is_none_or(|version| candidate.version == version));
+    found.map(|candidate| candidate.revision).ok_or_else(|| {
         let text = format!("package {} has no version {:?}", package.name, version.unwrap_or_default());
         Failure::new(Kind::NotFound, text)
             .hint(format!("List its versions: muster packages show {}", package.name))
@@ -79,32 +80,32 @@ fn table(packages: &[Package]) -> String {
     if packages.is_empty() {
         return "No packages yet. Add one: muster packages upload NAME VERSION FILE".to_owned();
     }
-    let row = |one: &Package| {
-        let latest = one.versions.first().map(|latest| latest.version.clone()).unwrap_or_default();
+    let row = |package: &Package| {
+        let latest = package.versions.first().map(|latest| latest.version.clone()).unwrap_or_default();
         vec![
-            one.name.clone(),
-            one.r#type.clone(),
+            package.name.clone(),
+            package.r#type.clone(),
             latest,
-            one.versions.len().to_string(),
-            one.assignments.to_string(),
+            package.versions.len().to_string(),
+            package.assignments.to_string(),
         ]
     };
     output::table(&["name", "type", "latest", "versions", "assignments"], packages.iter().map(row))
 }
 
-fn versions(package: &Package) -> String {
-    let rows = package.versions.iter().flat_map(|one| {
-        one.files.iter().map(|file| {
+fn versions_table(package: &Package) -> String {
+    let rows = package.versions.iter().flat_map(|version| {
+        version.files.iter().map(|file| {
             let signed = if file.signed { "yes" } else { "no" }.to_owned();
             let digest = file.sha256.chars().take(12).collect();
             vec![
-                one.version.clone(),
-                one.revision.to_string(),
+                version.version.clone(),
+                version.revision.to_string(),
                 file.platform.clone(),
                 bytes(file.size),
                 signed,
                 digest,
-                sanitize(&one.author),
+                sanitize(&version.author),
             ]
         })
     });
@@ -151,19 +152,19 @@ async fn upload(args: PackagesUpload, global: &Global) -> Result<(), Failure> {
     let mut cursor = file.try_clone().map_err(|error| Failure::of(&error))?;
     let upload = PackageUpload { platform, r#type: kind, signature, sha256 };
     let mut sending = std::pin::pin!(client.upload_package(&name, &version, upload, file.into()));
-    let mut shown = ProgressDisplay::default();
+    let mut progress = ProgressDisplay::default();
     let period = Duration::from_millis(if std::io::stderr().is_terminal() { 250 } else { 10_000 });
     let package = loop {
         match tokio::time::timeout(period, &mut sending).await {
             Ok(result) => break result?,
-            Err(_) => shown.show(&format!(
+            Err(_) => progress.show(&format!(
                 "Uploading {} of {}",
                 bytes(cursor.stream_position().unwrap_or(0)),
                 bytes(size)
             )),
         }
     };
-    drop(shown);
+    drop(progress);
     let text = || {
         format!(
             "package/{name} {version} uploaded ({})\nRoll it out: muster packages rollout {name} {version} -l SELECTOR",

@@ -14,7 +14,7 @@ pub(super) async fn render(args: ConfigsRender, global: &Global) -> Result<(), F
     let client = client(&args.connection, global)?;
     let rendered = client.rendered_config(&resolve_uid(&client, &args.agent).await?).await?;
     let names = || rendered.parts.iter().map(|part| part.config.clone()).collect();
-    output::value(args.output.format, &rendered, || page(&rendered), names)?;
+    output::value(args.output.format, &rendered, || format_rendered(&rendered), names)?;
     match &rendered.withheld {
         Some(reason) => {
             Err(Failure::new(Kind::Conflict, format!("the agent is offered nothing: {}", sanitize(reason))))
@@ -24,13 +24,18 @@ pub(super) async fn render(args: ConfigsRender, global: &Global) -> Result<(), F
 }
 
 /// The files, with everything else as YAML comments.
-fn page(rendered: &RenderedConfig) -> String {
+fn format_rendered(rendered: &RenderedConfig) -> String {
     let mut lines: Vec<_> = rendered.parts.iter().flat_map(part).collect();
     if lines.is_empty() {
         lines.push("# No configuration is assigned to this agent.".to_owned());
     }
-    for one in &rendered.variables {
-        lines.push(format!("# variable {} = {} ({})", sanitize(&one.key), sanitize(&one.value), one.source));
+    for variable in &rendered.variables {
+        lines.push(format!(
+            "# variable {} = {} ({})",
+            sanitize(&variable.key),
+            sanitize(&variable.value),
+            variable.source
+        ));
     }
     lines.extend(rendered.conflicts.iter().map(|conflict| format!("# conflict {}", sanitize(conflict))));
     lines.extend(rendered.hash.iter().map(|hash| format!("# hash {hash}")));
@@ -45,7 +50,11 @@ fn part(part: &RenderedPart) -> Vec<String> {
     let kind = if part.layer { "layer" } else { "base" };
     let revision =
         part.revision.map_or_else(|| "adds nothing".to_owned(), |number| format!("revision {number}"));
-    let by = part.assignment.as_ref().map_or_else(|| "pinned".to_owned(), |id| format!("assignment {id}"));
+    let source =
+        part.assignment.as_ref().map_or_else(|| "pinned".to_owned(), |id| format!("assignment {id}"));
     let details = part.provides.iter().chain(&part.reason).map(|text| format!("#   {}", sanitize(text)));
-    [format!("# {kind} {} {revision} ({by})", sanitize(&part.config))].into_iter().chain(details).collect()
+    [format!("# {kind} {} {revision} ({source})", sanitize(&part.config))]
+        .into_iter()
+        .chain(details)
+        .collect()
 }

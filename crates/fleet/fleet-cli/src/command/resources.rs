@@ -33,11 +33,12 @@ pub(super) async fn roll_out(
         connection,
     } = options;
     let selector = selection::selector(&selector_args)?;
-    let existing = assignments(&client(&connection, global)?, &resource).await?.into_iter().find(|one| {
-        assign::is_same_selector(&selector, &one.selector)
-            && priority.is_none_or(|priority| priority == one.priority)
-    });
-    let Some(one) = existing else {
+    let existing =
+        assignments(&client(&connection, global)?, &resource).await?.into_iter().find(|assignment| {
+            assign::is_same_selector(&selector, &assignment.selector)
+                && priority.is_none_or(|priority| priority == assignment.priority)
+        });
+    let Some(assignment) = existing else {
         let target = Target {
             config: resource,
             revision: Some(revision),
@@ -50,18 +51,33 @@ pub(super) async fn roll_out(
         return assign::create(AssignmentsCreate { target, consent, waiting, output, connection }, global)
             .await;
     };
-    let args =
-        RolloutArgs { id: one.id.clone(), batch_percent, strategy, consent, waiting, output, connection };
+    let args = RolloutArgs {
+        id: assignment.id.clone(),
+        batch_percent,
+        strategy,
+        consent,
+        waiting,
+        output,
+        connection,
+    };
     assign::set_revision(args, TargetRevision::Number(revision), global).await
 }
 
 /// The progress of each of the resource's assignments.
 pub(super) async fn status(client: &Client, resource: &str) -> Result<String, Failure> {
-    let line = |one: &Assignment| {
-        let pause =
-            one.pause.as_ref().map(|pause| format!("\n  {}", rollout::pause_text(pause))).unwrap_or_default();
-        let selector = selection::selector_text(&one.selector);
-        format!("assignment/{} for {selector} is {}: {}{pause}", one.id, one.state, rollout::progress(one))
+    let line = |assignment: &Assignment| {
+        let pause = assignment
+            .pause
+            .as_ref()
+            .map(|pause| format!("\n  {}", rollout::pause_text(pause)))
+            .unwrap_or_default();
+        let selector = selection::selector_text(&assignment.selector);
+        format!(
+            "assignment/{} for {selector} is {}: {}{pause}",
+            assignment.id,
+            assignment.state,
+            rollout::progress(assignment)
+        )
     };
     let lines: Vec<_> = assignments(client, resource).await?.iter().map(line).collect();
     Ok(if lines.is_empty() { "Not assigned to any agents.".to_owned() } else { lines.join("\n") })

@@ -19,7 +19,7 @@ use crate::args::assignments::RolloutWaitArgs;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to wait; `None` means no waiting.
-pub(super) fn limit(wait_args: &RolloutWaitArgs) -> Result<Option<Duration>, Failure> {
+pub(super) fn wait_timeout(wait_args: &RolloutWaitArgs) -> Result<Option<Duration>, Failure> {
     if !wait_args.wait {
         return Ok(None);
     }
@@ -27,7 +27,7 @@ pub(super) fn limit(wait_args: &RolloutWaitArgs) -> Result<Option<Duration>, Fai
 }
 
 /// A rollout's progress, in one line.
-pub(super) fn progress(one: &Assignment) -> String {
+pub(super) fn progress(assignment: &Assignment) -> String {
     let Progress {
         eligible,
         released,
@@ -39,21 +39,22 @@ pub(super) fn progress(one: &Assignment) -> String {
         incapable,
         outranked,
         ..
-    } = one.progress;
+    } = assignment.progress;
     format!(
         "{applied} of {eligible} agents applied {}{}, {released} released, {applying} applying, {failed} failed, \
          {waiting} waiting, {offline} offline{}{}",
-        one.version
-            .as_ref()
-            .map_or_else(|| format!("revision {}", one.revision), |version| format!("version {version}")),
-        note(one.unhealthy, "unhealthy"),
-        note(incapable, "not configurable"),
-        note(outranked, "in a higher-priority assignment"),
+        assignment.version.as_ref().map_or_else(
+            || format!("revision {}", assignment.revision),
+            |version| format!("version {version}")
+        ),
+        count_suffix(assignment.unhealthy, "unhealthy"),
+        count_suffix(incapable, "not configurable"),
+        count_suffix(outranked, "in a higher-priority assignment"),
     )
 }
 
 /// A count in parentheses; nothing for 0.
-pub(super) fn note(count: u64, label: &str) -> String {
+pub(super) fn count_suffix(count: u64, label: &str) -> String {
     if count == 0 { String::new() } else { format!(" ({count} {label})") }
 }
 
@@ -75,52 +76,52 @@ pub(super) async fn finish(
     client: &Client,
     format: Format,
     label: &str,
-    one: Assignment,
+    assignment: Assignment,
     limit: Option<Duration>,
 ) -> Result<(), Failure> {
-    let status = one;
-    let (one, label, result) = match limit {
+    let status = assignment;
+    let (assignment, label, result) = match limit {
         Some(limit) => {
-            let (one, result) = wait_for_rollout(client, status, Instant::now() + limit).await?;
-            let label = format!("is {}", one.state);
-            (one, label, result)
+            let (assignment, result) = wait_for_rollout(client, status, Instant::now() + limit).await?;
+            let label = format!("is {}", assignment.state);
+            (assignment, label, result)
         }
         None => (status, label.to_owned(), Ok(())),
     };
-    let covered = one.gates.as_ref().filter(|_| limit.is_some());
-    covered.filter(|_| one.state == "done").into_iter().for_each(stages::warn_of_uncovered_gates);
+    let covered = assignment.gates.as_ref().filter(|_| limit.is_some());
+    covered.filter(|_| assignment.state == "done").into_iter().for_each(stages::warn_of_uncovered_gates);
     let gates = stages::gates(covered, "validated it first");
-    let table = || format!("assignment/{} {label}: {}{gates}", one.id, progress(&one));
-    output::value(format, &one, table, || vec![one.id.clone()])?;
+    let table = || format!("assignment/{} {label}: {}{gates}", assignment.id, progress(&assignment));
+    output::value(format, &assignment, table, || vec![assignment.id.clone()])?;
     result
 }
 
 /// Polls until the rollout finishes or the deadline passes. Returns its last state and the command's result.
 async fn wait_for_rollout(
     client: &Client,
-    mut one: Assignment,
+    mut assignment: Assignment,
     deadline: Instant,
 ) -> Result<(Assignment, Result<(), Failure>), Failure> {
     let mut display = ProgressDisplay::default();
-    let line = |one: &Assignment| {
-        let stage = stages::stage(one).map(|stage| format!("; {stage}")).unwrap_or_default();
-        format!("assignment/{} {}: {}{stage}", one.id, one.state, progress(one))
+    let line = |assignment: &Assignment| {
+        let stage = stages::stage(assignment).map(|stage| format!("; {stage}")).unwrap_or_default();
+        format!("assignment/{} {}: {}{stage}", assignment.id, assignment.state, progress(assignment))
     };
-    display.show(&line(&one));
+    display.show(&line(&assignment));
     loop {
-        if let Some(result) = final_result(&one) {
-            return Ok((one, result));
+        if let Some(result) = final_result(&assignment) {
+            return Ok((assignment, result));
         }
         if Instant::now() >= deadline {
-            let text = format!("the rollout has not finished: {}", progress(&one));
+            let text = format!("the rollout has not finished: {}", progress(&assignment));
             let failure = Failure::new(Kind::TimedOut, text).hint("It continues in the background.");
-            return Ok((one, Err(failure)));
+            return Ok((assignment, Err(failure)));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        match client.assignment_status(&one.id).await {
+        match client.assignment_status(&assignment.id).await {
             Ok(status) => {
-                one = status;
-                display.show(&line(&one));
+                assignment = status;
+                display.show(&line(&assignment));
             }
             // The rollout resumes after a server restart, so keep polling.
             Err(error) if error.is_outage() => display.show_outage(&error.to_string()),
@@ -130,25 +131,25 @@ async fn wait_for_rollout(
 }
 
 /// The command's result for a finished rollout; `None` while it is running.
-fn final_result(one: &Assignment) -> Option<Result<(), Failure>> {
-    match one.state.as_str() {
+fn final_result(assignment: &Assignment) -> Option<Result<(), Failure>> {
+    match assignment.state.as_str() {
         "done" => Some(Ok(())),
         "paused" => {
-            let reason = one.pause.as_ref().map_or_else(String::new, pause_text);
+            let reason = assignment.pause.as_ref().map_or_else(String::new, pause_text);
             let failure = Failure::new(Kind::Partial, format!("the rollout is paused: {reason}"));
             let hint = format!(
                 "muster assignments agents {} --state failed, then retry, resume, abort or rollback",
-                one.id
+                assignment.id
             );
             Some(Err(failure.hint(hint)))
         }
         "rolled back" => {
-            let reason = one.pause.as_ref().map_or_else(String::new, pause_text);
+            let reason = assignment.pause.as_ref().map_or_else(String::new, pause_text);
             let failure = Failure::new(Kind::Partial, format!("the rollout was rolled back: {reason}"));
-            let stage = stages::stage(one).unwrap_or_default();
+            let stage = stages::stage(assignment).unwrap_or_default();
             Some(Err(failure.hint(format!(
                 "Roll out a fixed revision, or use muster assignments retry {} ({stage}).",
-                one.id
+                assignment.id
             ))))
         }
         "aborted" => Some(Err(Failure::new(Kind::Partial, "the rollout was aborted"))),

@@ -21,104 +21,112 @@ use crate::client;
 const MAX_LISTED_AGENTS: u32 = 20;
 
 /// Fails unless the assignment is in one of `states`.
-fn require_state(one: &Assignment, states: &[&str], rule: &str) -> Result<(), Failure> {
-    if states.contains(&one.state.as_str()) {
+fn require_state(assignment: &Assignment, states: &[&str], rule: &str) -> Result<(), Failure> {
+    if states.contains(&assignment.state.as_str()) {
         return Ok(());
     }
-    let text = format!("assignment {} ({}) is {}: {rule}", one.id, sanitize(&one.config), one.state);
+    let text = format!(
+        "assignment {} ({}) is {}: {rule}",
+        assignment.id,
+        sanitize(&assignment.config),
+        assignment.state
+    );
     Err(Failure::new(Kind::Conflict, text))
 }
 
 pub(super) async fn pause(args: AssignmentsPause, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let one = find(&client, &args.id).await?.value;
-    require_state(&one, &["rolling"], "only a rollout in progress can be paused")?;
-    let one = client.pause_assignment(&one.id, args.reason).await?;
-    let status_text = format!("is {}", one.state);
-    finish(&client, args.output.format, &status_text, one, None).await
+    let assignment = find(&client, &args.id).await?.value;
+    require_state(&assignment, &["rolling"], "only a rollout in progress can be paused")?;
+    let assignment = client.pause_assignment(&assignment.id, args.reason).await?;
+    let status_text = format!("is {}", assignment.state);
+    finish(&client, args.output.format, &status_text, assignment, None).await
 }
 
 pub(super) async fn resume(args: AssignmentsResume, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let limit = rollout::limit(&args.waiting)?;
-    let one = find(&client, &args.id).await?.value;
-    require_state(&one, &["paused"], "only a paused rollout can be resumed")?;
-    let reason = one
+    let limit = rollout::wait_timeout(&args.waiting)?;
+    let assignment = find(&client, &args.id).await?.value;
+    require_state(&assignment, &["paused"], "only a paused rollout can be resumed")?;
+    let reason = assignment
         .pause
         .as_ref()
         .map_or_else(String::new, |pause| format!(" Pause reason: {}.", rollout::pause_text(pause)));
     let question = format!(
         "Resume {} revision {} for {} waiting agents.{reason}",
-        sanitize(&one.config),
-        one.revision,
-        one.progress.waiting
+        sanitize(&assignment.config),
+        assignment.revision,
+        assignment.progress.waiting
     );
     if !confirm_changes(args.consent, &question)? {
         return Ok(());
     }
-    let one = client.resume_assignment(&one.id).await?;
-    let status_text = format!("is {}", one.state);
-    finish(&client, args.output.format, &status_text, one, limit).await
+    let assignment = client.resume_assignment(&assignment.id).await?;
+    let status_text = format!("is {}", assignment.state);
+    finish(&client, args.output.format, &status_text, assignment, limit).await
 }
 
 pub(super) async fn approve(args: AssignmentsResume, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let limit = rollout::limit(&args.waiting)?;
+    let limit = rollout::wait_timeout(&args.waiting)?;
     let found = find(&client, &args.id).await?;
-    let one = client.assignment_status(&found.value.id).await?;
-    if one.stage.phase.as_deref() != Some("awaiting approval") {
-        let state = one.stage.phase.as_ref().unwrap_or(&one.state);
-        let text =
-            format!("assignment {} ({}) is {state}, not awaiting approval", one.id, sanitize(&one.config));
+    let assignment = client.assignment_status(&found.value.id).await?;
+    if assignment.stage.phase.as_deref() != Some("awaiting approval") {
+        let state = assignment.stage.phase.as_ref().unwrap_or(&assignment.state);
+        let text = format!(
+            "assignment {} ({}) is {state}, not awaiting approval",
+            assignment.id,
+            sanitize(&assignment.config)
+        );
         return Err(Failure::new(Kind::Conflict, text));
     }
     let question = format!(
         "Approve stage {} of {}: {}.",
-        one.stage.number + 1,
-        sanitize(&one.config),
-        rollout::progress(&one)
+        assignment.stage.number + 1,
+        sanitize(&assignment.config),
+        rollout::progress(&assignment)
     );
     if !confirm_changes(args.consent, &question)? {
         return Ok(());
     }
     // Only for the version that was shown: another operator may have approved this stage meanwhile.
-    let one = client.approve_stage(&one.id, found.tag.as_deref()).await?;
-    finish(&client, args.output.format, "approved", one, limit).await
+    let assignment = client.approve_stage(&assignment.id, found.etag.as_deref()).await?;
+    finish(&client, args.output.format, "approved", assignment, limit).await
 }
 
 pub(super) async fn abort(args: AssignmentsAbort, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let one = find(&client, &args.id).await?.value;
-    require_state(&one, &["rolling", "paused"], "there is no rollout to abort")?;
+    let assignment = find(&client, &args.id).await?.value;
+    require_state(&assignment, &["rolling", "paused"], "there is no rollout to abort")?;
     let question = format!(
         "Abort the rollout of {} revision {}: {} released agents keep it, {} waiting ones do not get it.",
-        sanitize(&one.config),
-        one.revision,
-        one.progress.released,
-        one.progress.waiting
+        sanitize(&assignment.config),
+        assignment.revision,
+        assignment.progress.released,
+        assignment.progress.waiting
     );
     if !confirm_changes(args.consent, &question)? {
         return Ok(());
     }
-    let one = client.abort_assignment(&one.id, args.reason).await?;
-    let status_text = format!("is {}", one.state);
-    finish(&client, args.output.format, &status_text, one, None).await
+    let assignment = client.abort_assignment(&assignment.id, args.reason).await?;
+    let status_text = format!("is {}", assignment.state);
+    finish(&client, args.output.format, &status_text, assignment, None).await
 }
 
 pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let limit = rollout::limit(&args.waiting)?;
+    let limit = rollout::wait_timeout(&args.waiting)?;
     let response = find(&client, &args.id).await?;
-    let one = &response.value;
+    let assignment = &response.value;
     if args.clear {
         let states = ["rolling", "paused", "done", "aborted", "rolling back", "rolled back"];
-        require_state(one, &states, "omit --clear to remove it without waiting for its agents")?;
+        require_state(assignment, &states, "omit --clear to remove it without waiting for its agents")?;
     }
-    let is_layer = client.assignment_status(&one.id).await?.layer;
+    let is_layer = client.assignment_status(&assignment.id).await?.layer;
     let effect = match args.clear {
         true if is_layer => "lose the layer at once, which deletes its Kubernetes resources",
-        true if one.config.starts_with(PACKAGE_PREFIX) => "uninstall the package",
-        true if one.config.starts_with(CONNECTION_PREFIX) => "stop sending their own telemetry",
+        true if assignment.config.starts_with(PACKAGE_PREFIX) => "uninstall the package",
+        true if assignment.config.starts_with(CONNECTION_PREFIX) => "stop sending their own telemetry",
         true => {
             "lose the configuration, which stops supervised Collectors and deletes its Kubernetes resources"
         }
@@ -126,15 +134,15 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
     };
     let mut question = format!(
         "Remove assignment {} ({}, {}): its {} agents {effect}.",
-        one.id,
-        sanitize(&one.config),
-        selector_text(&one.selector),
-        one.progress.eligible
+        assignment.id,
+        sanitize(&assignment.config),
+        selector_text(&assignment.selector),
+        assignment.progress.eligible
     );
     if args.clear {
-        question.push_str(&agent_list(&client, &one.id).await?);
+        question.push_str(&agent_list(&client, &assignment.id).await?);
         question = impact::with_impact(
-            &impact::or_empty(client.preview_clear(&one.id).await)?,
+            &impact::or_empty(client.preview_clear(&assignment.id).await)?,
             args.consent,
             &question,
         );
@@ -142,13 +150,13 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
     if !confirm_changes(args.consent, &question)? {
         return Ok(());
     }
-    client.delete_assignment(&one.id, response.tag.as_deref(), args.clear).await?;
+    client.delete_assignment(&assignment.id, response.etag.as_deref(), args.clear).await?;
     match (args.clear, limit) {
-        (true, Some(limit)) => rollout::wait_for_removal(&client, &one.id, limit).await?,
-        (true, None) => return output::line(&format!("assignment/{} is clearing its agents", one.id)),
+        (true, Some(limit)) => rollout::wait_for_removal(&client, &assignment.id, limit).await?,
+        (true, None) => return output::line(&format!("assignment/{} is clearing its agents", assignment.id)),
         (false, _) => {}
     }
-    output::line(&format!("assignment/{} removed", one.id))
+    output::line(&format!("assignment/{} removed", assignment.id))
 }
 
 /// Lists an assignment's first agents, one per line, and the number of the rest.

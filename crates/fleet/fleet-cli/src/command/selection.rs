@@ -27,18 +27,18 @@ pub(super) fn optional_selector(selector: Option<&str>, all: bool) -> Result<Opt
                 return Err(Failure::usage("--selector: an empty selector would match every agent")
                     .hint("To select every agent, use --all."));
             }
-            warn_of_pattern(text);
+            warn_about_patterns(text);
             Ok(Some(parsed.to_string()))
         }
     }
 }
 
 /// Warns of `=~web`, `=web*` or `>1`. They parse, as literal text, and so silently match nothing.
-pub(super) fn warn_of_pattern(selector: &str) {
+pub(super) fn warn_about_patterns(selector: &str) {
     let mut unquoted = selector.split(['"', '\'']).step_by(2).flat_map(str::chars);
-    if let Some(mark) = unquoted.find(|c| "~*?^|<>".contains(*c)) {
+    if let Some(symbol) = unquoted.find(|c| "~*?^|<>".contains(*c)) {
         output::warning(&format!(
-            "{mark:?} is matched literally: selectors have no patterns or comparisons. Use key=value, key!=value, \
+            "{symbol:?} is matched literally: selectors have no patterns or comparisons. Use key=value, key!=value, \
              key in (a,b), key or !key; to search by substring, use muster agents list -q TEXT"
         ));
     }

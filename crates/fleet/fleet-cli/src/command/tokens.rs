@@ -26,7 +26,7 @@ pub fn tokens(args: TokensArgs, global: &Global) -> Result<(), Failure> {
 async fn list(args: TokensList, global: &Global) -> Result<(), Failure> {
     let tokens = client(&args.connection, global)?.tokens().await?;
     let table = || {
-        let head = [
+        let headers = [
             "id",
             "label",
             "state",
@@ -37,26 +37,26 @@ async fn list(args: TokensList, global: &Global) -> Result<(), Failure> {
             "agent expiry",
             "agent labels",
         ];
-        output::table(&head, tokens.items.iter().map(row))
+        output::table(&headers, tokens.items.iter().map(row))
     };
     output::value(args.output.format, &tokens, table, || {
-        tokens.items.iter().map(|one| one.id.clone()).collect()
+        tokens.items.iter().map(|token| token.id.clone()).collect()
     })
 }
 
 fn row(one: &Token) -> Vec<String> {
     let token = one;
-    let or = |text: &Option<String>, none: &str| text.clone().unwrap_or_else(|| none.to_owned());
+    let or_default = |text: &Option<String>, none: &str| text.clone().unwrap_or_else(|| none.to_owned());
     vec![
         token.id.clone(),
         sanitize(&token.label),
         if token.revoked_at.is_some() { "revoked" } else { "valid" }.to_owned(),
         token.agents.to_string(),
         token.created_at.clone(),
-        or(&token.expires_at, "never"),
-        or(&token.last_used_at, "never"),
-        or(&one.agent_expiry_seconds.map(|seconds| format!("{seconds}s")), "-"),
-        or(&(!one.agent_labels.is_empty()).then(|| labels_text(&one.agent_labels)), "-"),
+        or_default(&token.expires_at, "never"),
+        or_default(&token.last_used_at, "never"),
+        or_default(&one.agent_expiry_seconds.map(|seconds| format!("{seconds}s")), "-"),
+        or_default(&(!one.agent_labels.is_empty()).then(|| labels_text(&one.agent_labels)), "-"),
     ]
 }
 

@@ -27,8 +27,8 @@ async fn list(args: ViewsList, global: &Global) -> Result<(), Failure> {
         if views.items.is_empty() {
             return "No views yet. Save one: muster views create NAME -l SELECTOR".to_owned();
         }
-        let head = ["id", "name", "query", "created by", "created"];
-        output::table(&head, views.items.iter().map(row))
+        let headers = ["id", "name", "query", "created by", "created"];
+        output::table(&headers, views.items.iter().map(row))
     };
     output::value(args.output.format, &views, table, || {
         views.items.iter().map(|view| view.name.clone()).collect()

@@ -15,7 +15,7 @@ use crate::opamp::scrub;
 use crate::preview::render::masked;
 
 /// Returns an agent's placement, preferring the live session to the store.
-pub(super) fn place(live: Option<&Session>, stored: Option<ConfigPlacement>) -> ConfigPlacement {
+pub(super) fn resolve_placement(live: Option<&Session>, stored: Option<ConfigPlacement>) -> ConfigPlacement {
     live.map(|session| session.place.clone()).or(stored).unwrap_or(ConfigPlacement::UNMANAGED)
 }
 
@@ -25,17 +25,17 @@ pub(super) fn current(
     live: Option<&Session>,
     stored: Option<ConfigPlacement>,
 ) -> AgentConfig {
-    to_api(plan, uid, place(live, stored))
+    to_api(plan, uid, resolve_placement(live, stored))
 }
 
 /// Converts a placement to its API representation.
-pub(super) fn to_api(plan: &Plan, uid: InstanceUid, place: ConfigPlacement) -> AgentConfig {
-    let ConfigPlacement { state, assignment, revision, reason } = place;
-    let known = revision.and_then(|id| plan.revision(id));
+pub(super) fn to_api(plan: &Plan, uid: InstanceUid, placement: ConfigPlacement) -> AgentConfig {
+    let ConfigPlacement { state, assignment, revision, reason } = placement;
+    let revision_info = revision.and_then(|id| plan.revision(id));
     AgentConfig {
         state: state.as_str().to_owned(),
-        config: known.map(|known| known.config.clone()),
-        revision: known.map(|known| known.number),
+        config: revision_info.map(|revision_info| revision_info.config.clone()),
+        revision: revision_info.map(|revision_info| revision_info.number),
         assignment: assignment.map(|id| id.to_string()),
         pinned: state != ConfigState::Unmanaged && plan.pinned(uid).is_some(),
         reason: (!reason.is_empty())

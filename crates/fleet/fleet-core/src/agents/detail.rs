@@ -21,24 +21,30 @@ use super::sessions::Session;
 use super::summary::{non_empty, summary};
 
 pub(super) fn detail(row: fleet_model::AgentDetail, live: Option<&Session>) -> AgentDetail {
-    let fleet_model::AgentDetail { summary: head, sequence_num, first_seen, enrolled_at, credential, parts } =
-        row;
-    let capabilities = head.capabilities;
+    let fleet_model::AgentDetail {
+        summary: stored_summary,
+        sequence_num,
+        first_seen,
+        enrolled_at,
+        credential,
+        parts,
+    } = row;
+    let capabilities = stored_summary.capabilities;
     AgentDetail {
-        summary: summary(head, live),
-        description: part(&parts, Part::Description).map(description).unwrap_or_default(),
+        summary: summary(stored_summary, live),
+        description: decode_part(&parts, Part::Description).map(description).unwrap_or_default(),
         capability_bits: capabilities.bits().to_string(),
         unknown_capability_bits: capabilities.unknown_bits().to_string(),
-        health: part::<wire::ComponentHealth>(&parts, Part::Health).map(|tree| health(tree.into())),
+        health: decode_part::<wire::ComponentHealth>(&parts, Part::Health).map(|tree| health(tree.into())),
         effective_config: parts.get(Part::EffectiveConfig).and_then(effective_config),
-        components: part(&parts, Part::AvailableComponents).map(components),
-        package_statuses: part(&parts, Part::PackageStatuses).map(package_statuses),
-        connection_settings_status: part(&parts, Part::ConnectionSettingsStatus)
+        components: decode_part(&parts, Part::AvailableComponents).map(components),
+        package_statuses: decode_part(&parts, Part::PackageStatuses).map(package_statuses),
+        connection_settings_status: decode_part(&parts, Part::ConnectionSettingsStatus)
             .map(connection_settings_status),
-        custom_capabilities: part::<wire::CustomCapabilities>(&parts, Part::CustomCapabilities)
+        custom_capabilities: decode_part::<wire::CustomCapabilities>(&parts, Part::CustomCapabilities)
             .map(|custom| custom.capabilities)
             .unwrap_or_default(),
-        remote_config_status: part::<wire::RemoteConfigStatus>(&parts, Part::RemoteConfigStatus)
+        remote_config_status: decode_part::<wire::RemoteConfigStatus>(&parts, Part::RemoteConfigStatus)
             .map(|status| remote_config_status(status.into())),
         sequence_num: Some(live.and_then(|agent| agent.sequence_num).unwrap_or(sequence_num)),
         enrolled_at: Some(rfc3339(enrolled_at)),
@@ -50,7 +56,7 @@ pub(super) fn detail(row: fleet_model::AgentDetail, live: Option<&Session>) -> A
 }
 
 /// Decodes a part. Parts are validated on receipt, so a failure means that a newer build stored it.
-fn part<M: Message + Default>(parts: &AgentParts, part: Part) -> Option<M> {
+fn decode_part<M: Message + Default>(parts: &AgentParts, part: Part) -> Option<M> {
     M::decode(parts.get(part)?.clone()).ok()
 }
 

@@ -9,24 +9,24 @@ use store::StoreError;
 
 use crate::runtime::Runtime;
 
-const PERIOD: Duration = Duration::from_secs(600);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 /// Maximum rows per transaction, so that concurrent agent reports are not blocked.
 pub(super) const BATCH_SIZE: u32 = 500;
 
 pub(crate) async fn run(runtime: Runtime) {
-    tokio::join!(by_setting(&runtime), by_token(&runtime));
+    tokio::join!(run_global_expiry(&runtime), run_token_expiry(&runtime));
 }
 
-async fn by_setting(runtime: &Runtime) {
-    let mut clock = server_base::tasks::every(PERIOD);
+async fn run_global_expiry(runtime: &Runtime) {
+    let mut ticker = server_base::tasks::every(SWEEP_INTERVAL);
     loop {
-        clock.tick().await;
-        warn(sweep(runtime).await);
+        ticker.tick().await;
+        log_error(sweep(runtime).await);
     }
 }
 
 /// Agents cannot connect while no server runs, so expiry is counted from the start of this task at the earliest.
-async fn by_token(runtime: &Runtime) {
+async fn run_token_expiry(runtime: &Runtime) {
     let since = clock::now();
     loop {
         let added = runtime.credentials.expiry_added.notified();
@@ -34,14 +34,14 @@ async fn by_token(runtime: &Runtime) {
             added.await;
             continue;
         };
-        let period = (shortest / 4).clamp(Duration::from_secs(1), PERIOD);
+        let period = (shortest / 4).clamp(Duration::from_secs(1), SWEEP_INTERVAL);
         if tokio::time::timeout(period, added).await.is_err() {
-            warn(expire_ephemeral(runtime, since).await);
+            log_error(expire_ephemeral(runtime, since).await);
         }
     }
 }
 
-fn warn(result: Result<(), StoreError>) {
+fn log_error(result: Result<(), StoreError>) {
     if let Err(error) = result {
         tracing::warn!(error = &error as &dyn std::error::Error, "cannot remove expired agents");
     }

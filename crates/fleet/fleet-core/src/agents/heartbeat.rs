@@ -7,12 +7,12 @@ use server_base::clock;
 
 use crate::runtime::Runtime;
 
-const PERIOD: Duration = Duration::from_secs(60);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(runtime: Runtime) {
-    let mut clock = server_base::tasks::every(PERIOD);
+    let mut ticker = server_base::tasks::every(HEARTBEAT_INTERVAL);
     loop {
-        clock.tick().await;
+        ticker.tick().await;
         let written = async {
             runtime.store.mark_alive(clock::now()).await?;
             if runtime.store.is_shared() && runtime.quota.is_limited() {

@@ -91,7 +91,7 @@ fn from_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
     fields.put("flags", (flags != 0).then(|| flags.to_string()));
     fields.put("connection_settings_request", connection_settings_request.map(|_| "not shown"));
     fields.put("custom_capabilities", custom_capabilities.map(|custom| custom.capabilities));
-    fields.put("custom_message", custom_message.map(custom));
+    fields.put("custom_message", custom_message.map(custom_message_json));
     fields.put("available_components", available_components.map(detail::components));
     fields.put(
         "connection_settings_status",
@@ -133,7 +133,7 @@ fn to_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
     );
     fields.put("command", command.map(|command| command.r#type));
     fields.put("custom_capabilities", custom_capabilities.map(|custom| custom.capabilities));
-    fields.put("custom_message", custom_message.map(custom));
+    fields.put("custom_message", custom_message.map(custom_message_json));
     Value::Object(fields.0)
 }
 
@@ -188,7 +188,7 @@ fn packages(available: wire::PackagesAvailable) -> Value {
     json!({ "packages": packages, "all_packages_hash": hex::encode(all_packages_hash) })
 }
 
-fn custom(message: wire::CustomMessage) -> Value {
+fn custom_message_json(message: wire::CustomMessage) -> Value {
     let wire::CustomMessage { capability, r#type, data } = message;
     json!({ "capability": capability, "type": r#type, "bytes": data.len() })
 }

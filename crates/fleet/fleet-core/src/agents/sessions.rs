@@ -29,8 +29,10 @@ pub struct Session {
 pub(crate) fn local(server: &Server<Endpoint>, uid: InstanceUid) -> Option<Session> {
     let agent = server.agents().get(uid)?;
     let data = agent.data();
-    let place =
-        data.config_tracker().as_ref().map_or(ConfigPlacement::UNMANAGED, |placed| placed.place().clone());
+    let placement = data
+        .config_tracker()
+        .as_ref()
+        .map_or(ConfigPlacement::UNMANAGED, |tracker| tracker.placement().clone());
     (data.session() != 0 && !agent.principal().credential.is_revoked()).then(|| Session {
         transport: transport_of(agent.transport()),
         address: agent.principal().address,
@@ -38,7 +40,7 @@ pub(crate) fn local(server: &Server<Endpoint>, uid: InstanceUid) -> Option<Sessi
         heard: from_system_time(agent.last_heard()),
         silent: data.is_silent(),
         sequence_num: agent.read(|session| session.sequence_num()),
-        place,
+        place: placement,
     })
 }
 

@@ -13,13 +13,13 @@ use server_base::clock;
 use crate::opamp::{Endpoint, LiveAgent, transport_of};
 
 /// Short relative to the 90 s minimum before a polling agent is marked silent.
-const PERIOD: Duration = Duration::from_secs(5);
-const MIN_INTERVAL: Duration = Duration::from_secs(30);
+const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(server: Server<Endpoint>) {
-    let mut clock = server_base::tasks::every(PERIOD);
+    let mut ticker = server_base::tasks::every(SCAN_INTERVAL);
     loop {
-        clock.tick().await;
+        ticker.tick().await;
         let server = server.clone();
         // Scanning 100,000 agents takes several milliseconds, so keep it off the threads that serve requests.
         let scan = tokio::task::spawn_blocking(move || {
@@ -54,7 +54,7 @@ fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMi
         return;
     }
     let last_seen = clock::from_system_time(agent.last_heard());
-    let usual_gap = {
+    let poll_interval = {
         let mut cadence = state.cadence();
         let before = cadence.last_seen;
         if before.0 != 0 && last_seen > before {
@@ -64,13 +64,12 @@ fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMi
         cadence.gap.estimate()
     };
     // Only an interval that the agent has applied may be assumed (HB-5). A very short one would make agents flap.
-    let interval_set =
-        server.handler().configs.heartbeat_interval(agent).map(|interval| interval.max(MIN_INTERVAL));
-    let liveness = Liveness {
-        transport: transport_of(agent.transport()),
-        heartbeat_interval: interval_set,
-        poll_interval: usual_gap,
-    };
+    let heartbeat_interval = server
+        .handler()
+        .configs
+        .heartbeat_interval(agent)
+        .map(|interval| interval.max(MIN_HEARTBEAT_INTERVAL));
+    let liveness = Liveness { transport: transport_of(agent.transport()), heartbeat_interval, poll_interval };
     let silent = liveness.is_silent(now.since(last_seen));
     if state.set_silent(silent) {
         server.handler().mark(agent, if silent { Mark::Silent(now) } else { Mark::Resumed });

@@ -76,8 +76,8 @@ fn state(live: Option<&Session>) -> ConnectionState {
 }
 
 /// Heartbeats are not persisted, so the live session may have a later time.
-fn latest_seen(written: UnixMillis, live: Option<&Session>) -> UnixMillis {
-    live.map_or(written, |agent| agent.heard.max(written))
+fn latest_seen(stored: UnixMillis, live: Option<&Session>) -> UnixMillis {
+    live.map_or(stored, |agent| agent.heard.max(stored))
 }
 
 /// Maps an empty string to `None`.

@@ -22,18 +22,18 @@ impl Fleet {
     pub async fn timeline(&self, uid: InstanceUid) -> Result<Option<Timeline>, StoreError> {
         let Some(row) = self.agent(uid).await? else { return Ok(None) };
         let stored = self.store.agent_placement(uid).await?;
-        let (live, plan) = (self.live(uid).await, self.configs.plan());
-        let assignment = config::place(live.as_ref(), stored).assignment;
+        let (live, plan) = (self.live_session(uid).await, self.configs.plan());
+        let assignment = config::resolve_placement(live.as_ref(), stored).assignment;
         let agent = detail::detail(row, live.as_ref());
         let since = agent.first_seen.clone().unwrap_or_default();
         let objects = [Some(format!("agent/{uid}")), assignment.map(|id| format!("assignment/{id}"))]
             .into_iter()
             .flatten();
-        let trail =
+        let audit_records =
             self.store.audit_for_objects(objects.collect(), uid.to_string(), MAX_AUDIT_ENTRIES).await?;
-        let changes = trail.into_iter().map(change).filter(|item| item.at >= since);
+        let changes = audit_records.into_iter().map(audit_item).filter(|item| item.at >= since);
         let mut items: Vec<TimelineItem> = changes
-            .chain(assignment.and_then(|id| released(&plan, id, uid)))
+            .chain(assignment.and_then(|id| release_event(&plan, id, uid)))
             .chain(row_events(&agent))
             .collect();
         items.extend(self.store.health_changes(uid).await?.into_iter().map(|(at, error)| TimelineItem {
@@ -51,14 +51,14 @@ impl Fleet {
     }
 }
 
-fn change(record: AuditRecord) -> TimelineItem {
+fn audit_item(record: AuditRecord) -> TimelineItem {
     let AuditRecord { id: _, at, actor_kind, actor, address: _, action, object, before, after } = record;
     let actor = Some(AuditActor { kind: actor_kind, name: actor });
     TimelineItem { at: rfc3339(at), action, object, actor, text: None, before, after }
 }
 
 /// Returns the event for the agent's grant in an unfinished rollout.
-fn released(plan: &Arc<Plan>, id: AssignmentId, uid: InstanceUid) -> Option<TimelineItem> {
+fn release_event(plan: &Arc<Plan>, id: AssignmentId, uid: InstanceUid) -> Option<TimelineItem> {
     let grant = plan.grant(id, uid)?;
     let known = plan.revision(grant.revision)?;
     Some(TimelineItem {

@@ -16,19 +16,23 @@ use crate::peers::{Uid, route, wrap};
 use crate::restarts;
 use crate::rollouts::{Prepare, Prepared};
 
-type Agents = State<Server<Endpoint>>;
+type ServerState = State<Server<Endpoint>>;
 type Reply<T> = Result<Json<T>, ApiError>;
 
 pub(crate) fn router(server: Server<Endpoint>) -> Router {
     Router::new()
         .route(
             route::CATCH_UP,
-            post(async |State(server): Agents| -> Reply<()> { Ok(Json(catch_up(&server, false).await?)) }),
+            post(async |State(server): ServerState| -> Reply<()> {
+                Ok(Json(catch_up(&server, false).await?))
+            }),
         )
-        .route(route::COUNT, post(async |State(server): Agents| Json(server.agents().len())))
+        .route(route::COUNT, post(async |State(server): ServerState| Json(server.agents().len())))
         .route(
             route::COVERAGE,
-            post(async |State(server): Agents, Json(survey)| Json(Configs::survey(server, survey).await)),
+            post(async |State(server): ServerState, Json(survey)| {
+                Json(Configs::local_coverage(server, survey).await)
+            }),
         )
         .route(route::FLUSH, post(flush))
         .route(route::METRICS, post(metrics))
@@ -37,62 +41,62 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
         .route(route::RESTART, post(restart))
         .route(
             route::RESTARTABLE,
-            post(async |State(server): Agents, Json(uids)| Json(restarts::states(&server, uids).await)),
+            post(async |State(server): ServerState, Json(uids)| Json(restarts::states(&server, uids).await)),
         )
         .route(route::RETRY, post(retry))
         .route(route::SESSIONS, post(find_sessions))
-        .route(route::STALLED, post(async |State(server): Agents| Json(crate::alerts::stalled(&server))))
+        .route(route::STALLED, post(async |State(server): ServerState| Json(crate::alerts::stalled(&server))))
         .route(route::SYNC, post(sync))
         .route(
             route::THROUGHPUT,
-            post(async |State(server): Agents| Json(crate::throughput::local(server).await)),
+            post(async |State(server): ServerState| Json(crate::throughput::local(server).await)),
         )
         .route(
             route::VALIDATE,
-            post(async |State(server): Agents, Json(request)| {
-                Json(Configs::validate_here(&server, &request).await)
+            post(async |State(server): ServerState, Json(request)| {
+                Json(Configs::validate_locally(&server, &request).await)
             }),
         )
         .layer(DefaultBodyLimit::disable())
         .with_state(server)
 }
 
-async fn flush(State(server): Agents) -> Json<()> {
+async fn flush(State(server): ServerState) -> Json<()> {
     server.handler().write_queue.flush().await;
     Json(())
 }
 
-async fn metrics(State(server): Agents, Json((uid, body)): Json<(Uid, String)>) -> Json<()> {
+async fn metrics(State(server): ServerState, Json((uid, body)): Json<(Uid, String)>) -> Json<()> {
     own_metrics::forwarded(&server, uid, body);
     Json(())
 }
 
-async fn restart(State(server): Agents, Json(uids): Json<Vec<Uid>>) -> Json<()> {
+async fn restart(State(server): ServerState, Json(uids): Json<Vec<Uid>>) -> Json<()> {
     restarts::send(&server, uids);
     Json(())
 }
 
-async fn poll(State(server): Agents, request: Request) -> axum::response::Response {
+async fn poll(State(server): ServerState, request: Request) -> axum::response::Response {
     polls::accept(&server, request).await.into_response()
 }
 
-async fn find_sessions(State(server): Agents, Json(uids): Json<Vec<Uid>>) -> Json<Vec<(Uid, Session)>> {
+async fn find_sessions(State(server): ServerState, Json(uids): Json<Vec<Uid>>) -> Json<Vec<(Uid, Session)>> {
     Json(uids.into_iter().filter_map(|uid| Some((uid, sessions::local(&server, uid.0)?))).collect())
 }
 
-async fn sync(State(server): Agents, Json(sequence): Json<u64>) -> Reply<SyncReply> {
+async fn sync(State(server): ServerState, Json(sequence): Json<u64>) -> Reply<SyncReply> {
     catch_up(&server, false).await?;
     let reply = tokio::task::spawn_blocking(move || server.handler().configs.report(&server, sequence));
     reply.await.map(Json).map_err(|error| ApiError::internal(&error))
 }
 
-async fn prepare(State(server): Agents, Json(request): Json<Prepare>) -> Reply<Vec<Prepared>> {
+async fn prepare(State(server): ServerState, Json(request): Json<Prepare>) -> Reply<Vec<Prepared>> {
     catch_up(&server, false).await?;
     Ok(Json(server.handler().configs.prepare(&server, &request).await?))
 }
 
 async fn retry(
-    State(server): Agents,
+    State(server): ServerState,
     Json((id, revision)): Json<(AssignmentId, RevisionId)>,
 ) -> Json<Vec<Uid>> {
     Json(wrap(server.handler().configs.retry_packages(&server, id, revision)))

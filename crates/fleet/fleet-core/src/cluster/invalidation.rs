@@ -52,14 +52,14 @@ pub(crate) async fn catch_up(server: &Server<Endpoint>, reload: bool) -> Result<
                 "the database has lost committed changes, as after a failover to a replica that lagged; repeat recent \
                  changes, above all revocations and the removal of users"
             );
-            endpoint.store.record_action(AuditEntry::of_system(now, "database.rewind", "database")).await?;
+            endpoint.store.record_action(AuditEntry::system(now, "database.rewind", "database")).await?;
         }
         let foreign = read.items.iter().filter(|(origin, _)| *origin != endpoint.epoch.0);
         // Another version may send a notice that this one does not know.
         let notices: Vec<_> =
             foreign.map(|(_, text)| serde_json::from_str(text).unwrap_or(Notice::Unknown)).collect();
-        let everything = position.is_stale || read.missed || notices.contains(&Notice::Unknown);
-        apply(&server, notices, everything.then(|| position.at.before(RELOAD_WINDOW))).await?;
+        let needs_reload = position.is_stale || read.missed || notices.contains(&Notice::Unknown);
+        apply(&server, notices, needs_reload.then(|| position.at.before(RELOAD_WINDOW))).await?;
         *position = Position { last: read.last, at: now, is_stale: false };
         Ok(())
     });
@@ -73,18 +73,18 @@ async fn apply(
     notices: Vec<Notice>,
     reload_since: Option<UnixMillis>,
 ) -> Result<(), StoreError> {
-    let (endpoint, all) = (server.handler(), reload_since.is_some());
-    if all || notices.contains(&Notice::Tokens) {
+    let (endpoint, is_reload) = (server.handler(), reload_since.is_some());
+    if is_reload || notices.contains(&Notice::Tokens) {
         enrolment::reload(server).await?;
     }
-    if all || notices.contains(&Notice::TrustSettings) {
+    if is_reload || notices.contains(&Notice::TrustSettings) {
         trust::remote::reload_settings(server).await?;
     }
     if let Some(since) = reload_since {
         let changed = endpoint.store.trust_changed_since(since).await?;
         trust::remote::apply_decision(server, changed.into_iter().map(|uid| (uid, false)).collect(), false);
     }
-    let plan_changed = all || notices.contains(&Notice::Plan);
+    let plan_changed = is_reload || notices.contains(&Notice::Plan);
     for notice in notices {
         match notice {
             Notice::Plan | Notice::Tokens | Notice::TrustSettings | Notice::Unknown => {}
@@ -96,9 +96,9 @@ async fn apply(
                 endpoint.configs.clear_failures(server, slot, &Vec::from_iter(uids.iter().map(|uid| uid.0)));
             }
             Notice::Labels(uids) => {
-                endpoint.configs.adopt_labels(uids.iter().map(|uid| uid.0).collect()).await?
+                endpoint.configs.load_remote_labels(uids.iter().map(|uid| uid.0).collect()).await?
             }
-            Notice::Rejections(changes) => endpoint.configs.adopt_rejections(changes),
+            Notice::Rejections(changes) => endpoint.configs.apply_remote_rejections(changes),
             Notice::Decision { agents, revokes } => {
                 trust::remote::apply_decision(
                     server,
@@ -117,7 +117,7 @@ async fn apply(
 
 /// Whether a change may have been committed without a notice between two views.
 fn may_have_missed(before: &View, now: &View) -> bool {
-    before.recoveries != now.recoveries || before.members.iter().any(|one| now.has_left(one.epoch))
+    before.recoveries != now.recoveries || before.members.iter().any(|member| now.has_left(member.epoch))
 }
 
 pub(crate) async fn run(server: Server<Endpoint>) {

@@ -26,7 +26,7 @@ use crate::plan::secrets::Secrets;
 const CHUNK_SIZE: usize = 500;
 
 /// Bridge baselines waiting to be stored.
-pub(super) type Unsaved = HashMap<InstanceUid, (AgentBaseline, Attempt)>;
+pub(super) type UnsavedBaselines = HashMap<InstanceUid, (AgentBaseline, Attempt)>;
 
 /// An agent whose current configuration is not a revision.
 pub(crate) struct BaselineCandidate {
@@ -38,7 +38,8 @@ pub(crate) struct BaselineCandidate {
 }
 
 impl BaselineCandidate {
-    /// The stored effective configuration, unless it may be outdated and would be offered as it is.
+    /// Returns the stored effective configuration, or `None` if it came from a server and may be outdated, since it
+    /// would be offered verbatim.
     fn current(&self, stored: Option<Bytes>) -> Option<Bytes> {
         let reported = self.agent.read(|session| session.part(Part::EffectiveConfig).cloned());
         let is_current =
@@ -73,7 +74,7 @@ fn seal(
 
 impl Configs {
     /// Stores the baselines of agents that an assignment is about to release. Returns those that have one.
-    pub(crate) async fn save_configs(
+    pub(crate) async fn save_baselines(
         &self,
         plan: &Plan,
         assignment: AssignmentId,
@@ -85,11 +86,11 @@ impl Configs {
             let uids = chunk.iter().map(|item| item.agent.instance_uid()).collect();
             let (mut stored, secrets) = (self.store.effective_configs(uids).await?, plan.secrets.clone());
             let seal_all = move || {
-                let mut known = HashMap::new();
+                let mut cache = HashMap::new();
                 let baseline = |item: &BaselineCandidate| {
                     let uid = item.agent.instance_uid();
                     let effective = item.current(stored.remove(&uid));
-                    let entry = known.entry((effective.clone(), item.is_remote, item.is_collector));
+                    let entry = cache.entry((effective.clone(), item.is_remote, item.is_collector));
                     let (hash, sealed) =
                         entry.or_insert_with(|| seal(&secrets, effective.as_ref(), item)).clone()?;
                     Some(AgentBaseline { assignment, uid, revision: None, hash, sealed })
@@ -120,7 +121,7 @@ impl Configs {
         {
             let baseline =
                 AgentBaseline { assignment, uid, revision: Some(revision), hash: attempt.0.to_vec(), sealed };
-            lock(&self.unsaved).insert(uid, (baseline, attempt));
+            lock(&self.unsaved_baselines).insert(uid, (baseline, attempt));
             self.wake.notify_one();
         }
     }
@@ -128,7 +129,7 @@ impl Configs {
     /// Stores queued baselines and unblocks the offers to those Bridges. After an error, their next report queues them
     /// again.
     pub(crate) async fn flush_baselines(&self, server: &Server<Endpoint>) -> Result<(), StoreError> {
-        let unsaved = std::mem::take(&mut *lock(&self.unsaved));
+        let unsaved = std::mem::take(&mut *lock(&self.unsaved_baselines));
         if unsaved.is_empty() {
             return Ok(());
         }
@@ -136,7 +137,7 @@ impl Configs {
         for (uid, (_, attempt)) in unsaved {
             let Some(agent) = server.agents().get(uid) else { continue };
             if let Some(bridge) =
-                agent.data().config_tracker().as_mut().and_then(|placed| placed.bridge.as_mut())
+                agent.data().config_tracker().as_mut().and_then(|tracker| tracker.bridge.as_mut())
             {
                 bridge.saved = Some(attempt);
             }

@@ -21,7 +21,7 @@ use crate::plan::stack::{Outcome, Stack, Subject};
 use crate::plan::tracked::Tracked;
 
 /// Maximum length of a stored reason, in bytes.
-const MAX_REASON: usize = 512;
+const MAX_REASON_BYTES: usize = 512;
 
 /// Tracks a live agent's desired configuration and its status.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub(crate) struct ConfigTracker {
     pub(super) pods: Option<Box<Pods>>,
     /// Whether its supervisor reports that it runs nothing.
     pub(super) is_idle: bool,
-    pub(super) place: ConfigPlacement,
+    pub(super) placement: ConfigPlacement,
     /// Whether its effective configuration differs from the one that it reports as applied.
     pub(super) drifted: bool,
     /// Whether it reported an effective configuration that has not been checked for drift.
@@ -80,7 +80,7 @@ impl ConfigTracker {
             bridge: None,
             pods: None,
             is_idle: false,
-            place: ConfigPlacement::UNMANAGED,
+            placement: ConfigPlacement::UNMANAGED,
             drifted: false,
             needs_drift_check: false,
             preapplied: None,
@@ -94,8 +94,8 @@ impl ConfigTracker {
         }
     }
 
-    pub(crate) const fn place(&self) -> &ConfigPlacement {
-        &self.place
+    pub(crate) const fn placement(&self) -> &ConfigPlacement {
+        &self.placement
     }
 
     /// Whether any state needs to be retained.
@@ -107,14 +107,14 @@ impl ConfigTracker {
             || self.is_damped
     }
 
-    /// Returns the decision that represents its whole offer.
-    pub(super) fn lead(&self) -> Desired {
-        self.stack.as_ref().map_or(self.desired, |stack| stack.lead())
+    /// Returns the `Desired` value that represents the agent's whole offer.
+    pub(super) fn effective_desired(&self) -> Desired {
+        self.stack.as_ref().map_or(self.desired, |stack| stack.primary_desired())
     }
 
     /// Returns a fingerprint of the offered revisions, or `None` if none are offered.
     pub(super) fn fingerprint(&self) -> Option<u64> {
-        self.lead().revision()?;
+        self.effective_desired().revision()?;
         self.offer.as_ref()?.hash().last_chunk().copied().map(u64::from_be_bytes)
     }
 
@@ -125,8 +125,8 @@ impl ConfigTracker {
         (uid, attributes): (opamp_proto::InstanceUid, &Attributes),
         desired: Desired,
     ) -> Option<Box<Stack>> {
-        let held = self.hash.as_deref().unwrap_or_default();
-        Stack::new(plan, Subject { uid, attributes, applied_hash: held }, desired).map(Box::new)
+        let applied_hash = self.hash.as_deref().unwrap_or_default();
+        Stack::new(plan, Subject { uid, attributes, applied_hash }, desired).map(Box::new)
     }
 
     /// Records a reported description. `in_session` is whether the session stores it in full.
@@ -154,10 +154,10 @@ impl ConfigTracker {
             self.hash = Some(last_remote_config_hash[..].into());
         }
         self.status = RemoteConfigStatus::from_wire(status);
-        self.error = sanitize_text(&scrubber.text(&error_message));
+        self.error = sanitize_text(&scrubber.scrub_text(&error_message));
     }
 
-    /// The rejection to remember after its latest status, given the one remembered so far and the hash on offer.
+    /// Returns the rejection to store after the agent's latest status, given the stored rejection and the offered hash.
     pub(super) fn update_rejection(
         &mut self,
         known: Option<Rejection>,
@@ -213,7 +213,7 @@ impl ConfigTracker {
         self.offer.as_ref().map(|offer| match self.withheld.as_deref() {
             // No response can arrive, so no rollout waits for one.
             Some(Withheld::Unsuitable(_) | Withheld::Unneeded) => ApplyStatus::Applied,
-            _ => match apply_status(offer.hash(), &self.held(session)) {
+            _ => match apply_status(offer.hash(), &self.reported_status(session)) {
                 ApplyStatus::Applied if self.unready_pods().is_some() => ApplyStatus::Applying,
                 status => status,
             },
@@ -221,10 +221,10 @@ impl ConfigTracker {
     }
 
     fn unready_pods(&self) -> Option<String> {
-        self.pods.as_ref()?.waiting().filter(|_| self.lead().revision().is_some())
+        self.pods.as_ref()?.waiting().filter(|_| self.effective_desired().revision().is_some())
     }
 
-    fn held(&self, session: &ServerSession) -> ReportedStatus<'_> {
+    fn reported_status(&self, session: &ServerSession) -> ReportedStatus<'_> {
         let (hash, status) = match &self.rolled_back {
             Some(rejection) => (Some(&rejection.hash[..]), RemoteConfigStatus::Failed),
             None => (self.hash.as_deref(), self.status),
@@ -239,7 +239,7 @@ impl ConfigTracker {
     }
 
     /// Computes the placement shown in agent lists.
-    pub(super) fn compute_place(&mut self, plan: &Plan, session: &ServerSession) -> ConfigPlacement {
+    pub(super) fn compute_placement(&mut self, plan: &Plan, session: &ServerSession) -> ConfigPlacement {
         if self.stack.is_some() {
             let is_applied =
                 self.withheld.is_none() && self.offer_apply_status(session) == Some(ApplyStatus::Applied);
@@ -267,11 +267,12 @@ impl ConfigTracker {
 
     /// The state of its whole offer, and the reason.
     fn offer_state(&self, plan: &Plan, session: &ServerSession) -> (ConfigState, String) {
-        let (hash, held) = (self.offer.as_ref().map(|offer| &offer.hash()[..]), self.held(session));
+        let (hash, reported) =
+            (self.offer.as_ref().map(|offer| &offer.hash()[..]), self.reported_status(session));
         let state = match self.stack.as_ref().map(|stack| &stack.outcome) {
-            Some(_) if !Slot::Config.accepted_by(held.capabilities) => ConfigState::NotConfigurable,
+            Some(_) if !Slot::Config.accepted_by(reported.capabilities) => ConfigState::NotConfigurable,
             Some(Outcome::Withheld(cause)) => return (ConfigState::NotConfigurable, cause.clone()),
-            _ => config_state(self.lead(), hash, &held),
+            _ => config_state(self.effective_desired(), hash, &reported),
         };
         match (state, self.withheld.as_deref()) {
             (ConfigState::NotConfigurable, _) => (state, self.reason(plan, state, session)),
@@ -295,11 +296,11 @@ impl ConfigTracker {
     }
 
     fn reason(&self, plan: &Plan, state: ConfigState, session: &ServerSession) -> String {
-        let given_up = self.held(session).retries_exhausted;
+        let retries_exhausted = self.reported_status(session).retries_exhausted;
         let is_stuck =
             |id| plan.grant(id, session.uid()).is_some_and(|grant| grant.content() == SlotContent::Unknown);
         let is_emptied = self.bridge.is_none() && self.offer.as_ref() == Some(&plan.empty);
-        let state_of = |id| plan.assignment(id).map(|one| one.state);
+        let state_of = |id| plan.assignment(id).map(|assignment| assignment.state);
         let is_aborted = |id| state_of(id) == Some(AssignmentState::Aborted);
         let is_rolled_back =
             |id| matches!(state_of(id), Some(AssignmentState::RollingBack | AssignmentState::RolledBack));
@@ -311,7 +312,7 @@ impl ConfigTracker {
                 "it is stopped: neither the revision nor its local files give it anything to run".to_owned()
             }
             (ConfigState::Drifted, _) => "its effective configuration differs".to_owned(),
-            (ConfigState::Offered, _) if given_up => "no response after six offers".to_owned(),
+            (ConfigState::Offered, _) if retries_exhausted => "no response after six offers".to_owned(),
             (ConfigState::NotConfigurable, _) => "the agent does not accept remote configuration".to_owned(),
             (ConfigState::Unmanaged, Desired::Clear(_)) if is_emptied => {
                 "it has the empty configuration; a supervised Collector may be stopped".to_owned()
@@ -343,7 +344,7 @@ impl ConfigTracker {
 
 /// Sanitises agent-supplied text for logs, lists and the audit log: one line, no invisible characters, secrets masked.
 pub fn sanitize_text(text: &str) -> String {
-    let masked = abbreviate(&redact_message(text), MAX_REASON);
+    let masked = abbreviate(&redact_message(text), MAX_REASON_BYTES);
     masked.chars().map(|c| if c.is_control() || is_invisible(c) { ' ' } else { c }).collect()
 }
 
@@ -371,8 +372,9 @@ mod tests {
     #[test]
     fn a_status_is_never_read_with_the_hash_of_another() {
         let uid = InstanceUid::try_from_slice(&[7; 16]).unwrap();
-        let (mut placed, mut session) = (ConfigTracker::new(), ServerSession::new(uid, Transport::WebSocket));
-        placed.set_status(&status(b"old", RemoteConfigStatuses::Failed).encode_to_vec(), &Scrubber::new([]));
+        let (mut tracker, mut session) =
+            (ConfigTracker::new(), ServerSession::new(uid, Transport::WebSocket));
+        tracker.set_status(&status(b"old", RemoteConfigStatuses::Failed).encode_to_vec(), &Scrubber::new([]));
         let report = AgentToServer {
             instance_uid: uid.to_bytes(),
             remote_config_status: Some(status(b"new", RemoteConfigStatuses::Applied)),
@@ -380,10 +382,11 @@ mod tests {
         };
         session.receive(&RawAgentToServer::decode(&report.encode_to_vec()).unwrap()).unwrap();
         assert_eq!(session.config_hash(), Some(&b"new"[..]));
-        let held = placed.held(&session);
-        assert_eq!((held.hash, held.status), (Some(&b"old"[..]), RemoteConfigStatus::Failed));
-        placed.set_status(&status(b"new", RemoteConfigStatuses::Applied).encode_to_vec(), &Scrubber::new([]));
-        let held = placed.held(&session);
-        assert_eq!((held.hash, held.status), (Some(&b"new"[..]), RemoteConfigStatus::Applied));
+        let reported = tracker.reported_status(&session);
+        assert_eq!((reported.hash, reported.status), (Some(&b"old"[..]), RemoteConfigStatus::Failed));
+        tracker
+            .set_status(&status(b"new", RemoteConfigStatuses::Applied).encode_to_vec(), &Scrubber::new([]));
+        let reported = tracker.reported_status(&session);
+        assert_eq!((reported.hash, reported.status), (Some(&b"new"[..]), RemoteConfigStatus::Applied));
     }
 }

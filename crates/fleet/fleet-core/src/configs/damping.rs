@@ -32,8 +32,8 @@ impl Configs {
             dampers.iter().filter(|(_, damper)| damper.may_change(now)).map(|(uid, _)| *uid).collect()
         };
         for agent in due.into_iter().filter_map(|uid| server.agents().get(uid)) {
-            let waits = agent.data().config_tracker().as_ref().is_some_and(|placed| placed.is_damped);
-            if waits && self.may_change(agent.instance_uid()) {
+            let is_damped = agent.data().config_tracker().as_ref().is_some_and(|tracker| tracker.is_damped);
+            if is_damped && self.may_change(agent.instance_uid()) {
                 self.decide(&agent, None);
             }
         }

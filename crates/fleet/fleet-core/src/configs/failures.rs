@@ -37,22 +37,22 @@ impl Failures {
     pub(crate) fn record(
         &self,
         uid: InstanceUid,
-        place: &ConfigPlacement,
+        placement: &ConfigPlacement,
         stored: Option<&ConfigPlacement>,
         now: UnixMillis,
     ) {
         let mut all = self.all();
-        if place.state != ConfigState::Failed {
+        if placement.state != ConfigState::Failed {
             all.remove(&uid);
             return;
         }
         let is_full = all.len() >= MAX_TRACKED;
         match all.entry(uid) {
-            Entry::Occupied(known) if known.get().1 == *place => {}
-            Entry::Occupied(mut known) => drop(known.insert((now, place.clone()))),
+            Entry::Occupied(known) if known.get().1 == *placement => {}
+            Entry::Occupied(mut known) => drop(known.insert((now, placement.clone()))),
             // The time of that failure is unknown.
-            Entry::Vacant(_) if stored == Some(place) || is_full => {}
-            Entry::Vacant(vacant) => drop(vacant.insert((now, place.clone()))),
+            Entry::Vacant(_) if stored == Some(placement) || is_full => {}
+            Entry::Vacant(vacant) => drop(vacant.insert((now, placement.clone()))),
         }
     }
 
@@ -66,10 +66,10 @@ impl Failures {
         let mut groups: HashMap<String, (u64, InstanceUid)> = HashMap::new();
         let mut all = self.all();
         all.retain(|_, (at, _)| now.since(*at) < RECENT_WINDOW);
-        for (uid, (_, place)) in all.iter() {
-            match groups.get_mut(&place.reason) {
+        for (uid, (_, placement)) in all.iter() {
+            match groups.get_mut(&placement.reason) {
                 Some((agents, example)) => (*agents, *example) = (*agents + 1, (*example).min(*uid)),
-                None => drop(groups.insert(place.reason.clone(), (1, *uid))),
+                None => drop(groups.insert(placement.reason.clone(), (1, *uid))),
             }
         }
         drop(all);
@@ -124,7 +124,8 @@ mod tests {
         let failures = Failures::default();
         failures.record(uid(1), &failed("a"), Some(&failed("a")), UnixMillis(0));
         failures.record(uid(2), &failed("b"), Some(&failed("a")), UnixMillis(0));
-        let reasons: Vec<_> = failures.groups(UnixMillis(0), 10).into_iter().map(|one| one.reason).collect();
+        let reasons: Vec<_> =
+            failures.groups(UnixMillis(0), 10).into_iter().map(|group| group.reason).collect();
         assert_eq!(reasons, ["b"]);
     }
 }

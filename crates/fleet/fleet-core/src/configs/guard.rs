@@ -49,36 +49,37 @@ pub(super) struct Bridge {
     /// The resources in its latest health report.
     listed: BTreeSet<String>,
     /// Whether a request for its effective configuration is outstanding.
-    asked: bool,
+    is_config_requested: bool,
     /// The hash of the last offer, and the resources that offers create and no report has shown yet.
     creating: (Bytes, Files),
     /// The offer whose baseline is stored.
     pub(super) saved: Option<Attempt>,
 }
 
-/// What the session is to offer.
-type Verdict = Result<Option<Arc<ConfigOffer>>, Withheld>;
+/// The offer to give the session, or the reason for withholding it.
+type GuardResult = Result<Option<Arc<ConfigOffer>>, Withheld>;
 
 impl Configs {
-    /// Gives the session the permitted form of `placed.offer`. Does not wake the connection if the offer is unchanged
+    /// Gives the session the permitted form of `tracker.offer`. Does not wake the connection if the offer is unchanged
     /// (S12).
     pub(super) fn guard(
         &self,
         agent: &LiveAgent,
         plan: &Plan,
-        placed: &mut ConfigTracker,
+        tracker: &mut ConfigTracker,
         report: Option<&StatusReport<'_>>,
     ) {
-        let refusal = refusal(agent, plan, placed);
-        let wanted = placed.offer.clone().filter(|_| placed.rolled_back.is_none() && refusal.is_none());
-        if let Some(pods) = &mut placed.pods {
+        let refusal = refusal(agent, plan, tracker);
+        let desired_offer =
+            tracker.offer.clone().filter(|_| tracker.rolled_back.is_none() && refusal.is_none());
+        if let Some(pods) = &mut tracker.pods {
             let is_sent = |offer: &Arc<ConfigOffer>| {
                 agent.read(|session| {
                     session.config_hash() == Some(&offer.hash()[..])
                         || session.offered().is_some_and(|(offered, _)| offered.hash() == offer.hash())
                 })
             };
-            pods.observe(report, wanted.as_ref().is_some_and(is_sent));
+            pods.observe(report, desired_offer.as_ref().is_some_and(is_sent));
         }
         let verdict = if !agent.data().is_approved() {
             Ok(None)
@@ -86,30 +87,30 @@ impl Configs {
             // It may be a Bridge. A reconnecting agent describes itself in its next message.
             let is_late = report.is_some_and(|report| !report.is_first());
             Err(Withheld::Pending(if is_late { "the agent has not described itself" } else { "" }.to_owned()))
-        } else if let (lead, Some(bridge)) = (placed.lead(), &mut placed.bridge) {
-            self.for_bridge(agent, plan, bridge, (lead, placed.stack.as_deref(), wanted), report)
+        } else if let (lead, Some(bridge)) = (tracker.effective_desired(), &mut tracker.bridge) {
+            self.guard_bridge(agent, plan, bridge, (lead, tracker.stack.as_deref(), desired_offer), report)
         } else {
-            for_others(agent, plan, placed, wanted).and_then(|offer| match &mut placed.pods {
-                Some(pods) => pods.fit(agent, offer, report),
+            guard_other_agent(agent, plan, tracker, desired_offer).and_then(|offer| match &mut tracker.pods {
+                Some(pods) => pods.adapt_offer(agent, offer, report),
                 None => Ok(offer),
             })
         };
-        placed.withheld = refusal.map(Withheld::Unsuitable).or_else(|| verdict.clone().err()).map(Box::new);
+        tracker.withheld = refusal.map(Withheld::Unsuitable).or_else(|| verdict.clone().err()).map(Box::new);
         let offer = verdict.ok().flatten();
-        placed.was_offered |= offer.is_some();
+        tracker.was_offered |= offer.is_some();
         if agent.read(|session| session.offered().map(|(offered, _)| offered) != offer.as_ref()) {
             agent.offer_config(offer);
         }
     }
 
-    fn for_bridge(
+    fn guard_bridge(
         &self,
         agent: &LiveAgent,
         plan: &Plan,
         bridge: &mut Bridge,
-        (desired, stack, wanted): (Desired, Option<&Stack>, Option<Arc<ConfigOffer>>),
+        (desired, stack, desired_offer): (Desired, Option<&Stack>, Option<Arc<ConfigOffer>>),
         report: Option<&StatusReport<'_>>,
-    ) -> Verdict {
+    ) -> GuardResult {
         let (reported, is_relisted) = bridge.observe(report);
         let (applied_hash, offered) = agent.read(|session| {
             (
@@ -122,18 +123,25 @@ impl Configs {
         }
         let restored = plan.baselines.resources(agent.instance_uid(), &applied_hash);
         // A rollback restores resources even if the assignment that decides next has nothing to offer.
-        let (desired, wanted) = match wanted {
-            Some(wanted) => (desired, wanted),
+        let (desired, desired_offer) = match desired_offer {
+            Some(desired_offer) => (desired, desired_offer),
             None if restored.is_some() => (Desired::Unmanaged, plan.empty.clone()),
             None => return Ok(None),
         };
-        let (hash, offered) = (wanted.hash(), offered.filter(|offered| offered.hash() == wanted.hash()));
+        let (hash, offered) =
+            (desired_offer.hash(), offered.filter(|offered| offered.hash() == desired_offer.hash()));
         if *hash == applied_hash {
             // The session does not send an offer that the agent already has.
-            return Ok(offered.or(Some(wanted)));
+            return Ok(offered.or(Some(desired_offer)));
         }
         let is_rollback = restored.is_some();
-        let mut change = change(agent, plan, (desired, &wanted), &applied_hash, restored.unwrap_or_default());
+        let mut change = requested_change(
+            agent,
+            plan,
+            (desired, &desired_offer),
+            &applied_hash,
+            restored.unwrap_or_default(),
+        );
         if let Some(stack) = stack {
             change.delete = stack.deletions(plan);
         }
@@ -145,7 +153,7 @@ impl Configs {
             if offered.is_some() && !is_relisted && !is_status {
                 return Ok(offered);
             }
-            if !std::mem::replace(&mut bridge.asked, true) {
+            if !std::mem::replace(&mut bridge.is_config_requested, true) {
                 agent.request_effective_config();
             }
             return Err(Withheld::Pending(AWAITING_REPORT.to_owned()));
@@ -154,7 +162,8 @@ impl Configs {
             .offer(&reported, &bridge.listed)
             .map_err(|reason| Withheld::Pending(sanitize_text(&reason)))?;
         if let Desired::Revision(DesiredSource::Assignment(id), revision) = desired
-            && let Some(attempt) = plan.assignment(id).map(|one| (hash.clone(), one.rollout_started))
+            && let Some(attempt) =
+                plan.assignment(id).map(|assignment| (hash.clone(), assignment.rollout_started))
             && !is_rollback
             && bridge.saved.as_ref() != Some(&attempt)
         {
@@ -175,22 +184,23 @@ impl Bridge {
     /// Processes a report. Returns its effective configuration and whether the resource list in its health changed.
     fn observe(&mut self, report: Option<&StatusReport<'_>>) -> (Option<Files>, bool) {
         let Some(report) = report else { return (None, false) };
-        let listed = report.part(Part::Health).map(bridge::listed).filter(|listed| *listed != self.listed);
+        let listed =
+            report.part(Part::Health).map(bridge::listed_resources).filter(|listed| *listed != self.listed);
         let is_relisted = listed.map(|listed| self.listed = listed).is_some();
         let effective = report.part::<wire::EffectiveConfig>(Part::EffectiveConfig);
         // A full state without it means that the Bridge cannot list its resources: ask again after a heartbeat.
-        self.asked &= effective.is_none() && report.raw(Part::Description).is_some();
+        self.is_config_requested &= effective.is_none() && report.raw(Part::Description).is_some();
         (effective.map(|effective| effective.config_map.unwrap_or_default().config_map), is_relisted)
     }
 }
 
 /// Returns why the agent cannot accept its desired or upcoming revision.
-fn refusal(agent: &LiveAgent, plan: &Plan, placed: &ConfigTracker) -> Option<String> {
-    let revision = match placed.lead() {
+fn refusal(agent: &LiveAgent, plan: &Plan, tracker: &ConfigTracker) -> Option<String> {
+    let revision = match tracker.effective_desired() {
         Desired::Waiting(id) => plan.assignment(id).and_then(Assignment::goal),
         other => other.revision(),
     };
-    let (known, is_bridge) = (plan.revision(revision?)?, placed.bridge.is_some());
+    let (known, is_bridge) = (plan.revision(revision?)?, tracker.bridge.is_some());
     let (is_described, capabilities) =
         agent.read(|session| (session.part(Part::Description).is_some(), session.capabilities()));
     if is_bridge && !capabilities.has(Bit::ReportsEffectiveConfig) {
@@ -199,53 +209,54 @@ fn refusal(agent: &LiveAgent, plan: &Plan, placed: &ConfigTracker) -> Option<Str
         return Some(reason.to_owned());
     }
     match &known.contents {
-        Some(contents) => contents.refusal(is_bridge).filter(|_| is_described),
+        Some(contents) => contents.rejection_reason(is_bridge).filter(|_| is_described),
         None => is_bridge.then(|| "the revision's files cannot be read".to_owned()),
     }
 }
 
 fn is_clearing(plan: &Plan, desired: Desired) -> bool {
     let assignment = desired.assignment().and_then(|id| plan.assignment(id));
-    assignment.is_some_and(|one| one.state == AssignmentState::Clearing)
+    assignment.is_some_and(|assignment| assignment.state == AssignmentState::Clearing)
 }
 
-fn for_others(
+fn guard_other_agent(
     agent: &LiveAgent,
     plan: &Plan,
-    placed: &ConfigTracker,
-    wanted: Option<Arc<ConfigOffer>>,
-) -> Verdict {
+    tracker: &ConfigTracker,
+    desired_offer: Option<Arc<ConfigOffer>>,
+) -> GuardResult {
     agent.read(|session| {
         let applied_hash = session.config_hash().unwrap_or_default();
         let never_had_any = applied_hash.is_empty()
             && session.is_complete()
             && session.capabilities().has(Bit::ReportsRemoteConfig);
-        if never_had_any && !placed.was_offered && is_clearing(plan, placed.lead()) {
+        if never_had_any && !tracker.was_offered && is_clearing(plan, tracker.effective_desired()) {
             return Err(Withheld::Unneeded);
         }
-        Ok(wanted.or_else(|| plan.stranded(session.uid(), applied_hash)))
+        Ok(desired_offer.or_else(|| plan.orphaned_baseline(session.uid(), applied_hash)))
     })
 }
 
 /// Returns the change that operators requested on a Bridge. `applied_hash` is the hash that it reports, and `set` is
 /// what a rollback restores.
-fn change(
+fn requested_change(
     agent: &LiveAgent,
     plan: &Plan,
-    (desired, wanted): (Desired, &ConfigOffer),
+    (desired, desired_offer): (Desired, &ConfigOffer),
     applied_hash: &[u8],
     mut set: Files,
 ) -> Change {
     let contents = |id| plan.revision(id)?.contents.as_ref();
     let delete = match desired {
         Desired::Revision(_, id) => {
-            let offer = wire::AgentRemoteConfig::decode(wanted.encode()).unwrap_or_default();
+            let offer = wire::AgentRemoteConfig::decode(desired_offer.encode()).unwrap_or_default();
             set.extend(offer.config.unwrap_or_default().config_map);
             contents(id).map(|contents| contents.deletions.clone())
         }
-        // Only what this Bridge has from the assignment: one that connects later was in no plan.
+        // Delete only what this Bridge received from the assignment. A Bridge that connects later was not part of any
+        // preview.
         Desired::Clear(id) if is_clearing(plan, desired) => plan
-            .given(id, agent.instance_uid())
+            .delivered_revisions(id, agent.instance_uid())
             .find(|id| plan.has_hash(*id, applied_hash))
             .and_then(contents)
             .map(|contents| contents.resources.clone()),

@@ -19,12 +19,12 @@ impl Configs {
     /// Re-evaluates every connected agent. Takes a few milliseconds per thousand agents.
     pub(crate) async fn decide_all(server: &Server<Endpoint>) {
         let configs = server.handler().configs.clone();
-        server.visit(live(server), move |agent| configs.decide(agent, None)).await;
+        server.visit(live_agents(server), move |agent| configs.decide(agent, None)).await;
     }
 
     /// Refreshes the agents controlled by an assignment whose matching has not changed.
     pub(crate) async fn refresh_all(server: &Server<Endpoint>, id: AssignmentId) {
-        Self::refresh_some(server, live(server), id).await;
+        Self::refresh_some(server, live_agents(server), id).await;
     }
 
     /// Like `refresh_all`, for the given agents.
@@ -34,7 +34,7 @@ impl Configs {
         id: AssignmentId,
     ) {
         let configs = server.handler().configs.clone();
-        let slot = configs.plan().assignment(id).map(|one| one.slot);
+        let slot = configs.plan().assignment(id).map(|assignment| assignment.slot);
         match slot {
             Some(Slot::Config | Slot::Layer(_)) | None => {
                 server.visit(agents, move |agent| configs.refresh(agent, id)).await
@@ -66,8 +66,10 @@ impl Configs {
                     .for_each(|grant| rollout.release(uid, grant));
             });
         }
-        let grants =
-            || plan.grants(assignment.id).filter(|(_, to)| assignment.target.is_some_and(|id| to.is_for(id)));
+        let grants = || {
+            plan.grants(assignment.id)
+                .filter(|(_, grant)| assignment.target.is_some_and(|id| grant.is_for(id)))
+        };
         grants().for_each(|(uid, grant)| rollout.release(uid, grant));
         // The gate recorded only the first agent that disconnected, but the operator has seen them all.
         if assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::Disconnected) {
@@ -87,7 +89,7 @@ impl Configs {
 }
 
 /// Returns the implicit grant for an agent first seen during an immediate rollout.
-pub(crate) fn late_grant(revision: RevisionId, was_healthy: bool) -> Grant {
+pub(crate) fn late_joiner_grant(revision: RevisionId, was_healthy: bool) -> Grant {
     Grant::new(revision, 1, was_healthy, clock::now())
 }
 
@@ -98,14 +100,14 @@ pub(crate) fn immediate_grant(
     target: RevisionId,
 ) -> Option<Grant> {
     let tracked = observed.tracked.as_ref()?;
-    let (placed, was_healthy) = (tracked.desired, tracked.was_healthy);
-    let is_targeted = placed.assignment() == Some(assignment.id) && placed.revision() == Some(target);
+    let (desired, was_healthy) = (tracked.desired, tracked.was_healthy);
+    let is_targeted = desired.assignment() == Some(assignment.id) && desired.revision() == Some(target);
     let is_capable = tracked.is_capable();
     let at = assignment.updated_at;
     (is_targeted && is_capable).then_some(Grant::new(target, 1, was_healthy, at))
 }
 
-pub(crate) fn live(server: &Server<Endpoint>) -> Vec<Arc<LiveAgent>> {
+pub(crate) fn live_agents(server: &Server<Endpoint>) -> Vec<Arc<LiveAgent>> {
     let mut agents = Vec::with_capacity(server.agents().len());
     server.agents().for_each(|agent| agents.push(agent.clone()));
     agents

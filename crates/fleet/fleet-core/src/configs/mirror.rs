@@ -21,7 +21,7 @@ use crate::opamp::Endpoint;
 use crate::peers::{TIMEOUT, Uid, route};
 
 /// Maximum number of failure groups that a server reports.
-const FAILURE_GROUPS: usize = 10;
+const MAX_FAILURE_GROUPS: usize = 10;
 
 type Agents = HashMap<(AssignmentId, InstanceUid), Observed>;
 
@@ -45,10 +45,10 @@ pub(crate) struct SyncReply {
 
 /// Leader state: the mirrored servers, by epoch.
 #[derive(Debug, Default)]
-pub(crate) struct Mirror(RwLock<HashMap<u64, Remote>>);
+pub(crate) struct Mirror(RwLock<HashMap<u64, RemoteServer>>);
 
 #[derive(Debug, Default)]
-struct Remote {
+struct RemoteServer {
     sequence: u64,
     agents: Agents,
     failures: Vec<FailureGroup>,
@@ -61,11 +61,11 @@ pub(crate) struct Relay {
     pub(crate) updates: Mutex<AgentUpdates>,
     /// Buffered until the rollout task collects them. Also used on the leader.
     pub(crate) departures: Mutex<Vec<Departure>>,
-    sent: Mutex<Sent>,
+    sent: Mutex<SentState>,
 }
 
 #[derive(Debug, Default)]
-struct Sent {
+struct SentState {
     sequence: u64,
     agents: Agents,
     /// The hub collects changes only while it has a listener.
@@ -74,7 +74,7 @@ struct Sent {
 
 /// Result of one sync round.
 #[derive(Debug, Default)]
-pub(crate) struct Synced {
+pub(crate) struct SyncResult {
     /// Whether every server responded.
     pub(crate) is_complete: bool,
     /// Whether a server has left or joined. Agents are then moving between servers.
@@ -84,7 +84,7 @@ pub(crate) struct Synced {
 }
 
 impl Mirror {
-    fn read(&self) -> std::sync::RwLockReadGuard<'_, HashMap<u64, Remote>> {
+    fn read(&self) -> std::sync::RwLockReadGuard<'_, HashMap<u64, RemoteServer>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -92,7 +92,7 @@ impl Mirror {
         self.read()
             .values()
             .filter_map(|remote| remote.agents.get(&(id, uid)))
-            .max_by_key(|one| one.since)
+            .max_by_key(|observed| observed.since)
             .cloned()
     }
 
@@ -107,18 +107,18 @@ impl Mirror {
 impl Relay {
     pub(super) fn clear(&self) {
         *lock(&self.updates) = AgentUpdates::new();
-        *lock(&self.sent) = Sent::default();
+        *lock(&self.sent) = SentState::default();
     }
 }
 
-impl Remote {
+impl RemoteServer {
     fn apply(&mut self, reply: SyncReply, plan: &Plan, updates: &mut Vec<(InstanceUid, Slot, AgentUpdate)>) {
         self.sequence = reply.sequence;
         self.is_unreachable = false;
         let group =
             |(reason, agents, example): (_, _, Uid)| FailureGroup { reason, agents, example: example.0 };
         self.failures = reply.failures.into_iter().map(group).collect();
-        updates.extend(reply.news.into_iter().map(|(uid, slot, one)| (uid.0, slot, one)));
+        updates.extend(reply.news.into_iter().map(|(uid, slot, update)| (uid.0, slot, update)));
         if reply.is_full {
             self.agents.clear();
         }
@@ -152,19 +152,19 @@ const fn is_in_progress(assignment: &Assignment) -> bool {
 
 impl Configs {
     /// Updates the mirror. The caller holds the change lock.
-    pub(crate) async fn sync(&self) -> Synced {
+    pub(crate) async fn sync(&self) -> SyncResult {
         let (peers, plan) = (self.peers.cluster.peers(), self.plan());
         let is_published = peers.is_empty() || self.peers.flush().await.is_ok();
         let call_peer = |peer: &Member| {
             let (peer, sequence) =
-                (peer.clone(), self.mirror.read().get(&peer.epoch).map_or(0, |one| one.sequence));
+                (peer.clone(), self.mirror.read().get(&peer.epoch).map_or(0, |remote| remote.sequence));
             async move { self.peers.cluster.call::<SyncReply>(&peer, route::SYNC, &sequence, TIMEOUT).await }
         };
         let replies = futures_util::future::join_all(peers.iter().map(call_peer)).await;
         let mut servers = self.mirror.0.write().unwrap_or_else(PoisonError::into_inner);
         let known = servers.len();
         servers.retain(|epoch, _| peers.iter().any(|peer| peer.epoch == *epoch));
-        let mut synced = Synced {
+        let mut synced = SyncResult {
             is_complete: is_published,
             members_changed: servers.len() < known.max(peers.len()),
             updates: Vec::new(),
@@ -199,36 +199,37 @@ impl Configs {
         sent.sequence += 1;
         // Take the updates first, so that the observations are not older than they are.
         let updates = std::mem::take(&mut *lock(&self.relay.updates));
-        let updates = updates.into_iter().map(|((uid, slot), one)| (Uid(uid), slot, one)).collect();
+        let updates = updates.into_iter().map(|((uid, slot), update)| (Uid(uid), slot, update)).collect();
         let mut before = std::mem::take(&mut sent.agents);
         let mut changed = Vec::new();
-        for assignment in plan.assignments().iter().filter(|one| is_in_progress(one)) {
+        for assignment in plan.assignments().iter().filter(|assignment| is_in_progress(assignment)) {
             server.agents().for_each(|agent| {
                 let (id, uid) = (assignment.id, agent.instance_uid());
-                let mut now = self.observe_local(agent, assignment.slot, true);
-                let desired = now.tracked.as_ref().map(|tracked| tracked.desired);
+                let mut observed = self.observe_local(agent, assignment.slot, true);
+                let desired = observed.tracked.as_ref().map(|tracked| tracked.desired);
                 if desired.and_then(|it| it.assignment()) != Some(id) && plan.grant(id, uid).is_none() {
                     return;
                 }
-                now.collects = now.collects.filter(|_| {
+                observed.collects = observed.collects.filter(|_| {
                     desired.and_then(|it| it.revision()) == assignment.target || plan.grant(id, uid).is_some()
                 });
-                now.latest = self.telemetry.read(uid, |window| window.samples().last().copied()).flatten();
-                if before.remove(&(id, uid)).as_ref() != Some(&now) || is_full {
-                    changed.push((id, Uid(uid), Some(self.with_samples(uid, now.clone()))));
+                observed.latest =
+                    self.telemetry.read(uid, |window| window.samples().last().copied()).flatten();
+                if before.remove(&(id, uid)).as_ref() != Some(&observed) || is_full {
+                    changed.push((id, Uid(uid), Some(self.with_samples(uid, observed.clone()))));
                 }
-                sent.agents.insert((id, uid), now);
+                sent.agents.insert((id, uid), observed);
             });
         }
         changed.extend(before.into_keys().map(|(id, uid)| (id, Uid(uid), None)));
-        let groups = self.failures.groups(clock::now(), FAILURE_GROUPS).into_iter();
+        let groups = self.failures.groups(clock::now(), MAX_FAILURE_GROUPS).into_iter();
         let failures = groups.map(|group| (group.reason, group.agents, Uid(group.example))).collect();
-        let touched = self.touched(&mut sent).filter(|_| !is_full);
+        let touched = self.changed_agents(&mut sent).filter(|_| !is_full);
         let departures = std::mem::take(&mut *lock(&self.relay.departures));
         SyncReply { sequence: sent.sequence, is_full, changed, news: updates, departures, touched, failures }
     }
 
-    fn touched(&self, sent: &mut Sent) -> Option<Vec<Uid>> {
+    fn changed_agents(&self, sent: &mut SentState) -> Option<Vec<Uid>> {
         let (_, position) = sent.events.get_or_insert_with(|| self.hub.subscribe());
         let mut touched = Some(Vec::new());
         while let Some(next) = self.hub.next(*position) {
@@ -247,16 +248,18 @@ impl Configs {
     }
 
     /// Buffers an update for the leader while a rollout is running.
-    pub(super) fn relay(&self, key: (InstanceUid, Slot), updates: &AgentUpdate) {
-        let is_rolling = |one: &Assignment| one.state == AssignmentState::Rolling && one.slot == key.1;
-        if !self.leading.load(Ordering::Acquire) && self.plan().assignments().iter().any(is_rolling) {
-            super::merge(&mut lock(&self.relay.updates), key, updates.clone());
+    pub(super) fn relay(&self, key: (InstanceUid, Slot), update: &AgentUpdate) {
+        let is_rolling = |assignment: &Assignment| {
+            assignment.state == AssignmentState::Rolling && assignment.slot == key.1
+        };
+        if !self.is_leader.load(Ordering::Acquire) && self.plan().assignments().iter().any(is_rolling) {
+            super::merge(&mut lock(&self.relay.updates), key, update.clone());
         }
     }
 
     /// The most frequent reasons for recent failures on all servers.
     pub fn failure_groups(&self) -> Vec<FailureGroup> {
-        let mut groups = self.failures.groups(clock::now(), FAILURE_GROUPS);
+        let mut groups = self.failures.groups(clock::now(), MAX_FAILURE_GROUPS);
         for other in self.mirror.read().values().flat_map(|remote| &remote.failures) {
             match groups.iter_mut().find(|group| group.reason == other.reason) {
                 Some(group) => group.agents += other.agents,
@@ -264,7 +267,7 @@ impl Configs {
             }
         }
         groups.sort_by_key(|group| std::cmp::Reverse(group.agents));
-        groups.truncate(FAILURE_GROUPS);
+        groups.truncate(MAX_FAILURE_GROUPS);
         groups
     }
 }

@@ -90,7 +90,7 @@ impl Configs {
             .agents()
             .get(uid)
             .map(|agent| self.with_samples(uid, self.observe_local(&agent, assignment.slot, measured)));
-        local.into_iter().chain(self.mirror.get(assignment.id, uid)).max_by_key(|one| one.since)
+        local.into_iter().chain(self.mirror.get(assignment.id, uid)).max_by_key(|observed| observed.since)
     }
 
     /// Visits all local agents, and the assignment's agents on other servers. An agent that has just moved may be

@@ -23,7 +23,7 @@ use crate::plan::tracked::{Outcome, Tracked};
 /// Offer state of an agent that has such an assignment or a credential, or that reported a status for either.
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
-    slots: Vec<Assigned>,
+    slots: Vec<AssignedSlot>,
     /// Whether the assignments have been matched in this session.
     matched: bool,
     settings: connection::Status,
@@ -33,7 +33,7 @@ pub(crate) struct Offers {
 
 /// A slot that an assignment has won.
 #[derive(Debug)]
-struct Assigned {
+struct AssignedSlot {
     slot: Slot,
     winner: AssignmentId,
     tracked: Tracked,
@@ -41,15 +41,15 @@ struct Assigned {
 
 /// State shared by the offers to all agents.
 #[derive(Debug, Default)]
-pub(super) struct Common {
+pub(super) struct SharedOfferState {
     /// Whether the server's public address uses TLS.
     tls: bool,
     server_ca: Option<String>,
-    connections: shared::Shared<ConnectionOffer>,
-    packages: shared::Shared<PackagesOffer>,
+    connections: shared::OfferInterner<ConnectionOffer>,
+    packages: shared::OfferInterner<PackagesOffer>,
 }
 
-impl Common {
+impl SharedOfferState {
     pub(super) fn new(tls: bool, server_ca: Option<String>) -> Self {
         Self { tls, server_ca, ..Self::default() }
     }
@@ -58,20 +58,24 @@ impl Common {
 impl Offers {
     /// Finds the winning assignment of each slot. Returns the slots whose stored state may be stale.
     fn rematch(&mut self, agent: &LiveAgent, plan: &Plan) -> Vec<Slot> {
-        let placed = agent.data().config_tracker();
+        let tracker = agent.data().config_tracker();
         let attributes =
-            agent.read(|session| placed.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session));
-        drop(placed);
+            agent.read(|session| tracker.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session));
+        drop(tracker);
         self.packages.set_platform(&attributes);
         let (mut before, mut lost) = (std::mem::take(&mut self.slots), Vec::new());
         for &slot in plan.offer_slots() {
-            let known =
-                before.iter().position(|one| one.slot == slot).map(|at| before.swap_remove(at).tracked);
+            let known = before
+                .iter()
+                .position(|assigned| assigned.slot == slot)
+                .map(|at| before.swap_remove(at).tracked);
             match plan.winner(slot, agent.instance_uid(), &attributes).filter(|_| agent.data().is_approved())
             {
-                Some(winner) => {
-                    self.slots.push(Assigned { slot, winner, tracked: known.unwrap_or(Tracked::UNMANAGED) })
-                }
+                Some(winner) => self.slots.push(AssignedSlot {
+                    slot,
+                    winner,
+                    tracked: known.unwrap_or(Tracked::UNMANAGED),
+                }),
                 None if known.is_some() || !self.matched => lost.push(slot),
                 None => {}
             }
@@ -109,7 +113,7 @@ impl Configs {
                 self.notify(agent, slot, &Tracked::UNMANAGED, false);
             }
         }
-        for Assigned { slot, winner, tracked } in &mut offers.slots {
+        for AssignedSlot { slot, winner, tracked } in &mut offers.slots {
             let before = tracked.clone();
             tracked.desired = plan.desired(*slot, agent.instance_uid(), Some(*winner));
             if tracked.desired != before.desired {
@@ -132,8 +136,8 @@ impl Configs {
         packages::offer(agent, offers, &plan, &self.offers);
     }
 
-    fn notify(&self, agent: &LiveAgent, slot: Slot, tracked: &Tracked, moved: bool) {
-        let progressed = moved && tracked.standing == Some(ApplyStatus::Applying);
+    fn notify(&self, agent: &LiveAgent, slot: Slot, tracked: &Tracked, placement_changed: bool) {
+        let progressed = placement_changed && tracked.standing == Some(ApplyStatus::Applying);
         self.record_update(
             (agent.instance_uid(), slot),
             AgentUpdate::of(tracked, agent.data().health(), progressed),
@@ -143,7 +147,7 @@ impl Configs {
     /// The heartbeat interval that the agent was assigned and has applied.
     pub(crate) fn heartbeat_interval(&self, agent: &LiveAgent) -> Option<Duration> {
         let tracked =
-            self.tracked(agent, Slot::Opamp).filter(|one| one.place.state == ConfigState::InSync)?;
+            self.tracked(agent, Slot::Opamp).filter(|tracked| tracked.place.state == ConfigState::InSync)?;
         let seconds = self.plan().profile(tracked.desired)?.heartbeat_seconds();
         let reports = agent.read(|session| session.capabilities().has(Bit::ReportsHeartbeat));
         (reports && seconds > 0).then(|| Duration::from_secs(seconds))
@@ -153,20 +157,25 @@ impl Configs {
     pub(crate) fn tracked(&self, agent: &LiveAgent, slot: Slot) -> Option<Tracked> {
         if !slot.is_config() {
             let offers = agent.data().offers();
-            return offers.as_ref()?.slots.iter().find(|one| one.slot == slot).map(|one| one.tracked.clone());
+            return offers
+                .as_ref()?
+                .slots
+                .iter()
+                .find(|assigned| assigned.slot == slot)
+                .map(|assigned| assigned.tracked.clone());
         }
         let guard = agent.data().config_tracker();
-        let placed = guard.as_ref()?;
+        let tracker = guard.as_ref()?;
         if slot.is_layer() {
             let plan = self.plan();
-            return agent.read(|session| placed.layers(&plan, session, Some(slot))).pop();
+            return agent.read(|session| tracker.layers(&plan, session, Some(slot))).pop();
         }
-        let standing = agent.read(|session| placed.apply_status(session));
+        let apply_status = agent.read(|session| tracker.apply_status(session));
         Some(Tracked {
-            desired: placed.desired,
-            place: placed.place.clone(),
-            standing,
-            was_healthy: placed.was_healthy,
+            desired: tracker.desired,
+            place: tracker.placement.clone(),
+            standing: apply_status,
+            was_healthy: tracker.was_healthy,
         })
     }
 }
@@ -174,8 +183,8 @@ impl Configs {
 /// If the agent failed to install this version for this assignment, clears the failure and resends the offer.
 pub(crate) fn retry_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId, revision: RevisionId) -> bool {
     let mut guard = agent.data().offers();
-    let offers = guard.as_mut().filter(|offers| offers.slots.iter().any(|one| one.winner == id));
-    let failed = offers.is_some_and(|offers| offers.packages.forget_failure(plan, revision));
+    let offers = guard.as_mut().filter(|offers| offers.slots.iter().any(|assigned| assigned.winner == id));
+    let failed = offers.is_some_and(|offers| offers.packages.clear_failure(plan, revision));
     if failed {
         agent.retry_packages();
     }

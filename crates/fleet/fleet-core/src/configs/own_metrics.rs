@@ -22,7 +22,7 @@ use crate::telemetry::otlp::Report;
 /// Below the OpAMP path, so that a proxy that forwards one forwards both.
 const PATH: &str = "/metrics";
 /// Maximum uncompressed export size.
-const MAX_EXPORT: usize = 1 << 20;
+const MAX_EXPORT_BYTES: usize = 1 << 20;
 /// Maximum number of exports in flight to other servers.
 pub(super) const MAX_FORWARDED: usize = 256;
 /// Minimum interval between an agent's exports.
@@ -30,7 +30,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Serves the endpoint on the server's listeners.
 pub(crate) fn mount(server: &Server<Endpoint>) {
-    server.set_upload(format!("{OPAMP_PATH}{PATH}"), MAX_EXPORT, accept);
+    server.set_upload(format!("{OPAMP_PATH}{PATH}"), MAX_EXPORT_BYTES, accept);
 }
 
 fn authorization(plan: &Plan, uid: InstanceUid) -> String {
@@ -65,7 +65,7 @@ impl Configs {
 
     /// Records an export relayed by an agent's supervisor, unless the agent also sends it directly.
     pub(crate) fn relayed_metrics(&self, agent: &LiveAgent, export: &[u8]) {
-        if agent.data().is_approved() && export.len() <= MAX_EXPORT && !self.offers_endpoint_to(agent) {
+        if agent.data().is_approved() && export.len() <= MAX_EXPORT_BYTES && !self.offers_endpoint_to(agent) {
             let _ = record(self, agent.instance_uid(), export);
         }
     }
@@ -73,7 +73,9 @@ impl Configs {
     /// Whether an agent is asked to send its metrics to this server.
     fn offers_endpoint_to(&self, agent: &LiveAgent) -> bool {
         let desired = self.tracked(agent, Slot::Telemetry).map(|tracked| tracked.desired);
-        desired.is_some_and(|desired| self.plan().profile(desired).is_some_and(|one| one.metrics_to_server))
+        desired.is_some_and(|desired| {
+            self.plan().profile(desired).is_some_and(|profile| profile.metrics_to_server)
+        })
     }
 }
 
@@ -112,7 +114,7 @@ fn record(configs: &Configs, uid: InstanceUid, body: &[u8]) -> Result<(), Upload
     let (telemetry, now) = (&configs.telemetry, clock::now());
     // Dropped without an error, which would only cause a retry. The next export has the same counters.
     if telemetry
-        .read(uid, |window| window.at())
+        .read(uid, |window| window.last_report_at())
         .flatten()
         .is_some_and(|at| at <= now && now.since(at) < MIN_INTERVAL)
     {

@@ -74,7 +74,7 @@ impl Rejections {
 
 impl super::Configs {
     /// Applies rejections stored by another server, unless this server has a newer, unflushed value.
-    pub(crate) fn adopt_rejections(&self, changes: Vec<(Uid, Option<Rejected>)>) {
+    pub(crate) fn apply_remote_rejections(&self, changes: Vec<(Uid, Option<Rejected>)>) {
         let mut cache = self.rejections.lock();
         for (Uid(uid), rejected) in changes {
             if !cache.dirty.contains(&uid) {

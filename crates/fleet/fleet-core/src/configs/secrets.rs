@@ -26,7 +26,7 @@ impl Configs {
         value: Zeroizing<String>,
         audit: AuditEntry,
     ) -> Result<ConfigSecret, ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
         let old = &plan.secrets;
         if let Some((row, _)) = old.get(&name).filter(|(_, current)| *current == value) {
@@ -56,7 +56,7 @@ impl Configs {
 
     /// Removes a secret that is not in use; false if there is no such secret.
     pub async fn remove_secret(&self, name: &str, audit: AuditEntry) -> Result<bool, ChangeError> {
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let plan = self.plan();
         let Some((row, _)) = plan.secrets.get(name) else { return Ok(false) };
         if let Some(users) = self.secret_users().await?.remove(name) {
@@ -87,7 +87,7 @@ impl Configs {
         let (plan, mut users) = (self.plan(), BTreeMap::<_, BTreeSet<_>>::new());
         for id in revisions {
             let Some((config, _, files)) = self.store.revision_by_id(id).await? else { continue };
-            for name in to_config_files(&files).iter().flat_map(|files| used(&plan, files)) {
+            for name in to_config_files(&files).iter().flat_map(|files| used_secrets(&plan, files)) {
                 users.entry(name).or_default().insert(config.clone());
             }
         }
@@ -106,7 +106,7 @@ impl Configs {
 }
 
 /// Returns the secrets that files reference directly, or select through a value from a label or an assigned revision.
-fn used(plan: &Plan, files: &ConfigFiles) -> BTreeSet<String> {
+fn used_secrets(plan: &Plan, files: &ConfigFiles) -> BTreeSet<String> {
     let Some(template) = needs_rendering(files).then(|| Template::of(files).ok()).flatten() else {
         return references(files);
     };
@@ -114,12 +114,13 @@ fn used(plan: &Plan, files: &ConfigFiles) -> BTreeSet<String> {
         plan.revisions().filter(|known| known.needs_rendering).filter_map(|known| known.files.as_ref());
     let values: Vec<_> = assigned.chain([files]).filter_map(|files| Values::of(files).ok()).collect();
     let mut names: BTreeSet<_> = Values::of(files).unwrap_or_default().secrets.into_values().collect();
-    for hole in template.placeholders() {
-        match &hole.reference {
+    for placeholder in template.placeholders() {
+        match &placeholder.reference {
             Reference::Secret(name) => drop(names.insert(name.clone())),
-            Reference::Selected(before, it, after) => {
-                let set = values.iter().filter_map(|values| values.variables.get(&it.key));
-                let all: BTreeSet<_> = plan.label_values(&it.key).chain(set).chain(&it.default).collect();
+            Reference::Selected(before, variable, after) => {
+                let set = values.iter().filter_map(|values| values.variables.get(&variable.key));
+                let all: BTreeSet<_> =
+                    plan.label_values(&variable.key).chain(set).chain(&variable.default).collect();
                 names.extend(all.into_iter().map(|value| format!("{before}{value}{after}")));
             }
             Reference::Variable(_) => {}

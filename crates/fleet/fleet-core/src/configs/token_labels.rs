@@ -18,7 +18,7 @@ impl Configs {
         uid: InstanceUid,
     ) -> Result<(), StoreError> {
         lock(queue).push(uid);
-        let _changing = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         // Keep them queued until done, since this call may fail or be cancelled with its connection.
         let uids = lock(queue).clone();
         if !uids.is_empty() {
@@ -30,8 +30,8 @@ impl Configs {
     }
 
     /// Like `admit_labels`, for agents that another server admitted.
-    pub(crate) async fn adopt_labels(&self, uids: Vec<InstanceUid>) -> Result<(), StoreError> {
-        let _changing = self.changing.lock().await;
+    pub(crate) async fn load_remote_labels(&self, uids: Vec<InstanceUid>) -> Result<(), StoreError> {
+        let _guard = self.change_lock.lock().await;
         self.read_labels(uids).await
     }
 

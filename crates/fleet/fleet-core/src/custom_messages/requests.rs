@@ -25,12 +25,12 @@ pub(super) struct Pending {
 }
 
 impl CustomMessages {
-    /// Sends a request that `data` builds from a new ID. Returns `None` if no response arrives within `limit`.
+    /// Sends a request that `data` builds from a new ID. Returns `None` if no response arrives within `timeout`.
     async fn request(
         &self,
         agent: &LiveAgent,
         capability: &str,
-        limit: Duration,
+        timeout: Duration,
         data: impl FnOnce(Bytes) -> Bytes,
     ) -> Result<Option<Bytes>, SendError> {
         let (sender, response) = oneshot::channel();
@@ -46,27 +46,28 @@ impl CustomMessages {
         let request =
             wire::CustomMessage { capability: capability.into(), r#type: "request".into(), data: data(id) };
         agent.send_custom_message(&request)?;
-        Ok(tokio::time::timeout(limit, response).await.ok().and_then(Result::ok))
+        Ok(tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok))
     }
 
-    /// The agent's verdict; `None` if the request cannot be sent or no response comes within `limit`.
+    /// Returns the agent's validation result, or `None` if the request cannot be sent or no response arrives within
+    /// `timeout`.
     pub(crate) async fn validate(
         &self,
         agent: &LiveAgent,
         config: wire::AgentConfigMap,
-        limit: Duration,
+        timeout: Duration,
     ) -> Option<Result<(), String>> {
         let data =
             |id| wire::AgentRemoteConfig { config: Some(config), config_hash: id }.encode_to_vec().into();
-        let response = self.request(agent, VALIDATE_CAPABILITY, limit, data).await.ok()??;
+        let response = self.request(agent, VALIDATE_CAPABILITY, timeout, data).await.ok()??;
         let response = wire::RemoteConfigStatus::decode(response).ok()?;
         let is_valid = response.status() == RemoteConfigStatuses::Applied;
         Some(if is_valid { Ok(()) } else { Err(response.error_message) })
     }
 
-    /// The agent's recent output; `None` if no response comes within `limit`.
-    pub async fn output(&self, agent: &LiveAgent, limit: Duration) -> Result<Option<String>, SendError> {
-        let response = self.request(agent, OUTPUT_CAPABILITY, limit, |id| id).await?;
+    /// Returns the agent's recent output, or `None` if no response arrives within `timeout`.
+    pub async fn output(&self, agent: &LiveAgent, timeout: Duration) -> Result<Option<String>, SendError> {
+        let response = self.request(agent, OUTPUT_CAPABILITY, timeout, |id| id).await?;
         Ok(response.and_then(|data| Some(String::from_utf8_lossy(data.get(ID_BYTES..)?).into_owned())))
     }
 

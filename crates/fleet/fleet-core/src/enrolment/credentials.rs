@@ -14,7 +14,7 @@ use opamp_proto::InstanceUid;
 use tokio::sync::Notify;
 
 /// Upper bound on the length of an issued token.
-const MAX_TOKEN: usize = 256;
+const MAX_TOKEN_LEN: usize = 256;
 
 /// An enrolment token.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(crate) struct Entry {
     agent_expiry: Option<Duration>,
     revoked: AtomicBool,
     /// Time of the last use that is not yet persisted, or 0.
-    used: AtomicI64,
+    last_used: AtomicI64,
 }
 
 impl Entry {
@@ -36,7 +36,7 @@ impl Entry {
             has_labels: false,
             agent_expiry: None,
             revoked: AtomicBool::new(false),
-            used: AtomicI64::new(0),
+            last_used: AtomicI64::new(0),
         })
     }
 
@@ -46,7 +46,7 @@ impl Entry {
 
     /// Records a use.
     pub(crate) fn touch(&self, now: UnixMillis) {
-        self.used.fetch_max(now.0, Ordering::Relaxed);
+        self.last_used.fetch_max(now.0, Ordering::Relaxed);
     }
 }
 
@@ -68,7 +68,7 @@ impl Credentials {
             has_labels: !credential.defaults.labels.is_empty(),
             agent_expiry: credential.defaults.expiry,
             revoked: AtomicBool::new(credential.revoked_at.is_some()),
-            used: AtomicI64::new(0),
+            last_used: AtomicI64::new(0),
         });
         self.by_hash.rcu(|old| {
             let mut new = HashMap::clone(old);
@@ -121,7 +121,7 @@ impl Credentials {
 
     /// The token that a request presents, unless it is revoked.
     pub(crate) fn find(&self, headers: &HeaderMap) -> Option<Arc<Entry>> {
-        let token = presented(headers)?;
+        let token = presented_token(headers)?;
         let entry = self.by_hash.load().get(&TokenHash::of(&token)).cloned()?;
         (!entry.is_revoked()).then_some(entry)
     }
@@ -129,23 +129,24 @@ impl Credentials {
     /// Returns the last-use times recorded since the previous call.
     pub fn take_uses(&self) -> Vec<(CredentialId, UnixMillis)> {
         let table = self.by_hash.load();
-        let uses = table.values().map(|entry| (entry.id, UnixMillis(entry.used.swap(0, Ordering::Relaxed))));
+        let uses =
+            table.values().map(|entry| (entry.id, UnixMillis(entry.last_used.swap(0, Ordering::Relaxed))));
         uses.filter(|(_, at)| at.0 > 0).collect()
     }
 }
 
 /// The token of a Bearer header, or the password of a Basic one: some agents can only be given a user and a
 /// password (AUTH-1).
-pub(crate) fn presented(headers: &HeaderMap) -> Option<Cow<'_, str>> {
+pub(crate) fn presented_token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let (scheme, rest) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let rest = rest.trim();
-    if rest.len() > 2 * MAX_TOKEN {
+    if rest.len() > 2 * MAX_TOKEN_LEN {
         return None;
     }
     if scheme.eq_ignore_ascii_case("bearer") {
         Some(rest.into())
     } else if scheme.eq_ignore_ascii_case("basic") {
-        let pair = String::from_utf8(base64(rest)?).ok()?;
+        let pair = String::from_utf8(decode_base64(rest)?).ok()?;
         Some(pair.split_once(':')?.1.to_owned().into())
     } else {
         None
@@ -153,7 +154,7 @@ pub(crate) fn presented(headers: &HeaderMap) -> Option<Cow<'_, str>> {
 }
 
 /// RFC 4648, section 4; the padding may be missing.
-fn base64(text: &str) -> Option<Vec<u8>> {
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(text.len() * 3 / 4);
     let (mut bits, mut count) = (0_u32, 0);
     for byte in text.trim_end_matches('=').bytes() {
@@ -195,37 +196,37 @@ mod tests {
         credentials
     }
 
-    fn with(value: &str) -> HeaderMap {
+    fn auth_headers(value: &str) -> HeaderMap {
         HeaderMap::from_iter([(header::AUTHORIZATION, value.parse().unwrap())])
     }
 
     #[test]
     fn auth_1_token_is_accepted_as_bearer_or_basic_password() {
         let credentials = table("mst_ab");
-        assert_eq!(credentials.find(&with("Bearer mst_ab")).unwrap().id, CredentialId(3));
-        assert!(credentials.find(&with("bearer  mst_ab ")).is_some());
+        assert_eq!(credentials.find(&auth_headers("Bearer mst_ab")).unwrap().id, CredentialId(3));
+        assert!(credentials.find(&auth_headers("bearer  mst_ab ")).is_some());
         // "anyone:mst_ab", "x:mst_ab"
-        assert!(credentials.find(&with("Basic YW55b25lOm1zdF9hYg==")).is_some());
-        assert!(credentials.find(&with("basic eDptc3RfYWI")).is_some());
+        assert!(credentials.find(&auth_headers("Basic YW55b25lOm1zdF9hYg==")).is_some());
+        assert!(credentials.find(&auth_headers("basic eDptc3RfYWI")).is_some());
     }
 
     #[test]
     fn auth_3_other_authorization_values_are_rejected() {
         let credentials = table("mst_ab");
         for value in ["mst_ab", "Bearer", "Bearer mst_a", "Basic bXN0X2Fi", "Basic %%%", "Digest mst_ab"] {
-            assert!(credentials.find(&with(value)).is_none(), "{value}");
+            assert!(credentials.find(&auth_headers(value)).is_none(), "{value}");
         }
-        assert!(credentials.find(&with(&format!("Bearer {}", "x".repeat(9999)))).is_none());
+        assert!(credentials.find(&auth_headers(&format!("Bearer {}", "x".repeat(9999)))).is_none());
         assert!(credentials.find(&HeaderMap::new()).is_none());
     }
 
     #[test]
     fn revoked_token_is_rejected() {
         let credentials = table("mst_ab");
-        let entry = credentials.find(&with("Bearer mst_ab")).unwrap();
+        let entry = credentials.find(&auth_headers("Bearer mst_ab")).unwrap();
         entry.touch(UnixMillis(5));
         credentials.revoke(CredentialId(3));
-        assert!(credentials.find(&with("Bearer mst_ab")).is_none());
+        assert!(credentials.find(&auth_headers("Bearer mst_ab")).is_none());
         assert_eq!(credentials.take_uses(), [(CredentialId(3), UnixMillis(5))]);
         assert_eq!(credentials.take_uses(), []);
     }

@@ -15,7 +15,7 @@ use opamp_proto::{InstanceUid, Part};
 use opamp_server::StatusReport;
 use store::StoreError;
 
-const CLUSTER: &str = "k8s.cluster.name";
+const CLUSTER_NAME_KEY: &str = "k8s.cluster.name";
 /// Appears in every Bridge's description. Lets other agents be skipped without decoding.
 const BRIDGE_MARKER: &[u8] = b"opamp-bridge";
 
@@ -35,13 +35,14 @@ impl Cluster {
         let attributes = decode::<AgentDescription>(part(Part::Description)).map(Attributes::from);
         let attributes = attributes.filter(bridge::is_bridge)?;
         let files = decode::<EffectiveConfig>(part(Part::EffectiveConfig))?.config_map.unwrap_or_default();
-        let listed = decode::<ComponentHealth>(part(Part::Health)).map(bridge::listed).unwrap_or_default();
+        let listed =
+            decode::<ComponentHealth>(part(Part::Health)).map(bridge::listed_resources).unwrap_or_default();
         Some(Self { attributes, uids: resource::uids(&files.config_map), listed })
     }
 
     /// Whether `agent` is an earlier instance of this Bridge. `is_named` means that both report their token's only
     /// cluster name.
-    fn is_run_by(&self, agent: &AgentDetail, is_named: bool) -> bool {
+    fn is_same_bridge(&self, agent: &AgentDetail, is_named: bool) -> bool {
         let Some(old) = Self::of(|part| agent.parts.get(part).map(|bytes| &bytes[..])) else { return false };
         // A Bridge that still appears connected may be a second one, which manages other resources.
         let is_other =
@@ -67,15 +68,20 @@ pub(crate) async fn previous_uid(
         return Ok(None);
     }
     let known = store.agents_of_token(token, new.attributes.text("service.name").unwrap_or_default()).await?;
-    let name = new.attributes.text(CLUSTER);
-    let is_named =
-        name.is_some() && known.iter().all(|(_, it)| it.text(CLUSTER).is_none() || it.text(CLUSTER) == name);
+    let name = new.attributes.text(CLUSTER_NAME_KEY);
+    let is_named = name.is_some()
+        && known
+            .iter()
+            .all(|(_, it)| it.text(CLUSTER_NAME_KEY).is_none() || it.text(CLUSTER_NAME_KEY) == name);
     for (old, attributes) in known {
-        let theirs = attributes.text(CLUSTER);
-        if name.is_some() && theirs.is_some() && theirs != name {
+        let previous_name = attributes.text(CLUSTER_NAME_KEY);
+        if name.is_some() && previous_name.is_some() && previous_name != name {
             continue;
         }
-        if store.get_agent(old).await?.is_some_and(|agent| new.is_run_by(&agent, is_named && theirs == name))
+        if store
+            .get_agent(old)
+            .await?
+            .is_some_and(|agent| new.is_same_bridge(&agent, is_named && previous_name == name))
         {
             return Ok(Some(old));
         }

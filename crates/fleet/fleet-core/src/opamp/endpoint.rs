@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use super::state::AgentState;
 use super::write_queue::WriteQueue;
-use super::{MessageCaptures, Origin, scrub};
+use super::{MessageCaptures, RequestOrigin, scrub};
 use crate::components::Components;
 use crate::configs::Configs;
 use crate::custom_messages::{self, CustomMessages};
@@ -37,9 +37,9 @@ use crate::peers::{Notice, Peers, Uid};
 use crate::trust::Trust;
 
 /// Retry delay while the store is not accepting writes (THROTTLE-3; THROTTLE-10 recommends no less).
-const RETRY_STORE: Duration = Duration::from_secs(30);
+const STORE_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Retry delay while the agent limit is reached, which requires operator action.
-const RETRY_FULL: Duration = Duration::from_secs(300);
+const QUOTA_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 /// A live agent of this server.
 pub(crate) type LiveAgent = Agent<Endpoint>;
@@ -50,7 +50,7 @@ pub struct Admission {
     pub(crate) credential: Arc<Entry>,
     pub(crate) presented: Presented,
     pub(crate) address: Option<SocketAddr>,
-    pub(crate) origin: Arc<Origin>,
+    pub(crate) origin: Arc<RequestOrigin>,
 }
 
 impl PartialEq for Admission {
@@ -63,20 +63,20 @@ impl PartialEq for Admission {
 /// The number of enrolled agents and its limit (S37).
 #[derive(Debug)]
 pub(crate) struct AgentQuota {
-    known: AtomicU64,
+    enrolled: AtomicU64,
     max: Option<u64>,
 }
 
 impl AgentQuota {
     pub(crate) const fn new(known: u64, max: Option<u64>) -> Self {
-        Self { known: AtomicU64::new(known), max }
+        Self { enrolled: AtomicU64::new(known), max }
     }
 
     /// Reserves a slot for a new agent. Returns `false` at the limit.
     fn try_acquire(&self) -> bool {
         let max = self.max.unwrap_or(u64::MAX);
         let increment = |known| (known < max).then_some(known + 1);
-        self.known.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).is_ok()
+        self.enrolled.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).is_ok()
     }
 
     /// Whether there is a limit.
@@ -86,13 +86,13 @@ impl AgentQuota {
 
     /// Sets the count from the store, which includes agents that other servers enrolled.
     pub(crate) fn set(&self, known: u64) {
-        self.known.store(known, Ordering::Relaxed);
+        self.enrolled.store(known, Ordering::Relaxed);
     }
 
     /// Releases the slots of agents that were removed or were already enrolled.
     pub(crate) fn release(&self, count: u64) {
         let decrement = |known: u64| Some(known.saturating_sub(count));
-        let _ = self.known.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
+        let _ = self.enrolled.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
     }
 }
 
@@ -128,7 +128,7 @@ impl Handler for Endpoint {
         let credential =
             token.filter(|_| matches!(presented, Presented::Shared(_))).unwrap_or_else(Entry::none);
         let address = request.peer.address.map(|peer| self.proxies.client(peer, request.headers).address);
-        Ok(Admission { credential, presented, address, origin: Origin::of(request.headers) })
+        Ok(Admission { credential, presented, address, origin: RequestOrigin::of(request.headers) })
     }
 
     async fn identify(
@@ -148,7 +148,7 @@ impl Handler for Endpoint {
 
     async fn admit(&self, agent: &Arc<LiveAgent>, first: &StatusReport<'_>) -> Result<(), Rejection> {
         if self.write_queue.is_failing() {
-            return Err(unavailable(RETRY_STORE));
+            return Err(unavailable(STORE_RETRY_DELAY));
         }
         let now = clock::now();
         let session = self.sessions.fetch_add(1, Ordering::Relaxed) + 1;
@@ -242,7 +242,7 @@ impl Handler for Endpoint {
     }
 
     fn overload(&self) -> Option<Overload> {
-        self.write_queue.is_over_limit().then_some(Overload { retry_after: Some(RETRY_STORE) })
+        self.write_queue.is_over_limit().then_some(Overload { retry_after: Some(STORE_RETRY_DELAY) })
     }
 }
 
@@ -276,7 +276,7 @@ impl Endpoint {
         let counted = self.quota.try_acquire();
         if !counted && !self.is_known(agent).await? {
             tracing::warn!(agent = %uid, "agent {uid} rejected: the --max-agents limit is reached");
-            return Err(unavailable(RETRY_FULL));
+            return Err(unavailable(QUOTA_RETRY_DELAY));
         }
         let credential = agent.principal().credential.id;
         let started = Instant::now();
@@ -288,7 +288,7 @@ impl Endpoint {
             self.quota.release(1);
         }
         match outcome.map_err(|error| self.store_failed(error))? {
-            Err(Denied::QueueFull) => Err(unavailable(RETRY_FULL)),
+            Err(Denied::QueueFull) => Err(unavailable(QUOTA_RETRY_DELAY)),
             Err(denied) => {
                 tracing::info!(agent = %uid, "agent {uid} refused: {denied}");
                 Err(Rejection::Unauthorized(denied.to_string()))
@@ -301,7 +301,7 @@ impl Endpoint {
             }
             Ok(outcome) => {
                 tracing::info!(agent = %uid, credential = credential.0, ?outcome, "agent {uid} rejected");
-                Err(Rejection::Unauthorized(refusal(outcome).to_owned()))
+                Err(Rejection::Unauthorized(rejection_message(outcome).to_owned()))
             }
         }
     }
@@ -315,7 +315,7 @@ impl Endpoint {
         if !self.write_queue.is_failing() {
             tracing::error!(error = &error as &dyn std::error::Error, "cannot enrol an agent");
         }
-        unavailable(RETRY_STORE)
+        unavailable(STORE_RETRY_DELAY)
     }
 }
 
@@ -323,7 +323,7 @@ const fn unavailable(retry_after: Duration) -> Rejection {
     Rejection::Unavailable(Overload { retry_after: Some(retry_after) })
 }
 
-const fn refusal(outcome: EnrolOutcome) -> &'static str {
+const fn rejection_message(outcome: EnrolOutcome) -> &'static str {
     match outcome {
         EnrolOutcome::BoundToOther { .. } => {
             "this instance_uid is enrolled with another token that is still valid"
@@ -361,7 +361,7 @@ fn add_report(
     }
     for part in report.changed().iter() {
         let Some(raw) = report.raw(part) else { continue };
-        let scrubbed = scrub::part(scrubber, part, raw);
+        let scrubbed = scrub::scrub_part(scrubber, part, raw);
         if let (Part::EffectiveConfig, Some(stored)) = (part, &scrubbed) {
             agent.data().set_scrubbed(raw, stored);
         }

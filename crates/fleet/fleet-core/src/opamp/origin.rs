@@ -1,4 +1,5 @@
-//! How an agent reaches this server. Offers repeat it, so that they work under any host name and behind proxies.
+//! The host, scheme and authorization that an agent used to reach this server. Offers reuse them, so that they work
+//! under any host name and behind proxies.
 
 use std::sync::Arc;
 
@@ -14,14 +15,14 @@ static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 /// Details from an agent's request. They affect only offers to that agent, so they need not be trusted.
-pub(crate) struct Origin {
+pub(crate) struct RequestOrigin {
     host: Box<str>,
     /// Whether a proxy received the request over TLS.
     pub(crate) forwarded_tls: bool,
     pub(crate) authorization: Option<Box<str>>,
 }
 
-impl Origin {
+impl RequestOrigin {
     /// Copies the headers: a clone of their values would keep the connection's read buffer alive.
     pub(crate) fn of(headers: &HeaderMap) -> Arc<Self> {
         let text = |name: &HeaderName| headers.get(name)?.to_str().ok().filter(|text| text.len() <= 1024);
@@ -50,7 +51,7 @@ impl Origin {
     }
 }
 
-impl std::fmt::Debug for Origin {
+impl std::fmt::Debug for RequestOrigin {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Origin").field("host", &self.host).finish_non_exhaustive()
     }

@@ -18,8 +18,8 @@ use super::Endpoint;
 use crate::peers::route;
 
 /// Headers that carry the peer address and certificate seen by the forwarding server.
-const ADDRESS: &str = "muster-peer-address";
-const CERTIFICATE: &str = "muster-peer-certificate";
+const PEER_ADDRESS_HEADER: &str = "muster-peer-address";
+const PEER_CERTIFICATE_HEADER: &str = "muster-peer-certificate";
 /// In seconds. Slightly longer than it takes to evict a dead server.
 const RETRY_AFTER: u32 = 10;
 
@@ -27,7 +27,7 @@ const RETRY_AFTER: u32 = 10;
 #[derive(Debug, Clone, Copy)]
 struct Forwarded;
 
-/// Passes a poll to its agent's server, unless that is this one.
+/// Forwards a poll to the server that owns its agent. Returns `None` if this server owns it.
 pub(super) fn forward(
     cluster: &Arc<Cluster>,
     head: &Parts,
@@ -43,8 +43,8 @@ pub(super) fn forward(
     let headers = request.headers_mut();
     headers.clone_from(&head.headers);
     for name in [
-        ADDRESS,
-        CERTIFICATE,
+        PEER_ADDRESS_HEADER,
+        PEER_CERTIFICATE_HEADER,
         "content-encoding",
         "content-length",
         "transfer-encoding",
@@ -53,8 +53,9 @@ pub(super) fn forward(
     ] {
         headers.remove(name);
     }
-    let address = peer.address.map(|address| (ADDRESS, address.to_string()));
-    let certificate = peer.certificate.as_ref().map(|der| (CERTIFICATE, BASE64_STANDARD.encode(der)));
+    let address = peer.address.map(|address| (PEER_ADDRESS_HEADER, address.to_string()));
+    let certificate =
+        peer.certificate.as_ref().map(|der| (PEER_CERTIFICATE_HEADER, BASE64_STANDARD.encode(der)));
     for (name, value) in address.into_iter().chain(certificate) {
         headers.insert(name, HeaderValue::try_from(value).ok()?);
     }
@@ -78,12 +79,13 @@ pub(super) fn forward(
     }))
 }
 
-/// Answers a poll that another server passed on. The agent is authenticated again.
+/// Handles a poll that another server forwarded. The agent is authenticated again.
 pub(crate) async fn accept(server: &Server<Endpoint>, mut request: Request<Body>) -> Response<Full<Bytes>> {
     let headers = request.headers();
     let text = |name| headers.get(name)?.to_str().ok();
-    let address = text(ADDRESS).and_then(|text| text.parse().ok());
-    let certificate = text(CERTIFICATE).and_then(|text| BASE64_STANDARD.decode(text).ok()).map(Arc::from);
+    let address = text(PEER_ADDRESS_HEADER).and_then(|text| text.parse().ok());
+    let certificate =
+        text(PEER_CERTIFICATE_HEADER).and_then(|text| BASE64_STANDARD.decode(text).ok()).map(Arc::from);
     request.extensions_mut().insert(Arc::new(Peer { address, certificate }));
     request.extensions_mut().insert(Forwarded);
     let Ok(response) = server.service().oneshot(request).await;

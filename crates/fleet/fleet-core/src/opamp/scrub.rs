@@ -9,23 +9,27 @@ use opamp_proto::wire::{self, Message};
 use redact::redact_message;
 
 /// A status up to this size is never shortened for lists, so it can be masked when it is shown.
-const SHORT_STATUS: usize = 256;
+const MAX_SHORT_STATUS_BYTES: usize = 256;
 
-/// An encoded part without secrets; `None` if it has none, so that it is kept byte for byte.
-pub(crate) fn part(scrubber: &Scrubber, part: Part, raw: &[u8]) -> Option<Bytes> {
+/// Returns the encoded part with secrets removed, or `None` if it contains none and can be stored unchanged.
+pub(crate) fn scrub_part(scrubber: &Scrubber, part: Part, raw: &[u8]) -> Option<Bytes> {
     match part {
-        _ if scrubber.is_empty() && (part != Part::RemoteConfigStatus || raw.len() <= SHORT_STATUS) => None,
-        Part::Description => encoded::<wire::AgentDescription>(scrubber, raw),
-        Part::Health => encoded::<wire::ComponentHealth>(scrubber, raw),
-        Part::EffectiveConfig => encoded::<wire::EffectiveConfig>(scrubber, raw),
-        Part::RemoteConfigStatus => encoded::<wire::RemoteConfigStatus>(scrubber, raw),
-        Part::PackageStatuses => encoded::<wire::PackageStatuses>(scrubber, raw),
-        Part::ConnectionSettingsStatus => encoded::<wire::ConnectionSettingsStatus>(scrubber, raw),
+        _ if scrubber.is_empty()
+            && (part != Part::RemoteConfigStatus || raw.len() <= MAX_SHORT_STATUS_BYTES) =>
+        {
+            None
+        }
+        Part::Description => scrub_encoded::<wire::AgentDescription>(scrubber, raw),
+        Part::Health => scrub_encoded::<wire::ComponentHealth>(scrubber, raw),
+        Part::EffectiveConfig => scrub_encoded::<wire::EffectiveConfig>(scrubber, raw),
+        Part::RemoteConfigStatus => scrub_encoded::<wire::RemoteConfigStatus>(scrubber, raw),
+        Part::PackageStatuses => scrub_encoded::<wire::PackageStatuses>(scrubber, raw),
+        Part::ConnectionSettingsStatus => scrub_encoded::<wire::ConnectionSettingsStatus>(scrubber, raw),
         Part::AvailableComponents | Part::CustomCapabilities => None,
     }
 }
 
-fn encoded<M: Scrub + Message + Default + Clone + PartialEq>(
+fn scrub_encoded<M: Scrub + Message + Default + Clone + PartialEq>(
     scrubber: &Scrubber,
     raw: &[u8],
 ) -> Option<Bytes> {
@@ -40,8 +44,10 @@ fn encoded<M: Scrub + Message + Default + Clone + PartialEq>(
 pub(crate) fn drift(scrubber: &Scrubber, offered: &ConfigFiles, effective: Bytes) -> Option<Vec<Drift>> {
     let mut effective = wire::EffectiveConfig::decode(effective).ok()?.config_map?;
     effective.scrub(scrubber);
-    let scrub =
-        |file: &ConfigFile| ConfigFile { body: scrubber.file(file.format(), &file.body), ..file.clone() };
+    let scrub = |file: &ConfigFile| ConfigFile {
+        body: scrubber.scrub_file(file.format(), &file.body),
+        ..file.clone()
+    };
     agent_config::drift(&ConfigFiles::try_new(offered.iter().map(scrub)).ok()?, &effective)
 }
 
@@ -78,7 +84,7 @@ scrub_fields! {
 
 impl Scrub for String {
     fn scrub(&mut self, scrubber: &Scrubber) {
-        *self = scrubber.text(self);
+        *self = scrubber.scrub_text(self);
     }
 }
 
@@ -98,7 +104,7 @@ impl<T: Scrub> Scrub for std::collections::BTreeMap<String, T> {
     fn scrub(&mut self, scrubber: &Scrubber) {
         for (name, mut item) in std::mem::take(self) {
             item.scrub(scrubber);
-            self.insert(scrubber.attribute(&name), item);
+            self.insert(scrubber.scrub_attribute(&name), item);
         }
     }
 }
@@ -106,7 +112,7 @@ impl<T: Scrub> Scrub for std::collections::BTreeMap<String, T> {
 impl Scrub for Value {
     fn scrub(&mut self, scrubber: &Scrubber) {
         match self {
-            Self::StringValue(text) => *text = scrubber.attribute(text),
+            Self::StringValue(text) => *text = scrubber.scrub_attribute(text),
             Self::ArrayValue(array) => array.values.scrub(scrubber),
             Self::KvlistValue(list) => list.values.scrub(scrubber),
             _ => {}
@@ -117,7 +123,7 @@ impl Scrub for Value {
 impl Scrub for wire::RemoteConfigStatus {
     fn scrub(&mut self, scrubber: &Scrubber) {
         // Masked here as well, because the store shortens it for lists and could cut a password in two.
-        self.error_message = redact_message(&scrubber.text(&self.error_message));
+        self.error_message = redact_message(&scrubber.scrub_text(&self.error_message));
     }
 }
 
@@ -125,7 +131,7 @@ impl Scrub for wire::AgentConfigMap {
     fn scrub(&mut self, scrubber: &Scrubber) {
         for (name, file) in &mut self.config_map {
             let text = String::from_utf8_lossy(&file.body);
-            let scrubbed = scrubber.file(Format::of(name, &file.content_type), &text);
+            let scrubbed = scrubber.scrub_file(Format::of(name, &file.content_type), &text);
             if scrubbed != text {
                 file.body = scrubbed.into();
             }

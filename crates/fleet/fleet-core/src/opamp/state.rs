@@ -41,7 +41,7 @@ pub struct AgentState {
     config_tracker: Mutex<Option<Box<ConfigTracker>>>,
     offers: Mutex<Option<Box<Offers>>>,
     unapproved: AtomicBool,
-    /// The generation of trust changes that its admission saw.
+    /// The trust generation at the time of admission.
     pub(crate) trust_generation: AtomicU64,
     /// Digests of the last effective configuration that contained secrets: as reported, and as stored.
     scrubbed: Mutex<Option<Box<[Kept; 2]>>>,

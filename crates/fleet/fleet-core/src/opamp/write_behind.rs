@@ -89,7 +89,7 @@ impl WriteBehind {
                 }
             }
         }
-        self.write_queue.caught_up();
+        self.write_queue.mark_flushed();
         true
     }
 
@@ -104,9 +104,9 @@ impl WriteBehind {
         for write in fresh {
             match indexes.get(&(write.uid, write.epoch)) {
                 Some(index) => {
-                    let before = [(*self.backlog[*index]).clone(), (*write).clone()];
+                    let originals = [(*self.backlog[*index]).clone(), (*write).clone()];
                     merge(Arc::make_mut(&mut self.backlog[*index]), Arc::unwrap_or_clone(write));
-                    self.write_queue.replaced(&before, &self.backlog[*index]);
+                    self.write_queue.record_merge(&originals, &self.backlog[*index]);
                 }
                 None => {
                     indexes.insert((write.uid, write.epoch), self.backlog.len());
@@ -117,7 +117,7 @@ impl WriteBehind {
     }
 
     fn handle_success(&self, batch: &Batch, report: &WriteReport) {
-        self.write_queue.done(batch.iter().map(Arc::as_ref));
+        self.write_queue.release(batch.iter().map(Arc::as_ref));
         if self.write_queue.is_failing() {
             tracing::info!("the database is accepting writes again");
             self.write_queue.set_failing(false);

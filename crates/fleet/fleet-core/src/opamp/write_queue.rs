@@ -42,9 +42,9 @@ impl WriteQueue {
         let mut pending = agent.data().pending();
         let is_new = pending.is_none();
         let write = Arc::make_mut(pending.get_or_insert_with(|| Arc::new(create())));
-        let before = if is_new { 0 } else { weight(write) };
+        let before = if is_new { 0 } else { memory_size(write) };
         add(write);
-        let after = weight(write);
+        let after = memory_size(write);
         drop(pending);
         // Replacing a part with a shorter one reduces the total.
         self.bytes.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
@@ -74,7 +74,7 @@ impl WriteQueue {
     }
 
     /// Marks all drained writes as stored. Only those queued since remain pending.
-    pub(crate) fn caught_up(&self) {
+    pub(crate) fn mark_flushed(&self) {
         let changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
         let since = if changed.is_empty() { 0 } else { clock::now().0 };
         self.waiting_since.store(since, Ordering::Relaxed);
@@ -86,8 +86,8 @@ impl WriteQueue {
     /// started too early. Keeps waiting while the store is failing.
     pub(crate) async fn flush(&self) {
         let mut flushes = self.flushes.subscribe();
-        let goal = *flushes.borrow() + 2;
-        while *flushes.borrow_and_update() < goal {
+        let target = *flushes.borrow() + 2;
+        while *flushes.borrow_and_update() < target {
             self.full.notify_one();
             if flushes.changed().await.is_err() {
                 return;
@@ -96,7 +96,7 @@ impl WriteQueue {
     }
 
     /// Returns the age of the oldest pending write.
-    pub(crate) fn waiting_for(&self, now: UnixMillis) -> Duration {
+    pub(crate) fn oldest_pending_age(&self, now: UnixMillis) -> Duration {
         match self.waiting_since.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
             since => now.since(UnixMillis(since)),
@@ -104,20 +104,20 @@ impl WriteQueue {
     }
 
     /// Returns the size of the pending writes in bytes.
-    pub(crate) fn waiting_bytes(&self) -> usize {
+    pub(crate) fn pending_bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
     /// Releases the bytes of writes that were stored or discarded.
-    pub(crate) fn done<'w>(&self, writes: impl Iterator<Item = &'w AgentWrite>) {
-        let bytes: usize = writes.map(weight).sum();
+    pub(crate) fn release<'w>(&self, writes: impl Iterator<Item = &'w AgentWrite>) {
+        let bytes: usize = writes.map(memory_size).sum();
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     /// Adjusts the byte count after two writes were merged.
-    pub(crate) fn replaced(&self, before: &[AgentWrite], after: &AgentWrite) {
-        let before: usize = before.iter().map(weight).sum();
-        self.bytes.fetch_sub(before.saturating_sub(weight(after)), Ordering::Relaxed);
+    pub(crate) fn record_merge(&self, before: &[AgentWrite], after: &AgentWrite) {
+        let before: usize = before.iter().map(memory_size).sum();
+        self.bytes.fetch_sub(before.saturating_sub(memory_size(after)), Ordering::Relaxed);
     }
 
     /// Resolves when a full batch is pending.
@@ -142,7 +142,7 @@ impl WriteQueue {
 }
 
 /// Returns a write's size in memory.
-fn weight(write: &AgentWrite) -> usize {
+fn memory_size(write: &AgentWrite) -> usize {
     size_of::<AgentWrite>() + write.parts.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()
 }
 
@@ -217,11 +217,11 @@ mod tests {
         let (mut first, mut second) = (write(1), write(2));
         first.parts = first.parts.with(Part::Health, vec![0; 100]);
         second.parts = second.parts.with(Part::Health, vec![0; 10]);
-        queue.bytes.store(weight(&first) + weight(&second), Ordering::Relaxed);
+        queue.bytes.store(memory_size(&first) + memory_size(&second), Ordering::Relaxed);
         let before = [first.clone(), second.clone()];
         merge(&mut first, second);
-        queue.replaced(&before, &first);
-        queue.done([first].iter());
+        queue.record_merge(&before, &first);
+        queue.release([first].iter());
         assert_eq!(queue.bytes.load(Ordering::Relaxed), 0);
     }
 }

@@ -39,7 +39,7 @@ impl std::fmt::Debug for Baselines {
 impl Baselines {
     pub(super) async fn load(store: &Store, sealer: &Sealer) -> Result<Self, StoreError> {
         let open = |sealed: Vec<u8>| {
-            let bytes = sealer.open_own(SEAL_CONTEXT, sealed).ok();
+            let bytes = sealer.open_ciphertext(SEAL_CONTEXT, sealed).ok();
             bytes
                 .and_then(|bytes| AgentConfigMap::decode(&bytes[..]).ok())
                 .ok_or(StoreError::Corrupt("baseline"))
@@ -66,9 +66,9 @@ impl Baselines {
     }
 
     /// Returns the resources to restore on a Bridge, if its current hash belongs to a rolled-back revision.
-    pub(crate) fn resources(&self, uid: InstanceUid, held: &[u8]) -> Option<Files> {
+    pub(crate) fn resources(&self, uid: InstanceUid, reported_hash: &[u8]) -> Option<Files> {
         let all = self.resources.get(&uid)?;
-        let assignment = all.iter().find(|item| item.hash == held)?.assignment;
+        let assignment = all.iter().find(|item| item.hash == reported_hash)?.assignment;
         let newest_first = all.iter().rev().filter(|item| item.assignment == assignment);
         Some(newest_first.flat_map(|item| item.files.clone()).collect())
     }

@@ -68,7 +68,8 @@ impl Build {
         build
     }
 
-    /// Its entry in an offer to an agent that uses `endpoint`. Only an agent that it is `assigned` to can download it.
+    /// Returns the offer entry for an agent that uses `endpoint`. The download credential is included only if
+    /// `assigned`.
     pub(crate) fn available(&self, endpoint: &str, assigned: bool) -> wire::PackageAvailable {
         let file = &self.row.file;
         let header = wire::Header { key: "Authorization".into(), value: self.authorization.clone() };

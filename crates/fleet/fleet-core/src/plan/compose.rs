@@ -114,7 +114,7 @@ impl Composition {
         let Composed { files, values, conflicts } = layers::compose(parts)?;
         let files = files.ok_or("its configurations only set variables; assign one with files")?;
         let template = Template::of(&files).map_err(|it| format!("{}: {}", it.file, it.message))?;
-        let is_fixed = |hole: &Placeholder| matches!(&hole.reference, Reference::Secret(name) if !values.secrets.contains_key(name));
+        let is_fixed = |placeholder: &Placeholder| matches!(&placeholder.reference, Reference::Secret(name) if !values.secrets.contains_key(name));
         let shared =
             template.placeholders().iter().all(is_fixed).then(|| plan.secrets.offer(&files).ok()).flatten();
         let shared = shared.map(|offer| {
@@ -126,7 +126,7 @@ impl Composition {
 
     /// The variables that it uses, with repetitions.
     pub(crate) fn variables(&self) -> impl Iterator<Item = &Variable> {
-        self.template.placeholders().iter().filter_map(|hole| hole.reference.variable())
+        self.template.placeholders().iter().filter_map(|placeholder| placeholder.reference.variable())
     }
 
     /// An agent's value of a variable. Attributes are consulted only for `${attr:KEY}`.
@@ -163,26 +163,28 @@ impl Composition {
                 Err(format!("it has no value for the variable {}; set that label or add a default", it.key))
             }
         };
-        let secret = |hole: &Placeholder, name: &str| {
+        let secret = |placeholder: &Placeholder, name: &str| {
             let name = self.values.secrets.get(name).map_or(name, String::as_str);
             let index = secrets.index(name).ok_or_else(|| {
                 format!("secret {name:?} not found; set it with `muster configs secrets set {name}`")
             })?;
-            hole.check(secrets.at(index).1).map_err(|reason| format!("secret {name:?} {reason}"))?;
+            placeholder.check(secrets.at(index).1).map_err(|reason| format!("secret {name:?} {reason}"))?;
             Ok::<_, String>(Value::Secret(index))
         };
-        let value = |hole: &Placeholder| match &hole.reference {
-            Reference::Secret(name) => secret(hole, name),
-            Reference::Selected(before, it, after) => secret(hole, &format!("{before}{}{after}", find(it)?)),
+        let value = |placeholder: &Placeholder| match &placeholder.reference {
+            Reference::Secret(name) => secret(placeholder, name),
+            Reference::Selected(before, it, after) => {
+                secret(placeholder, &format!("{before}{}{after}", find(it)?))
+            }
             Reference::Variable(it) => {
                 let value = find(it)?;
-                hole.check(&value).map_err(|reason| format!("its value of {} {reason}", it.key))?;
+                placeholder.check(&value).map_err(|reason| format!("its value of {} {reason}", it.key))?;
                 Ok(Value::Text(value.into()))
             }
         };
         let values = self.template.placeholders().iter().map(value).collect::<Result<_, String>>()?;
         let rendering = Rendering { composition: self.clone(), secrets: secrets.clone(), values };
-        let inserted: usize = (0..rendering.values.len()).map(|hole| rendering.text(hole).len()).sum();
+        let inserted: usize = (0..rendering.values.len()).map(|index| rendering.text(index).len()).sum();
         match self.template.size() + inserted <= MAX_BYTES {
             true => Ok(rendering),
             false => Err(format!("the configuration exceeds {MAX_BYTES} bytes with its values filled in")),
@@ -191,8 +193,8 @@ impl Composition {
 }
 
 impl Rendering {
-    fn text(&self, hole: usize) -> &str {
-        match &self.values[hole] {
+    fn text(&self, index: usize) -> &str {
+        match &self.values[index] {
             Value::Text(text) => text,
             Value::Secret(index) => self.secrets.at(*index).1,
         }
@@ -200,7 +202,7 @@ impl Rendering {
 
     /// The files, with references in place of secrets.
     pub(crate) fn files(&self) -> Option<ConfigFiles> {
-        let files = self.composition.template.fill(|hole| match &self.values[hole] {
+        let files = self.composition.template.fill(|index| match &self.values[index] {
             Value::Text(text) => Substitution::Value(text),
             Value::Secret(index) => Substitution::Masked(self.secrets.at(*index).0),
         });
@@ -228,7 +230,7 @@ impl Rendering {
 
     /// The files with their secrets.
     pub(crate) fn to_wire(&self) -> AgentConfigMap {
-        let files = self.composition.template.fill(|hole| Substitution::Value(self.text(hole))).into_iter();
+        let files = self.composition.template.fill(|index| Substitution::Value(self.text(index))).into_iter();
         let file = |ConfigFile { name, content_type, body }| {
             (name, AgentConfigFile { body: body.into(), content_type, ..AgentConfigFile::default() })
         };

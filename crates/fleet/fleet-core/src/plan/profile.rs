@@ -124,17 +124,17 @@ fn to_wire(settings: ConnectionSettings) -> wire::ConnectionSettingsOffers {
     }
 }
 
-fn destination(to: Destination) -> wire::OtherConnectionSettings {
+fn destination(settings: Destination) -> wire::OtherConnectionSettings {
     wire::OtherConnectionSettings {
-        destination_endpoint: to.endpoint,
-        headers: Some(headers(to.headers)),
-        certificate: to.certificate.map(|pem| wire::TlsCertificate {
+        destination_endpoint: settings.endpoint,
+        headers: Some(headers(settings.headers)),
+        certificate: settings.certificate.map(|pem| wire::TlsCertificate {
             cert: pem.cert.into(),
             private_key: pem.private_key.into(),
             ca_cert: pem.ca_cert.into(),
         }),
-        other_settings: to.other_settings,
-        tls: to.tls.map(|tls| wire::TlsConnectionSettings {
+        other_settings: settings.other_settings,
+        tls: settings.tls.map(|tls| wire::TlsConnectionSettings {
             ca_pem_contents: tls.ca_pem,
             include_system_ca_certs_pool: tls.include_system_ca_certs,
             insecure_skip_verify: tls.insecure_skip_verify,
@@ -142,7 +142,7 @@ fn destination(to: Destination) -> wire::OtherConnectionSettings {
             max_version: tls.max_version,
             cipher_suites: tls.cipher_suites,
         }),
-        proxy: to.proxy.map(|proxy| wire::ProxyConnectionSettings {
+        proxy: settings.proxy.map(|proxy| wire::ProxyConnectionSettings {
             url: proxy.url,
             connect_headers: Some(headers(proxy.connect_headers)),
         }),

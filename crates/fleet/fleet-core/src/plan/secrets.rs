@@ -104,9 +104,9 @@ impl Secrets {
                 || problem(name, &format!("not found; set it with `muster configs secrets set {name}`"));
             self.get(name).map(|(_, value)| value.as_str()).ok_or_else(missing)
         };
-        for hole in template.placeholders() {
-            if let Reference::Secret(name) = &hole.reference {
-                hole.check(find(name)?).map_err(|reason| problem(name, reason))?;
+        for placeholder in template.placeholders() {
+            if let Reference::Secret(name) = &placeholder.reference {
+                placeholder.check(find(name)?).map_err(|reason| problem(name, reason))?;
             }
         }
         values.secrets.values().try_for_each(|name| find(name).map(drop))
@@ -141,6 +141,6 @@ impl Secrets {
 
     /// Masks stored secrets and anything that looks like a secret in free text.
     pub fn mask(&self, text: &str) -> String {
-        redact_message(&self.scrubber.text(text))
+        redact_message(&self.scrubber.scrub_text(text))
     }
 }

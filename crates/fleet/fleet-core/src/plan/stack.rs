@@ -33,11 +33,11 @@ pub(crate) struct Subject<'a> {
 pub(crate) struct Part {
     pub(crate) slot: Slot,
     pub(crate) desired: Desired,
-    /// What it adds to the offer.
+    /// The revision that this part contributes to the offer.
     pub(crate) revision: Option<RevisionId>,
     /// Why the agent cannot accept its revision, or the one being rolled out.
     pub(crate) refusal: Option<Box<str>>,
-    /// What it added to the last offer that the agent applied; `None` if this session has seen none.
+    /// The revision that it contributed to the last applied offer, or `None` if none was applied in this session.
     applied: Option<Option<RevisionId>>,
     /// Whether a failure of the offer is attributed to it.
     is_blamed: bool,
@@ -49,7 +49,7 @@ pub(crate) struct Part {
 /// The result of combining the parts.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// They add no revision, so the base's assignment decides alone.
+    /// No part contributes a revision, so the base's assignment alone determines the offer.
     Plain,
     /// The last layer of an agent without a base is being removed.
     Emptied(Arc<ConfigOffer>),
@@ -74,9 +74,9 @@ impl Part {
 
     /// Returns the revision being rolled out, unless the agent already has it.
     fn pending(&self, plan: &Plan) -> Option<RevisionId> {
-        let one = plan.assignment(self.desired.assignment()?)?;
-        let is_open = matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused);
-        one.target.filter(|target| is_open && self.desired.revision() != Some(*target))
+        let assignment = plan.assignment(self.desired.assignment()?)?;
+        let is_open = matches!(assignment.state, AssignmentState::Rolling | AssignmentState::Paused);
+        assignment.target.filter(|target| is_open && self.desired.revision() != Some(*target))
     }
 
     fn is_applied(&self) -> bool {
@@ -89,10 +89,10 @@ impl Part {
         if self.is_applied() {
             return 0;
         }
-        let Some(one) = self.desired.assignment().and_then(|id| plan.assignment(id)) else { return 1 };
-        let grant = plan.grant(one.id, uid).filter(|grant| !grant.reverted);
-        let is_open = one.target.is_some() && one.target == self.revision;
-        let is_changing = is_open || one.state == AssignmentState::Clearing;
+        let Some(assignment) = self.desired.assignment().and_then(|id| plan.assignment(id)) else { return 1 };
+        let grant = plan.grant(assignment.id, uid).filter(|grant| !grant.reverted);
+        let is_open = assignment.target.is_some() && assignment.target == self.revision;
+        let is_changing = is_open || assignment.state == AssignmentState::Clearing;
         let has_failed = grant.is_some_and(|grant| grant.failure.is_some());
         u8::from(self.revision.is_some() || self.applied.is_some())
             + u8::from(is_changing)
@@ -104,7 +104,7 @@ impl Stack {
     /// The stack of an approved agent whose base is `desired`; `None` if it has neither layers nor variables.
     pub(crate) fn new(plan: &Plan, agent: Subject<'_>, desired: Desired) -> Option<Self> {
         let (layers, mut base) = (plan.layers(agent.uid, agent.attributes), Part::new(Slot::Config, desired));
-        let needs_rendering = |id| plan.revision(id).is_some_and(|known| known.needs_rendering);
+        let needs_rendering = |id| plan.revision(id).is_some_and(|loaded| loaded.needs_rendering);
         if layers.is_empty() && !base.revision.into_iter().chain(base.pending(plan)).any(needs_rendering) {
             return None;
         }
@@ -140,7 +140,7 @@ impl Stack {
 
     fn resolve(&mut self, plan: &Plan, agent: Subject<'_>) {
         let (is_bridge, facts) = (bridge::is_bridge(agent.attributes), (agent.uid, agent.attributes));
-        let unsuitable = |id| plan.revision(id)?.contents.as_ref()?.refusal(is_bridge);
+        let unsuitable = |id| plan.revision(id)?.contents.as_ref()?.rejection_reason(is_bridge);
         for part in &mut self.parts {
             part.refusal = part.revision.and_then(unsuitable).map(Into::into);
             part.revision = part.revision.filter(|_| part.refusal.is_none());
@@ -171,7 +171,7 @@ impl Stack {
         };
     }
 
-    /// Whether an offer of layers alone replaces nothing.
+    /// Whether layers can be offered without a base, because they would not replace an existing configuration.
     fn may_go_without_base(&self, plan: &Plan, agent: Subject<'_>) -> bool {
         let is_blank = |hash: &[u8]| plan.is_empty_config(hash) || plan.local_only.hash() == hash;
         match self.base().desired {
@@ -189,8 +189,8 @@ impl Stack {
     /// Returns the offer that removes the last layer. It lets a Collector run its local files.
     fn emptied(&self, plan: &Plan) -> Option<Arc<ConfigOffer>> {
         let cleared = self.cleared().filter(|part| part.slot.is_layer())?;
-        let known = plan.revision(plan.assignment(cleared.desired.assignment()?)?.goal()?)?;
-        let is_collector = known.contents.as_ref().is_some_and(|contents| contents.is_collector);
+        let loaded = plan.revision(plan.assignment(cleared.desired.assignment()?)?.goal()?)?;
+        let is_collector = loaded.contents.as_ref().is_some_and(|contents| contents.is_collector);
         Some(if is_collector { &plan.local_only } else { &plan.empty }.clone())
     }
 
@@ -198,15 +198,16 @@ impl Stack {
         self.parts.iter().find(|part| matches!(part.desired, Desired::Clear(_)) && part.refusal.is_none())
     }
 
-    /// Renders the parts, one of them with another revision if `instead` is given.
+    /// Renders the parts. `replacement` overrides the revision of one slot.
     pub(crate) fn render(
         &self,
         plan: &Plan,
         (uid, attributes): (InstanceUid, &Attributes),
-        instead: Option<(Slot, RevisionId)>,
+        replacement: Option<(Slot, RevisionId)>,
     ) -> Result<Rendering, String> {
         let revision = |(index, part): (usize, &Part)| {
-            let revision = instead.filter(|(slot, _)| *slot == part.slot).map(|(_, id)| id).or(part.revision);
+            let revision =
+                replacement.filter(|(slot, _)| *slot == part.slot).map(|(_, id)| id).or(part.revision);
             (index == 0 || revision.is_some()).then_some(revision)
         };
         let composition =
@@ -235,13 +236,13 @@ impl Stack {
         }
     }
 
-    /// Whether one of its parts is this assignment's.
+    /// Whether any part belongs to this assignment.
     pub(crate) fn has(&self, id: AssignmentId) -> bool {
         self.parts.iter().any(|part| part.desired.assignment() == Some(id))
     }
 
     /// Returns the decision that represents the whole offer: that of the changed part, if any.
-    pub(crate) fn lead(&self) -> Desired {
+    pub(crate) fn primary_desired(&self) -> Desired {
         let included = self.parts.iter().filter_map(|part| Some((part, part.revision?)));
         match included.max_by_key(|(part, _)| (part.is_blamed, !part.is_applied())) {
             Some((part, _)) if part.desired.revision().is_some() => part.desired,
@@ -255,8 +256,8 @@ impl Stack {
     /// cleared that no other part lists.
     pub(crate) fn deletions(&self, plan: &Plan) -> BTreeSet<String> {
         let is_clearing = |part: &&Part| {
-            let one = part.desired.assignment().and_then(|id| plan.assignment(id));
-            one.is_some_and(|one| one.state == AssignmentState::Clearing)
+            let assignment = part.desired.assignment().and_then(|id| plan.assignment(id));
+            assignment.is_some_and(|assignment| assignment.state == AssignmentState::Clearing)
         };
         let applied_contents = |part: &Part| plan.revision(part.applied??)?.contents.as_ref();
         let cleared = self
@@ -273,9 +274,9 @@ impl Stack {
     /// Carries over per-part state from the previous stack.
     pub(crate) fn inherit(&mut self, old: Option<&Self>, is_healthy: bool) {
         for part in &mut self.parts {
-            let known = old.and_then(|old| old.parts.iter().find(|one| one.slot == part.slot));
-            let same = known.filter(|one| one.desired == part.desired);
-            part.applied = known.and_then(|one| one.applied);
+            let previous = old.and_then(|old| old.parts.iter().find(|one| one.slot == part.slot));
+            let same = previous.filter(|one| one.desired == part.desired);
+            part.applied = previous.and_then(|one| one.applied);
             part.was_healthy = same.map_or(is_healthy, |one| one.was_healthy);
             part.last_reported =
                 same.filter(|one| one.refusal == part.refusal).and_then(|one| one.last_reported);
@@ -321,20 +322,20 @@ impl Stack {
         whole: Option<ApplyStatus>,
     ) -> Tracked {
         use fleet_model::ConfigState as S;
-        let standing = Self::apply_status(part, whole);
-        let is_done = standing == Some(ApplyStatus::Applied);
+        let apply_status = Self::apply_status(part, whole);
+        let is_done = apply_status == Some(ApplyStatus::Applied);
         let (state, reason) = match (&part.refusal, part.desired) {
             (Some(cause), _) => (S::NotConfigurable, &**cause),
             _ if *state == S::NotConfigurable => (*state, reason.as_str()),
             (_, Desired::Waiting(_)) => (S::Unmanaged, "not released to this agent"),
             (_, Desired::Clear(_)) if is_done => (S::Unmanaged, "the layer was taken back"),
-            _ if is_done || standing == Some(ApplyStatus::Failed) => (*state, reason.as_str()),
+            _ if is_done || apply_status == Some(ApplyStatus::Failed) => (*state, reason.as_str()),
             _ if part.is_applied() && part.revision.is_some() => (S::InSync, ""),
             _ if *state == S::Failed => (S::Offered, "another part of its configuration has failed"),
             _ => (*state, reason.as_str()),
         };
         let (assignment, revision) = (part.desired.assignment(), part.desired.revision());
         let place = ConfigPlacement { state, assignment, revision, reason: reason.to_owned() };
-        Tracked { desired: part.desired, place, standing, was_healthy: part.was_healthy }
+        Tracked { desired: part.desired, place, standing: apply_status, was_healthy: part.was_healthy }
     }
 }

@@ -22,13 +22,13 @@ impl Tracked {
         was_healthy: true,
     };
 
-    /// Whether the agent can take what the assignment rolls out.
+    /// Whether the agent can accept the assigned revision.
     pub(crate) fn is_capable(&self) -> bool {
         self.place.state != ConfigState::NotConfigurable
     }
 
     pub(crate) fn record(&mut self, outcome: Outcome) {
-        let (state, standing, reason) = match outcome {
+        let (state, apply_status, reason) = match outcome {
             _ if self.desired == Desired::Unmanaged => (ConfigState::Unmanaged, None, String::new()),
             // Nothing can be expected of such an agent, so no rollout waits for it.
             Outcome::Incapable(reason) => (ConfigState::NotConfigurable, Some(ApplyStatus::Applied), reason),
@@ -41,7 +41,7 @@ impl Tracked {
             Outcome::Applied => (ConfigState::InSync, Some(ApplyStatus::Applied), String::new()),
             Outcome::Failed(error) => (ConfigState::Failed, Some(ApplyStatus::Failed), error),
         };
-        self.standing = standing;
+        self.standing = apply_status;
         self.place = ConfigPlacement {
             state,
             assignment: self.desired.assignment(),

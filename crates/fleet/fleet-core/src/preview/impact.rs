@@ -81,7 +81,7 @@ impl Estimate {
                 stack.parts.iter().find(|part| part.slot == self.slot)?.refusal.as_deref().map(str::to_owned)
             }
         });
-        if let Some(reason) = new.refusal(agent.is_bridge).or(stack_refusal) {
+        if let Some(reason) = new.rejection_reason(agent.is_bridge).or(stack_refusal) {
             add(&mut impact.withheld, &agent, &reason, limit);
             self.refused.insert(agent.uid, (agent, reason));
             return;
@@ -126,7 +126,7 @@ impl Configs {
             }
         };
         after.load_revisions(&self.store).await?;
-        let is_harmless = |new: &Contents| new.has_pipelines && new.refusal(false).is_none();
+        let is_harmless = |new: &Contents| new.has_pipelines && new.rejection_reason(false).is_none();
         let concerns_all = after.has_stacks() || !contents(&after, Some(revision)).is_some_and(is_harmless);
         let agents = self.store.affected_agents(scope, bridge::selectors(), concerns_all).await?;
         let uids = agents.iter().map(|agent| agent.uid).filter(|_| after.has_stacks()).collect();
@@ -154,15 +154,17 @@ impl Configs {
         for agent in
             self.store.affected_agents(scope(&plan, assignment.into()), bridge::selectors(), true).await?
         {
-            let is_accepted = |contents: &&Contents| contents.refusal(agent.is_bridge).is_none();
+            let is_accepted = |contents: &&Contents| contents.rejection_reason(agent.is_bridge).is_none();
             if agent.is_bridge {
-                let given =
-                    plan.given(id, agent.uid).filter_map(|id| contents(&plan, Some(id))).filter(is_accepted);
-                let names: BTreeSet<_> = given.flat_map(|contents| &contents.resources).collect();
+                let delivered = plan
+                    .delivered_revisions(id, agent.uid)
+                    .filter_map(|id| contents(&plan, Some(id)))
+                    .filter(is_accepted);
+                let names: BTreeSet<_> = delivered.flat_map(|contents| &contents.resources).collect();
                 names.iter().for_each(|name| add(&mut impact.deleted_resources, &agent, name, u32::MAX));
             } else if !assignment.slot.is_layer() {
-                let given = contents(&plan, plan.desired(Slot::Config, agent.uid, Some(id)).revision());
-                if given.filter(is_accepted).is_some_and(|contents| contents.is_collector) {
+                let delivered = contents(&plan, plan.desired(Slot::Config, agent.uid, Some(id)).revision());
+                if delivered.filter(is_accepted).is_some_and(|contents| contents.is_collector) {
                     add(&mut impact.stopped_collectors, &agent, CLEARED, limit);
                 }
             }

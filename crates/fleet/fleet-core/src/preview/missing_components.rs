@@ -1,6 +1,6 @@
 //! Previews which agents lack a component that a revision requires.
 
-use agent_config::components::Required;
+use agent_config::components::RequiredComponents;
 use agent_config::{ConfigFile, ConfigFiles};
 use fleet_api::components::{AgentMissingComponents, MissingComponents};
 use fleet_store::agents::components::{ComponentGap, ComponentGaps};
@@ -25,7 +25,7 @@ pub async fn find(
         let files = stored.into_iter().map(|file| {
             ConfigFile::new(file.name, Some(file.content_type), String::from_utf8_lossy(&file.body))
         });
-        ConfigFiles::try_new(files).map(|files| Required::of(&files)).unwrap_or_default()
+        ConfigFiles::try_new(files).map(|files| RequiredComponents::of(&files)).unwrap_or_default()
     };
     let required = tokio::task::spawn_blocking(parse).await.unwrap_or_default();
     if required.is_empty() {

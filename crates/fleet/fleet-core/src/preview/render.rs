@@ -39,8 +39,8 @@ impl Configs {
     ) -> Result<HashMap<InstanceUid, StoredAgent>, StoreError> {
         let agent = |(uid, [description, status]): (_, [Bytes; 2])| {
             let attributes = AgentDescription::decode(description).map(Attributes::from).unwrap_or_default();
-            let held = RemoteConfigStatus::decode(status).unwrap_or_default().last_remote_config_hash;
-            (uid, StoredAgent { uid, attributes, applied_hash: held })
+            let applied_hash = RemoteConfigStatus::decode(status).unwrap_or_default().last_remote_config_hash;
+            (uid, StoredAgent { uid, attributes, applied_hash })
         };
         Ok(self.store.descriptions(uids).await?.into_iter().map(agent).collect())
     }
@@ -51,8 +51,8 @@ pub(super) fn conflicts(plan: &Plan, stack: &Stack, slot: Option<Slot>) -> Vec<S
     let parts: Vec<_> =
         stack.parts.iter().filter_map(|part| Some((part.slot, plan.revision(part.revision?)?))).collect();
     let text = |Conflict { path, loser, winner }: &Conflict| {
-        let ((lost, loser), (won, winner)) = (parts.get(*loser)?, parts.get(*winner)?);
-        let is_involved = slot.is_none_or(|slot| [*lost, *won].contains(&slot));
+        let ((loser_slot, loser), (winner_slot, winner)) = (parts.get(*loser)?, parts.get(*winner)?);
+        let is_involved = slot.is_none_or(|slot| [*loser_slot, *winner_slot].contains(&slot));
         is_involved.then(|| format!("{path}: {} overrides {}", winner.config, loser.config))
     };
     stack.rendering().iter().flat_map(|it| &it.composition.conflicts).filter_map(text).collect()
@@ -98,13 +98,14 @@ impl StoredAgent {
         for variable in rendering.composition.variables() {
             let found = rendering.composition.lookup(variable, plan.labels(self.uid), &self.attributes);
             let Some((value, source)) = found else { continue };
-            let (mut one, prefix) = (RenderedVariable::default(), format!("{}=", variable.key));
+            let (mut rendered, prefix) = (RenderedVariable::default(), format!("{}=", variable.key));
             // Mask the value together with its key, which may identify it as a secret.
             let line = plan.secrets.mask(&format!("{prefix}{value}"));
-            line.strip_prefix(&prefix).unwrap_or(redact::MASK).clone_into(&mut one.value);
-            one.key = variable.key.clone();
-            one.source = source.into();
-            variables.insert((one.key.clone(), one.source.clone(), one.value.clone()), one);
+            line.strip_prefix(&prefix).unwrap_or(redact::MASK).clone_into(&mut rendered.value);
+            rendered.key = variable.key.clone();
+            rendered.source = source.into();
+            variables
+                .insert((rendered.key.clone(), rendered.source.clone(), rendered.value.clone()), rendered);
         }
         json.variables = variables.into_values().collect();
         json
@@ -113,7 +114,7 @@ impl StoredAgent {
 
 /// Returns the files with secrets masked.
 pub(crate) fn masked(files: &ConfigFiles) -> Vec<fleet_api::agents::ConfigFile> {
-    let one = |file: &agent_config::ConfigFile| {
+    let mask_file = |file: &agent_config::ConfigFile| {
         let masked = redact::redact_file(&file.content_type, &file.body);
         fleet_api::agents::ConfigFile {
             name: file.name.clone(),
@@ -123,18 +124,18 @@ pub(crate) fn masked(files: &ConfigFiles) -> Vec<fleet_api::agents::ConfigFile> 
             encoding: fleet_model::states::Encoding::Utf8.into(),
         }
     };
-    files.iter().map(one).collect()
+    files.iter().map(mask_file).collect()
 }
 
 fn describe_part(plan: &Plan, part: &Part) -> Option<RenderedPart> {
     let assignment = part.desired.assignment().and_then(|id| plan.assignment(id));
-    let known = part.revision.and_then(|id| plan.revision(id));
+    let loaded = part.revision.and_then(|id| plan.revision(id));
     let mut json = RenderedPart::default();
-    json.config.clone_from(&known.or_else(|| plan.revision(assignment?.goal()?))?.config);
-    json.revision = known.map(|known| known.number);
+    json.config.clone_from(&loaded.or_else(|| plan.revision(assignment?.goal()?))?.config);
+    json.revision = loaded.map(|loaded| loaded.number);
     json.assignment = assignment.map(|one| one.id.to_string());
     json.layer = part.slot.is_layer();
-    json.provides = known.and_then(|known| known.files.as_ref()).map(provides).unwrap_or_default();
+    json.provides = loaded.and_then(|loaded| loaded.files.as_ref()).map(provides).unwrap_or_default();
     json.reason = part.refusal.as_deref().map(str::to_owned);
     Some(json)
 }

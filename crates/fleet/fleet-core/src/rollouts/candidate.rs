@@ -14,18 +14,22 @@ use crate::plan::compose::Composition;
 use crate::plan::stack::Stack;
 
 /// Renders what the agent would get if the assignment's rollout released it now.
-pub(super) fn of_target(plan: &Plan, agent: &LiveAgent, id: AssignmentId) -> Result<AgentConfigMap, String> {
+pub(super) fn render_target(
+    plan: &Plan,
+    agent: &LiveAgent,
+    id: AssignmentId,
+) -> Result<AgentConfigMap, String> {
     let found = plan.assignment(id).and_then(|one| Some((one.slot, one.target?)));
     let ((slot, target), uid) = (found.ok_or("the rollout has ended")?, agent.instance_uid());
-    let (attributes, placed) = (attributes(agent), agent.data().config_tracker());
+    let (attributes, tracker) = (attributes(agent), agent.data().config_tracker());
     let plain = Stack::plain(Desired::Revision(DesiredSource::Assignment(id), target));
-    let stack = placed.as_ref().and_then(|placed| placed.stack.as_deref());
+    let stack = tracker.as_ref().and_then(|tracker| tracker.stack.as_deref());
     let stack = stack.or((slot == Slot::Config).then_some(&plain)).ok_or("it no longer has the layer")?;
     Ok(stack.render(plan, (uid, &attributes), Some((slot, target)))?.to_wire())
 }
 
 /// Renders what the agent would get from these files alone.
-pub(super) fn of_files(
+pub(super) fn render_files(
     plan: &Plan,
     agent: &LiveAgent,
     files: &ConfigFiles,
@@ -35,6 +39,6 @@ pub(super) fn of_files(
 }
 
 fn attributes(agent: &LiveAgent) -> Attributes {
-    let placed = agent.data().config_tracker();
-    agent.read(|session| placed.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session))
+    let tracker = agent.data().config_tracker();
+    agent.read(|session| tracker.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session))
 }

@@ -66,13 +66,14 @@ impl Rollouts {
 
     /// Deletes a clearing assignment once every agent that had its configuration has responded.
     pub(super) async fn clear(&self, assignment: &Assignment) -> Result<(), StoreError> {
-        let (id, mut open) = (assignment.id, false);
+        let (id, mut is_pending) = (assignment.id, false);
         self.configs.observe_all(&self.server, assignment, |_, agent| {
             let answered = matches!(
                 agent.apply_status(),
                 Some(ApplyStatus::Applied | ApplyStatus::Failed | ApplyStatus::Unanswered)
             );
-            open |= !answered && agent.tracked.as_ref().is_some_and(|it| it.desired == Desired::Clear(id));
+            is_pending |=
+                !answered && agent.tracked.as_ref().is_some_and(|it| it.desired == Desired::Clear(id));
         });
         let counts = self.store.assignment_counts().await?;
         // Agents that never received anything from it have nothing to clear.
@@ -83,12 +84,12 @@ impl Rollouts {
                 && !has_nothing(count.state)
                 && (count.revision.is_some() || count.state != ConfigState::InSync)
         };
-        if open || counts.iter().any(is_open) {
+        if is_pending || counts.iter().any(is_open) {
             return Ok(());
         }
         let configs = &self.configs;
-        let _changing = configs.changing.lock().await;
-        let entry = AuditEntry::of_system(clock::now(), "assignment.cleared", format!("assignment/{id}"));
+        let _changing = configs.change_lock.lock().await;
+        let entry = AuditEntry::system(clock::now(), "assignment.cleared", format!("assignment/{id}"));
         self.store.delete_assignment(id, entry).await?;
         let mut next = Plan::clone(&configs.plan());
         next.remove(id);

@@ -21,11 +21,11 @@ use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::route;
 use crate::plan::{Plan, to_config_files};
 
-/// The longest hold that the samples in memory can span, together with the time that a symptom must last.
+/// Maximum buffering time. Together with the time that a symptom must last, it must fit in the samples kept in memory.
 const MAX_HOLD: Duration = Duration::from_secs(480);
 
 /// Settings that make components buffer data, by section and component ID prefix.
-const HOLDS: [(&str, &str, &[&str]); 6] = [
+const BUFFER_SETTINGS: [(&str, &str, &[&str]); 6] = [
     ("exporters", "", &["sending_queue", "batch", "flush_timeout"]),
     ("processors", "batch", &["timeout"]),
     ("processors", "groupbytrace", &["wait_duration"]),
@@ -57,7 +57,7 @@ impl Effects {
         };
         let metrics = |key| root.at(&["service", "telemetry", "metrics", key]);
         Self {
-            hold: HOLDS.into_iter().filter_map(longest).sum(),
+            hold: BUFFER_SETTINGS.into_iter().filter_map(longest).sum(),
             has_readers: metrics("readers").is_some(),
             disables_metrics: metrics("level")
                 .and_then(Node::text)
@@ -80,7 +80,7 @@ pub(super) fn hold(plan: &Plan, assignment: &Assignment) -> Duration {
 
 /// Request for a server's gate coverage over the connected agents that a rollout would reach.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Survey {
+pub(crate) struct CoverageRequest {
     slot: Slot,
     revision: RevisionId,
     selector: String,
@@ -112,13 +112,13 @@ impl Configs {
             tokio::task::spawn_blocking(move || Effects::of(to_config_files(&stored).ok().as_ref()));
         let (slot, selector, effects) =
             (proposal.slot, proposal.selector.to_string(), effects.await.unwrap_or_default());
-        let survey = Survey { slot, revision, selector, stronger, effects };
-        let remote = self.peers.call_reachable::<Coverage>(route::COVERAGE, &survey).await;
-        Ok(remote.into_iter().fold(Self::survey(server.clone(), survey).await, Coverage::plus))
+        let request = CoverageRequest { slot, revision, selector, stronger, effects };
+        let remote = self.peers.call_reachable::<Coverage>(route::COVERAGE, &request).await;
+        Ok(remote.into_iter().fold(Self::local_coverage(server.clone(), request).await, Coverage::plus))
     }
 
     /// Computes the coverage of this server's agents.
-    pub(crate) async fn survey(server: Server<Endpoint>, survey: Survey) -> Coverage {
+    pub(crate) async fn local_coverage(server: Server<Endpoint>, survey: CoverageRequest) -> Coverage {
         let scan = move || {
             let (configs, selector) = (&server.handler().configs, Selector::parse(&survey.selector).ok()?);
             let stronger: Vec<_> = survey.stronger.iter().filter_map(|it| Selector::parse(it).ok()).collect();

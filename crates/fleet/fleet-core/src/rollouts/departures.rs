@@ -20,7 +20,7 @@ use crate::plan::Plan;
 pub(super) struct Departures {
     /// The released agents that have not come back, and when they left.
     pub(super) released: HashMap<InstanceUid, UnixMillis>,
-    /// How many others have left since `started`.
+    /// Number of unreleased agents that have disconnected since `started`.
     pub(super) others: u64,
     started: UnixMillis,
 }
@@ -28,11 +28,13 @@ pub(super) struct Departures {
 impl Configs {
     /// Records the graceful disconnect of a local agent.
     pub(crate) fn departed(&self, agent: &LiveAgent) {
-        for one in self.plan().assignments() {
-            if matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused)
-                && self.tracked(agent, one.slot).is_some_and(|it| it.desired.assignment() == Some(one.id))
+        for assignment in self.plan().assignments() {
+            if matches!(assignment.state, AssignmentState::Rolling | AssignmentState::Paused)
+                && self
+                    .tracked(agent, assignment.slot)
+                    .is_some_and(|it| it.desired.assignment() == Some(assignment.id))
             {
-                lock(&self.relay.departures).push((one.id, Uid(agent.instance_uid()), clock::now()));
+                lock(&self.relay.departures).push((assignment.id, Uid(agent.instance_uid()), clock::now()));
             }
         }
     }
@@ -41,15 +43,20 @@ impl Configs {
 impl Rollouts {
     pub(super) fn record_departures(&mut self, plan: &Plan, new: Vec<Departure>) {
         self.departures.retain(|id, known| {
-            let Some(one) = plan.assignment(*id).filter(|one| one.target.is_some()) else { return false };
-            if known.started != one.rollout_started {
-                known.started = one.rollout_started;
+            let Some(assignment) = plan.assignment(*id).filter(|assignment| assignment.target.is_some())
+            else {
+                return false;
+            };
+            if known.started != assignment.rollout_started {
+                known.started = assignment.rollout_started;
                 known.others = 0;
             }
             true
         });
         for (id, Uid(uid), at) in new {
-            let Some(started) = plan.assignment(id).map(|one| one.rollout_started) else { continue };
+            let Some(started) = plan.assignment(id).map(|assignment| assignment.rollout_started) else {
+                continue;
+            };
             let known =
                 self.departures.entry(id).or_insert_with(|| Departures { started, ..Default::default() });
             if plan.grant(id, uid).is_some() || self.running.get(&id).is_some_and(|(_, it)| it.has(uid)) {

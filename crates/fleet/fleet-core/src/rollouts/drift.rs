@@ -21,8 +21,8 @@ impl Rollouts {
             let is_current =
                 reported.is_some_and(|reported| agent.data().is_stored_as(&reported, &effective));
             if !is_current {
-                if let Some(placed) = agent.data().config_tracker().as_mut() {
-                    placed.needs_drift_check = true;
+                if let Some(tracker) = agent.data().config_tracker().as_mut() {
+                    tracker.needs_drift_check = true;
                 }
                 self.drift_queue.push_back(uid);
                 continue;

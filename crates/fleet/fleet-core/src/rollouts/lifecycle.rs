@@ -20,7 +20,7 @@ impl Rollouts {
         // Wait for any change in progress. Otherwise no agent has the new revision yet, and an immediate rollout would
         // finish unmonitored.
         let configs = self.configs.clone();
-        let _changing = configs.changing.lock().await;
+        let _changing = configs.change_lock.lock().await;
         let (plan, synced) = (self.configs.plan(), configs.sync().await);
         self.synced = synced.is_complete.then(|| plan.clone());
         if synced.members_changed {
@@ -59,7 +59,7 @@ impl Rollouts {
         let exists = self.running.contains_key(&id);
         let mut rollout = match self.running.remove(&id) {
             Some((_, rollout)) => rollout,
-            None => Rollout::new(assignment.batch_size, self.absence),
+            None => Rollout::new(assignment.batch_size, self.absence_timeout),
         };
         if !exists {
             rollout.set_hold(super::coverage::hold(plan, assignment));
@@ -83,7 +83,7 @@ impl Rollouts {
                 true => {}
             }
         }
-        let places = match exists || assignment.settled == Some(target) {
+        let placements = match exists || assignment.settled == Some(target) {
             true => HashMap::new(),
             false => {
                 self.store
@@ -93,8 +93,10 @@ impl Rollouts {
         };
         for (uid, grant) in fresh {
             rollout.release(uid, &Grant { at: UnixMillis(grant.at.0.max(self.started.0)), ..grant });
-            let place = places.get(&uid).filter(|place| place.revision == Some(target));
-            if place.is_some_and(|place| matches!(place.state, ConfigState::InSync | ConfigState::Drifted)) {
+            let placement = placements.get(&uid).filter(|placement| placement.revision == Some(target));
+            if placement.is_some_and(|placement| {
+                matches!(placement.state, ConfigState::InSync | ConfigState::Drifted)
+            }) {
                 rollout.update_status(uid, ApplyStatus::Applied, None);
             }
             if let Some(observed) = self.configs.observe(&self.server, assignment, uid, false)

@@ -55,7 +55,7 @@ impl Rollouts {
         if !is_canary {
             candidates.truncate(usize::try_from(count).unwrap_or(usize::MAX));
         }
-        let is_busy = self.busy(plan, assignment, now);
+        let is_busy = self.busy_predicate(plan, assignment, now);
         if !is_canary && candidates.iter().any(|(uid, _)| is_busy(*uid)) {
             return Ok(None);
         }
@@ -109,14 +109,14 @@ impl Configs {
                 let baseline = Baseline::with_components(self.delivery(&agent, effects), unhealthy);
                 let previous = self.previous(&plan, assignment, &agent, &mut by_hash).await?;
                 let previous = previous.unwrap_or_else(|| {
-                    let (given, candidate) = rollback_fallback(agent, local_only.as_deref());
+                    let (fallback, candidate) = rollback_fallback(agent, local_only.as_deref());
                     baseline_candidates.extend(candidate);
-                    given
+                    fallback
                 });
                 prepared.push((Uid(uid), previous, baseline));
             }
         }
-        let saved = self.save_configs(&plan, assignment.id, baseline_candidates).await?;
+        let saved = self.save_baselines(&plan, assignment.id, baseline_candidates).await?;
         prepared
             .iter_mut()
             .filter(|(uid, ..)| saved.contains(&uid.0))
@@ -193,8 +193,8 @@ fn rollback_fallback(
 }
 
 pub(super) fn attributes(agent: &LiveAgent) -> model::Attributes {
-    let placed = agent.data().config_tracker();
-    agent.read(|session| placed.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session))
+    let tracker = agent.data().config_tracker();
+    agent.read(|session| tracker.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session))
 }
 
 /// The canary selector, if the next stage is the canary stage. A settled revision needs none.

@@ -23,26 +23,26 @@ impl Rollouts {
     ) -> (u64, u64) {
         let just_restarted =
             assignment.updated_at < self.started && now.since(self.started) < STAGED_RECONNECT_GRACE;
-        let (mut back, mut awaited) = (0, 0);
+        let (mut reverted, mut awaited) = (0, 0);
         for (uid, grant) in plan.reverted(assignment) {
             if grant.previous == SlotContent::Unknown && assignment.settled.is_none() {
                 continue;
             }
             let agent = self.configs.observe(&self.server, assignment, uid, false);
             match agent.filter(|agent| !agent.silent).and_then(|agent| agent.apply_status()) {
-                Some(ApplyStatus::Applied) => back += 1,
+                Some(ApplyStatus::Applied) => reverted += 1,
                 Some(ApplyStatus::Applying | ApplyStatus::Waiting) => awaited += 1,
                 Some(ApplyStatus::Failed | ApplyStatus::Unanswered) => {}
                 // It is offered its previous revision when it reconnects.
                 None => awaited += u64::from(just_restarted),
             }
         }
-        (back, awaited)
+        (reverted, awaited)
     }
 
     /// Ends a rollback once its connected agents have responded.
     pub(super) async fn finish_rollback(&self, id: AssignmentId) -> Result<(), StoreError> {
-        let _changing = self.configs.changing.lock().await;
+        let _changing = self.configs.change_lock.lock().await;
         let (plan, now) = (self.configs.plan(), clock::now());
         let Some(assignment) = plan.assignment(id).filter(|one| one.state == AssignmentState::RollingBack)
         else {
@@ -54,7 +54,8 @@ impl Rollouts {
         {
             return Ok(());
         }
-        let to = Assignment { state: AssignmentState::RolledBack, updated_at: now, ..assignment.clone() };
-        self.commit_change(&plan, AssignmentChange::of(to)).await
+        let updated =
+            Assignment { state: AssignmentState::RolledBack, updated_at: now, ..assignment.clone() };
+        self.commit_change(&plan, AssignmentChange::of(updated)).await
     }
 }

@@ -11,9 +11,12 @@ use super::Rollouts;
 use crate::plan::Plan;
 
 /// The assignments whose grants change other parts of the same agents' configuration.
-pub(super) fn neighbours<'p>(plan: &'p Plan, of: &Assignment) -> Vec<&'p Assignment> {
+pub(super) fn neighbours<'p>(plan: &'p Plan, assignment: &Assignment) -> Vec<&'p Assignment> {
     let is_neighbour = |one: &&Assignment| {
-        of.slot.is_config() && one.slot.is_config() && one.slot != of.slot && one.target.is_some()
+        assignment.slot.is_config()
+            && one.slot.is_config()
+            && one.slot != assignment.slot
+            && one.target.is_some()
     };
     plan.assignments().iter().filter(is_neighbour).collect()
 }
@@ -32,18 +35,18 @@ pub(super) fn is_handed_over(
 }
 
 /// Whether an agent runs a revision that has failed on it, or that stopped its rollout in this agent's stage.
-fn is_affected_by_failure(plan: &Plan, by: &Assignment, uid: InstanceUid) -> bool {
-    let is_stopped = by.pause.as_ref().is_some_and(|fault| fault.kind != FaultKind::Operator);
-    plan.grant(by.id, uid).is_some_and(|grant| {
+fn is_affected_by_failure(plan: &Plan, assignment: &Assignment, uid: InstanceUid) -> bool {
+    let is_stopped = assignment.pause.as_ref().is_some_and(|fault| fault.kind != FaultKind::Operator);
+    plan.grant(assignment.id, uid).is_some_and(|grant| {
         !grant.reverted
             && !grant.forgiven
-            && (grant.failure.is_some() || (is_stopped && grant.batch == by.batches))
+            && (grant.failure.is_some() || (is_stopped && grant.batch == assignment.batches))
     })
 }
 
 impl Rollouts {
     /// Returns a predicate for whether another rollout is still testing an agent or rolling it back.
-    pub(super) fn busy<'a>(
+    pub(super) fn busy_predicate<'a>(
         &'a self,
         plan: &'a Plan,
         assignment: &Assignment,
@@ -73,7 +76,7 @@ impl Rollouts {
 
     /// Removes candidates affected by another rollout's failure and sorts busy ones last. Returns `None` if the rollout
     /// must wait, because it has not been tried on any agent and no candidate is left.
-    pub(super) fn sequence(
+    pub(super) fn order_candidates(
         &self,
         plan: &Plan,
         assignment: &Assignment,
@@ -85,7 +88,7 @@ impl Rollouts {
             return Some(candidates);
         }
         candidates.retain(|(uid, _)| !others.iter().any(|one| is_affected_by_failure(plan, one, *uid)));
-        let is_busy = self.busy(plan, assignment, now);
+        let is_busy = self.busy_predicate(plan, assignment, now);
         candidates.sort_by_cached_key(|(uid, _)| is_busy(*uid));
         (!candidates.is_empty() || assignment.batches > 0).then_some(candidates)
     }

@@ -58,7 +58,7 @@ impl Rollouts {
                     _ => "it stopped delivering".to_owned(),
                 }
             }
-            _ => self.no_answer(assignment.id, fault.agent),
+            _ => self.describe_timeout(assignment.id, fault.agent),
         });
         if let Some(status) = rollout.map(|rollout| rollout.status(now)).filter(|status| status.allowed > 0) {
             let (failed, released, allowed) = (status.failed, status.released, status.allowed);
@@ -70,9 +70,9 @@ impl Rollouts {
         let revert = assignment.rollout_strategy.on_failure == Some(OnFailure::Rollback)
             && assignment.settled != assignment.target;
         let state = if revert { AssignmentState::RollingBack } else { AssignmentState::Paused };
-        let to =
+        let updated =
             Assignment { state, pause: Some(Fault { text, ..fault }), updated_at: now, ..assignment.clone() };
-        Ok(AssignmentChange { revert, event: event(plan, &to), ..AssignmentChange::of(to) })
+        Ok(AssignmentChange { revert, event: event(plan, &updated), ..AssignmentChange::of(updated) })
     }
 
     /// Names the component that became unhealthy, if the agent as a whole has not.
@@ -114,9 +114,10 @@ impl Rollouts {
         now: UnixMillis,
     ) -> Result<String, StoreError> {
         let rollout = self.running.get(&assignment.id);
-        let (unanswered, early) =
-            rollout.map(|(_, it)| (it.left(now), it.departed_untested(now))).unwrap_or_default();
-        let (left, summary) = match early.len() > unanswered.len() {
+        let (unanswered, early) = rollout
+            .map(|(_, it)| (it.timed_out_disconnects(now), it.departed_untested(now)))
+            .unwrap_or_default();
+        let (departed, summary) = match early.len() > unanswered.len() {
             true => (early, "the revision may shut agents down; these left soon after the update".to_owned()),
             false => {
                 let batch = assignment.batches;
@@ -129,19 +130,19 @@ impl Rollouts {
             }
         };
         let mut names = Vec::new();
-        for uid in left.iter().take(MAX_NAMED_AGENTS) {
+        for uid in departed.iter().take(MAX_NAMED_AGENTS) {
             let facts = self.store.get_agent(*uid).await?.map(|agent| agent.summary.facts);
             let name = facts.and_then(|facts| [facts.host, facts.name].into_iter().find(|it| !it.is_empty()));
             names.push(name.unwrap_or_else(|| uid.to_string()));
         }
-        let more = match left.len().saturating_sub(names.len()) {
+        let more = match departed.len().saturating_sub(names.len()) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
         Ok(format!("{summary}: {}{more}", names.join(", ")))
     }
 
-    fn no_answer(&self, id: AssignmentId, agent: Option<InstanceUid>) -> String {
+    fn describe_timeout(&self, id: AssignmentId, agent: Option<InstanceUid>) -> String {
         let rollout = self.running.get(&id).map(|(_, rollout)| rollout).zip(agent);
         let timeout = rollout.map_or(APPLY_TIMEOUT, |(rollout, agent)| rollout.response_timeout(agent));
         format!("it did not respond within {} minutes", timeout.as_secs() / 60)
@@ -149,18 +150,18 @@ impl Rollouts {
 }
 
 /// Builds the webhook event for a stopped rollout.
-pub(super) fn event(plan: &Plan, to: &Assignment) -> Option<Event> {
-    let (known, fault) = (plan.revision(to.target?)?, to.pause.as_ref()?);
-    let (kind, summary) = match to.state {
+pub(super) fn event(plan: &Plan, assignment: &Assignment) -> Option<Event> {
+    let (loaded, fault) = (plan.revision(assignment.target?)?, assignment.pause.as_ref()?);
+    let (kind, summary) = match assignment.state {
         AssignmentState::RollingBack => (EventKind::RolloutRolledBack, "rolled back"),
         _ => (EventKind::RolloutPaused, "paused"),
     };
-    let (name, revision) = (&known.config, known.number);
+    let (name, revision) = (&loaded.config, loaded.number);
     let reason = format!("{}: {}", fault.kind.as_str(), plan.secrets.mask(&fault.text));
     Some(Event {
         kind,
         text: format!("Rollout of {name} revision {revision} {summary}: {reason}"),
-        data: json!({ "assignment": to.id.to_string(), "name": name, "revision": revision, "reason": reason }),
+        data: json!({ "assignment": assignment.id.to_string(), "name": name, "revision": revision, "reason": reason }),
     })
 }
 
@@ -178,20 +179,20 @@ pub(super) fn finish(assignment: &Assignment, target: RevisionId, now: UnixMilli
 
 /// Builds the audit entry for a change made by the rollout itself.
 pub(super) fn audit_entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry {
-    let to = &change.assignment;
-    let action = match to.state {
+    let updated = &change.assignment;
+    let action = match updated.state {
         AssignmentState::Done => "assignment.done",
         AssignmentState::Paused => "assignment.pause",
         AssignmentState::RollingBack => "assignment.rollback",
         AssignmentState::RolledBack => "assignment.rolled-back",
         _ if !change.grant.is_empty() => "assignment.release",
-        _ if plan.assignment(to.id).is_some_and(|from| from.approval != to.approval) => {
+        _ if plan.assignment(updated.id).is_some_and(|from| from.approval != updated.approval) => {
             "assignment.await-approval"
         }
         _ => "assignment.failure",
     };
-    let before = plan.assignment(to.id).map(|from| audit_json(plan, from));
-    let mut after = audit_json(plan, to);
+    let before = plan.assignment(updated.id).map(|from| audit_json(plan, from));
+    let mut after = audit_json(plan, updated);
     after["released"] = change.grant.len().into();
     if !change.failed.is_empty() {
         let named = change
@@ -202,7 +203,8 @@ pub(super) fn audit_entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry 
         after["failed"] = change.failed.len().into();
         after["failed_agents"] = named.collect();
     }
-    AuditEntry::of_system(to.updated_at, action, format!("assignment/{}", to.id)).with(before, Some(after))
+    AuditEntry::system(updated.updated_at, action, format!("assignment/{}", updated.id))
+        .with(before, Some(after))
 }
 
 pub(super) fn describe(change: &AssignmentChange) -> String {

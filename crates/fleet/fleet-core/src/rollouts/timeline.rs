@@ -14,7 +14,7 @@ use crate::plan::Plan;
 
 /// Minimum interval between samples of one stage. It grows with the rollout's age, so a month yields about 1,000
 /// samples.
-const PERIOD: Duration = Duration::from_secs(2);
+const MIN_SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Rollouts {
     pub(super) async fn publish(&mut self) {
@@ -51,7 +51,7 @@ impl Rollouts {
     ) -> Option<RolloutSample> {
         let (state, stage, last) = (assignment.state, assignment.batches, self.sampled.get(&assignment.id));
         let is_active = status.is_some() || state == AssignmentState::RollingBack;
-        let period = PERIOD.max(now.since(assignment.rollout_started) / 100);
+        let period = MIN_SAMPLE_INTERVAL.max(now.since(assignment.rollout_started) / 100);
         let is_due = last.map_or(is_active, |last| {
             (last.state, last.stage) != (state, stage) || (is_active && now.since(last.at) >= period)
         });

@@ -70,8 +70,8 @@ impl Candidate {
     /// What an agent would be offered.
     fn config(&self, plan: &Plan, agent: &LiveAgent) -> Result<wire::AgentConfigMap, String> {
         match self {
-            Self::Files(files) => candidate::of_files(plan, agent, &check_files(plan, files)?),
-            Self::Target(id) => candidate::of_target(plan, agent, *id),
+            Self::Files(files) => candidate::render_files(plan, agent, &check_files(plan, files)?),
+            Self::Target(id) => candidate::render_target(plan, agent, *id),
         }
     }
 }
@@ -84,8 +84,8 @@ fn capable(server: &Server<Endpoint>, uid: Uid) -> Option<Arc<LiveAgent>> {
 }
 
 impl Configs {
-    /// `None` if this server holds no agent that can validate.
-    pub(crate) async fn validate_here(server: &Server<Endpoint>, request: &Validate) -> Option<Validated> {
+    /// Validates on a local agent. Returns `None` if no agent on this server can validate.
+    pub(crate) async fn validate_locally(server: &Server<Endpoint>, request: &Validate) -> Option<Validated> {
         let (endpoint, plan) = (server.handler(), server.handler().configs.plan());
         let agent = request.agents.iter().find_map(|uid| capable(server, *uid))?;
         let config = match request.candidate.config(&plan, &agent) {
@@ -93,12 +93,12 @@ impl Configs {
             Err(reason) => return Some((Uid(agent.instance_uid()), Some(Err(reason)))),
         };
         let verdict = endpoint.custom_messages.validate(&agent, config, RESPONSE_TIMEOUT).await;
-        let masked = |error: String| sanitize_text(&plan.secrets.scrubber.text(&error));
+        let masked = |error: String| sanitize_text(&plan.secrets.scrubber.scrub_text(&error));
         Some((Uid(agent.instance_uid()), verdict.map(|verdict| verdict.map_err(masked))))
     }
 
     async fn validate(&self, server: &Server<Endpoint>, request: &Validate) -> Option<Validated> {
-        let mut found = Self::validate_here(server, request).await;
+        let mut found = Self::validate_locally(server, request).await;
         for peer in self.peers.cluster.peers() {
             if found.is_none() {
                 let response =

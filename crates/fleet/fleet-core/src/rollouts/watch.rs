@@ -22,7 +22,7 @@ impl Rollouts {
             plan.assignments().iter().filter(|one| self.running.contains_key(&one.id)).collect::<Vec<_>>()
         {
             let mut others = ControlGroup::default();
-            self.split(assignment, &latest)[1].iter().for_each(|sample| others.add(sample, now));
+            self.split_samples(assignment, &latest)[1].iter().for_each(|sample| others.add(sample, now));
             let Some((_, rollout)) = self.running.get_mut(&assignment.id) else { continue };
             let departures = self.departures.entry(assignment.id).or_default();
             rollout.set_others_departed(departures.others);
@@ -47,7 +47,7 @@ impl Rollouts {
     }
 
     /// The latest samples of an assignment's released agents, and of its other connected agents.
-    fn split(&self, assignment: &Assignment, latest: &[(InstanceUid, Sample)]) -> [Vec<Sample>; 2] {
+    fn split_samples(&self, assignment: &Assignment, latest: &[(InstanceUid, Sample)]) -> [Vec<Sample>; 2] {
         let (plan, mut groups) = (self.configs.plan(), [Vec::new(), Vec::new()]);
         let mut add = |uid, tracked: Option<&Tracked>, sample| {
             if let Some(desired) =
@@ -72,9 +72,9 @@ impl Rollouts {
         groups
     }
 
-    /// The mean items sent per second by a released agent, and by one of the others.
+    /// Returns the mean items sent per second per agent, for released and for unreleased agents.
     pub(super) fn rates(&self, assignment: &Assignment, now: UnixMillis) -> [Option<f64>; 2] {
-        self.split(assignment, &self.configs.telemetry.latest()).map(|mut samples| {
+        self.split_samples(assignment, &self.configs.telemetry.latest()).map(|mut samples| {
             samples.retain(|sample| now.since(sample.to).as_secs() <= 180);
             let sum: f64 = samples.iter().map(Sample::sent_per_second).sum();
             (!samples.is_empty()).then(|| sum / samples.len() as f64)

@@ -16,7 +16,7 @@ const AVERAGING_WINDOW: Duration = Duration::from_secs(55);
 /// An agent without a report for this long has no rate. Upstream's supervisor reports once a minute.
 const STALE_AFTER: Duration = Duration::from_secs(75);
 
-/// Bounded by [`MAX_SAMPLES`] and by the series of one report.
+/// An agent's recent samples. Its size is bounded by `MAX_SAMPLES` and by the series of one report.
 #[derive(Debug, Clone, Default)]
 pub struct Window {
     last: Report,
@@ -30,9 +30,11 @@ fn flow_of<'s>(sample: &'s mut Sample, series: &Series) -> Option<&'s mut Flow> 
 
 impl Window {
     /// The ID and signal of the exporter with this bit.
-    pub(crate) fn exporter(&self, wanted: u64) -> Option<(&str, &str)> {
+    pub(crate) fn exporter(&self, exporter_bit: u64) -> Option<(&str, &str)> {
         let exporters = self.increase.keys().filter(|series| series.0 == Area::Exporter);
-        exporters.map(|(_, id, signal)| (&**id, *signal)).find(|(id, signal)| bit(&[id, signal]) == wanted)
+        exporters
+            .map(|(_, id, signal)| (&**id, *signal))
+            .find(|(id, signal)| bit(&[id, signal]) == exporter_bit)
     }
 
     /// Oldest first.
@@ -41,7 +43,7 @@ impl Window {
     }
 
     /// When the last report arrived.
-    pub fn at(&self) -> Option<UnixMillis> {
+    pub fn last_report_at(&self) -> Option<UnixMillis> {
         self.samples.last().map(|sample| sample.to)
     }
 
@@ -87,7 +89,7 @@ impl Window {
 
     /// The agent's recent rates, unless it has stopped reporting.
     pub(super) fn rates(&self, now: UnixMillis) -> Option<Rates> {
-        let latest = self.at().filter(|at| now.since(*at) < STALE_AFTER)?;
+        let latest = self.last_report_at().filter(|at| now.since(*at) < STALE_AFTER)?;
         let recent = self.samples.iter().rev().take_while(|it| latest.since(it.to) < AVERAGING_WINDOW);
         let seconds: f32 = recent.clone().map(|it| it.to.since(it.from).as_secs_f32()).sum();
         total(recent.map(|Sample { signals, .. }| {

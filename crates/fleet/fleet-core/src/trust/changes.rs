@@ -87,9 +87,11 @@ pub async fn decide(
             held.insert(*uid, finder.find(&trust.store, revisions).await?);
         }
         let _changing = trust.changing.lock().await;
-        let each = decision.clone();
-        let mut results =
-            trust.store.update_trust(chunk.to_vec(), move |record| each.apply(record, &held)).await?;
+        let chunk_decision = decision.clone();
+        let mut results = trust
+            .store
+            .update_trust(chunk.to_vec(), move |record| chunk_decision.apply(record, &held))
+            .await?;
         outcome.matched += results.len() as u64;
         results.retain(|(_, effect)| effect.applies);
         outcome.changed += results.len() as u64;

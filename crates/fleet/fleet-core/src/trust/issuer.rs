@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fleet_model::trust::{Issued, Kind, Order, Presented, Record};
+use fleet_model::trust::{CredentialRequest, Issued, Kind, Presented, Record};
 use fleet_store::Store;
 use fleet_store::trust::ClientCa;
 use model::{TokenHash, UnixMillis};
@@ -78,17 +78,17 @@ impl Issuer {
     pub(super) fn issue(
         &self,
         uid: InstanceUid,
-        order: Order,
+        request: CredentialRequest,
         now: UnixMillis,
     ) -> Result<Issued, IssueError> {
-        let Order { kind, csr_key, lifetime } = order;
+        let CredentialRequest { kind, csr_key, lifetime } = request;
         let expires_at = now.after(lifetime);
         let (fingerprint, certificate, secret) = match kind {
             Kind::Certificate => {
                 let signer =
                     self.signer.as_ref().filter(|(ca, _)| now.since(ca.created_at) < CA_SIGNING_PERIOD);
-                let (ca, authority) = signer.ok_or(IssueError::NeedsCa)?;
-                let leaf = authority.issue(uid, csr_key.as_deref(), now, expires_at)?;
+                let (ca, signing_ca) = signer.ok_or(IssueError::NeedsCa)?;
+                let leaf = signing_ca.issue(uid, csr_key.as_deref(), now, expires_at)?;
                 (TokenHash(leaf.sha256), Some((ca.id, leaf.pem)), leaf.private_key)
             }
             Kind::Token => {
@@ -113,8 +113,8 @@ impl Issuer {
         })
     }
 
-    /// Returns the newest credential as an offer. One in use is still included, since settings without it would make
-    /// the agent drop it.
+    /// Returns the newest credential as an offer, or the presented one if the newest is old or due for renewal. One in
+    /// use is still included, since settings without it would make the agent drop it.
     pub(super) fn offer(
         &self,
         record: &Record,
@@ -123,8 +123,10 @@ impl Issuer {
     ) -> Option<OfferedCredential> {
         let used = record.presented(presented);
         let newest = record.credentials.last().filter(|one| !one.old && now < one.renew_at()).or(used)?;
-        let secret =
-            newest.sealed.clone().map(|sealed| self.sealer.open_own(&seal_context(record.uid), sealed));
+        let secret = newest
+            .sealed
+            .clone()
+            .map(|sealed| self.sealer.open_ciphertext(&seal_context(record.uid), sealed));
         let secret = secret
             .transpose()
             .inspect_err(

@@ -25,10 +25,10 @@ impl Queue {
     /// Schedules an agent. The earlier time and the later CSR win.
     pub(super) fn push(&self, uid: InstanceUid, at: UnixMillis, csr: Option<Request>) {
         let mut entries = lock(&self.0);
-        let (before, older) = entries.by_agent.remove(&uid).unwrap_or((at, None));
-        entries.by_time.remove(&(before, uid));
-        entries.by_time.insert((at.min(before), uid));
-        entries.by_agent.insert(uid, (at.min(before), csr.or(older)));
+        let (scheduled_at, previous_csr) = entries.by_agent.remove(&uid).unwrap_or((at, None));
+        entries.by_time.remove(&(scheduled_at, uid));
+        entries.by_time.insert((at.min(scheduled_at), uid));
+        entries.by_agent.insert(uid, (at.min(scheduled_at), csr.or(previous_csr)));
     }
 
     /// Takes an agent that is due.

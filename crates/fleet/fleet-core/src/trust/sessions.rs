@@ -20,7 +20,7 @@ use crate::enrolment::credentials;
 use crate::opamp::{Endpoint, LiveAgent};
 
 const MAX_RENAMES: usize = 4096;
-const RETRY_STORE: Duration = Duration::from_secs(30);
+const STORE_RETRY_AFTER: Duration = Duration::from_secs(30);
 /// Lets a CSR in the same message reach the queue, so that no key is generated for an agent that brings its own.
 const CSR_GRACE: Duration = Duration::from_millis(50);
 /// The generation of a session that has a record. It matches no real one, so the session is always checked.
@@ -33,14 +33,14 @@ impl Trust {
         request: &ConnectRequest<'_>,
         has_token: bool,
     ) -> Result<Presented, Refusal> {
-        let token = if has_token { None } else { credentials::presented(request.headers) };
+        let token = if has_token { None } else { credentials::presented_token(request.headers) };
         let own_token =
             token.filter(|token| token.starts_with(TOKEN_PREFIX)).map(|token| TokenHash::of(&token));
         let certificate = request.peer.certificate.as_deref().map(|der| TokenHash(sha256(der)));
         for fingerprint in [certificate, own_token].into_iter().flatten() {
             // Boxed, or every connection would reserve room for it.
             let owner = Box::pin(self.store.credential_owner(fingerprint, clock::now())).await;
-            match owner.map_err(|_| Refusal::Unavailable(RETRY_STORE))? {
+            match owner.map_err(|_| Refusal::Unavailable(STORE_RETRY_AFTER))? {
                 Some(owner) if owner.revoked => {
                     return Err(Refusal::Unauthorized(Denied::Blocked.to_string()));
                 }

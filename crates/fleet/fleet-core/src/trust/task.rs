@@ -111,7 +111,7 @@ async fn advance_all(
     }
     server.handler().hub.changed(due.iter().map(|(uid, _)| *uid));
     if needs_ca {
-        changes::create_ca(server, AuditEntry::of_system(now, "client-ca.create", "client-ca")).await?;
+        changes::create_ca(server, AuditEntry::system(now, "client-ca.create", "client-ca")).await?;
     }
     Ok(())
 }
@@ -125,7 +125,7 @@ fn advance(
 ) -> Result<(), IssueError> {
     let (uid, presented, policy) = (record.uid, job.agent.principal().presented, &settings.policy);
     let entry =
-        |action, after| AuditEntry::of_system(now, action, format!("agent/{uid}")).with(None, Some(after));
+        |action, after| AuditEntry::system(now, action, format!("agent/{uid}")).with(None, Some(after));
     if record.check(presented, now).is_err() {
         return Ok(());
     }
@@ -133,13 +133,14 @@ fn advance(
         record.confirm(presented);
     }
     if let Some((key, _)) = job.csr.as_ref().filter(|(_, sender)| *sender == presented) {
-        record.request(key, presented, policy);
+        record.record_csr(key, presented, policy);
     }
     if job.attributes.as_ref().is_some_and(|attributes| record.apply_rules(policy, attributes, now)) {
         entries.push(entry("agent.approve", json!({ "by": record.decided_by })));
     }
-    if let Some(order) = record.order(policy, tls, now).filter(|_| accepts_credentials(&job.agent)) {
-        let issued = settings.issuer.issue(uid, order, now)?;
+    if let Some(request) = record.due_credential(policy, tls, now).filter(|_| accepts_credentials(&job.agent))
+    {
+        let issued = settings.issuer.issue(uid, request, now)?;
         let fingerprint = hex::encode(issued.fingerprint.0);
         entries.push(entry("agent.issue", json!({ "kind": issued.kind(), "fingerprint": fingerprint })));
         record.add(issued);
@@ -149,7 +150,7 @@ fn advance(
 
 /// Returns the end of the agent's trial period for the credential that it connected with.
 fn trial_ends(agent: &LiveAgent, now: UnixMillis) -> Option<UnixMillis> {
-    let status: wire::ConnectionSettingsStatus = part(agent, Part::ConnectionSettingsStatus)?;
+    let status: wire::ConnectionSettingsStatus = decode_part(agent, Part::ConnectionSettingsStatus)?;
     let applying = status.status == wire::ConnectionSettingsStatuses::Applying as i32;
     let has_own = matches!(agent.principal().presented, Presented::Own { .. });
     Some(agent.data().since().after(TRIAL_PERIOD)).filter(|ends| has_own && applying && now < *ends)
@@ -159,7 +160,7 @@ async fn attributes(trust: &Trust, agent: &LiveAgent) -> Result<Option<Attribute
     if trust.settings.load().policy.rules.is_empty() {
         return Ok(None);
     }
-    let mut description: Option<wire::AgentDescription> = part(agent, Part::Description);
+    let mut description: Option<wire::AgentDescription> = decode_part(agent, Part::Description);
     if description.is_none() {
         // A session keeps only the hash of a long description.
         let stored = trust.store.get_agent(agent.instance_uid()).await?;
@@ -168,6 +169,6 @@ async fn attributes(trust: &Trust, agent: &LiveAgent) -> Result<Option<Attribute
     Ok(description.map(Attributes::from))
 }
 
-fn part<M: Message + Default>(agent: &LiveAgent, part: Part) -> Option<M> {
+fn decode_part<M: Message + Default>(agent: &LiveAgent, part: Part) -> Option<M> {
     agent.read(|session| M::decode(session.part(part)?.whole()?).ok())
 }

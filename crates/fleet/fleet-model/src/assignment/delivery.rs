@@ -85,7 +85,7 @@ pub struct Exporters {
 pub struct Sample {
     /// The start of the interval, on the server's clock.
     pub from: UnixMillis,
-    /// Its end.
+    /// The end of the interval.
     pub to: UnixMillis,
     /// For each of [`SIGNALS`].
     pub signals: [Flow; 4],

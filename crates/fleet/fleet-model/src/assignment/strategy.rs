@@ -40,7 +40,8 @@ pub struct Strategy {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
-    /// When it started. A retry inherits the strategy, and must not take this record for its own.
+    /// The rollout's start time. A retry inherits the strategy, so this tells its record from that of an earlier
+    /// rollout.
     pub started: model::UnixMillis,
     /// The number of agents that its stages are sized for; 0 before the first.
     pub fleet: u64,
@@ -116,7 +117,7 @@ impl FromStr for Budget {
 impl Strategy {
     /// This strategy, with its unset fields taken from `base`.
     #[must_use]
-    pub fn over(self, base: &Self) -> Self {
+    pub fn merged_over(self, base: &Self) -> Self {
         Self {
             soak_seconds: self.soak_seconds.or(base.soak_seconds),
             later_soak_seconds: self.later_soak_seconds.or(base.later_soak_seconds),

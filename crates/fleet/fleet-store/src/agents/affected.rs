@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::{RevisionId, Selector};
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::AgentCapabilities;
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{OptionalExtension, Row};
 use store::value;
@@ -87,7 +87,7 @@ impl Store {
                 }
                 Scope::Agent(uid) => (None, Vec::new(), "a.uid = ?2", uid.as_bytes()),
             };
-            let (live, bridges) = (Live::load(conn)?, select(&bridges)?);
+            let (live, bridges) = (LiveEpochs::load(conn)?, select(&bridges)?);
             let mut statement = conn.prepare_cached(&format!(
                 "SELECT a.id, a.uid, nullif(a.name, ''), nullif(a.host, ''), a.owner_epoch, a.disconnected_at IS NULL,
                      c.revision_id

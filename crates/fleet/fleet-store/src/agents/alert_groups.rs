@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use model::alert::Rule;
 use model::{Labels, UnixMillis};
 use opamp_proto::InstanceUid;
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::Row;
 use store::value;
@@ -15,7 +15,7 @@ use crate::Store;
 /// Maximum number of label sets per rule. Those with an open alert take precedence.
 const MAX_GROUPS: usize = 200;
 /// Number of example agents per group.
-const EXAMPLES: usize = 3;
+const MAX_EXAMPLES: usize = 3;
 
 /// The agents of one label set that one rule applies to.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Store {
         open: HashSet<(Rule, Labels)>,
     ) -> Result<AlertGroups, StoreError> {
         self.read_snapshot(move |reader| {
-            let (conn, live) = (&reader.conn, Live::load(&reader.conn)?);
+            let (conn, live) = (&reader.conn, LiveEpochs::load(&reader.conn)?);
             let connected = format!("(a.disconnected_at IS NULL AND a.owner_epoch IN {live})");
             let filter = match stalled {
                 Some(_) => "a.uid = ?1".to_owned(),
@@ -104,7 +104,7 @@ impl Groups<'_> {
             let Some(group) = self.group(key).filter(|_| is_known) else { continue };
             group.count += 1;
             group.since = group.since.into_iter().chain(missing_since).min();
-            if group.examples.len() < EXAMPLES {
+            if group.examples.len() < MAX_EXAMPLES {
                 let (name, host): (String, String) = (row.get(1)?, row.get(2)?);
                 group.examples.push(if host.is_empty() { name } else { format!("{name} on {host}") });
             }

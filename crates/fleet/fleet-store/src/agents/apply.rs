@@ -7,7 +7,7 @@ use fleet_model::AgentParts;
 use model::credential::{self, Validity};
 use model::{CredentialId, Labels, UnixMillis};
 use opamp_proto::{InstanceUid, Part};
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::value::signed;
 use store::writer::Durability;
@@ -196,7 +196,7 @@ fn apply(db: &mut Db<'_>, report: &mut WriteReport, write: &AgentWrite) -> Resul
 
 /// Whether a write belongs to a superseded session. Within a server, session numbers decide; between live servers, the
 /// later contact with the agent wins.
-fn is_stale(write: &AgentWrite, stored: &HotColumns, live: &Live) -> bool {
+fn is_stale(write: &AgentWrite, stored: &HotColumns, live: &LiveEpochs) -> bool {
     let (writer, owner) = (write.epoch.server, stored.epoch.server);
     if writer == owner {
         return write.epoch < stored.epoch;

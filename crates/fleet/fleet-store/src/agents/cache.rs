@@ -19,7 +19,7 @@ pub(crate) struct Caches {
     blobs: HashMap<[u8; 32], i64>,
     /// The highest agent id, once this transaction has read it.
     last_agent: Option<i64>,
-    /// The highest blob ID, likewise.
+    /// The highest blob ID, once this transaction has read it.
     last_blob: Option<i64>,
     /// The value of `SWEEPS` for which `blobs` is valid.
     sweeps: Option<String>,

@@ -24,7 +24,7 @@ pub struct ComponentGaps {
     pub total: u64,
     /// Number of agents whose components are unknown.
     pub unchecked: u64,
-    /// The first of them, up to the query's limit.
+    /// The first agents that lack components, up to the query's limit.
     pub agents: Vec<ComponentGap>,
 }
 
@@ -95,7 +95,9 @@ impl Store {
                 let blob: Option<i64> = row.get(1)?;
                 let absent = match by_blob.entry(blob) {
                     Entry::Occupied(known) => known.into_mut(),
-                    Entry::Vacant(new) => new.insert(reported(conn, blob)?.as_ref().and_then(&missing)),
+                    Entry::Vacant(new) => {
+                        new.insert(reported_components(conn, blob)?.as_ref().and_then(&missing))
+                    }
                 };
                 gaps.unchecked += u64::from(absent.is_none());
                 let Some(absent) = absent.as_ref().filter(|absent| !absent.is_empty()) else { continue };
@@ -111,7 +113,10 @@ impl Store {
     }
 }
 
-fn reported(conn: &Connection, blob: Option<i64>) -> Result<Option<AvailableComponents>, StoreError> {
+fn reported_components(
+    conn: &Connection,
+    blob: Option<i64>,
+) -> Result<Option<AvailableComponents>, StoreError> {
     let mut statement = conn.prepare_cached("SELECT content FROM blob WHERE id = ?1")?;
     let content = statement.query_row([blob], |row| row.get::<_, Vec<u8>>(0)).optional()?;
     let Some(content) = content else { return Ok(None) };

@@ -3,7 +3,7 @@
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use store::audit::AuditEntry;
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Rows};
 use store::value::unsigned;
@@ -136,7 +136,7 @@ impl Store {
 
 /// SQL for when an agent's session ended, or NULL. A session of a dead server ended at the later of that server's last
 /// heartbeat and the agent's last message.
-fn session_end_sql(live: &Live) -> String {
+fn session_end_sql(live: &LiveEpochs) -> String {
     format!(
         "CASE WHEN a.disconnected_at IS NOT NULL THEN a.disconnected_at WHEN a.owner_epoch IN {live} THEN NULL
              ELSE max(a.last_seen, coalesce(s.alive_at, a.last_seen)) END"

@@ -14,7 +14,7 @@ use crate::writer::Db;
 
 const MAX_HISTORY: i64 = 50;
 
-/// Records a change. An agent that starts healthy has none.
+/// Records a health change. Nothing is recorded for an agent that starts healthy.
 pub(super) fn record(
     db: &Db<'_>,
     id: i64,

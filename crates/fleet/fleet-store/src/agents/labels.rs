@@ -23,7 +23,7 @@ use crate::Store;
 use crate::writer::Db;
 
 /// Maximum number of agents labelled per transaction, so that a fleet-wide change does not block reports.
-const CHUNK: usize = 1000;
+const CHUNK_SIZE: usize = 1000;
 
 /// The agents whose labels to change.
 #[derive(Debug, Clone, PartialEq)]
@@ -66,18 +66,18 @@ impl Store {
             LabelTarget::Selector(selector) => self.read(move |reader| selected(reader, &selector)).await?,
         };
         let mut total = LabelReport::default();
-        for chunk in uids.chunks(CHUNK) {
+        for chunk in uids.chunks(CHUNK_SIZE) {
             let entry = total.changed.is_empty().then(|| entry.clone());
             let (chunk, change, expected) = (chunk.to_vec(), change.clone(), expected.clone());
             let weight = chunk.len();
-            let part = self
+            let chunk_report = self
                 .write(Durability::Durable, weight, move |db| {
                     label_chunk(db, &chunk, (&change, &expected), entry.as_ref())
                 })
                 .await?;
-            total.matched += part.matched;
-            total.changed.extend(part.changed);
-            total.over_limit.extend(part.over_limit);
+            total.matched += chunk_report.matched;
+            total.changed.extend(chunk_report.changed);
+            total.over_limit.extend(chunk_report.over_limit);
         }
         Ok(total)
     }

@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 
 use fleet_model::{AgentSummary, ConfigState, ConnectionState};
 use rusqlite::types::{Value, ValueRef};
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::reader::Reader;
 use store::sql::{Connection, params_from_iter};
@@ -39,17 +39,17 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
     // Read everything from one snapshot.
     let transaction = reader.conn.snapshot()?;
     let limit = query.limit.clamp(1, AgentQuery::MAX_LIMIT) as usize;
-    let live = Live::load(&transaction)?;
+    let live = LiveEpochs::load(&transaction)?;
     let mut selected = Selected::within(&transaction, &query.selector, query.scope.as_ref())?;
     let last_id = last_id(&transaction)?;
     let mut condition = Condition::of(query);
     let is_plain = query.sort.key == SortKey::Name && !condition.is_filtered && Search::of(query).is_none();
-    for (is_wanted, test) in session_tests(&live, query) {
+    for (must_match, test) in session_tests(&live, query) {
         if is_plain && by_name::is_worthwhile(&selected, last_id, limit) {
             // Connected agents are few next to a large inventory, so their set is cheaper than a pass over the selected rows.
-            selected.restrict(is_wanted, by_name::agents_where(&transaction, &test)?);
+            selected.restrict(must_match, by_name::agents_where(&transaction, &test)?);
         } else {
-            condition.and(&if is_wanted { test } else { format!("NOT ({test})") });
+            condition.and(&if must_match { test } else { format!("NOT ({test})") });
         }
     }
     let is_plain = is_plain && !condition.is_filtered;
@@ -72,7 +72,7 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
 fn summaries(
     conn: &Connection,
     positions: &[(SortValue, i64)],
-    live: &Live,
+    live: &LiveEpochs,
 ) -> Result<Vec<AgentSummary>, StoreError> {
     let mut select = conn.prepare_cached(&format!("SELECT {COLUMNS} FROM {FROM} WHERE a.id = ?1"))?;
     select.prefetch(positions.iter().map(|(_, id)| [id]))?;
@@ -95,7 +95,7 @@ pub(super) fn last_id(conn: &Connection) -> Result<usize, StoreError> {
 /// Feeds every agent that matches the query to the top-N collector.
 fn scan(
     conn: &Connection,
-    live: &Live,
+    live: &LiveEpochs,
     (selected, mut condition): (&Selected, Condition),
     query: &AgentQuery,
     last_id: usize,
@@ -212,7 +212,7 @@ pub(super) fn owned(value: ValueRef<'_>) -> Result<SortValue, StoreError> {
 }
 
 /// Returns the SQL sort expression. State and health sort in the order that `SortKey` documents.
-pub(super) fn sort_expression(key: SortKey, live: &Live) -> String {
+pub(super) fn sort_expression(key: SortKey, live: &LiveEpochs) -> String {
     match key {
         SortKey::Name => "a.name".to_owned(),
         SortKey::LastSeen => "a.last_seen".to_owned(),
@@ -230,17 +230,18 @@ pub(super) fn sort_expression(key: SortKey, live: &Live) -> String {
 }
 
 /// SQL condition for an open session.
-pub(super) fn connected(live: &Live) -> String {
+pub(super) fn connected(live: &LiveEpochs) -> String {
     format!("a.disconnected_at IS NULL AND a.owner_epoch IN {live}")
 }
 
 /// What a connected agent last reported; NULL for a disconnected one.
-fn health(live: &Live) -> String {
+fn health(live: &LiveEpochs) -> String {
     format!("CASE WHEN {} THEN a.healthy END", connected(live))
 }
 
-/// The state and health filters: whether an agent must pass or fail a test, and the test, which only connected agents pass.
-fn session_tests(live: &Live, query: &AgentQuery) -> impl Iterator<Item = (bool, String)> {
+/// Returns the state and health filters as pairs: whether the condition must hold, and an SQL condition that only
+/// connected agents meet.
+fn session_tests(live: &LiveEpochs, query: &AgentQuery) -> impl Iterator<Item = (bool, String)> {
     let state = query.state.map(|state| match state {
         ConnectionState::Connected => (true, "a.silent_since IS NULL"),
         ConnectionState::Silent => (true, "a.silent_since IS NOT NULL"),
@@ -255,7 +256,7 @@ fn session_tests(live: &Live, query: &AgentQuery) -> impl Iterator<Item = (bool,
     state
         .into_iter()
         .chain(health)
-        .map(move |(is_wanted, test)| (is_wanted, format!("{connected} AND {test}")))
+        .map(move |(must_match, test)| (must_match, format!("{connected} AND {test}")))
 }
 
 /// A condition on rows of `agent a`, with the values that are bound to it.
@@ -320,7 +321,7 @@ impl Condition {
 }
 
 fn counts(reader: &Reader) -> Result<AgentCounts, StoreError> {
-    let live = connected(&Live::load(&reader.conn)?);
+    let live = connected(&LiveEpochs::load(&reader.conn)?);
     let sql = format!(
         "SELECT count(*) FILTER (WHERE {live} AND a.silent_since IS NULL),
              count(*) FILTER (WHERE {live} AND a.silent_since IS NOT NULL),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fleet_model::{ConfigPlacement, ConfigState, Slot};
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql;
 use store::sql::{Connection, OptionalExtension, Row};
@@ -42,7 +42,7 @@ impl Store {
                  JOIN agent a ON a.id = c.agent_id
                  WHERE c.assignment_id IS NOT NULL AND a.replaced_by IS NULL
                  GROUP BY c.assignment_id, c.state, c.revision_id, connected",
-                Live::load(&reader.conn)?
+                LiveEpochs::load(&reader.conn)?
             ))?;
             let rows = statement.query_map([], |row| {
                 Ok(AssignmentCount {
@@ -190,8 +190,8 @@ pub(super) fn put_placement(
     let (assignment, revision) = (new.assignment.map(|id| id.0), new.revision.map(|id| id.0));
     let (state, reason) = (new.state.number(), &new.reason);
     if revision.is_some() && !db.conn.is_postgres() {
-        let to = (uid.as_bytes(), state, assignment, revision, reason);
-        if db.statements.move_place.get()?.execute(to)? > 0 {
+        let params = (uid.as_bytes(), state, assignment, revision, reason);
+        if db.statements.move_place.get()?.execute(params)? > 0 {
             return Ok(());
         }
     }

@@ -8,12 +8,13 @@ use super::report::is_bulky;
 use super::write::AgentWrite;
 use crate::writer::Db;
 
-/// For `apply::enrol`.
+/// Prefetches the credential bindings that `apply::enrol` reads.
 pub(crate) fn bindings(db: &mut Db<'_>, uids: impl Iterator<Item = InstanceUid>) -> Result<(), StoreError> {
     Ok(db.statements.binding.get()?.prefetch(uids.map(|uid| [*uid.as_bytes()]))?)
 }
 
-/// For `apply::apply`. Agents with several writes are left out: each write must see what the previous one changed.
+/// Prefetches the rows that `apply::apply` reads. Agents with several writes are skipped, since each write must see the
+/// previous one's changes.
 pub(super) fn writes(db: &mut Db<'_>, sorted: &[&AgentWrite]) -> Result<(), StoreError> {
     if !db.conn.is_postgres() {
         return Ok(());

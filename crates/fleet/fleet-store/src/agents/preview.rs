@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use fleet_model::{ConfigPlacement, Slot};
 use model::{AssignmentId, RevisionId, Selector};
 use opamp_proto::{AgentCapabilities, InstanceUid};
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::reader::Reader;
 use store::value;
@@ -99,7 +99,7 @@ impl Store {
 
 fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError> {
     let transaction = reader.conn.snapshot()?;
-    let live = Live::load(&transaction)?;
+    let live = LiveEpochs::load(&transaction)?;
     let selected = Selected::of(&transaction, &query.selector)?;
     let stronger = query
         .stronger
@@ -188,7 +188,7 @@ fn pinned(reader: &Reader) -> Result<HashSet<i64>, StoreError> {
 
 fn agent(
     reader: &Reader,
-    live: &Live,
+    live: &LiveEpochs,
     table: &str,
     id: i64,
     outcome: PreviewOutcome,

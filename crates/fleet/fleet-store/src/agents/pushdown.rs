@@ -2,7 +2,7 @@
 //! count and sort itself.
 
 use rusqlite::types::Value;
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{Connection, params_from_iter};
 use store::value::unsigned;
@@ -16,7 +16,7 @@ use super::select::Selected;
 /// Returns the number of matching agents, and the first `limit` after the cursor.
 pub(super) fn page(
     conn: &Connection,
-    live: &Live,
+    live: &LiveEpochs,
     (selected, mut condition): (&Selected, Condition),
     query: &AgentQuery,
     (last_id, limit): (usize, usize),
@@ -50,13 +50,13 @@ pub(super) fn page(
     let after = query.cursor.as_ref().map_or_else(
         || "TRUE".to_owned(),
         |cursor| {
-            let place = match &cursor.position {
+            let position = match &cursor.position {
                 SortValue::Text(text) => condition.bind(Value::Text(text.clone())),
                 SortValue::Number(number) => {
                     format!("CAST({} AS BIGINT)", condition.bind(Value::Integer(*number)))
                 }
             };
-            format!("(place, id) {comparison} ({place}, {})", condition.bind(Value::Integer(cursor.id)))
+            format!("(place, id) {comparison} ({position}, {})", condition.bind(Value::Integer(cursor.id)))
         },
     );
     let sql = format!(

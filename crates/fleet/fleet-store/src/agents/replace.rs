@@ -7,7 +7,7 @@ use fleet_model::Identity;
 use fleet_model::replacement::{DisconnectedAgent, NewAgent};
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{OptionalExtension, Row};
 use store::value;
@@ -178,8 +178,8 @@ fn candidate_ids(db: &mut Db<'_>, agent: &Candidate, older: bool) -> Result<Vec<
             let bytes = row.get_ref(1)?.as_blob().map_err(|_| StoreError::Corrupt("posting list"))?;
             set.add(row.get(0)?, Chunk::decode(bytes)?);
         }
-        let wanted = |id: &i64| if older { *id < agent.id } else { *id > agent.id };
-        let ids: Vec<_> = set.iter().filter(wanted).collect();
+        let is_candidate = |id: &i64| if older { *id < agent.id } else { *id > agent.id };
+        let ids: Vec<_> = set.iter().filter(is_candidate).collect();
         found.extend(ids.into_iter().rev().take(MAX_CANDIDATES));
     }
     found.dedup();
@@ -192,7 +192,7 @@ fn candidate(db: &mut Db<'_>, id: i64) -> Result<Option<Candidate>, StoreError> 
     select.query_row([id], |row| Ok(candidate_of(row, id, live))).optional()?.transpose()
 }
 
-fn candidate_of(row: &Row<'_>, id: i64, live: &Live) -> Result<Candidate, StoreError> {
+fn candidate_of(row: &Row<'_>, id: i64, live: &LiveEpochs) -> Result<Candidate, StoreError> {
     Ok(Candidate {
         id,
         uid: value::uid(&row.get::<_, [u8; 16]>(0)?)?,

@@ -82,7 +82,7 @@ pub(super) fn update(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Resul
     Ok(db.statements.update_part[part as usize].get()?.execute(params![id, column])? > 0)
 }
 
-/// Compares here instead of in the statement, whose result would cost a round trip.
+/// Compares with the prefetched value, since comparing in SQL would cost a round trip.
 fn update_prefetched(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Result<bool, StoreError> {
     let new = Some(&new[..]).filter(|new| part != Part::RemoteConfigStatus || !fits_in_row(new));
     let select = db.statements.select_part[part as usize].get()?;
@@ -101,7 +101,7 @@ pub(super) fn put_only_status(db: &mut Db<'_>, write: &AgentWrite) -> Result<boo
         return Ok(false);
     }
     let Some(columns) = RemoteConfigColumns::of(bytes) else { return Ok(false) };
-    let to = params![
+    let values = params![
         write.uid.as_bytes(),
         signed(write.epoch.server.0),
         signed(write.epoch.session),
@@ -111,7 +111,7 @@ pub(super) fn put_only_status(db: &mut Db<'_>, write: &AgentWrite) -> Result<boo
         columns.hash,
         columns.error,
     ];
-    let id = db.statements.update_status.get()?.query_row(to, |row| row.get::<_, i64>(0)).optional()?;
+    let id = db.statements.update_status.get()?.query_row(values, |row| row.get::<_, i64>(0)).optional()?;
     let Some(id) = id else { return Ok(false) };
     db.statements.forget_status.get()?.execute([id])?;
     Ok(true)

@@ -7,7 +7,7 @@ use fleet_model::{
 };
 use model::{CredentialId, Labels, UnixMillis};
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::reader::Reader;
 use store::sql::{OptionalExtension, Row};
@@ -39,7 +39,7 @@ pub(super) const COLUMN_COUNT: usize = 24;
 pub(super) const FROM: &str = "agent a LEFT JOIN server_start s ON s.epoch = a.owner_epoch";
 
 /// The summary of a row that begins with [`COLUMNS`], without its labels.
-pub(super) fn summary(row: &Row<'_>, live: &Live) -> Result<AgentSummary, StoreError> {
+pub(super) fn summary(row: &Row<'_>, live: &LiveEpochs) -> Result<AgentSummary, StoreError> {
     let ended = end_of_session(row, live)?;
     let state = match (ended, value::optional_millis(row, 3)?) {
         (Some(_), _) => ConnectionState::Disconnected,
@@ -75,7 +75,7 @@ pub(super) fn summary(row: &Row<'_>, live: &Live) -> Result<AgentSummary, StoreE
 }
 
 /// Returns when the session ended: the row's disconnect time, or the end of the server run that owned it.
-fn end_of_session(row: &Row<'_>, live: &Live) -> Result<Option<UnixMillis>, StoreError> {
+fn end_of_session(row: &Row<'_>, live: &LiveEpochs) -> Result<Option<UnixMillis>, StoreError> {
     if let Some(at) = value::optional_millis(row, 4)? {
         return Ok(Some(at));
     }
@@ -140,7 +140,7 @@ fn detail(reader: &Reader, uid: InstanceUid) -> Result<Option<AgentDetail>, Stor
          WHERE a.uid = ?1"
     );
     let mut statement = reader.conn.prepare_cached(&sql)?;
-    let live = Live::load(&reader.conn)?;
+    let live = LiveEpochs::load(&reader.conn)?;
     let found = statement.query_row([uid.as_bytes()], |row| Ok(detail_of(row, &live))).optional()?;
     let Some(mut found) = found.transpose()? else { return Ok(None) };
     found.summary.labels = labels::load(&reader.conn, uid)?;
@@ -150,7 +150,7 @@ fn detail(reader: &Reader, uid: InstanceUid) -> Result<Option<AgentDetail>, Stor
     Ok(Some(found))
 }
 
-fn detail_of(row: &Row<'_>, live: &Live) -> Result<AgentDetail, StoreError> {
+fn detail_of(row: &Row<'_>, live: &LiveEpochs) -> Result<AgentDetail, StoreError> {
     let at = |offset: usize| COLUMN_COUNT + offset;
     let mut parts = AgentParts::default();
     for (index, part) in Part::ALL.into_iter().enumerate() {

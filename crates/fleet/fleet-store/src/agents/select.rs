@@ -33,7 +33,7 @@ impl Selected {
         for set in &scope.agents {
             match Self::matching(conn, &set.requirements().collect::<Vec<_>>())? {
                 Self::Only(ids) => allowed.union(ids),
-                // The set without labels.
+                // A label set without requirements matches all agents.
                 Self::AllBut(_) => return Ok(selected),
             }
         }
@@ -44,15 +44,15 @@ impl Selected {
     fn matching(conn: &Connection, requirements: &[Requirement]) -> Result<Self, StoreError> {
         let mut selected = Self::AllBut(IdSet::default());
         for requirement in requirements {
-            let (is_wanted, found) = agents_with(conn, requirement)?;
-            selected.restrict(is_wanted, found);
+            let (include, found) = agents_with(conn, requirement)?;
+            selected.restrict(include, found);
         }
         Ok(selected)
     }
 
-    /// Keeps only the agents in a set if they are wanted, and otherwise removes them.
-    pub(super) fn restrict(&mut self, is_wanted: bool, mut set: IdSet) {
-        match (&mut *self, is_wanted) {
+    /// Intersects with `set` if `include` is true, and otherwise subtracts it.
+    pub(super) fn restrict(&mut self, include: bool, mut set: IdSet) {
+        match (&mut *self, include) {
             (Self::Only(ids), true) => ids.intersect(&set),
             (Self::Only(ids), false) => ids.subtract(&set),
             (Self::AllBut(ids), false) => ids.union(set),
@@ -73,7 +73,7 @@ impl Selected {
 
 /// Returns whether a requirement includes or excludes, and the agents that have its key or one of its values.
 fn agents_with(conn: &Connection, requirement: &Requirement) -> Result<(bool, IdSet), StoreError> {
-    let (is_wanted, values) = match requirement.predicate() {
+    let (include, values) = match requirement.predicate() {
         Predicate::Is(value) => (true, std::slice::from_ref(value)),
         Predicate::IsNot(value) => (false, std::slice::from_ref(value)),
         Predicate::In(values) => (true, &values[..]),
@@ -86,17 +86,17 @@ fn agents_with(conn: &Connection, requirement: &Requirement) -> Result<(bool, Id
     let (name, sign) =
         requirement.key().strip_prefix(LABEL_PREFIX).map_or((requirement.key(), 1), |it| (it, -1));
     let key = select_key.query_row([name], |row| row.get::<_, i64>(0)).optional()?.map(|key| sign * key);
-    let Some(key) = key else { return Ok((is_wanted, found)) };
+    let Some(key) = key else { return Ok((include, found)) };
     if values.is_empty() {
         let mut all = conn.prepare_cached("SELECT chunk, ids FROM agent_attribute WHERE key_id = ?1")?;
         collect(all.query([key])?, &mut found)?;
     }
-    let mut one =
+    let mut by_value =
         conn.prepare_cached("SELECT chunk, ids FROM agent_attribute WHERE key_id = ?1 AND value = ?2")?;
     for value in values {
-        collect(one.query((key, index_value(Cow::Borrowed(value))))?, &mut found)?;
+        collect(by_value.query((key, index_value(Cow::Borrowed(value))))?, &mut found)?;
     }
-    Ok((is_wanted, found))
+    Ok((include, found))
 }
 
 fn collect(mut rows: Rows<'_>, found: &mut IdSet) -> Result<(), StoreError> {

@@ -27,9 +27,9 @@ impl Store {
         self.write(Durability::WriteBehind, placements.len(), move |db| {
             let configs = placements.iter().filter(|(_, slot, _)| *slot == Slot::Config);
             db.statements.select_place.get()?.prefetch(configs.map(|(uid, ..)| [uid.as_bytes()]))?;
-            for (uid, slot, place) in &placements {
-                match (slot, place.assignment) {
-                    (Slot::Config, _) => super::placements::put_placement(db, *uid, place)?,
+            for (uid, slot, placement) in &placements {
+                match (slot, placement.assignment) {
+                    (Slot::Config, _) => super::placements::put_placement(db, *uid, placement)?,
                     (_, None) => {
                         let sql = "DELETE FROM agent_slot
                                    WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1) AND slot = ?2";
@@ -42,8 +42,8 @@ impl Store {
                              ON CONFLICT (agent_id, slot) DO UPDATE SET state = excluded.state, reason = excluded.reason,
                                  assignment_id = excluded.assignment_id, revision_id = excluded.revision_id",
                         )?;
-                        let (state, revision) = (place.state.number(), place.revision.map(|id| id.0));
-                        upsert.submit((uid.as_bytes(), slot.to_string(), state, id.0, revision, &place.reason))?;
+                        let (state, revision) = (placement.state.number(), placement.revision.map(|id| id.0));
+                        upsert.submit((uid.as_bytes(), slot.to_string(), state, id.0, revision, &placement.reason))?;
                     }
                 }
             }

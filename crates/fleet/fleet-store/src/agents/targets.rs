@@ -39,14 +39,14 @@ impl Store {
         &self,
         selector: Selector,
         scope: Option<Scope>,
-        replaced: bool,
+        include_replaced: bool,
     ) -> Result<Vec<InstanceUid>, StoreError> {
         self.read_snapshot(move |reader| {
             let selected = Selected::within(&reader.conn, &selector, scope.as_ref())?;
             let mut statement = reader
                 .conn
                 .prepare_cached("SELECT id, uid FROM agent WHERE ?1 OR replaced_by IS NULL ORDER BY id")?;
-            let (mut rows, mut uids) = (statement.query([replaced])?, Vec::new());
+            let (mut rows, mut uids) = (statement.query([include_replaced])?, Vec::new());
             while let Some(row) = rows.next_row()? {
                 if selected.contains(row.get(0)?) {
                     uids.push(value::uid(&row.get::<_, [u8; 16]>(1)?)?);

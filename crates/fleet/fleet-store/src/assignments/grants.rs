@@ -74,20 +74,20 @@ pub(super) fn write(
     let mut insert = conn.prepare_cached(&format!(
         "INSERT INTO assignment_grant ({COLUMNS}) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12)"
     ))?;
-    for (uid, to) in &change.grant {
+    for (uid, grant) in &change.grant {
         insert.submit_batched((
             id,
             uid.as_bytes(),
-            to.revision.0,
-            to.batch,
-            to.was_healthy,
-            to.forgiven,
-            to.at.0,
-            to.previous.revision().map(|id| id.0),
-            to.previous == SlotContent::Empty,
-            to.reverted,
-            to.failure.map(FaultKind::as_str),
-            to.baseline.as_ref().map(to_json).transpose()?,
+            grant.revision.0,
+            grant.batch,
+            grant.was_healthy,
+            grant.forgiven,
+            grant.at.0,
+            grant.previous.revision().map(|id| id.0),
+            grant.previous == SlotContent::Empty,
+            grant.reverted,
+            grant.failure.map(FaultKind::as_str),
+            grant.baseline.as_ref().map(to_json).transpose()?,
         ))?;
     }
     let Some(target) = changed.target else { return Ok(()) };

@@ -25,7 +25,7 @@ pub struct RolloutSample {
     pub failed: u64,
     /// How many are back on their previous revision.
     pub reverted: u64,
-    /// Mean items sent per second by a released agent, and by one of the others.
+    /// Mean items sent per second per agent, for released and for unreleased agents.
     pub rates: [Option<f64>; 2],
 }
 

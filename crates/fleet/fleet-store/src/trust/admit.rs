@@ -92,8 +92,8 @@ fn decide(
         && is_new
     {
         // Whatever was offered under a previous enrolment is void.
-        let waits = applicant.require_approval || origin == Origin::Anonymous;
-        record.restart(if waits { Approval::Pending } else { record.approval }, now);
+        let needs_approval = applicant.require_approval || origin == Origin::Anonymous;
+        record.reset_to(if needs_approval { Approval::Pending } else { record.approval }, now);
     }
     Ok(record)
 }

@@ -12,7 +12,7 @@ use crate::Store;
 /// A client CA.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientCa {
-    /// Counts from 1.
+    /// Sequential ID, starting at 1.
     pub id: i64,
     /// Its certificate, PEM.
     pub certificate: String,

@@ -22,9 +22,9 @@ const WAITING: &str =
 pub enum TrustFilter {
     /// Every record.
     All,
-    /// Those in this state. Pending includes approved agents whose CSR waits.
+    /// Records in this state. `Pending` includes approved agents whose CSR awaits approval.
     State(Approval),
-    /// Those that use an old credential which is still valid at this time.
+    /// Records that use an old credential that is still valid at this time.
     Old(UnixMillis),
 }
 
@@ -47,9 +47,9 @@ pub struct TrustCounts {
     pub pending: u64,
     /// With a valid credential in use.
     pub registered: u64,
-    /// Of those, with an old one.
+    /// Registered agents whose credential is being rotated.
     pub old: u64,
-    /// Of those, by the CA of their certificate.
+    /// Registered agents by the CA of their certificate.
     pub by_ca: HashMap<i64, u64>,
 }
 

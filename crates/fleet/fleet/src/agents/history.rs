@@ -9,9 +9,9 @@ use model::Role;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathPart;
+use server_base::http::request::PathParam;
 
-use super::inventory::unknown;
+use super::inventory::agent_not_found;
 use crate::context::{Context, instance_uid};
 
 /// Shows an agent's event timeline, newest first.
@@ -21,10 +21,10 @@ use crate::context::{Context, instance_uid};
 pub(super) async fn timeline(
     State(context): State<Context>,
     _: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<Json<Timeline>, ApiError> {
     let uid = instance_uid(&uid)?;
-    context.fleet.timeline(uid).await?.map(Json).ok_or_else(|| unknown(uid))
+    context.fleet.timeline(uid).await?.map(Json).ok_or_else(|| agent_not_found(uid))
 }
 
 /// Shows an agent's recent messages in both directions. Requires the operator role. Messages are captured
@@ -35,12 +35,12 @@ pub(super) async fn timeline(
 pub(super) async fn messages(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<Json<Messages>, ApiError> {
     caller.require(Role::Operator)?;
     let uid = instance_uid(&uid)?;
     if context.store.agent_binding(uid).await?.is_none() {
-        return Err(unknown(uid));
+        return Err(agent_not_found(uid));
     }
     let capture = context.server.handler().captures.poll(uid, clock::now());
     let wait = Duration::from_secs(60);

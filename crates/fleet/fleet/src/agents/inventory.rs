@@ -16,7 +16,7 @@ use opamp_proto::InstanceUid;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathPart};
+use server_base::http::request::{Body, Parameters, PathParam};
 
 use crate::context::{Context, instance_uid};
 
@@ -125,10 +125,10 @@ pub(super) async fn attribute_keys(
 pub(super) async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<Json<AgentDetail>, ApiError> {
     let uid = instance_uid(&uid)?;
-    let mut agent = context.fleet.detail(uid).await?.ok_or_else(|| unknown(uid))?;
+    let mut agent = context.fleet.detail(uid).await?.ok_or_else(|| agent_not_found(uid))?;
     let hashes = [
         agent.offered.as_mut().map(|it| &mut it.hash),
         agent.effective_config.as_mut().map(|it| &mut it.hash),
@@ -145,7 +145,7 @@ pub(super) async fn show(
 pub(super) async fn forget(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let uid = instance_uid(&uid)?;
@@ -157,7 +157,7 @@ pub(super) async fn forget(
         ForgetOutcome::Connected => Err(ApiError::conflict(
             "the agent is connected and would enrol again; stop it first, or revoke its token",
         )),
-        ForgetOutcome::Unknown => Err(unknown(uid)),
+        ForgetOutcome::Unknown => Err(agent_not_found(uid)),
     }
 }
 
@@ -186,6 +186,6 @@ pub(super) async fn forget_many(
     Ok(Json(outcome))
 }
 
-pub(super) fn unknown(uid: InstanceUid) -> ApiError {
+pub(super) fn agent_not_found(uid: InstanceUid) -> ApiError {
     ApiError::not_found(format!("there is no agent {uid}"))
 }

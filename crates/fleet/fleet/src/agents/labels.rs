@@ -10,11 +10,11 @@ use model::{Role, Scope, Selector};
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
-use server_base::http::version::{IfMatch, Tagged};
+use server_base::http::request::{Body, PathParam};
+use server_base::http::version::{IfMatch, WithEtag};
 use store::AuditEntry;
 
-use super::inventory::unknown;
+use super::inventory::agent_not_found;
 use crate::context::{Context, instance_uid};
 
 /// Maximum number of agents listed in one request. Larger sets need a selector.
@@ -27,14 +27,14 @@ const MAX_LISTED_AGENTS: usize = 1000;
 pub(super) async fn show(
     State(context): State<Context>,
     _: Caller,
-    PathPart(uid): PathPart,
-) -> Result<Tagged<Json<Labels>>, ApiError> {
+    PathParam(uid): PathParam,
+) -> Result<WithEtag<Json<Labels>>, ApiError> {
     let uid = instance_uid(&uid)?;
     let labels = context.store.labels(uid).await?;
     if labels.is_empty() && context.store.agent_binding(uid).await?.is_none() {
-        return Err(unknown(uid));
+        return Err(agent_not_found(uid));
     }
-    Ok(Tagged(label::version(&labels), Json(Labels { labels })))
+    Ok(WithEtag(label::version(&labels), Json(Labels { labels })))
 }
 
 /// Replaces the labels of an agent. Requires the operator role.
@@ -45,19 +45,19 @@ pub(super) async fn show(
 pub(super) async fn replace(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
     IfMatch(versions): IfMatch,
     Body(Labels { labels }): Body<Labels>,
-) -> Result<Tagged<Json<Labels>>, ApiError> {
+) -> Result<WithEtag<Json<Labels>>, ApiError> {
     caller.require(Role::Operator)?;
     let uid = instance_uid(&uid)?;
     let change = model::LabelChange::replacing(labels.clone()).map_err(|error| invalid("labels", &error))?;
     let entry = caller.entry("label.change", format!("agent/{uid}"));
     let report = apply_change(&context, &caller, LabelTarget::One(uid, versions), change, entry).await?;
     if report.matched == 0 {
-        return Err(unknown(uid));
+        return Err(agent_not_found(uid));
     }
-    Ok(Tagged(label::version(&labels), Json(Labels { labels })))
+    Ok(WithEtag(label::version(&labels), Json(Labels { labels })))
 }
 
 /// Sets and removes labels of many agents. Requires the operator role.
@@ -115,18 +115,18 @@ async fn restrict_to_scope(
         LabelTarget::Agents(uids) => uids.clone(),
         LabelTarget::One(uid, _) => vec![*uid],
     };
-    let (fences, mut own) =
+    let (constraints, mut in_scope) =
         (crate::configs::scope::label_constraints(&context.configs, scope).await?, Vec::new());
     for (uid, before) in context.store.labels_of(uids).await? {
         if scope.allows_agent(&before) {
-            fences.check(&before, change.apply(&before).as_ref().unwrap_or(&before))?;
-            own.push(uid);
+            constraints.check(&before, change.apply(&before).as_ref().unwrap_or(&before))?;
+            in_scope.push(uid);
         }
     }
-    Ok(if matches!(target, LabelTarget::One(..)) && !own.is_empty() {
+    Ok(if matches!(target, LabelTarget::One(..)) && !in_scope.is_empty() {
         target
     } else {
-        LabelTarget::Agents(own)
+        LabelTarget::Agents(in_scope)
     })
 }
 

@@ -12,7 +12,7 @@ use server_base::clock;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart, label};
+use server_base::http::request::{Body, PathParam, label};
 
 use super::inventory::{config_state_choices, health, sort_choices};
 use crate::context::Context;
@@ -64,7 +64,7 @@ pub(super) async fn create(
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let number = id.parse().map_err(|_| ApiError::parameter("id", "the view ID must be a number"))?;

@@ -19,10 +19,10 @@ use model::{AssignmentId, Role, Selector};
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathPart};
-use server_base::http::version::{IfMatch, Tagged};
+use server_base::http::request::{Body, Parameters, PathParam};
+use server_base::http::version::{IfMatch, WithEtag};
 
-use super::revisions::unknown as unknown_config;
+use super::revisions::config_not_found as unknown_config;
 use super::{config_json, strategy};
 use crate::context::Context;
 
@@ -45,18 +45,20 @@ pub(super) async fn list(
         parameters.parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?;
     let (after, limit): (usize, _) = (after.unwrap_or(0), parameters.limit()? as usize);
     let plan = context.configs.plan();
-    let matches_config = |one: &&Assignment| {
-        let config = one.goal().and_then(|id| plan.revision(id)).map(|known| known.config.as_str());
+    let matches_config = |assignment: &&Assignment| {
+        let config = assignment.goal().and_then(|id| plan.revision(id)).map(|loaded| loaded.config.as_str());
         parameters.get("config").is_none_or(|name| config == Some(name))
     };
     let is_visible = super::scope::visible(&context.configs, &caller).await?;
-    let matches_state =
-        |one: &&Assignment| is_visible(one.id) && state.is_none_or(|state| one.state == state);
+    let matches_state = |assignment: &&Assignment| {
+        is_visible(assignment.id) && state.is_none_or(|state| assignment.state == state)
+    };
     let all: Vec<_> = plan.assignments().iter().filter(matches_state).filter(matches_config).collect();
     let total = all.len();
     let page: Vec<_> = all.into_iter().skip(after).take(limit).collect();
     let stats = config_json::AssignmentStats::load(&context, &plan, page.iter().copied()).await?;
-    let items: Vec<_> = page.into_iter().map(|one| config_json::assignment(&stats, one)).collect();
+    let items: Vec<_> =
+        page.into_iter().map(|assignment| config_json::assignment(&stats, assignment)).collect();
     let next = after + items.len();
     let next_cursor = (next < total).then(|| next.to_string());
     Ok(Json(AssignmentPage { items, next_cursor, total: total as u64 }))
@@ -81,7 +83,7 @@ pub(super) async fn create(
     let text = if caller.scope().is_some() { selector.to_string() } else { text };
     let details = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
         "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
-        "strategy": fleet_core::strategy::in_effect(&parsed_strategy, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
+        "strategy": fleet_core::strategy::with_defaults(&parsed_strategy, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
     let rollout = NewRollout {
         config: row.config,
         slot,
@@ -95,7 +97,7 @@ pub(super) async fn create(
     let entry = caller.entry("assignment.create", "assignment").with(None, Some(details));
     let created = context.configs.assign(&context.server, rollout, entry).await?;
     let json = to_json(&context, &created).await?;
-    Ok((StatusCode::CREATED, Tagged(created.version, Json(json))).into_response())
+    Ok((StatusCode::CREATED, WithEtag(created.version, Json(json))).into_response())
 }
 
 /// Shows an assignment and its rollout progress.
@@ -105,7 +107,7 @@ pub(super) async fn create(
 pub(super) async fn show(
     State(context): State<Context>,
     _: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Response, ApiError> {
     let plan = context.configs.plan();
     let found = find(&plan, &id)?;
@@ -119,19 +121,19 @@ pub(super) async fn show(
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     version: IfMatch,
     Body(patch): Body<AssignmentPatch>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.change", format!("assignment/{id}")));
-    let to = patch.selector.as_deref().map(|text| selector(&caller, text)).transpose()?;
+    let new_selector = patch.selector.as_deref().map(|text| selector(&caller, text)).transpose()?;
     let batch_percent = percent(patch.batch_percent)?;
     let parsed_strategy = strategy::with_batch(strategy::parse(patch.strategy)?, batch_percent);
     let amend = move |assignment: &mut Assignment| {
-        assignment.strategy = parsed_strategy.clone().over(&assignment.strategy);
-        assignment.rollout_strategy = parsed_strategy.over(&assignment.rollout_strategy);
-        if let Some(selector) = to {
+        assignment.strategy = parsed_strategy.clone().merged_over(&assignment.strategy);
+        assignment.rollout_strategy = parsed_strategy.merged_over(&assignment.rollout_strategy);
+        if let Some(selector) = new_selector {
             assignment.selector = selector;
         }
         assignment.priority = patch.priority.unwrap_or(assignment.priority);
@@ -150,7 +152,7 @@ pub(super) async fn change(
 pub(super) async fn set_revision(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     version: IfMatch,
     Body(SetRevision { revision, batch_percent, strategy: requested }): Body<SetRevision>,
 ) -> Result<Response, ApiError> {
@@ -178,7 +180,7 @@ pub(super) async fn set_revision(
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     version: IfMatch,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
@@ -222,7 +224,7 @@ async fn to_json(context: &Context, assignment: &Assignment) -> Result<Assignmen
 
 pub(super) async fn respond(context: &Context, assignment: Assignment) -> Result<Response, ApiError> {
     let json = to_json(context, &assignment).await?;
-    Ok(Tagged(assignment.version, Json(json)).into_response())
+    Ok(WithEtag(assignment.version, Json(json)).into_response())
 }
 
 pub(super) fn find<'p>(plan: &'p Plan, id: &str) -> Result<&'p Assignment, ApiError> {
@@ -239,7 +241,7 @@ pub(super) fn assignment_id(text: &str) -> Result<AssignmentId, ApiError> {
 pub(super) fn selector(caller: &Caller, text: &str) -> Result<Selector, ApiError> {
     let selector = Selector::parse(text)
         .map_err(|error| ApiError::unprocessable(Some("selector".to_owned()), error.to_string()))?;
-    super::scope::confine(caller, selector)
+    super::scope::enforce_scope(caller, selector)
 }
 
 pub(super) fn percent(percent: Option<u32>) -> Result<Option<u8>, ApiError> {

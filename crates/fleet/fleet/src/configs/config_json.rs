@@ -58,12 +58,12 @@ pub(crate) fn revision(config: &str, row: RevisionRow, files: &ConfigFiles) -> R
 }
 
 fn files_json(files: &ConfigFiles) -> Vec<File> {
-    let one = |file: &ConfigFile| File {
+    let file_json = |file: &ConfigFile| File {
         name: file.name.clone(),
         content_type: file.content_type.clone(),
         body: file.body.clone(),
     };
-    files.iter().map(one).collect()
+    files.iter().map(file_json).collect()
 }
 
 pub(crate) fn history(row: HistoryRow) -> RevisionSummary {
@@ -146,19 +146,19 @@ pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> Assignmen
     let stopped_by = one.pause.as_ref().and_then(|fault| agents.get(&fault.agent?));
     let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
     let number =
-        |id: Option<model::RevisionId>| id.and_then(|id| plan.revision(id)).map(|known| known.number);
-    let known = one.goal().and_then(|id| plan.revision(id));
+        |id: Option<model::RevisionId>| id.and_then(|id| plan.revision(id)).map(|loaded| loaded.number);
+    let loaded = one.goal().and_then(|id| plan.revision(id));
     let has_applied = |count: &&AssignmentCount| {
         (count.assignment, count.revision) == (one.id, one.goal())
             && matches!(count.state, ConfigState::InSync | ConfigState::Drifted)
     };
     AssignmentJson {
         id: one.id.to_string(),
-        config: known.map(|known| known.config.clone()).unwrap_or_default(),
+        config: loaded.map(|loaded| loaded.config.clone()).unwrap_or_default(),
         selector: one.selector.to_string(),
         priority: one.priority,
         state: one.state.as_str().to_owned(),
-        revision: known.map_or(0, |known| known.number),
+        revision: loaded.map_or(0, |loaded| loaded.number),
         settled_revision: number(one.settled),
         batch_percent: one.batch_percent.into(),
         pause: one.pause.as_ref().map(|fault| Pause {
@@ -174,13 +174,13 @@ pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> Assignmen
         updated_at: rfc3339(one.updated_at),
         kind: one.slot.kind().to_owned(),
         layer: one.slot.is_layer(),
-        version: known.and_then(|known| known.version()),
+        version: loaded.and_then(|loaded| loaded.version()),
         unhealthy: counts.iter().filter(has_applied).map(|count| count.unhealthy).sum(),
         rollout_batch_percent: Some(one.rollout_percent.into()),
         strategy: fleet_core::strategy::json(&one.strategy),
-        rollout_strategy: fleet_core::strategy::in_effect(&one.rollout_strategy, one.rollout_percent),
+        rollout_strategy: fleet_core::strategy::with_defaults(&one.rollout_strategy, one.rollout_percent),
         stage: strategy::stage(plan, one, statuses.get(&one.id)),
-        gates: strategy::covered(one, statuses.get(&one.id)),
+        gates: strategy::recorded_coverage(one, statuses.get(&one.id)),
     }
 }
 

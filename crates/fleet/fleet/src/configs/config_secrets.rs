@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use agent_config::secret::{MAX_VALUE, NAME_RULE};
+use agent_config::secret::{MAX_VALUE_BYTES, NAME_RULE};
 use api_base::secrets::SetSecret;
 use axum::Json;
 use axum::extract::State;
@@ -16,7 +16,7 @@ use redact::reference::is_name;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{LargeBody, PathPart};
+use server_base::http::request::{LargeBody, PathParam};
 
 use crate::context::Context;
 
@@ -29,8 +29,8 @@ pub(super) async fn list(
 ) -> Result<Json<ConfigSecretList>, ApiError> {
     let (plan, mut users) = (context.configs.plan(), context.configs.secret_users().await?);
     users.values_mut().for_each(|names| names.retain(|name| caller.can_access_config(name)));
-    let own = plan.secrets.current().filter(|row| caller.can_access_config(&row.name));
-    let items = own.map(|row| json(row, users.remove(&row.name))).collect();
+    let visible = plan.secrets.current().filter(|row| caller.can_access_config(&row.name));
+    let items = visible.map(|row| json(row, users.remove(&row.name))).collect();
     Ok(Json(ConfigSecretList { items }))
 }
 
@@ -42,7 +42,7 @@ pub(super) async fn list(
 pub(super) async fn set(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     LargeBody(body): LargeBody<SetSecret>,
 ) -> Result<Json<ConfigSecret>, ApiError> {
     caller.require(Role::Operator)?;
@@ -53,8 +53,8 @@ pub(super) async fn set(
     let invalid = |detail: &str| ApiError::unprocessable(Some("content".to_owned()), detail);
     let bytes = STANDARD.decode(&body.content).map_err(|_| invalid("content must be base64"))?;
     let value = String::from_utf8(bytes).map_err(|_| invalid("the value must be UTF-8 text"))?;
-    if value.trim().is_empty() || value.len() > MAX_VALUE {
-        return Err(invalid(&format!("the value must not be blank or longer than {MAX_VALUE} bytes")));
+    if value.trim().is_empty() || value.len() > MAX_VALUE_BYTES {
+        return Err(invalid(&format!("the value must not be blank or longer than {MAX_VALUE_BYTES} bytes")));
     }
     let entry = caller.entry("secret.set", format!("config-secret/{name}"));
     let mut users = context.configs.secret_users().await?.remove(&name);
@@ -70,7 +70,7 @@ pub(super) async fn set(
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     super::scope::require_name(&caller, &name)?;

@@ -15,7 +15,7 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::LargeBody;
 
 use super::config_json::{self, problem};
-use super::revisions::{find, load_revision, unknown};
+use super::revisions::{config_not_found, find, load_revision};
 use super::{config_name, scope};
 use crate::context::Context;
 
@@ -36,7 +36,7 @@ pub(super) async fn check_draft(
         Err(error) => (vec![problem((&error).into())], None),
     };
     let (mut problems, files) = run_blocking(validate).await?;
-    let valid = problems.iter().all(|one| one.severity != "error");
+    let valid = problems.iter().all(|problem| problem.severity != "error");
     let (outcome, revision) = match (config, files.filter(|_| valid)) {
         (Some(name), Some(files)) => {
             let (outcome, revision) = save_outcome(&context, &caller, &name, files, &mut problems).await?;
@@ -100,7 +100,7 @@ pub(super) async fn diff_drafts(
         |draft: Draft| files(draft.files).map_err(|error| validation_error(vec![problem((&error).into())]));
     let from = match (from, config) {
         (Some(draft), None) => read(draft)?,
-        (None, Some(name)) if !caller.can_access_config(&name) => return Err(unknown(&name)),
+        (None, Some(name)) if !caller.can_access_config(&name) => return Err(config_not_found(&name)),
         (None, Some(name)) => {
             let row = find(&context, &name).await?;
             load_revision(&context, &row, revision.unwrap_or(row.latest.number)).await?.1

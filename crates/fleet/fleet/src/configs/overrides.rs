@@ -12,7 +12,7 @@ use server_base::clock;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
+use server_base::http::request::{Body, PathParam};
 
 use super::assignments::revision_of;
 use crate::context::Context;
@@ -24,25 +24,25 @@ use crate::context::Context;
 pub(super) async fn pin(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
     Body(NewOverride { config, revision }): Body<NewOverride>,
 ) -> Result<Json<OverrideJson>, ApiError> {
     caller.require(Role::Operator)?;
     let uid = crate::context::instance_uid(&uid)?;
     require_agent(&context, uid).await?;
-    super::revisions::only_config(&config)?;
+    super::revisions::require_config_name(&config)?;
     let (row, _) = revision_of(&context, &caller, &config, revision).await?;
     let number = row.number;
     let entry = caller.entry("agent.pin", format!("agent/{uid}"));
     let entry = entry.with(None, Some(json!({ "config": config, "revision": number })));
-    let to = Override { uid, revision: row.id, created_by: caller.name(), created_at: clock::now() };
+    let pin = Override { uid, revision: row.id, created_by: caller.name(), created_at: clock::now() };
     let json = OverrideJson {
         config,
         revision: number,
-        created_by: to.created_by.clone(),
-        created_at: rfc3339(to.created_at),
+        created_by: pin.created_by.clone(),
+        created_at: rfc3339(pin.created_at),
     };
-    context.configs.pin(&context.server, uid, Some(to), entry).await?;
+    context.configs.pin(&context.server, uid, Some(pin), entry).await?;
     Ok(Json(json))
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn pin(
 pub(super) async fn unpin(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let uid = crate::context::instance_uid(&uid)?;

@@ -12,7 +12,7 @@ use opamp_proto::wire::{ComponentHealth, EffectiveConfig, Message};
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Parameters, PathPart};
+use server_base::http::request::{Parameters, PathParam};
 
 use super::drafts::run_blocking;
 use super::revisions::{find, load_revision};
@@ -22,23 +22,24 @@ use crate::context::Context;
 #[utoipa::path(get, path = "/agents/{uid}/pipelines", operation_id = "show_agent_pipelines", tag = "agents",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
     responses((status = OK, description = "The graph.", body = PipelineGraph)))]
-pub(super) async fn of_agent(
+pub(super) async fn agent_pipelines(
     State(context): State<Context>,
     _: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<Json<PipelineGraph>, ApiError> {
     let uid = crate::context::instance_uid(&uid)?;
     let agent = context.store.get_agent(uid).await?;
     let parts = agent.ok_or_else(|| ApiError::not_found(format!("agent {uid} not found")))?.parts;
-    let draw = move || {
+    let build_graph = move || {
         let config =
             parts.get(Part::EffectiveConfig).and_then(|bytes| EffectiveConfig::decode(bytes.clone()).ok());
-        let pipelines = graph::of_effective(&config.and_then(|config| config.config_map).unwrap_or_default());
+        let pipelines =
+            graph::from_effective(&config.and_then(|config| config.config_map).unwrap_or_default());
         let health = parts.get(Part::Health).and_then(|bytes| ComponentHealth::decode(bytes.clone()).ok());
         let window = context.configs.telemetry.read(uid, Window::clone);
         json(&pipelines, health.as_ref(), window.as_ref())
     };
-    Ok(Json(run_blocking(draw).await?))
+    Ok(Json(run_blocking(build_graph).await?))
 }
 
 /// Shows the pipelines of a revision, marked with what it changes.
@@ -47,10 +48,10 @@ pub(super) async fn of_agent(
         ("revision" = Option<u32>, Query, description = "Default: the latest."),
         ("from" = Option<u32>, Query, description = "The revision to compare with, or 0 for none. Default: the one before.")),
     responses((status = OK, description = "The graph.", body = PipelineGraph)))]
-pub(super) async fn of_revision(
+pub(super) async fn revision_pipelines(
     State(context): State<Context>,
     _: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     parameters: Parameters,
 ) -> Result<Json<PipelineGraph>, ApiError> {
     let parameters = parameters.only(&["revision", "from"])?;
@@ -63,7 +64,7 @@ pub(super) async fn of_revision(
         0 => None,
         from => Some(load_revision(&context, &row, from).await?.1),
     };
-    Ok(Json(run_blocking(move || json(&graph::of_revision(&files, before.as_ref()), None, None)).await?))
+    Ok(Json(run_blocking(move || json(&graph::from_revision(&files, before.as_ref()), None, None)).await?))
 }
 
 fn json(
@@ -79,7 +80,7 @@ fn json(
             Some(resource) => health.and_then(|root| root.component_health_map.get(resource)),
             None => child(health, "pipeline", &one.name),
         };
-        let node = |Component { id, area, mark }: &Component| PipelineNode {
+        let node = |Component { id, area, change: mark }: &Component| PipelineNode {
             id: id.clone(),
             kind: area.as_str().to_owned(),
             change: mark_name(*mark),
@@ -93,7 +94,7 @@ fn json(
         Pipeline {
             name: one.resource.as_ref().map_or_else(|| one.name.clone(), |it| format!("{it}: {}", one.name)),
             signal: signal.to_owned(),
-            change: mark_name(one.mark),
+            change: mark_name(one.change),
             health: health.map(health_json),
             receivers,
             processors,
@@ -102,7 +103,7 @@ fn json(
     };
     PipelineGraph {
         pipelines: pipelines.iter().map(pipeline).collect(),
-        metrics_at: window.and_then(Window::at).map(rfc3339),
+        metrics_at: window.and_then(Window::last_report_at).map(rfc3339),
     }
 }
 

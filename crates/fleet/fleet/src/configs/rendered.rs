@@ -5,7 +5,7 @@ use axum::extract::State;
 use fleet_api::layers::RenderedConfig;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathPart;
+use server_base::http::request::PathParam;
 
 use super::drafts::run_blocking;
 use super::overrides::require_agent;
@@ -15,10 +15,10 @@ use crate::context::Context;
 #[utoipa::path(get, path = "/agents/{uid}/config/rendered", operation_id = "render_agent_config", tag = "assignments",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
     responses((status = OK, description = "The files, secrets masked.", body = RenderedConfig)))]
-pub(super) async fn of_agent(
+pub(super) async fn render_agent_config(
     State(context): State<Context>,
     _: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<Json<RenderedConfig>, ApiError> {
     let uid = crate::context::instance_uid(&uid)?;
     require_agent(&context, uid).await?;

@@ -19,8 +19,8 @@ use serde_json::json;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{LargeBody, Parameters, PathPart, PathParts};
-use server_base::http::version::{IfMatch, Tagged};
+use server_base::http::request::{LargeBody, Parameters, PathParam, PathParams};
+use server_base::http::version::{IfMatch, WithEtag};
 
 use super::config_json::{self, files_of};
 use super::drafts::{run_blocking, validate_files};
@@ -135,13 +135,13 @@ async fn create_config(
 ) -> Result<Response, ApiError> {
     let name = config_name(name)?;
     super::scope::require_name(caller, &name)?;
-    let description = text(context, "description", description)?;
-    let new = revision(caller, text(context, "message", message)?, &files);
+    let description = sanitize_free_text(context, "description", description)?;
+    let new = revision(caller, sanitize_free_text(context, "message", message)?, &files);
     let entry = caller.entry(action, format!("config/{name}"));
     let entry = entry.with(None, Some(json!({ "revision": 1, "hash": hex::encode(files.hash()) })));
     let row = context.store.create_config(&name, description, new, entry).await?;
     context.hub.configs_changed([name]);
-    Ok((StatusCode::CREATED, Tagged(row.version, Json(config_json::detail(&row, &files)))).into_response())
+    Ok((StatusCode::CREATED, WithEtag(row.version, Json(config_json::detail(&row, &files)))).into_response())
 }
 
 /// Shows a configuration with the files of its last revision.
@@ -151,14 +151,14 @@ async fn create_config(
 pub(super) async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Response, ApiError> {
     let row = find(&context, &name).await?;
     let (_, files) = load_revision(&context, &row, row.latest.number).await?;
     let mut detail = config_json::detail(&row, &files);
     mask_for(&caller, &mut detail.files);
     caller.mask_hash(&context.sealer, &mut detail.hash);
-    Ok(Tagged(row.version, Json(detail)).into_response())
+    Ok(WithEtag(row.version, Json(detail)).into_response())
 }
 
 /// Updates a configuration's description. Requires the operator role.
@@ -168,19 +168,19 @@ pub(super) async fn show(
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     version: IfMatch,
     LargeBody(patch): LargeBody<ConfigPatch>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    only_config(&name)?;
-    let description = text(&context, "description", patch.description)?;
+    require_config_name(&name)?;
+    let description = sanitize_free_text(&context, "description", patch.description)?;
     let entry = caller.entry("config.describe", format!("config/{name}"));
     let changed = context.store.set_config_description(&name, description, version.0, entry).await?;
     let row = into_result(changed, &name)?;
     context.hub.configs_changed([name.clone()]);
     let (_, files) = load_revision(&context, &row, row.latest.number).await?;
-    Ok(Tagged(row.version, Json(config_json::detail(&row, &files))).into_response())
+    Ok(WithEtag(row.version, Json(config_json::detail(&row, &files))).into_response())
 }
 
 /// Removes a configuration that is not in use, with all its revisions. Requires the operator role.
@@ -190,11 +190,11 @@ pub(super) async fn change(
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     version: IfMatch,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
-    only_config(&name)?;
+    require_config_name(&name)?;
     let entry = caller.entry("config.delete", format!("config/{name}"));
     into_result(context.store.delete_config(&name, version.0, entry).await?, &name)?;
     context.hub.configs_changed([name]);
@@ -210,7 +210,7 @@ pub(super) async fn remove(
 pub(super) async fn revisions(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     parameters: Parameters,
 ) -> Result<Json<RevisionList>, ApiError> {
     let parameters = parameters.only(&["before", "limit"])?;
@@ -231,21 +231,21 @@ pub(super) async fn revisions(
 pub(super) async fn add_revision(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     IfMatch(versions): IfMatch,
     LargeBody(new): LargeBody<NewRevision>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    only_config(&name)?;
+    require_config_name(&name)?;
     let NewRevision { message, files, based_on } = new;
     let files = validate_files(&context, &caller, files)?;
-    let new = revision(&caller, text(&context, "message", message)?, &files);
+    let new = revision(&caller, sanitize_free_text(&context, "message", message)?, &files);
     let entry = caller.entry("config.revise", format!("config/{name}"));
     let added = context
         .store
         .add_revision(&name, RevisionBase { revision: based_on, versions }, new, entry)
         .await?
-        .ok_or_else(|| unknown(&name))?;
+        .ok_or_else(|| config_not_found(&name))?;
     let (status, row) = match added {
         AddRevisionOutcome::Revision(row) => (StatusCode::CREATED, row),
         AddRevisionOutcome::Unchanged(row) => (StatusCode::OK, row),
@@ -270,7 +270,7 @@ pub(super) async fn add_revision(
 pub(super) async fn show_revision(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((name, number)): PathParts<(String, u32)>,
+    PathParams((name, number)): PathParams<(String, u32)>,
 ) -> Result<Json<Revision>, ApiError> {
     let row = find(&context, &name).await?;
     let (row, files) = load_revision(&context, &row, number).await?;
@@ -287,7 +287,7 @@ pub(super) async fn show_revision(
 pub(super) async fn diff_revisions(
     State(context): State<Context>,
     _: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     parameters: Parameters,
 ) -> Result<Json<Diff>, ApiError> {
     let parameters = parameters.only(&["from", "to"])?;
@@ -310,7 +310,7 @@ fn mask_for(caller: &Caller, files: &mut [File]) {
 
 pub(super) async fn find(context: &Context, name: &str) -> Result<ConfigRow, ApiError> {
     let row = context.store.config(name).await?;
-    row.filter(|row| !matches!(row.slot, fleet_model::Slot::Package(_))).ok_or_else(|| unknown(name))
+    row.filter(|row| !matches!(row.slot, fleet_model::Slot::Package(_))).ok_or_else(|| config_not_found(name))
 }
 
 /// Loads a configuration's revision by number.
@@ -325,7 +325,7 @@ pub(super) async fn load_revision(
     Ok((row, files_of(files)?))
 }
 
-pub(super) fn unknown(name: &str) -> ApiError {
+pub(super) fn config_not_found(name: &str) -> ApiError {
     let name: String = name.chars().take(64).collect();
     ApiError::not_found(format!("there is no configuration {name:?}"))
 }
@@ -336,7 +336,7 @@ fn into_result(changed: ChangeOutcome<ConfigRow>, name: &str) -> Result<ConfigRo
         ChangeOutcome::Conflict => {
             Err(ApiError::changed("the configuration was modified concurrently; reload it and retry"))
         }
-        ChangeOutcome::Unknown => Err(unknown(name)),
+        ChangeOutcome::Unknown => Err(config_not_found(name)),
         ChangeOutcome::InUse(uses) => Err(ApiError::conflict(format!(
             "the configuration is used by {uses} assignments, overrides or agents that a rollout can return to it; \
              remove the assignments and overrides first"
@@ -360,14 +360,14 @@ fn revision(caller: &Caller, message: String, files: &ConfigFiles) -> fleet_stor
 }
 
 /// Refuses the resource name of a package or connection profile, which have their own routes.
-pub(super) fn only_config(name: &str) -> Result<(), ApiError> {
-    if name.contains('/') { Err(unknown(name)) } else { Ok(()) }
+pub(super) fn require_config_name(name: &str) -> Result<(), ApiError> {
+    if name.contains('/') { Err(config_not_found(name)) } else { Ok(()) }
 }
 
 pub(crate) fn config_name(name: String) -> Result<String, ApiError> {
-    let is_inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '_' | '-');
-    let begins = name.starts_with(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit());
-    match begins && name.len() <= 63 && name.chars().all(is_inner) {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '_' | '-');
+    let has_valid_start = name.starts_with(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit());
+    match has_valid_start && name.len() <= 63 && name.chars().all(is_allowed) {
         true => Ok(name),
         false => Err(ApiError::unprocessable(
             Some("name".to_owned()),
@@ -378,7 +378,11 @@ pub(crate) fn config_name(name: String) -> Result<String, ApiError> {
 }
 
 /// Validates free text, which may span several lines, and masks secrets in it.
-fn text(context: &Context, field: &'static str, text: Option<String>) -> Result<String, ApiError> {
+fn sanitize_free_text(
+    context: &Context,
+    field: &'static str,
+    text: Option<String>,
+) -> Result<String, ApiError> {
     let text = text.unwrap_or_default().trim().to_owned();
     let is_invisible = |c: char| model::name::is_invisible(c) && c != '\n';
     if text.chars().count() > MAX_TEXT || text.chars().any(is_invisible) {

@@ -9,7 +9,7 @@ use model::Role;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
+use server_base::http::request::{Body, PathParam};
 use server_base::http::version::IfMatch;
 
 use super::assignments::{assignment_id, find, respond};
@@ -25,7 +25,7 @@ const MAX_REASON: usize = 500;
 pub(super) async fn pause(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     version: IfMatch,
     Body(reason): Body<Reason>,
 ) -> Result<Response, ApiError> {
@@ -43,7 +43,7 @@ pub(super) async fn pause(
 pub(super) async fn resume(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     version: IfMatch,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
@@ -60,7 +60,7 @@ pub(super) async fn resume(
 pub(super) async fn abort(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     version: IfMatch,
     Body(reason): Body<Reason>,
 ) -> Result<Response, ApiError> {
@@ -78,7 +78,7 @@ pub(super) async fn abort(
 pub(super) async fn approve(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     version: IfMatch,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
@@ -94,7 +94,7 @@ pub(super) async fn approve(
 pub(super) async fn timeline(
     State(context): State<Context>,
     _: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<RolloutTimeline>, ApiError> {
     let id = find(&context.configs.plan(), &id)?.id;
     let point =

@@ -15,9 +15,9 @@ use server_base::http::problem::ApiError;
 use store::StoreError;
 
 /// Narrows an assignment's selector to the caller's agents.
-pub(crate) fn confine(caller: &Caller, selector: Selector) -> Result<Selector, ApiError> {
+pub(crate) fn enforce_scope(caller: &Caller, selector: Selector) -> Result<Selector, ApiError> {
     let Some(scope) = caller.scope() else { return Ok(selector) };
-    scope.confine(&selector).ok_or_else(|| outside_scope(scope, "the selector must name"))
+    scope.restrict_selector(&selector).ok_or_else(|| outside_scope(scope, "the selector must name"))
 }
 
 /// Returns the error for a selector or agent that lacks the scope's labels.
@@ -51,7 +51,7 @@ pub(crate) fn check_secrets(caller: &Caller, plan: &Plan, files: &ConfigFiles) -
     let mut names: BTreeSet<String> = values.secrets.into_values().collect();
     for files in merged.iter().chain([files]) {
         names.extend(references(files));
-        names.extend(holes(files).into_iter().filter_map(|it| match it {
+        names.extend(placeholder_references(files).into_iter().filter_map(|it| match it {
             Reference::Secret(name) => Some(name),
             Reference::Selected(before, ..) => Some(format!("{before}*")),
             Reference::Variable(_) => None,
@@ -68,19 +68,23 @@ pub(crate) fn check_secrets(caller: &Caller, plan: &Plan, files: &ConfigFiles) -
         .map_or(Ok(()), |key| Err(selecting_key_error(key)))
 }
 
-fn holes(files: &ConfigFiles) -> Vec<Reference> {
-    Template::of(files).iter().flat_map(Template::placeholders).map(|hole| hole.reference.clone()).collect()
+fn placeholder_references(files: &ConfigFiles) -> Vec<Reference> {
+    Template::of(files)
+        .iter()
+        .flat_map(Template::placeholders)
+        .map(|placeholder| placeholder.reference.clone())
+        .collect()
 }
 
 /// Returns the variables, and thus labels, that assigned revisions use to select secrets outside a scope.
 fn selecting_keys(plan: &Plan, scope: &Scope) -> BTreeSet<String> {
     let templates =
-        plan.revisions().filter(|known| known.needs_rendering).filter_map(|known| known.files.as_ref());
+        plan.revisions().filter(|loaded| loaded.needs_rendering).filter_map(|loaded| loaded.files.as_ref());
     let key = |reference| match reference {
         Reference::Selected(before, it, _) if !scope.allows_config(&format!("{before}*")) => Some(it.key),
         _ => None,
     };
-    templates.flat_map(holes).filter_map(key).collect()
+    templates.flat_map(placeholder_references).filter_map(key).collect()
 }
 
 fn selecting_key_error(key: &str) -> ApiError {
@@ -140,9 +144,9 @@ pub(crate) async fn visible(
     configs: &Configs,
     caller: &Caller,
 ) -> Result<impl Fn(AssignmentId) -> bool + use<>, StoreError> {
-    let own = match caller.scope() {
-        Some(scope) => Some(configs.store.assignments_in(scope.clone()).await?),
+    let in_scope = match caller.scope() {
+        Some(scope) => Some(configs.store.assignments_in_scope(scope.clone()).await?),
         None => None,
     };
-    Ok(move |id| own.as_ref().is_none_or(|own| own.contains(&id)))
+    Ok(move |id| in_scope.as_ref().is_none_or(|in_scope| in_scope.contains(&id)))
 }

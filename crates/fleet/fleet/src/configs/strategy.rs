@@ -76,32 +76,37 @@ pub(super) fn inherit(
     // A rollback goes to all agents at once: the bad revision must be removed quickly, and the older one is proven.
     if goal.is_some_and(|goal| revision.number < goal.number) {
         let percent = percent.unwrap_or(100);
-        return (percent, requested.over(&assignment.strategy.for_revert(percent)));
+        return (percent, requested.merged_over(&assignment.strategy.for_revert(percent)));
     }
     let is_retry = assignment.target == Some(revision.id);
     let base = if is_retry { &assignment.rollout_strategy } else { &assignment.strategy };
-    (percent.unwrap_or(assignment.batch_percent), requested.over(base))
+    (percent.unwrap_or(assignment.batch_percent), requested.merged_over(base))
 }
 
 /// Returns a rollout's current stage. `status` is the latest status of its state machine.
-pub(super) fn stage(plan: &Plan, one: &Assignment, status: Option<&Status>) -> RolloutStage {
-    let mut stage =
-        RolloutStage { number: one.batches, started_at: rfc3339(one.rollout_started), ..Default::default() };
+pub(super) fn stage(plan: &Plan, assignment: &Assignment, status: Option<&Status>) -> RolloutStage {
+    let mut stage = RolloutStage {
+        number: assignment.batches,
+        started_at: rfc3339(assignment.rollout_started),
+        ..Default::default()
+    };
     let mut released = 0;
-    for (_, grant) in plan.grants(one.id).filter(|(_, grant)| Some(grant.revision) == one.target) {
-        let is_stuck = grant.previous == SlotContent::Unknown && one.settled.is_none();
+    for (_, grant) in
+        plan.grants(assignment.id).filter(|(_, grant)| Some(grant.revision) == assignment.target)
+    {
+        let is_stuck = grant.previous == SlotContent::Unknown && assignment.settled.is_none();
         released += 1;
         stage.failures += u64::from(grant.failure.is_some() && !grant.forgiven);
         stage.reverted += u64::from(grant.reverted && !is_stuck);
         stage.not_reverted += u64::from(grant.reverted && is_stuck);
     }
-    stage.failures_allowed = one.rollout_strategy.budget().allows(released);
-    if one.state != AssignmentState::Rolling {
+    stage.failures_allowed = assignment.rollout_strategy.budget().allows(released);
+    if assignment.state != AssignmentState::Rolling {
         return stage;
     }
     // The stored approval is newer than the state machine's status.
-    let is_pending =
-        one.approval == ApprovalState::Pending && one.rollout_strategy.needs_approval(one.batches);
+    let is_pending = assignment.approval == ApprovalState::Pending
+        && assignment.rollout_strategy.needs_approval(assignment.batches);
     let phase = match status.and_then(|status| status.phase) {
         _ if is_pending => Some(Phase::AwaitingApproval),
         phase => phase.filter(|phase| *phase != Phase::AwaitingApproval),
@@ -133,10 +138,10 @@ pub(super) fn gates(possible: Coverage, slot: Slot, strategy: &Strategy, percent
 }
 
 /// Returns the gate coverage of an assignment's current or last rollout, or `None` if it was not recorded.
-pub(super) fn covered(one: &Assignment, status: Option<&Status>) -> Option<GateCoverage> {
-    let live = status.filter(|_| one.state == AssignmentState::Rolling).map(|status| status.coverage);
-    let coverage = live.or(Record::of(one).map(|record| record.coverage))?;
-    Some(gates(coverage, one.slot, &one.rollout_strategy, one.rollout_percent))
+pub(super) fn recorded_coverage(assignment: &Assignment, status: Option<&Status>) -> Option<GateCoverage> {
+    let live = status.filter(|_| assignment.state == AssignmentState::Rolling).map(|status| status.coverage);
+    let coverage = live.or(Record::of(assignment).map(|record| record.coverage))?;
+    Some(gates(coverage, assignment.slot, &assignment.rollout_strategy, assignment.rollout_percent))
 }
 
 /// Validates a configuration name with the same rules as the routes.

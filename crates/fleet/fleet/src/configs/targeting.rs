@@ -17,7 +17,7 @@ use fleet_store::{AgentQuery, PreviewOutcome};
 use model::Selector;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathPart};
+use server_base::http::request::{Body, Parameters, PathParam};
 
 use super::assignments::{find, percent, revision_of, selector};
 use super::strategy;
@@ -26,11 +26,11 @@ use crate::context::Context;
 /// Lists the agents governed by an assignment.
 #[utoipa::path(get, path = "/assignments/{id}/agents", operation_id = "list_assigned_agents", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id."), AssignedQuery),
-    responses((status = OK, description = "A page of configurations, sorted by name.", body = AssignedPage)))]
+    responses((status = OK, description = "A page of agents.", body = AssignedPage)))]
 pub(super) async fn agents(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     parameters: Parameters,
 ) -> Result<Json<AssignedPage>, ApiError> {
     let parameters = parameters.only(&["state", "limit", "cursor"])?;
@@ -54,17 +54,20 @@ pub(super) async fn agents(
     let mut page = context.fleet.list(query).await?;
     if found.slot != Slot::Config {
         let uids = page.items.iter().filter_map(|agent| agent.instance_uid.parse().ok()).collect();
-        let mut places = context.store.slot_placements(found.slot, uids).await?;
+        let mut placements = context.store.slot_placements(found.slot, uids).await?;
         for agent in &mut page.items {
-            let place = agent.instance_uid.parse().ok().and_then(|uid| places.remove(&uid));
-            let state = place.and_then(|place| agent_assignment(&plan, &place));
-            (agent.config.state, agent.config.revision, agent.config.reason) = match state {
+            let placement = agent.instance_uid.parse().ok().and_then(|uid| placements.remove(&uid));
+            let state = placement.and_then(|placement| agent_assignment(&plan, &placement));
+            let (state, revision, reason) = match state {
                 Some(state) => (state.state, state.revision, state.reason),
                 None => (ConfigState::Unmanaged.into(), None, None),
             };
+            agent.config.state = state;
+            agent.config.revision = revision;
+            agent.config.reason = reason;
         }
     }
-    let goal = found.goal().and_then(|id| plan.revision(id)).map(|known| known.number);
+    let goal = found.goal().and_then(|id| plan.revision(id)).map(|loaded| loaded.number);
     let items = page.items.into_iter().map(|agent| AssignedAgent {
         released: agent.config.revision.is_some() && agent.config.revision == goal,
         instance_uid: agent.instance_uid,
@@ -116,10 +119,10 @@ pub(super) async fn preview(
         true => context.configs.impact(Planned::Assignment(proposal), &row, limit).await?,
         false => (Impact::default(), Refused::new()),
     };
-    let places = context.store.slot_placements(slot, refused.keys().copied().collect()).await?;
+    let placements = context.store.slot_placements(slot, refused.keys().copied().collect()).await?;
     for (agent, _) in refused.values() {
         let count = match agent.connected {
-            _ if places.get(&agent.uid).is_some_and(|it| it.revision == Some(row.id)) => {
+            _ if placements.get(&agent.uid).is_some_and(|it| it.revision == Some(row.id)) => {
                 &mut found.already_applied
             }
             true => &mut found.would_apply,
@@ -157,7 +160,7 @@ pub(super) async fn preview(
         gates: Some(strategy::gates(coverage, slot, &effective_strategy, percent)),
         missing_components,
         stages,
-        strategy: fleet_core::strategy::in_effect(&effective_strategy, percent),
+        strategy: fleet_core::strategy::with_defaults(&effective_strategy, percent),
     }))
 }
 
@@ -201,8 +204,8 @@ fn preview_agent(
             (PreviewEffect::Outranked, Some(format!("assignment {id} takes precedence")))
         }
     };
-    let state = agent.current.as_ref().map(|place| place.state.as_str().to_owned());
-    let current = agent.current.and_then(|place| place.revision).and_then(|id| plan.revision(id));
+    let state = agent.current.as_ref().map(|placement| placement.state.as_str().to_owned());
+    let current = agent.current.and_then(|placement| placement.revision).and_then(|id| plan.revision(id));
     PreviewAgent {
         instance_uid: agent.uid.to_string(),
         name: non_empty(agent.name),
@@ -211,7 +214,7 @@ fn preview_agent(
             .into(),
         outcome: outcome.into(),
         reason,
-        now: current.map(|known| RevisionRef { config: known.config.clone(), revision: known.number }),
+        now: current.map(|loaded| RevisionRef { config: loaded.config.clone(), revision: loaded.number }),
         state,
     }
 }
@@ -220,29 +223,29 @@ fn preview_agent(
 #[utoipa::path(get, path = "/agents/{uid}/assignments", operation_id = "list_agent_assignments", tag = "assignments",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
     responses((status = OK, description = "Each with its state on the agent.", body = AgentAssignmentList)))]
-pub(super) async fn of_agent(
+pub(super) async fn agent_assignments(
     State(context): State<Context>,
     _: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<Json<AgentAssignmentList>, ApiError> {
     let uid = crate::context::instance_uid(&uid)?;
     super::overrides::require_agent(&context, uid).await?;
-    let (places, plan) = (context.store.agent_slots(uid).await?, context.configs.plan());
+    let (placements, plan) = (context.store.agent_slots(uid).await?, context.configs.plan());
     Ok(Json(AgentAssignmentList {
-        items: places.iter().filter_map(|place| agent_assignment(&plan, place)).collect(),
+        items: placements.iter().filter_map(|placement| agent_assignment(&plan, placement)).collect(),
     }))
 }
 
-fn agent_assignment(plan: &Plan, place: &fleet_model::ConfigPlacement) -> Option<AgentAssignment> {
-    let assignment = plan.assignment(place.assignment?)?;
-    let released = place.revision.and_then(|id| plan.revision(id));
+fn agent_assignment(plan: &Plan, placement: &fleet_model::ConfigPlacement) -> Option<AgentAssignment> {
+    let assignment = plan.assignment(placement.assignment?)?;
+    let released = placement.revision.and_then(|id| plan.revision(id));
     Some(AgentAssignment {
         assignment: assignment.id.to_string(),
         kind: assignment.slot.kind().to_owned(),
         config: plan.revision(assignment.goal()?)?.config.clone(),
-        revision: released.map(|known| known.number),
-        version: released.and_then(|known| known.version()),
-        state: place.state.as_str().to_owned(),
-        reason: (!place.reason.is_empty()).then(|| plan.secrets.mask(&place.reason)),
+        revision: released.map(|loaded| loaded.number),
+        version: released.and_then(|loaded| loaded.version()),
+        state: placement.state.as_str().to_owned(),
+        reason: (!placement.reason.is_empty()).then(|| plan.secrets.mask(&placement.reason)),
     })
 }

@@ -38,7 +38,7 @@ pub(super) async fn start(
     // Every server must accept the token before any agent is offered it.
     let peers = &context.server.handler().peers;
     peers.publish(Notice::Tokens);
-    peers.settle().await;
+    peers.wait_for_catch_up().await;
     context.configs.reload(&context.server, change).await?;
     let rotation = list(context).await?.into_iter().find(|one| one.new_token == new.to_string());
     Ok(RotatedToken {
@@ -49,21 +49,21 @@ pub(super) async fn start(
 
 /// All rotations with their progress.
 pub(super) async fn list(context: &Context) -> Result<Vec<TokenRotation>, StoreError> {
-    let rotations = context.store.token_rotations().await?.into_iter().map(|one| TokenRotation {
-        old_token: one.old.to_string(),
-        new_token: one.new.to_string(),
-        state: match (one.sealed, one.cancelled) {
+    let rotations = context.store.token_rotations().await?.into_iter().map(|rotation| TokenRotation {
+        old_token: rotation.old.to_string(),
+        new_token: rotation.new.to_string(),
+        state: match (rotation.sealed, rotation.cancelled) {
             (Some(_), _) => RotationState::Rotating,
             (None, true) => RotationState::Cancelled,
             (None, false) => RotationState::Done,
         }
         .into(),
-        label: one.label,
-        started_at: rfc3339(one.started_at),
-        moved: one.moved,
-        remaining: one.remaining,
-        remaining_offline: one.offline,
-        remaining_incapable: one.incapable,
+        label: rotation.label,
+        started_at: rfc3339(rotation.started_at),
+        moved: rotation.moved,
+        remaining: rotation.remaining,
+        remaining_offline: rotation.offline,
+        remaining_incapable: rotation.incapable,
     });
     Ok(rotations.collect())
 }

@@ -12,7 +12,7 @@ use model::{CredentialId, Role};
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathPart};
+use server_base::http::request::{Body, Parameters, PathParam};
 use store::Expected;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -48,7 +48,7 @@ async fn list(State(context): State<Context>, _: Caller) -> Result<Json<Connecti
 async fn show(
     State(context): State<Context>,
     _: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     parameters: Parameters,
 ) -> Result<Json<ConnectionProfile>, ApiError> {
     let revision = parameters.only(&["revision"])?.parse("revision", "a number", |text| text.parse().ok())?;
@@ -63,7 +63,7 @@ async fn show(
 async fn set(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     Body(settings): Body<ConnectionSettings>,
 ) -> Result<Json<ConnectionProfile>, ApiError> {
     caller.require(Role::Operator)?;
@@ -80,7 +80,7 @@ async fn set(
 async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let entry = caller.entry("connection.delete", resource(&name));
@@ -101,7 +101,7 @@ async fn remove(
 async fn rotate(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<(StatusCode, Json<RotatedToken>), ApiError> {
     caller.require(Role::Operator)?;
     let id = CredentialId(id.parse().map_err(|_| ApiError::parameter("id", "a token ID is a number"))?);

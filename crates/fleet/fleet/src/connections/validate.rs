@@ -14,7 +14,7 @@ use url::Url;
 const CREDENTIAL_WORDS: [&str; 6] = ["auth", "cookie", "key", "password", "secret", "token"];
 const USE_SECRET: &str =
     "must not contain a credential; store it with `muster configs secrets set NAME` and write ${secret:NAME}";
-const MAX_HEARTBEAT: u64 = 600;
+const MAX_HEARTBEAT_SECONDS: u64 = 600;
 
 /// The error is the field within a destination and the rule that it breaks.
 type CheckResult = Result<(), (String, &'static str)>;
@@ -30,12 +30,14 @@ fn destinations(settings: &ConnectionSettings) -> impl Iterator<Item = (String, 
         ("own_traces", Slot::Telemetry, &settings.own_traces),
         ("own_logs", Slot::Telemetry, &settings.own_logs),
     ];
-    let fixed = fixed.into_iter().filter_map(|(name, slot, to)| Some((name.to_owned(), slot, to.as_ref()?)));
+    let fixed = fixed
+        .into_iter()
+        .filter_map(|(name, slot, destination)| Some((name.to_owned(), slot, destination.as_ref()?)));
     fixed.chain(
         settings
             .other_connections
             .iter()
-            .map(|(name, to)| (format!("other_connections.{name}"), Slot::Other, to)),
+            .map(|(name, destination)| (format!("other_connections.{name}"), Slot::Other, destination)),
     )
 }
 
@@ -43,8 +45,8 @@ fn check_destinations(
     settings: &ConnectionSettings,
     check: impl Fn(Slot, &Destination) -> CheckResult,
 ) -> Result<(), ApiError> {
-    destinations(settings).try_for_each(|(path, slot, to)| {
-        check(slot, to).map_err(|(field, rule)| {
+    destinations(settings).try_for_each(|(path, slot, destination)| {
+        check(slot, destination).map_err(|(field, rule)| {
             let field = format!("{path}.{field}").escape_debug().to_string();
             ApiError::unprocessable(Some(field.clone()), format!("{field} {rule}"))
         })
@@ -58,22 +60,23 @@ pub(super) fn check_stored(settings: &ConnectionSettings) -> Result<Slot, ApiErr
         let rule = "a profile has exactly one kind of settings: opamp, own telemetry (own_metrics, own_traces, own_logs) or other_connections";
         return Err(ApiError::unprocessable(None, rule));
     };
-    check_destinations(settings, |_, to| {
-        let is_metrics = settings.own_metrics.as_ref().is_some_and(|metrics| std::ptr::eq(metrics, to));
-        let is_alone = *to == Destination { this_server: true, ..Destination::default() };
+    check_destinations(settings, |_, destination| {
+        let is_metrics =
+            settings.own_metrics.as_ref().is_some_and(|metrics| std::ptr::eq(metrics, destination));
+        let is_alone = *destination == Destination { this_server: true, ..Destination::default() };
         let rule = "applies only to own_metrics, and takes no other fields";
-        require(!to.this_server || (is_metrics && is_alone), "this_server", rule)?;
-        no_literal_credentials(to)
+        require(!destination.this_server || (is_metrics && is_alone), "this_server", rule)?;
+        no_literal_credentials(destination)
     })?;
     Ok(slot)
 }
 
-fn no_literal_credentials(to: &Destination) -> CheckResult {
+fn no_literal_credentials(destination: &Destination) -> CheckResult {
     let is_reference = |value: &str| value.contains("${secret:");
-    let proxy = to.proxy.clone().unwrap_or_default();
+    let proxy = destination.proxy.clone().unwrap_or_default();
     for (field, map) in [
-        ("headers", &to.headers),
-        ("other_settings", &to.other_settings),
+        ("headers", &destination.headers),
+        ("other_settings", &destination.other_settings),
         ("proxy.connect_headers", &proxy.connect_headers),
     ] {
         for (name, value) in map {
@@ -81,7 +84,7 @@ fn no_literal_credentials(to: &Destination) -> CheckResult {
             require(!sensitive || is_reference(value), &format!("{field}.{name}"), USE_SECRET)?;
         }
     }
-    for (field, url) in [("endpoint", &to.endpoint), ("proxy.url", &proxy.url)] {
+    for (field, url) in [("endpoint", &destination.endpoint), ("proxy.url", &proxy.url)] {
         let authority = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).split('/').next();
         require(
             authority.and_then(|it| it.rsplit_once('@')).is_none_or(|(user, _)| is_reference(user)),
@@ -89,7 +92,7 @@ fn no_literal_credentials(to: &Destination) -> CheckResult {
             USE_SECRET,
         )?;
     }
-    if let Some(pem) = &to.certificate {
+    if let Some(pem) = &destination.certificate {
         require(
             is_reference(&pem.private_key),
             "certificate.private_key",
@@ -101,26 +104,30 @@ fn no_literal_credentials(to: &Destination) -> CheckResult {
             USE_SECRET,
         )?;
     }
-    require(!to.tls.as_ref().is_some_and(|tls| tls.ca_pem.contains("PRIVATE KEY")), "tls.ca_pem", USE_SECRET)
+    require(
+        !destination.tls.as_ref().is_some_and(|tls| tls.ca_pem.contains("PRIVATE KEY")),
+        "tls.ca_pem",
+        USE_SECRET,
+    )
 }
 
 /// Checks the settings as agents receive them, with the secrets filled in.
 pub(super) fn check_rendered(settings: &ConnectionSettings) -> Result<(), ApiError> {
-    check_destinations(settings, |slot, to| {
-        if !to.this_server {
-            endpoint(slot, &to.endpoint)?;
+    check_destinations(settings, |slot, destination| {
+        if !destination.this_server {
+            check_endpoint(slot, &destination.endpoint)?;
         }
-        headers("headers", &to.headers)?;
-        let heartbeat = to
+        check_headers("headers", &destination.headers)?;
+        let heartbeat = destination
             .heartbeat_interval_seconds
-            .is_none_or(|seconds| slot == Slot::Opamp && seconds <= MAX_HEARTBEAT);
+            .is_none_or(|seconds| slot == Slot::Opamp && seconds <= MAX_HEARTBEAT_SECONDS);
         require(heartbeat, "heartbeat_interval_seconds", "must be 0 to 600, and applies only to opamp")?;
         require(
-            slot == Slot::Other || to.other_settings.is_empty(),
+            slot == Slot::Other || destination.other_settings.is_empty(),
             "other_settings",
             "applies only to other_connections",
         )?;
-        if let Some(pem) = &to.certificate {
+        if let Some(pem) = &destination.certificate {
             require(is_certificates(&pem.cert), "certificate.cert", "must be a PEM certificate")?;
             require(
                 pem.ca_cert.is_empty() || is_certificates(&pem.ca_cert),
@@ -133,7 +140,7 @@ pub(super) fn check_rendered(settings: &ConnectionSettings) -> Result<(), ApiErr
                 "must be a PEM private key",
             )?;
         }
-        if let Some(proxy) = &to.proxy {
+        if let Some(proxy) = &destination.proxy {
             let full =
                 if proxy.url.contains("://") { proxy.url.clone() } else { format!("http://{}", proxy.url) };
             require(
@@ -141,9 +148,9 @@ pub(super) fn check_rendered(settings: &ConnectionSettings) -> Result<(), ApiErr
                 "proxy.url",
                 "must be an http, https or socks5 URL, or HOST:PORT",
             )?;
-            headers("proxy.connect_headers", &proxy.connect_headers)?;
+            check_headers("proxy.connect_headers", &proxy.connect_headers)?;
         }
-        to.tls.as_ref().map_or(Ok(()), tls)
+        destination.tls.as_ref().map_or(Ok(()), tls)
     })
 }
 
@@ -152,7 +159,7 @@ fn url(text: &str, schemes: &[&str]) -> Option<Url> {
     Url::parse(text).ok().filter(|url| is_plain && url.has_host() && schemes.contains(&url.scheme()))
 }
 
-fn endpoint(slot: Slot, text: &str) -> CheckResult {
+fn check_endpoint(slot: Slot, text: &str) -> CheckResult {
     let (valid, rule) = match slot {
         Slot::Opamp => (
             text.is_empty() || url(text, &["ws", "wss", "http", "https"]).is_some(),
@@ -167,7 +174,7 @@ fn endpoint(slot: Slot, text: &str) -> CheckResult {
     require(valid, "endpoint", rule)
 }
 
-fn headers(field: &str, headers: &BTreeMap<String, String>) -> CheckResult {
+fn check_headers(field: &str, headers: &BTreeMap<String, String>) -> CheckResult {
     headers.iter().try_for_each(|(name, value)| {
         let valid = HeaderName::try_from(name).is_ok() && HeaderValue::try_from(value).is_ok();
         require(valid, &format!("{field}.{name}"), "is not a valid HTTP header")

@@ -14,7 +14,7 @@ use model::Role;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Parameters, PathPart, PathParts};
+use server_base::http::request::{Parameters, PathParam, PathParams};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -42,7 +42,7 @@ async fn list(State(context): State<Context>, _: Caller) -> Json<PackageList> {
 async fn show(
     State(context): State<Context>,
     _: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<Package>, ApiError> {
     find(&context.configs.plan(), &name)
 }
@@ -56,7 +56,7 @@ async fn show(
 async fn upload(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((name, version)): PathParts<(String, String)>,
+    PathParams((name, version)): PathParams<(String, String)>,
     parameters: Parameters,
     request: axum::extract::Request,
 ) -> Result<Json<Package>, ApiError> {
@@ -112,7 +112,7 @@ async fn upload(
 async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     super::delete(&context, &name, None, caller.entry("package.delete", format!("package/{name}"))).await?;
@@ -127,7 +127,7 @@ async fn remove(
 async fn remove_version(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((name, version)): PathParts<(String, String)>,
+    PathParams((name, version)): PathParams<(String, String)>,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     super::delete(&context, &name, Some(&version), caller.entry("package.delete", format!("package/{name}")))

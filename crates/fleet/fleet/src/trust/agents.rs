@@ -12,7 +12,7 @@ use model::Role;
 use server_base::clock::{self, rfc3339};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathPart};
+use server_base::http::request::{Body, Parameters, PathParam};
 
 use super::detached;
 use crate::context::{Context, instance_uid};
@@ -58,7 +58,7 @@ pub(super) async fn list(
 pub(super) async fn show(
     State(context): State<Context>,
     _: Caller,
-    PathPart(uid): PathPart,
+    PathParam(uid): PathParam,
 ) -> Result<Json<AgentTrust>, ApiError> {
     let row = targets::require_agent(&context.store, instance_uid(&uid)?).await?;
     let connected = !sessions::find(&context.server, vec![row.record.uid]).await.is_empty();
@@ -75,7 +75,7 @@ pub(super) async fn decide(
 ) -> Result<Json<TrustOutcome>, ApiError> {
     caller.require(Role::Operator)?;
     let TrustDecision { action, agents, selector, csr_fingerprint, dry_run } = request;
-    let (action, audited) = match Action::of(&action) {
+    let (action, audit_action) = match Action::of(&action) {
         Some(it @ Action::Approve) => (it, "agent.approve"),
         Some(it @ Action::Reject) => (it, "agent.reject"),
         Some(it @ Action::Revoke) => (it, "agent.revoke"),
@@ -90,14 +90,14 @@ pub(super) async fn decide(
     };
     let uids = targets::resolve(&context.store, &caller, agents, selector, true).await?;
     let csr_fingerprint = csr_fingerprint.map(|text| text.to_lowercase().replace(':', ""));
-    let decision = Decision { action, csr_fingerprint, dry_run, entry: caller.entry(audited, "agent") };
+    let decision = Decision { action, csr_fingerprint, dry_run, entry: caller.entry(audit_action, "agent") };
     detached(changes::decide(context.server.clone(), uids, decision)).await.map(Json)
 }
 
 fn agent(context: &Context, connected: bool, row: TrustRow) -> AgentTrust {
     let TrustRow { record, name, host, address } = row;
     let plan = context.configs.plan();
-    let masked = |text: String| (!text.is_empty()).then(|| plan.secrets.scrubber.attribute(&text));
+    let masked = |text: String| (!text.is_empty()).then(|| plan.secrets.scrubber.scrub_attribute(&text));
     AgentTrust {
         instance_uid: record.uid.to_string(),
         name: masked(name),
@@ -115,11 +115,11 @@ fn agent(context: &Context, connected: bool, row: TrustRow) -> AgentTrust {
 }
 
 fn credential(issued: &Issued) -> AgentCredential {
-    let (authority, certificate) = issued.certificate.clone().map(|(ca, pem)| (ca.to_string(), pem)).unzip();
+    let (ca_id, certificate) = issued.certificate.clone().map(|(ca, pem)| (ca.to_string(), pem)).unzip();
     AgentCredential {
         kind: issued.kind().as_str().to_owned(),
         fingerprint: hex::encode(issued.fingerprint.0),
-        authority,
+        authority: ca_id,
         certificate,
         issued_at: rfc3339(issued.issued_at),
         expires_at: rfc3339(issued.expires_at),

@@ -10,7 +10,7 @@ use server_base::ca::BootstrapCas;
 use server_base::clock::{self, rfc3339};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathPart};
+use server_base::http::request::{Body, Parameters, PathParam};
 
 use super::detached;
 use crate::context::Context;
@@ -27,21 +27,20 @@ pub(super) async fn status(State(context): State<Context>, _: Caller) -> Status 
     let Policy { trust_on_first_use, require_approval, issue, lifetime_seconds, bootstrap_ca, rules } =
         context.store.trust_policy().await?;
     let counts = context.store.trust_counts(clock::now()).await?;
-    let authorities =
-        context.store.client_cas().await?.into_iter().enumerate().map(|(index, ca)| ClientAuthority {
-            id: ca.id.to_string(),
-            current: index == 0,
-            certificate: ca.certificate,
-            created_at: rfc3339(ca.created_at),
-            agents: counts.by_ca.get(&ca.id).copied().unwrap_or(0),
-        });
+    let cas = context.store.client_cas().await?.into_iter().enumerate().map(|(index, ca)| ClientAuthority {
+        id: ca.id.to_string(),
+        current: index == 0,
+        certificate: ca.certificate,
+        created_at: rfc3339(ca.created_at),
+        agents: counts.by_ca.get(&ca.id).copied().unwrap_or(0),
+    });
     let rule =
         |Rule { name, origin, selector }| ApprovalRule { name, origin: origin.as_str().to_owned(), selector };
     let issue = issue.map_or(Kind::NONE, Kind::as_str).to_owned();
     Ok(Json(TrustStatus {
         policy: TrustPolicy { trust_on_first_use, require_approval, issue, lifetime_seconds, bootstrap_ca },
         rules: rules.into_iter().map(rule).collect(),
-        authorities: authorities.collect(),
+        authorities: cas.collect(),
         pending: counts.pending,
         registered: counts.registered,
         on_old_credential: counts.old,
@@ -142,7 +141,7 @@ pub(super) async fn add_rule(
 pub(super) async fn remove_rule(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Status {
     caller.require(Role::Admin)?;
     let entry = caller.entry("approval-rule.delete", format!("approval-rule/{name}"));
@@ -173,7 +172,7 @@ pub(super) async fn rotate_ca(State(context): State<Context>, caller: Caller) ->
 pub(super) async fn retire_ca(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     parameters: Parameters,
 ) -> Status {
     caller.require(Role::Admin)?;

@@ -68,7 +68,7 @@ impl Link {
         let (metrics_token, (exports, metrics)) = (token()?, watch::channel(Bytes::new()));
         let expected = format!("Bearer {metrics_token}");
         server.set_upload(METRICS_PATH, MAX_EXPORT, move |_, headers| {
-            if headers.get(header::AUTHORIZATION).is_none_or(|given| given != expected.as_str()) {
+            if headers.get(header::AUTHORIZATION).is_none_or(|value| value != expected.as_str()) {
                 return Err((StatusCode::UNAUTHORIZED, "only the supervised Collector may export metrics"));
             }
             let exports = exports.clone();

@@ -56,13 +56,13 @@ fn append(root: Arc<Node>, [signal, key]: [&str; 2], added: Vec<Arc<Node>>) -> A
         return root;
     }
     // A configuration that was imported from an agent contains what its supervisor added.
-    let is_own = |item: &&Arc<Node>| {
+    let is_user_defined = |item: &&Arc<Node>| {
         let endpoint = item.at(&["periodic", "exporter", "otlp", "endpoint"]).and_then(Node::text);
         !endpoint.is_some_and(|url| url.ends_with(METRICS_PATH))
             && !added.iter().any(|new| new.is_equivalent(item))
     };
-    let given = root.at(&path).map_or(&[][..], Node::items).iter().filter(is_own);
-    set(Some(&root), &path, list(given.chain(&added).cloned()))
+    let configured = root.at(&path).map_or(&[][..], Node::items).iter().filter(is_user_defined);
+    set(Some(&root), &path, list(configured.chain(&added).cloned()))
 }
 
 fn loopback(port: u16) -> Arc<Node> {

@@ -176,7 +176,7 @@ impl Driver {
             Report::Disconnected => run.connection = run.connection.take().filter(|it| it.is_live()),
             Report::Responded => self.feed(Input::Responded),
             Report::Health(health) => {
-                let result = if health.healthy { Ok(()) } else { Err(cause(&health)) };
+                let result = if health.healthy { Ok(()) } else { Err(failure_cause(&health)) };
                 run.health = wire::ComponentHealth { start_time_unix_nano: run.started, ..health };
                 self.feed(Input::Health(result));
             }
@@ -233,10 +233,10 @@ impl Driver {
 }
 
 /// The first error in the Collector's tree of components, or else its status.
-fn cause(health: &wire::ComponentHealth) -> String {
+fn failure_cause(health: &wire::ComponentHealth) -> String {
     let failing = health.component_health_map.iter().find(|(_, component)| !component.healthy);
     match failing {
-        Some((name, component)) => format!("{name}: {}", cause(component)),
+        Some((name, component)) => format!("{name}: {}", failure_cause(component)),
         None if health.last_error.is_empty() => health.status.clone(),
         None => health.last_error.clone(),
     }

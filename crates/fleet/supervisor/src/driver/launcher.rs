@@ -34,7 +34,7 @@ pub(super) struct Launcher {
     /// `None` in generic mode.
     pub(super) link: Option<Link>,
     pub(super) account: Option<Account>,
-    pub(super) recent: crate::output::Recent,
+    pub(super) recent: crate::output::RecentOutput,
 }
 
 impl Launcher {
@@ -150,7 +150,7 @@ impl Launcher {
     pub(super) async fn check_health(&self, executable: &Path) -> Result<(), String> {
         let Mode::Generic(mode) = &self.settings.mode else { return Ok(()) };
         let limit = mode.health_timeout;
-        let finished = match &mode.health {
+        let result = match &mode.health {
             None => return Ok(()),
             Some(HealthCheck::Command(argv)) => {
                 let directory = self.storage.directory.join(CONFIG);
@@ -161,7 +161,7 @@ impl Launcher {
                 timeout(limit, async { generic::check_tcp(address).await.map(drop) }).await
             }
         };
-        finished.unwrap_or_else(|_| Err(format!("the health check did not finish within {limit:?}")))
+        result.unwrap_or_else(|_| Err(format!("the health check did not finish within {limit:?}")))
     }
 }
 

@@ -53,8 +53,8 @@ pub(super) async fn start(
             Ok(identity) => (identity.unwrap_or_default(), None),
             Err(reason) => (Identity::default(), Some(reason)),
         };
-    let (uid, own) = (current.desired.instance_uid, uplink::own_telemetry(settings)?);
-    let mut builder = uplink::builder(settings, directory, Jobs(sender), packages, own.clone())
+    let (uid, own_telemetry) = (current.desired.instance_uid, uplink::own_telemetry(settings)?);
+    let mut builder = uplink::builder(settings, directory, Jobs(sender), packages, own_telemetry.clone())
         .instance_uid(uid)
         .description(description::describe(&settings.agent, uid, &description));
     if settings.capabilities.has(Bit::ReportsAvailableComponents) && !components.is_empty() {
@@ -76,8 +76,8 @@ pub(super) async fn start(
     tracing::info!(instance_uid = %uid, executable = %current.desired.executable.display(), "supervisor started");
     Ok(Driver {
         machine: Machine::new(Moment::default(), settings.agent.timing, current.files.is_none()),
-        clock: Instant::now(),
-        telemetry: own.map(|own| Telemetry::new(&own)),
+        started_at: Instant::now(),
+        telemetry: own_telemetry.map(|own_telemetry| Telemetry::new(&own_telemetry)),
         validator: super::custom::validator(launcher.clone(), client.clone()),
         metrics: launcher.link.as_ref().map(|link| link.metrics.clone()),
         launcher,
@@ -142,8 +142,8 @@ fn restore(
     Ok((desired, status == Some(RemoteConfigStatuses::Applying)))
 }
 
-/// Makes the server offer its configuration again if the stored copy is gone, or if an allow list refused it: the
-/// operator may have changed the list since. The client asks for that when it finds an interrupted attempt.
+/// Makes the server offer its configuration again if the stored copy is missing, or if an allow list refused it, since
+/// the operator may have changed the list. Marks the attempt as interrupted, so that the client requests a new offer.
 fn reset_stale_status(mut saved: Saved, stored: Option<&AgentRemoteConfig>) -> Option<Saved> {
     let last = saved.remote_config.as_mut()?;
     let lost =

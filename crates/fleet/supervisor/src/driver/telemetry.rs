@@ -18,8 +18,9 @@ pub(super) struct Telemetry {
 }
 
 impl Telemetry {
-    pub(super) fn new(own: &OwnTelemetry) -> Self {
-        let (meter, logger) = (own.meter_provider().meter(SCOPE), own.logger_provider().logger(SCOPE));
+    pub(super) fn new(own_telemetry: &OwnTelemetry) -> Self {
+        let (meter, logger) =
+            (own_telemetry.meter_provider().meter(SCOPE), own_telemetry.logger_provider().logger(SCOPE));
         Self {
             starts: meter.u64_counter("supervisor.agent.starts").build(),
             healthy: meter.u64_gauge("supervisor.agent.health_status").build(),

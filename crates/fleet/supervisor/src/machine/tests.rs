@@ -237,20 +237,20 @@ fn a_shutdown_and_an_exit_in_either_order_end_without_a_restart() {
 fn any_order_of_events_runs_one_process_and_settles_every_trial_once() {
     for seed in 0..300 {
         let (mut random, mut sim) = (fastrand::Rng::with_seed(seed), Sim::starting());
-        let (mut alive, mut open, mut pending) = (true, false, None);
+        let (mut alive, mut trial_open, mut pending) = (true, false, None);
         for _ in 0..300 {
             let result = if random.u8(..4) == 0 { Err("no".to_owned()) } else { Ok(()) };
             let transitions = [Transition::None, Transition::Reload, Transition::Restart, Transition::Stop];
             let actions = match (pending.take(), random.u8(..7)) {
                 (Some(Commit), _) => sim.feed(Input::Committed(result)),
                 (Some(_), _) => sim.feed(Input::Validated(result)),
-                (_, 0) if !open => {
-                    open = true;
+                (_, 0) if !trial_open => {
+                    trial_open = true;
                     sim.feed(Input::Propose(transitions[random.usize(..4)]))
                 }
                 (_, 1) if std::mem::take(&mut alive) => sim.exit(),
                 (_, 2 | 3) => sim.feed(Input::Health(result)),
-                (_, 4) if !open => sim.feed(Input::Restart),
+                (_, 4) if !trial_open => sim.feed(Input::Restart),
                 (_, 5) => sim.feed(Input::ReloadFailed("no".into())),
                 _ => {
                     sim.responsive = random.u8(..8) != 0;
@@ -260,14 +260,20 @@ fn any_order_of_events_runs_one_process_and_settles_every_trial_once() {
             for action in actions {
                 match action {
                     Start(_) => assert!(!std::mem::replace(&mut alive, true), "seed {seed}: two processes"),
-                    Accept | Reject(_) => assert!(std::mem::take(&mut open), "seed {seed}: two verdicts"),
+                    Accept | Reject(_) => {
+                        assert!(std::mem::take(&mut trial_open), "seed {seed}: two verdicts")
+                    }
                     Validate | Commit => pending = Some(action),
                     _ => {}
                 }
             }
-            assert_eq!(sim.machine.is_busy(), open, "seed {seed}");
-            let waits = pending.is_some() || sim.machine.poll_timeout().is_some() || alive;
-            assert!(waits || (sim.machine.idle && !open), "seed {seed}: stuck in {:?}", sim.machine);
+            assert_eq!(sim.machine.is_busy(), trial_open, "seed {seed}");
+            let is_waiting = pending.is_some() || sim.machine.poll_timeout().is_some() || alive;
+            assert!(
+                is_waiting || (sim.machine.idle && !trial_open),
+                "seed {seed}: stuck in {:?}",
+                sim.machine
+            );
         }
     }
 }

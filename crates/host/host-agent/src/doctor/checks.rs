@@ -55,7 +55,7 @@ pub(super) fn all(facts: &Facts) -> Vec<Check> {
     };
     all.extend([
         ("nftables", nft),
-        ("addresses", addresses(facts.range, &facts.blocks)),
+        ("addresses", addresses(facts.range, &facts.used_subnets)),
         ("firewall", firewall),
         ("ports", ports(&facts.used_ports)),
         ("disk", disk(&facts.disks)),
@@ -104,7 +104,7 @@ fn selinux(engine: &EngineInfo, facts: &Facts) -> Verdict {
     if !has_option(engine, "selinux") {
         return Ok("Docker does not confine containers with SELinux".to_owned());
     }
-    let dirs = facts.mounted.each_ref().map(|it| it.display().to_string()).join(" ");
+    let dirs = facts.mounted_dirs.each_ref().map(|it| it.display().to_string()).join(" ");
     warning(
         "Docker confines containers with SELinux, which in enforcing mode denies them their secrets and configs",
         format!(
@@ -114,8 +114,8 @@ fn selinux(engine: &EngineInfo, facts: &Facts) -> Verdict {
 }
 
 /// The firewall rejects traffic from containers to the whole range, also to the parts that no project uses.
-fn addresses(range: Subnet, blocks: &[UsedSubnet]) -> Verdict {
-    let overlapping = blocks.iter().filter_map(|it| Some((it.block.parse::<Subnet>().ok()?, &it.name)));
+fn addresses(range: Subnet, used_subnets: &[UsedSubnet]) -> Verdict {
+    let overlapping = used_subnets.iter().filter_map(|it| Some((it.block.parse::<Subnet>().ok()?, &it.name)));
     let narrowest = overlapping
         .filter(|(it, _)| it.contains(range.base()) || range.contains(it.base()))
         .max_by_key(|(it, _)| it.prefix());

@@ -16,9 +16,9 @@ fn machine(changes: Value) -> Facts {
     Facts {
         engine: Ok(EngineInfo::from_system_info(serde_json::from_value(info).unwrap())),
         has_nft: true,
-        mounted: [Options::default().files(), Options::default().secrets()],
+        mounted_dirs: [Options::default().files(), Options::default().secrets()],
         range: "10.208.0.0/12".parse().unwrap(),
-        blocks: vec![block("10.128.0.2/32"), block("10.224.0.0/12")],
+        used_subnets: vec![block("10.128.0.2/32"), block("10.224.0.0/12")],
         firewall: None,
         used_ports: vec![22, 8080],
         disks: vec![disk("/", 40 << 30)],
@@ -72,8 +72,10 @@ fn unsupported_engine_is_reported_with_a_fix() {
 
 #[test]
 fn overlap_with_the_network_range_is_reported_with_the_setting() {
-    let with =
-        |blocks: &[&str]| Facts { blocks: blocks.iter().copied().map(block).collect(), ..machine(json!({})) };
+    let with = |blocks: &[&str]| Facts {
+        used_subnets: blocks.iter().copied().map(block).collect(),
+        ..machine(json!({}))
+    };
     let cloud = with(&["10.0.0.0/8", "10.212.0.7/32"]);
     assert_reported(&cloud, "failed addresses: 10.212.0.7/32 on ens4 is inside", "--network-range");
     assert_reported(

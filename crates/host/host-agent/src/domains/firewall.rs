@@ -7,7 +7,7 @@ use host_proto::message::{CertFailed, CertFailure, CertIssued};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Logs a firewall that closes the HTTP or HTTPS port, and adds it to the reason of a failed order.
+/// Logs a firewall that blocks the HTTP or HTTPS port, and adds it to the reason of a failed order.
 pub(super) async fn explain(
     mut result: Result<CertIssued, CertFailed>,
     ports: [u16; 2],
@@ -39,14 +39,14 @@ async fn output(program: &str, args: &[&str]) -> String {
 }
 
 fn hint(ufw: &str, firewalld: &str, ports: [u16; 2]) -> Option<String> {
-    let closed = |closes: fn(&str, u16) -> bool, summary| {
-        let closed: Vec<_> = ports.iter().filter(|it| closes(summary, **it)).map(u16::to_string).collect();
-        (!closed.is_empty()).then(|| closed.join(","))
+    let blocked_ports = |blocks: fn(&str, u16) -> bool, summary| {
+        let blocked: Vec<_> = ports.iter().filter(|it| blocks(summary, **it)).map(u16::to_string).collect();
+        (!blocked.is_empty()).then(|| blocked.join(","))
     };
-    if let Some(ports) = closed(ufw_closes, ufw) {
+    if let Some(ports) = blocked_ports(ufw_blocks, ufw) {
         return Some(format!("ufw on the ingress host blocks port {ports}; run `ufw allow {ports}/tcp`"));
     }
-    let ports = closed(firewalld_closes, firewalld)?;
+    let ports = blocked_ports(firewalld_blocks, firewalld)?;
     let add: Vec<_> = ports.split(',').map(|port| format!("--add-port={port}/tcp")).collect();
     Some(format!(
         "firewalld on the ingress host blocks port {ports}; run `firewall-cmd --permanent {}` and reload it",
@@ -64,7 +64,7 @@ fn includes(port_spec: &str, port: u16) -> bool {
 }
 
 /// The first rule for the port and all sources decides, and otherwise the default.
-fn ufw_closes(status: &str, port: u16) -> bool {
+fn ufw_blocks(status: &str, port: u16) -> bool {
     let rule = |line: &str| {
         let (head, from) = line.split_once(" IN ").filter(|_| !line.contains("(v6)"))?;
         let (to, action) = head.rsplit_once(' ')?;
@@ -75,7 +75,7 @@ fn ufw_closes(status: &str, port: u16) -> bool {
         && status.lines().find_map(rule).unwrap_or_else(|| !status.contains("allow (incoming)"))
 }
 
-fn firewalld_closes(zone: &str, port: u16) -> bool {
+fn firewalld_blocks(zone: &str, port: u16) -> bool {
     let values =
         |name: &str| zone.lines().find_map(|it| it.trim().strip_prefix(name)).unwrap_or_default().split(' ');
     values("target:").any(|it| matches!(it, "default" | "DROP" | "REJECT" | "%%REJECT%%"))
@@ -101,7 +101,7 @@ mod tests {
         assert!(hint("443/tcp  DENY IN  Anywhere\n1:999/tcp  ALLOW IN  Anywhere").contains("port 443;"));
         assert_eq!(hint("80,443/tcp (WWW Full)  ALLOW IN  Anywhere"), "");
         assert!(
-            !ufw_closes("Status: inactive\n", 80) && !ufw_closes(&UFW.replace("deny (in", "allow (in"), 80)
+            !ufw_blocks("Status: inactive\n", 80) && !ufw_blocks(&UFW.replace("deny (in", "allow (in"), 80)
         );
     }
 

@@ -20,20 +20,20 @@ fn state(replicas: &[(&str, u64)]) -> DesiredState {
 
 /// A fake image store that reports a scripted sequence of disk usage percentages.
 #[derive(Default)]
-struct Disk {
+struct FakeImageStore {
     usage: Vec<u8>,
     removals: Vec<String>,
     in_use: bool,
     cache: Vec<CacheRecord>,
 }
 
-impl Disk {
+impl FakeImageStore {
     fn with_usage(usage: &[u8]) -> Self {
         Self { usage: usage.to_vec(), ..Self::default() }
     }
 }
 
-impl ImageStore for Disk {
+impl ImageStore for FakeImageStore {
     fn disk_usage(&mut self) -> Option<ImageDiskUsage> {
         (!self.usage.is_empty()).then(|| ImageDiskUsage { bytes_pct: self.usage.remove(0), inodes_pct: 1 })
     }
@@ -67,7 +67,7 @@ fn five_releases(path: PathBuf) -> Images {
     images
 }
 
-const LATE: u64 = 100 * 60_000;
+const LATER_MS: u64 = 100 * 60_000;
 
 #[tokio::test]
 async fn h52_h62_full_disk_removes_only_old_tracked_images_until_there_is_room() {
@@ -77,16 +77,20 @@ async fn h52_h62_full_disk_removes_only_old_tracked_images_until_there_is_room()
     let gc = Gc { keep_releases: 1, ..Gc::default() };
     let policy = (gc, needed(&state(&[("app:2", 2)])));
     let sweep = async |usage: &[u8], now_ms| {
-        let mut disk = Disk::with_usage(usage);
+        let mut disk = FakeImageStore::with_usage(usage);
         let removed_count = images.sweep(policy.clone(), now_ms, &mut disk).await;
         (removed_count, disk.removals)
     };
-    assert_eq!(sweep(&[79], LATE).await, (0, vec![]), "there is room");
+    assert_eq!(sweep(&[79], LATER_MS).await, (0, vec![]), "there is room");
     assert_eq!(sweep(&[95, 95, 95, 95], 0).await, (0, vec![]), "nothing young goes");
     // 0 is untracked, 2 is needed, 4 is the last release.
-    assert_eq!(sweep(&[95, 95, 69, 69], LATE).await, (1, vec!["app:1".to_owned()]), "until there is room");
-    assert_eq!(sweep(&[95, 95, 95, 95], LATE).await, (1, vec!["app:3".to_owned()]));
-    assert_eq!(sweep(&[95, 95, 95, 95], LATE).await, (0, vec![]), "and nothing twice");
+    assert_eq!(
+        sweep(&[95, 95, 69, 69], LATER_MS).await,
+        (1, vec!["app:1".to_owned()]),
+        "until there is room"
+    );
+    assert_eq!(sweep(&[95, 95, 95, 95], LATER_MS).await, (1, vec!["app:3".to_owned()]));
+    assert_eq!(sweep(&[95, 95, 95, 95], LATER_MS).await, (0, vec![]), "and nothing twice");
     let reopened = Images::open(path);
     assert_eq!(*reopened.lock(), *images.lock(), "all of it is on the disk");
 }
@@ -97,8 +101,8 @@ async fn h52_image_in_use_is_kept_and_retried() {
     let images = five_releases(dir.path().join("images.json"));
     let gc = Gc { keep_releases: 3, ..Gc::default() };
     for _ in 0..2 {
-        let mut disk = Disk { in_use: true, ..Disk::with_usage(&[90, 90]) };
-        let removed_count = images.sweep((gc, BTreeSet::new()), LATE, &mut disk).await;
+        let mut disk = FakeImageStore { in_use: true, ..FakeImageStore::with_usage(&[90, 90]) };
+        let removed_count = images.sweep((gc, BTreeSet::new()), LATER_MS, &mut disk).await;
         assert_eq!((removed_count, disk.removals.len()), (0, 1));
     }
 }
@@ -112,8 +116,8 @@ async fn images_displaced_by_a_moving_tag_are_removed_except_recent_releases() {
         images.record_pull(&id, "app:latest");
         images.record_usage(&state, &[(&state.replicas[0].replica_id, id.as_str())].into(), number);
     }
-    let mut disk = Disk::with_usage(&[95; 9]);
-    images.sweep((Gc::default(), needed(&state(&[("app:latest", 4)]))), LATE, &mut disk).await;
+    let mut disk = FakeImageStore::with_usage(&[95; 9]);
+    images.sweep((Gc::default(), needed(&state(&[("app:latest", 4)]))), LATER_MS, &mut disk).await;
     assert_eq!(disk.removals, ["sha256:0", "sha256:1"]);
 }
 
@@ -125,12 +129,12 @@ async fn only_tracked_build_cache_is_removed_in_lru_order() {
         Images::open(path.clone()).record_build(start, start + 50);
     }
     let images = Images::open(path);
-    let records = [("base", 110, 60_000), ("theirs", 200, 200), ("old", 310, 310), ("young", 320, LATE)];
+    let records = [("base", 110, 60_000), ("theirs", 200, 200), ("old", 310, 310), ("young", 320, LATER_MS)];
     let cache =
         records.map(|(id, created_ms, used_ms)| CacheRecord { id: id.to_owned(), created_ms, used_ms });
     let removed = async |usage: &[u8]| {
-        let mut disk = Disk { cache: cache.to_vec(), ..Disk::with_usage(usage) };
-        images.sweep_cache(Gc::default(), LATE, &mut disk).await.unwrap();
+        let mut disk = FakeImageStore { cache: cache.to_vec(), ..FakeImageStore::with_usage(usage) };
+        images.sweep_cache(Gc::default(), LATER_MS, &mut disk).await.unwrap();
         disk.removals
     };
     assert_eq!(removed(&[69]).await, [""; 0]);
@@ -145,9 +149,9 @@ fn known_usage_is_not_written_again() {
     let path = dir.path().join("images.json");
     let images = five_releases(path.clone());
     std::fs::remove_file(&path).unwrap();
-    images.record_usage(&state(&[("app:4", 4), ("app:4", 4)]), &BTreeMap::new(), LATE);
+    images.record_usage(&state(&[("app:4", 4), ("app:4", 4)]), &BTreeMap::new(), LATER_MS);
     assert!(!path.exists(), "it was written");
-    images.record_usage(&state(&[("app:4", 5)]), &BTreeMap::new(), LATE);
+    images.record_usage(&state(&[("app:4", 5)]), &BTreeMap::new(), LATER_MS);
     assert!(path.exists());
 }
 
@@ -159,6 +163,6 @@ fn unreadable_list_is_reset() {
     let images = Images::open(path);
     assert!(images.lock().pulled.is_empty());
     images.record_pull("app:1", "app:1");
-    images.record_usage(&state(&[("app:1", 1)]), &BTreeMap::new(), LATE);
+    images.record_usage(&state(&[("app:1", 1)]), &BTreeMap::new(), LATER_MS);
     assert!(Images::open(images.path.clone()).lock().pulled.contains("app:1"));
 }

@@ -36,7 +36,7 @@ impl Machine {
         let gathered = tokio::task::spawn_blocking(move || {
             (
                 machine::facts(&options, docker),
-                used_subnets.unwrap_or_else(host_drivers::used_subnets::of_machine),
+                used_subnets.unwrap_or_else(host_drivers::used_subnets::from_interfaces_and_routes),
             )
         });
         let (facts, blocks) = gathered.await.unwrap_or_default();

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use host_drivers::docker::logs::{Filter, Followed, Follower};
+use host_drivers::docker::logs::{Filter, FollowEvent, Follower};
 use host_proto::id::ReplicaId;
 use host_proto::message::{EndReason, LogLine, LogLines, LogsEnded, LogsSubscribe, ToServer};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::{MAX_BATCH, Parts, size_of_line};
+use super::{LogsDeps, MAX_BATCH_BYTES, size_of_line};
 
 /// Lines within this interval are sent in one batch.
 const BATCH_INTERVAL: Duration = Duration::from_millis(50);
@@ -23,7 +23,7 @@ const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 const WINDOW: std::ops::RangeInclusive<u32> = 1..=64;
 
 pub(super) struct Subscription {
-    parts: Parts,
+    deps: LogsDeps,
     request: LogsSubscribe,
     acked: watch::Receiver<u64>,
     /// The container being followed for each replica.
@@ -40,9 +40,9 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
-    pub(super) fn new(parts: Parts, request: LogsSubscribe, acked: watch::Receiver<u64>) -> Self {
+    pub(super) fn new(deps: LogsDeps, request: LogsSubscribe, acked: watch::Receiver<u64>) -> Self {
         Self {
-            parts,
+            deps,
             request,
             acked,
             followed: BTreeMap::new(),
@@ -58,7 +58,7 @@ impl Subscription {
 
     pub(super) async fn run(mut self) {
         let (lines, mut line_rx) = mpsc::channel(CHANNEL_CAPACITY);
-        let (mut snapshot, mut engine) = (self.parts.snapshot.clone(), self.parts.engine.clone());
+        let (mut snapshot, mut engine) = (self.deps.snapshot.clone(), self.deps.engine.clone());
         // Mark the current values as seen. Otherwise they would look like an engine change and replay every log from
         // the start.
         let _ = (snapshot.borrow_and_update(), engine.borrow_and_update());
@@ -95,10 +95,10 @@ impl Subscription {
 
     /// Starts a follower for each container that has none.
     fn follow(&mut self, lines: &mpsc::Sender<LogLine>) {
-        let Some(engine) = self.parts.engine.borrow().clone() else { return };
-        let wanted = self.requested_containers();
+        let Some(engine) = self.deps.engine.borrow().clone() else { return };
+        let requested = self.requested_containers();
         let first = !std::mem::replace(&mut self.started, true);
-        for (replica, container) in wanted {
+        for (replica, container) in requested {
             if self.followed.get(&replica) == Some(&container) {
                 continue;
             }
@@ -110,7 +110,7 @@ impl Subscription {
             self.followed.insert(replica.clone(), container.clone());
             let lines = lines.clone();
             self.followers.spawn(async move {
-                while let Followed::Line(line) = follower.next().await {
+                while let FollowEvent::Line(line) = follower.next().await {
                     if lines.send(line).await.is_err() {
                         break;
                     }
@@ -122,7 +122,7 @@ impl Subscription {
 
     /// Returns the containers of the requested replicas.
     fn requested_containers(&self) -> Vec<(ReplicaId, String)> {
-        let snapshot = self.parts.snapshot.borrow();
+        let snapshot = self.deps.snapshot.borrow();
         let reports = snapshot.replicas.as_deref().unwrap_or_default();
         let matching = reports.iter().filter(|report| {
             self.request.replica_ids.contains(&report.replica_id)
@@ -135,7 +135,7 @@ impl Subscription {
 
     async fn push_line(&mut self, line: LogLine) {
         let length = size_of_line(&line);
-        if self.size + length > MAX_BATCH {
+        if self.size + length > MAX_BATCH_BYTES {
             self.flush().await;
         }
         if self.batch.is_empty() {
@@ -166,7 +166,7 @@ impl Subscription {
             lines,
             dropped: std::mem::take(&mut self.dropped),
         };
-        self.parts.link.send(ToServer::LogLines(batch));
+        self.deps.link.send(ToServer::LogLines(batch));
     }
 
     /// Whether no more lines can come. A service subscription never ends, since it can gain replicas.
@@ -186,6 +186,6 @@ impl Subscription {
             reason: EndReason::ReplicaRemoved,
             message: None,
         };
-        self.parts.link.send(ToServer::LogsEnded(ended));
+        self.deps.link.send(ToServer::LogsEnded(ended));
     }
 }

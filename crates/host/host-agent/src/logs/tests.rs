@@ -46,5 +46,5 @@ fn req_3_response_is_split_into_batches_of_at_most_64_kib() {
     assert!(batches.len() > 2);
     assert_eq!(batches.iter().map(Vec::len).sum::<usize>(), 100);
     let size = |batch: &Vec<LogLine>| serde_json::to_vec(batch).unwrap().len();
-    assert!(batches.iter().all(|batch| size(batch) <= MAX_BATCH));
+    assert!(batches.iter().all(|batch| size(batch) <= MAX_BATCH_BYTES));
 }

@@ -13,8 +13,8 @@ const DEFINITIVE_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Whether a refusal means that this machine must not use the host's WireGuard key. A bare 401 does not: a restored or
 /// misconfigured server may send it to every host at once, and peers drop a revoked host's key anyway.
-pub(crate) fn must_leave(kind: OfflineCause, reason: &str, retry_in: Option<Duration>) -> bool {
-    match kind {
+pub(crate) fn must_leave(cause: OfflineCause, reason: &str, retry_in: Option<Duration>) -> bool {
+    match cause {
         OfflineCause::Removed => true,
         OfflineCause::Duplicate => retry_in.is_none_or(|delay| delay >= DEFINITIVE_RETRY_DELAY),
         OfflineCause::Unauthorized => reason.contains("duplicate_host"),
@@ -53,8 +53,8 @@ mod tests {
         assert!(must_leave(OfflineCause::Removed, "", None));
         let busy = Refusal::busy().error.retry_after_ms.map(Duration::from_millis);
         assert!(!must_leave(OfflineCause::Duplicate, "", busy));
-        for kind in [OfflineCause::Unauthorized, OfflineCause::Unsupported, OfflineCause::Unreachable] {
-            assert!(!must_leave(kind, "the server returned 401", delay));
+        for cause in [OfflineCause::Unauthorized, OfflineCause::Unsupported, OfflineCause::Unreachable] {
+            assert!(!must_leave(cause, "the server returned 401", delay));
         }
     }
 }

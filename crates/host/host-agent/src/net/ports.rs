@@ -36,7 +36,7 @@ impl Net {
             let result = self.firewall(state).await;
             while tokio::time::timeout(RULES_CHECK_INTERVAL, &mut completed).await.is_err() {
                 // `serve` reports a lasting failure.
-                self.open_iptables(state).await;
+                self.ensure_accept_rules(state).await;
             }
             result
         };
@@ -64,7 +64,7 @@ impl Net {
     }
 
     /// Installs the accept rules. Returns a status item on failure.
-    pub(super) async fn open_iptables(&mut self, state: Option<&DesiredState>) -> Option<ItemResult> {
+    pub(super) async fn ensure_accept_rules(&mut self, state: Option<&DesiredState>) -> Option<ItemResult> {
         let state = state.filter(|state| !state.networks.is_empty() || state.mesh.is_some())?;
         self.iptables.set_mesh(state.mesh.is_some());
         // Docker may edit a chain between our listing and our batch, so one failure is retried.
@@ -80,7 +80,7 @@ impl Net {
     }
 
     /// Reports networks that were created before Docker was switched to its nftables backend.
-    pub(super) async fn closed_by_docker(&mut self, state: Option<&DesiredState>) -> Option<ItemResult> {
+    pub(super) async fn check_docker_nftables(&mut self, state: Option<&DesiredState>) -> Option<ItemResult> {
         let closed = self.nft.bridges_closed_by_docker().await.ok()?;
         let names = state?.networks.iter().filter(|it| closed.contains(&it.bridge));
         let names = names.map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
@@ -121,7 +121,7 @@ impl Net {
 
     /// Before containers stop, deletes the closed conntrack entries of those that no longer back a port or service
     /// address.
-    pub(crate) async fn forget_former_backends(&self, state: &DesiredState) {
+    pub(crate) async fn delete_former_backend_flows(&self, state: &DesiredState) {
         let ports = self.facts.published(state);
         let mut backends: Vec<_> = service_addresses(state).flat_map(|it| &it.backends).copied().collect();
         let is_translated = !ports.is_empty() || !state.dns.service_addresses.is_empty();

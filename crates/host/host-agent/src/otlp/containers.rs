@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host_drivers::docker::Engine;
-use host_drivers::docker::logs::{Filter, Followed, Follower};
+use host_drivers::docker::logs::{Filter, FollowEvent, Follower};
 use host_proto::desired::ReplicaSpec;
 use host_proto::desired::telemetry::Telemetry;
 use host_proto::message::LogLine;
@@ -19,27 +19,27 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Resource, attributes, export, nanos, resource_logs};
 use crate::handles::Snapshot;
-use crate::logs::Parts;
+use crate::logs::LogsDeps;
 
 /// Batching interval, and delay before a retry.
 const BATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The engine splits lines at 16 KiB, so this also bounds a request's size.
-const MAX_BATCH: usize = 200;
+const MAX_BATCH_LINES: usize = 200;
 
 /// `cursors` stores the time of each container's last delivered line, so that a restarted agent resumes there.
-pub(super) async fn run(cursors: PathBuf, mut parts: Parts) {
+pub(super) async fn run(cursors: PathBuf, mut deps: LogsDeps) {
     let (mut tasks, mut followed) = (JoinSet::new(), BTreeSet::new());
     loop {
         tokio::select! {
-            Ok(()) = parts.snapshot.changed() => {}
-            Ok(()) = parts.engine.changed() => (tasks, followed) = Default::default(),
+            Ok(()) = deps.snapshot.changed() => {}
+            Ok(()) = deps.engine.changed() => (tasks, followed) = Default::default(),
             else => return,
         }
         while let Some(Ok(container)) = tasks.try_join_next() {
             followed.remove(&container);
         }
-        let Some(engine) = parts.engine.borrow().clone() else { continue };
-        let snapshot = parts.snapshot.borrow();
+        let Some(engine) = deps.engine.borrow().clone() else { continue };
+        let snapshot = deps.snapshot.borrow();
         for spec in snapshot.desired.iter().flat_map(|it| &it.replicas) {
             let Some(Telemetry::Source { resource }) = &spec.telemetry else { continue };
             let Some(container) = crate::logs::container_of(&snapshot, &spec.replica_id) else { continue };
@@ -50,7 +50,7 @@ pub(super) async fn run(cursors: PathBuf, mut parts: Parts) {
                     container,
                     spec: spec.clone(),
                     resource: resource.clone(),
-                    snapshot: parts.snapshot.clone(),
+                    snapshot: deps.snapshot.clone(),
                 };
                 tasks.spawn(source.follow(engine.clone()));
             }
@@ -79,10 +79,10 @@ impl Source {
             start,
             Filter::default(),
         );
-        while let Followed::Line(first) = follower.next().await {
-            let (mut lines, until) = (vec![first], Instant::now() + BATCH_INTERVAL);
-            while lines.len() < MAX_BATCH
-                && let Ok(Followed::Line(line)) = timeout_at(until, follower.next()).await
+        while let FollowEvent::Line(first) = follower.next().await {
+            let (mut lines, deadline) = (vec![first], Instant::now() + BATCH_INTERVAL);
+            while lines.len() < MAX_BATCH_LINES
+                && let Ok(FollowEvent::Line(line)) = timeout_at(deadline, follower.next()).await
             {
                 lines.push(line);
             }
@@ -111,9 +111,9 @@ impl Source {
     fn collectors(&self) -> Vec<Ipv4Addr> {
         let snapshot = self.snapshot.borrow();
         let all = snapshot.desired.iter().flat_map(|it| &it.replicas);
-        let own =
+        let project_collectors =
             all.filter(|it| it.project == self.spec.project && it.telemetry == Some(Telemetry::Collector));
-        own.filter_map(|it| Some(it.networks.first()?.ip)).collect()
+        project_collectors.filter_map(|it| Some(it.networks.first()?.ip)).collect()
     }
 }
 

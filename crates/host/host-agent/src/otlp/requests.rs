@@ -24,14 +24,14 @@ const SCOPE: &str = "muster.ingress";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const METRICS_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum number of lines per read and per export.
-const MAX_BATCH: usize = 1_000;
+const MAX_BATCH_LINES: usize = 1_000;
 /// Maximum number of queued requests per service. Further ones are dropped.
 const MAX_QUEUE: usize = 20_000;
 /// Histogram bucket bounds in seconds, as the HTTP semantic conventions recommend.
 const BOUNDS: [f64; 14] = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0];
 
 #[derive(Deserialize)]
-struct Line {
+struct AccessLogLine {
     time: String,
     client: String,
     method: String,
@@ -63,7 +63,7 @@ pub(super) async fn run(path: PathBuf, mut snapshot: watch::Receiver<Snapshot>) 
             };
             tail = returned_tail;
             queues.retain(|name, _| exports.contains_key(name));
-            for mut line in lines.iter().filter_map(|it| serde_json::from_slice::<Line>(it).ok()) {
+            for mut line in lines.iter().filter_map(|it| serde_json::from_slice::<AccessLogLine>(it).ok()) {
                 let Some(export) = exports.get(&line.service) else { continue };
                 line.release = line.backend.and_then(|it| export.releases.get(&it.ip()).copied());
                 let (queue, was_full) =
@@ -82,17 +82,21 @@ pub(super) async fn run(path: PathBuf, mut snapshot: watch::Receiver<Snapshot>) 
                     );
                 }
             }
-            sleep(if lines.len() < MAX_BATCH { POLL_INTERVAL } else { Duration::ZERO }).await;
+            sleep(if lines.len() < MAX_BATCH_LINES { POLL_INTERVAL } else { Duration::ZERO }).await;
         }
     }
 }
 
 /// Exports one service's requests for as long as it has telemetry.
-async fn report(service: String, mut queue: mpsc::Receiver<Line>, snapshot: watch::Receiver<Snapshot>) {
+async fn report(
+    service: String,
+    mut queue: mpsc::Receiver<AccessLogLine>,
+    snapshot: watch::Receiver<Snapshot>,
+) {
     let target = || exports(&snapshot.borrow())?.get(&service).cloned();
     let (mut lines, mut histograms, mut metrics_at) = (Vec::new(), BTreeMap::new(), Instant::now());
     while let Some(target) = target().filter(|_| !queue.is_closed()) {
-        while lines.len() < MAX_BATCH
+        while lines.len() < MAX_BATCH_LINES
             && let Ok(line) = queue.try_recv()
         {
             histograms
@@ -110,11 +114,11 @@ async fn report(service: String, mut queue: mpsc::Receiver<Line>, snapshot: watc
                 .collect()
         };
         lines.sort_by_key(|it| it.release);
-        let logs = |same: &[Line]| {
+        let logs = |group: &[AccessLogLine]| {
             resource_logs(
-                &resource(same[0].release),
+                &resource(group[0].release),
                 SCOPE,
-                &same.iter().map(Line::record).collect::<Vec<_>>(),
+                &group.iter().map(AccessLogLine::record).collect::<Vec<_>>(),
             )
         };
         let logs: Value = lines.chunk_by(|a, b| a.release == b.release).map(logs).collect();
@@ -129,7 +133,8 @@ async fn report(service: String, mut queue: mpsc::Receiver<Line>, snapshot: watc
             if export(&target.collectors, "metrics", &json!({ "resourceMetrics": all })).await {
                 metrics_at = Instant::now() + METRICS_INTERVAL;
                 histograms.retain(|(release, _), _| {
-                    release.is_none_or(|own| target.releases.values().any(|it| *it == own))
+                    release
+                        .is_none_or(|release_number| target.releases.values().any(|it| *it == release_number))
                 });
             }
         }
@@ -139,7 +144,7 @@ async fn report(service: String, mut queue: mpsc::Receiver<Line>, snapshot: watc
     }
 }
 
-impl Line {
+impl AccessLogLine {
     fn record(&self) -> Value {
         let time =
             OffsetDateTime::parse(&self.time, &Rfc3339).map_or(0, OffsetDateTime::unix_timestamp_nanos);
@@ -158,7 +163,7 @@ impl Line {
     }
 }
 
-/// Cumulative, which every backend accepts.
+/// A request duration histogram with cumulative temporality, which every backend accepts.
 struct Histogram {
     started_us: u64,
     sum: f64,
@@ -213,13 +218,13 @@ impl Tail {
     fn read(&mut self) -> Vec<Vec<u8>> {
         // Checked first, so that a rotated file is read to its end.
         let (is_current, mut lines) = (self.is_current() == Some(true), Vec::new());
-        while lines.len() < MAX_BATCH
+        while lines.len() < MAX_BATCH_LINES
             && self.file.as_mut().is_some_and(|it| it.read_until(b'\n', &mut self.partial).is_ok())
             && self.partial.ends_with(b"\n")
         {
             lines.push(std::mem::take(&mut self.partial));
         }
-        if !is_current && lines.len() < MAX_BATCH {
+        if !is_current && lines.len() < MAX_BATCH_LINES {
             self.file = File::open(&self.path).ok().map(BufReader::new);
             self.partial = Vec::new();
         }

@@ -20,7 +20,7 @@ use super::SocketCommand;
 use crate::dial::Connection;
 
 /// Maximum number of stream frames per write, which bounds the delay of a control message.
-const BATCH: usize = 4;
+const MAX_BATCH_FRAMES: usize = 4;
 
 /// The result of `Pump::step`.
 pub(super) enum Step {
@@ -48,18 +48,24 @@ pub(super) struct Pump {
     outbox: Outbox,
     streams: Mux,
     /// When a stream frame was last reported as activity.
-    reported: Instant,
+    activity_reported_at: Instant,
     /// Drives the underlying I/O, and closes the connection when dropped.
     _connection: Connection,
 }
 
 impl Pump {
     pub(super) fn new(socket: WebSocket<TokioIo<Upgraded>>, connection: Connection, streams: Mux) -> Self {
-        Self { socket, outbox: Outbox::default(), streams, reported: Instant::now(), _connection: connection }
+        Self {
+            socket,
+            outbox: Outbox::default(),
+            streams,
+            activity_reported_at: Instant::now(),
+            _connection: connection,
+        }
     }
 
-    pub(super) fn handle_command(&mut self, order: SocketCommand) {
-        match order {
+    pub(super) fn handle_command(&mut self, command: SocketCommand) {
+        match command {
             SocketCommand::Text(text) => self.outbox.push(Frame::text(text), true),
             SocketCommand::Ping => self.outbox.push(Frame::ping(Bytes::new()), false),
             SocketCommand::Close(code, reason) => {
@@ -100,8 +106,8 @@ impl Pump {
                 Poll::Ready(Err(error)) => return Poll::Ready(PollOutcome::End(read_error(&error))),
                 Poll::Ready(Ok(frame)) if frame.opcode() == OpCode::Binary => {
                     self.streams.receive(frame.payload());
-                    if self.reported.elapsed() >= Duration::from_secs(1) {
-                        self.reported = Instant::now();
+                    if self.activity_reported_at.elapsed() >= Duration::from_secs(1) {
+                        self.activity_reported_at = Instant::now();
                         return Poll::Ready(PollOutcome::Event(Input::Activity));
                     }
                 }
@@ -113,10 +119,10 @@ impl Pump {
     /// Writes a batch of stream frames once all earlier data is flushed.
     fn write_streams(&mut self, cx: &mut Context<'_>) -> Result<(), WebSocketError> {
         if self.socket.poll_flush_unpin(cx)?.is_ready() {
-            for count in 0..BATCH {
+            for count in 0..MAX_BATCH_FRAMES {
                 let Poll::Ready(frame) = self.streams.poll_transmit(cx) else { break };
                 self.socket.start_send_unpin(Frame::binary(frame))?;
-                if count == BATCH - 1 {
+                if count == MAX_BATCH_FRAMES - 1 {
                     cx.waker().wake_by_ref();
                 }
             }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use host_drivers::docker::Engine;
-use host_proto::task::backup::{Backup, Data, RestoreItem};
+use host_proto::task::backup::{Backup, BackupLocation, RestoreItem};
 use host_proto::task::{Outcome, Status};
 use tokio::io::DuplexStream;
 use tokio_util::io::SyncIoBridge;
@@ -20,43 +20,44 @@ use super::Task;
 /// The buffer between the stages of a transfer.
 const PIPE_CAPACITY: usize = 1 << 20;
 /// How long a restore waits for the reconciler to create its volume.
-const VOLUME_WAIT: Duration = Duration::from_secs(120);
+const VOLUME_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Takes a backup. The outcome has the digest of what the server received.
 pub(super) async fn backup(task: &Task, job: &Backup) -> Outcome {
-    once(task, send(task, job)).await
+    run_once(task, send(task, job)).await
 }
 
 /// Restores backups one after the other, and verifies each one's digest.
 pub(super) async fn restore(task: &Task, items: &[RestoreItem]) -> Outcome {
-    once(task, async { fetch(task, items).await.map(|()| Outcome::default()) }).await
+    run_once(task, async { fetch(task, items).await.map(|()| Outcome::default()) }).await
 }
 
-/// Half a stream cannot be continued, and a restore command must not run twice.
-async fn once(task: &Task, work: impl Future<Output = Result<Outcome, String>>) -> Outcome {
+/// Runs `work` unless the task was resumed: a partial stream cannot be continued, and a restore command must not run
+/// twice.
+async fn run_once(task: &Task, work: impl Future<Output = Result<Outcome, String>>) -> Outcome {
     if task.resumed {
         return Outcome::new(Status::Lost, "the host agent restarted meanwhile; try again");
     }
-    match task.bounded(work).await {
+    match task.run_with_limits(work).await {
         Ok(Err(error)) => Outcome::failed(error),
         Ok(Ok(outcome)) | Err(outcome) => outcome,
     }
 }
 
 async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
-    let (engine, identity) = (task.engine().await, &task.host.options.identity);
+    let (engine, identity) = (task.engine().await, &task.context.options.identity);
     task.log.line(&format!("Sending backup {}", job.backup_id));
     let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
     let upload = transfer::upload(identity, &job.backup_id, reader);
     match &job.source {
-        Data::Command { replica_id, command } => {
+        BackupLocation::Command { replica_id, command } => {
             let dump = command::run(task, replica_id, command, tokio::io::empty(), writer);
-            let ((digest, size), ()) = both(upload, dump).await?;
+            let ((digest, size), ()) = join_transfer(upload, dump).await?;
             (size > 0)
                 .then(|| Outcome { digest: Some(digest), ..Outcome::default() })
                 .ok_or_else(|| "the dump command wrote nothing to standard output".into())
         }
-        Data::Volume(name) => {
+        BackupLocation::Volume(name) => {
             let (root, _) = engine.volume_directory(name).await.map_err(|it| it.text)?;
             let stopped = match job.stop {
                 true => Some(engine.stop_volume_users(name).await.map_err(|it| it.text)?),
@@ -72,14 +73,14 @@ async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
                 }
                 packed
             };
-            let ((digest, _), xattrs) = both(upload, copy).await?;
+            let ((digest, _), xattrs) = join_transfer(upload, copy).await?;
             Ok(Outcome { digest: Some(digest), xattrs, ..Outcome::default() })
         }
     }
 }
 
 /// Runs a transfer and the stage at its other end. If both fail, the transfer's error is the cause.
-async fn both<T, S>(
+async fn join_transfer<T, S>(
     transfer: impl Future<Output = Result<T, String>>,
     stage: impl Future<Output = Result<S, String>>,
 ) -> Result<(T, S), String> {
@@ -96,16 +97,16 @@ async fn pack(root: PathBuf, writer: DuplexStream) -> Result<bool, String> {
 }
 
 async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
-    let (engine, identity) = (task.engine().await, &task.host.options.identity);
+    let (engine, identity) = (task.engine().await, &task.context.options.identity);
     for item in items {
         task.log.line(&format!("Fetching backup {}", item.backup_id));
         match &item.into {
             None => transfer::download(identity, item, |_| Ok(())).await?,
-            Some(Data::Volume(name)) => {
-                let root = new_volume(&engine, name).await?;
+            Some(BackupLocation::Volume(name)) => {
+                let root = wait_for_empty_volume(&engine, name).await?;
                 transfer::download(identity, item, move |tar| archive::unpack(tar, &root)).await?;
             }
-            Some(Data::Command { replica_id, command }) => {
+            Some(BackupLocation::Command { replica_id, command }) => {
                 let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
                 let mut stdin = SyncIoBridge::new(writer);
                 let download =
@@ -115,7 +116,7 @@ async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
                         copied => copied.map(drop),
                     });
                 let load = command::run(task, replica_id, command, reader, tokio::io::sink());
-                both(download, load).await?;
+                join_transfer(download, load).await?;
             }
         }
     }
@@ -123,8 +124,8 @@ async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
 }
 
 /// Waits for a volume of the desired state. A restore only writes to an empty managed volume.
-async fn new_volume(engine: &Engine, name: &str) -> Result<PathBuf, String> {
-    let deadline = tokio::time::Instant::now() + VOLUME_WAIT;
+async fn wait_for_empty_volume(engine: &Engine, name: &str) -> Result<PathBuf, String> {
+    let deadline = tokio::time::Instant::now() + VOLUME_TIMEOUT;
     loop {
         match engine.volume_directory(name).await {
             Ok((root, true)) if root.read_dir().is_ok_and(|mut it| it.next().is_none()) => return Ok(root),

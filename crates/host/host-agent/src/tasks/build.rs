@@ -28,7 +28,7 @@ use crate::registry::ServerRegistry;
 /// Maximum length of an output line that is read in one piece.
 const MAX_LINE: u64 = 64 << 10;
 /// How long a push to an external registry is retried.
-const EXTERNAL_PUSH_WAIT: Duration = Duration::from_secs(60);
+const EXTERNAL_PUSH_RETRY_PERIOD: Duration = Duration::from_secs(60);
 /// Parts of Docker's errors that mean a registry was not reached, as opposed to a refusal.
 const NETWORK_ERRORS: [&str; 10] = [
     "dial tcp",
@@ -51,12 +51,13 @@ pub(super) async fn run(task: &Task, build: &Build, slots: &Semaphore) -> Outcom
         task.log.line("the agent restarted; building again");
     }
     // Credentials and secrets stay in memory.
-    let (work, private) = (task.directory.join("work"), task.host.options.run_dir.join(build.id.as_str()));
-    let clean = || [&work, &private].map(fs::remove_dir_all);
+    let (work_dir, private_dir) =
+        (task.directory.join("work"), task.context.options.run_dir.join(build.id.as_str()));
+    let clean = || [&work_dir, &private_dir].map(fs::remove_dir_all);
     let _ = clean();
-    let built = task.bounded(async {
+    let built = task.run_with_limits(async {
         let _slot = slots.acquire().await;
-        build_and_push(task, build, &work, &private).await
+        build_and_push(task, build, &work_dir, &private_dir).await
     });
     let outcome = match built.await {
         Ok(Ok(digest)) => Outcome { digest: Some(digest), ..Outcome::default() },
@@ -68,48 +69,54 @@ pub(super) async fn run(task: &Task, build: &Build, slots: &Semaphore) -> Outcom
 }
 
 /// Returns the digest of the pushed manifest.
-async fn build_and_push(task: &Task, build: &Build, work: &Path, private: &Path) -> io::Result<String> {
-    [work, private].into_iter().try_for_each(crate::options::create_private_dir)?;
-    let registry = ServerRegistry(task.host.options.identity.clone());
+async fn build_and_push(
+    task: &Task,
+    build: &Build,
+    work_dir: &Path,
+    private_dir: &Path,
+) -> io::Result<String> {
+    [work_dir, private_dir].into_iter().try_for_each(crate::options::create_private_dir)?;
+    let registry = ServerRegistry(task.context.options.identity.clone());
     let (mut image, mut auth) = (build.image.clone(), build.auth.clone());
-    let own = registry.credential()?;
+    let builtin_auth = registry.credential()?;
     if let Some(rest) = image.strip_prefix(BUILT_IN_REGISTRY).filter(|it| it.starts_with('/')) {
-        image = format!("{}{rest}", own.registry);
+        image = format!("{}{rest}", builtin_auth.registry);
     }
-    let is_built_in = registry_of(&image) == own.registry;
-    if is_built_in || build.recipe.dockerfile.contains(&own.registry) {
+    let is_built_in = registry_of(&image) == builtin_auth.registry;
+    if is_built_in || build.recipe.dockerfile.contains(&builtin_auth.registry) {
         registry.trust()?;
     }
-    auth.push(own);
-    fs::write(private.join("config.json"), docker_config(&auth))?;
-    let mut docker = Docker::find(task, work, private).await?;
+    auth.push(builtin_auth);
+    fs::write(private_dir.join("config.json"), docker_config(&auth))?;
+    let mut docker = Docker::find(task, work_dir, private_dir).await?;
     docker.secrets = secrets_to_mask(build, &auth);
     let mut arguments = options(build);
     for (index, (id, value)) in build.secrets.iter().enumerate() {
-        let path = private.join(format!("secret-{index}"));
+        let path = private_dir.join(format!("secret-{index}"));
         fs::write(&path, BASE64_STANDARD.decode(value.expose()).map_err(io::Error::other)?)?;
         arguments.push(format!("--secret=id={},src={}", validate_name(id)?, path.display()));
     }
     let recipe = &build.recipe;
     for (index, (name, source)) in recipe.additional_contexts.iter().enumerate() {
-        let location = context(task, source, work.join(index.to_string())).await?;
+        let location = context(task, source, work_dir.join(index.to_string())).await?;
         arguments.push(format!("--build-context={}={location}", validate_name(name)?));
     }
     if let Source::Archive(_) = recipe.context {
-        fs::write(work.join("Dockerfile"), &recipe.dockerfile)?;
+        fs::write(work_dir.join("Dockerfile"), &recipe.dockerfile)?;
         // The archive is already filtered, possibly by another ignore file than the one in it.
-        fs::write(work.join("Dockerfile.dockerignore"), "# nothing\n")?;
-        arguments.push(format!("--file={}", work.join("Dockerfile").display()));
+        fs::write(work_dir.join("Dockerfile.dockerignore"), "# nothing\n")?;
+        arguments.push(format!("--file={}", work_dir.join("Dockerfile").display()));
     } else if !recipe.dockerfile.is_empty() {
         if recipe.dockerfile.split('/').any(|it| matches!(it, "" | "..")) {
             return Err(io::Error::other("the Dockerfile of a remote context must be inside that context"));
         }
         arguments.push(format!("--file={}", recipe.dockerfile));
     }
-    let context = context(task, &recipe.context, work.join("context")).await?;
+    let context = context(task, &recipe.context, work_dir.join("context")).await?;
     arguments.extend([format!("--tag={image}"), "--".to_owned(), context]);
-    task.host.collector.track_build(&task.engine().await, docker.run("build", &arguments)).await?;
-    let pushed = push(&docker, &image, if is_built_in { RESULT_WAIT } else { EXTERNAL_PUSH_WAIT }).await;
+    task.context.collector.track_build(&task.engine().await, docker.run("build", &arguments)).await?;
+    let pushed =
+        push(&docker, &image, if is_built_in { RESULT_WAIT } else { EXTERNAL_PUSH_RETRY_PERIOD }).await;
     // The layers stay in the build cache.
     let _ = docker.command().args(["rmi", "--", &image]).output().await;
     let hint = if is_built_in { "" } else { "; if the registry needs a login, see muster registries set" };
@@ -176,7 +183,7 @@ async fn context(task: &Task, source: &Source, directory: PathBuf) -> io::Result
         Source::Remote(_) => return Err(io::Error::other("the build context is not a supported URL")),
         Source::Archive(chunks) => chunks.clone(),
     };
-    let identity = task.host.options.identity.clone();
+    let identity = task.context.options.identity.clone();
     let download = move |sha256: String| download(ServerBlobs(identity.clone()), sha256);
     let blobs = stream::iter(chunks).map(download).buffered(4).map_ok(bytes::Bytes::from).boxed();
     let (reader, name) = (SyncIoBridge::new(StreamReader::new(blobs)), directory.display().to_string());
@@ -253,11 +260,12 @@ struct Docker<'a> {
 }
 
 impl<'a> Docker<'a> {
-    /// From version 23 the CLI needs the buildx plugin, so the first one in `PATH` may not do.
-    async fn find(task: &'a Task, work: &'a Path, config: &'a Path) -> io::Result<Self> {
+    /// Finds a CLI in `PATH` that supports BuildKit. From version 23 that requires the buildx plugin, so the first one
+    /// may not qualify.
+    async fn find(task: &'a Task, work_dir: &'a Path, config: &'a Path) -> io::Result<Self> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         for program in std::env::split_paths(&path).map(|it| it.join("docker")) {
-            let docker = Self { task, program, work, config, secrets: Vec::new() };
+            let docker = Self { task, program, work: work_dir, config, secrets: Vec::new() };
             let help = docker.command().args(["build", "--help"]).output().await;
             if help.is_ok_and(|it| {
                 it.status.success() && String::from_utf8_lossy(&it.stdout).contains("--secret")
@@ -273,7 +281,7 @@ impl<'a> Docker<'a> {
     fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.current_dir(self.work).stdin(Stdio::null()).kill_on_drop(true);
-        command.env("DOCKER_HOST", format!("unix://{}", self.task.host.options.docker.display()));
+        command.env("DOCKER_HOST", format!("unix://{}", self.task.context.options.docker.display()));
         command.env("DOCKER_CONFIG", self.config).env("DOCKER_BUILDKIT", "1");
         // Attestations would give every build of the same layers another digest.
         command.env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1").env("BUILDX_GIT_INFO", "0");

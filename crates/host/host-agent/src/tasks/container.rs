@@ -20,8 +20,11 @@ pub(super) async fn run(task: &Task, replica: &ReplicaId) -> Outcome {
         true => find(task, replica).await.is_some_and(|it| it.exit_code.is_some()),
         false => false,
     };
-    let outcome =
-        if ended { Ok(supervise(task, replica).await) } else { task.bounded(supervise(task, replica)).await };
+    let outcome = if ended {
+        Ok(supervise(task, replica).await)
+    } else {
+        task.run_with_limits(supervise(task, replica)).await
+    };
     let container = find(task, replica).await;
     if let (Err(_), Some(container)) = (&outcome, &container) {
         let _ = apply(task, Action::Stop { container: container.id.clone(), grace_ms: None }).await;
@@ -35,7 +38,7 @@ pub(super) async fn run(task: &Task, replica: &ReplicaId) -> Outcome {
 
 async fn supervise(task: &Task, replica: &ReplicaId) -> Outcome {
     let marker = task.directory.join("container");
-    let mut snapshot = task.host.snapshot.clone();
+    let mut snapshot = task.context.snapshot.clone();
     drop(tokio::time::timeout(SETTLE_TIMEOUT, snapshot.wait_for(|it| !it.in_progress)).await);
     loop {
         // If the container was deleted, the reconciler has created another one, which must not run the job again.
@@ -69,7 +72,8 @@ async fn supervise(task: &Task, replica: &ReplicaId) -> Outcome {
     }
 }
 
-/// Copies the output that the log does not have yet, until the container stops. Returns whether the engine kept up.
+/// Copies the output that the log does not have yet, until the container stops. Returns whether following the output
+/// succeeded.
 async fn copy_output(task: &Task, container: &JobContainer) -> bool {
     let mut skip = usize::try_from(task.log.size()).unwrap_or(usize::MAX);
     let copy = |bytes: &[u8]| {

@@ -1,4 +1,4 @@
-//! The log file of a build or job: UTF-8 text of bounded size. Of a longer log, the start and the end are kept.
+//! The log file of a build or job: UTF-8 text of bounded size. A log that exceeds the limit keeps its head and tail.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -10,12 +10,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use host_proto::task::{MAX_LOG, MAX_LOG_CHUNK};
 
 pub(super) const FILE: &str = "log";
-/// How much of the end is kept.
-const TAIL: usize = 64 << 10;
-/// Leaves room for the end and a notice.
-const HEAD: u64 = MAX_LOG - 2 * TAIL as u64;
+/// Number of trailing bytes kept.
+const TAIL_BYTES: usize = 64 << 10;
+/// Number of leading bytes kept. Leaves room for the tail and a truncation notice.
+const HEAD_BYTES: u64 = MAX_LOG - 2 * TAIL_BYTES as u64;
 
-/// An open log.
 pub(super) struct Log(Mutex<Writer>);
 
 struct Writer {
@@ -39,11 +38,11 @@ impl Log {
     pub(super) fn write(&self, text: &str) {
         let mut writer = self.writer();
         writer.size += text.len() as u64;
-        if writer.size <= HEAD {
+        if writer.size <= HEAD_BYTES {
             let _ = writer.file.write_all(text.as_bytes());
         } else {
             writer.tail.extend(text.as_bytes());
-            let excess = writer.tail.len().saturating_sub(TAIL);
+            let excess = writer.tail.len().saturating_sub(TAIL_BYTES);
             writer.tail.drain(..excess);
         }
     }

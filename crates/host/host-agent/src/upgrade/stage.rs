@@ -26,7 +26,7 @@ const ATTEMPTS: u32 = 3;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// The staging path. It is on the file system of the installed one, so that a rename installs it.
+/// Returns the staging path. It is on the same file system as the installed binary, so that a rename installs it.
 pub(super) fn staged_path(program: &Path) -> PathBuf {
     program.with_added_extension("new")
 }
@@ -37,14 +37,14 @@ pub(super) fn discard(options: &Options) {
     }
 }
 
-/// Stages the binary and returns its version; `None` if it is the one that runs.
+/// Stages the binary and returns its version, or `None` if that binary is already running.
 pub(super) async fn stage(options: &Options, request: &Upgrade) -> Result<Option<String>, String> {
     let program =
         options.program.clone().ok_or("this agent is part of `muster dev` and cannot be upgraded")?;
     let signature =
         Signature::decode(&request.signature).map_err(|error| format!("invalid signature: {error}"))?;
     let key = signing_key(options, &signature)?;
-    if is_binary("/proc/self/exe".into(), request).await {
+    if matches_upgrade("/proc/self/exe".into(), request).await {
         return Ok(None);
     }
     let staged = staged_path(&program);
@@ -93,7 +93,7 @@ fn signing_key(options: &Options, signature: &Signature) -> Result<PublicKey, St
     Err(format!("{cause}; run there: sudo muster agent upgrade-keys --add PUBLIC-KEY"))
 }
 
-async fn download(options: &Options, request: &Upgrade, to: &Path) -> Result<(), Error> {
+async fn download(options: &Options, request: &Upgrade, destination: &Path) -> Result<(), Error> {
     let (_, joined) = Identity::read_joined(&options.identity)?;
     let endpoint =
         Endpoint::new(&joined.connect_url)?.with_path(&format!("{DOWNLOAD_PATH}/{}", request.sha256));
@@ -108,7 +108,7 @@ async fn download(options: &Options, request: &Upgrade, to: &Path) -> Result<(),
     if !response.status().is_success() {
         return Err(format!("{endpoint} returned {}", response.status()).into());
     }
-    let file = tokio::fs::File::options().write(true).create_new(true).mode(0o600).open(to).await?;
+    let file = tokio::fs::File::options().write(true).create_new(true).mode(0o600).open(destination).await?;
     let mut file = tokio::io::BufWriter::with_capacity(1 << 20, file);
     let (mut body, mut remaining) = (response.into_body(), request.size.min(MAX_BINARY));
     while let Some(frame) = timeout(STALL_TIMEOUT, body.frame()).await? {
@@ -133,7 +133,7 @@ fn verify(path: &Path, sha256: &str, key: &PublicKey, signature: &Signature) -> 
 }
 
 /// Whether a file is the binary of this upgrade.
-pub(super) async fn is_binary(path: PathBuf, request: &Upgrade) -> bool {
+pub(super) async fn matches_upgrade(path: PathBuf, request: &Upgrade) -> bool {
     if !std::fs::metadata(&path).is_ok_and(|it| it.len() == request.size) {
         return false;
     }

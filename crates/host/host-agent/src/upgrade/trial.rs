@@ -1,4 +1,4 @@
-//! The trial of a staged binary. The old agent is its parent, so the rollback needs nothing from the new one.
+//! Trial run of a staged binary. The old agent is its parent process, so a rollback does not depend on the new agent.
 
 use std::fs::File;
 use std::io;
@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Record, stage};
+use super::{UpgradeRecord, stage};
 use crate::options::Options;
 use crate::run::{RunError, lock};
 
@@ -20,11 +20,11 @@ use crate::run::{RunError, lock};
 const ON_TRIAL: &str = "MUSTER_AGENT_ON_TRIAL";
 /// How long the new agent must stay connected.
 const STABLE_PERIOD: Duration = Duration::from_secs(10);
-/// How long it may take to stop.
+/// Timeout for the new agent to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What the process does after [`settle`].
+/// What the process does after `resume_upgrade`.
 pub(crate) enum Startup {
     /// Runs the agent, with the status of the last upgrade.
     Run(Option<UpgradeStatus>),
@@ -39,18 +39,18 @@ pub(crate) fn restart(program: &Path) -> RunError {
 }
 
 /// Completes an unfinished upgrade before the agent starts. After a successful trial it does not return.
-pub(crate) async fn settle(
+pub(crate) async fn resume_upgrade(
     options: &Options,
     shutdown: impl Future<Output = ()>,
 ) -> Result<Startup, RunError> {
-    let Some(mut record) = Record::load(options) else { return Ok(Startup::Run(None)) };
+    let Some(mut record) = UpgradeRecord::load(options) else { return Ok(Startup::Run(None)) };
     let unfinished = !record.status.phase.is_final() && std::env::var_os(ON_TRIAL).is_none();
     let Some(program) = options.program.as_deref().filter(|_| unfinished) else {
         return Ok(Startup::Run(Some(record.status)));
     };
     let _lock = lock(options, "upgrade.lock")?;
-    let (fresh, mut stopped) = (!record.tried, false);
-    let result = match fresh {
+    let (first_attempt, mut stopped) = (!record.tried, false);
+    let result = match first_attempt {
         true => {
             let shutdown = async {
                 shutdown.await;
@@ -66,7 +66,7 @@ pub(crate) async fn settle(
         tracing::warn!("cannot record the result of the upgrade: {error}");
     }
     match &record.status.error {
-        None if fresh => return Err(restart(program)),
+        None if first_attempt => return Err(restart(program)),
         None => {}
         Some(error) => tracing::error!("upgrade rolled back: {error}"),
     }
@@ -77,7 +77,7 @@ pub(crate) async fn settle(
 async fn run_trial(
     options: &Options,
     program: &Path,
-    record: &mut Record,
+    record: &mut UpgradeRecord,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), String> {
     let staged = stage::staged_path(program);
@@ -94,13 +94,13 @@ async fn run_trial(
     let pid = child.id().and_then(|id| i32::try_from(id).ok()).ok_or("the new agent has no process ID")?;
     record.child = start_time(pid).map(|time| (pid, time));
     let _ = record.save(options);
-    let limit = Duration::from_millis(record.request.confirm_timeout_ms.min(3_600_000));
+    let time_limit = Duration::from_millis(record.request.confirm_timeout_ms.min(3_600_000));
     let connected = tokio::select! {
         status = child.wait() => Err(match status {
             Ok(status) => format!("the new agent crashed ({status}); see the host's journal"),
             Err(error) => format!("cannot watch the new agent: {error}"),
         }),
-        result = until_stable(options, pid, limit) => result,
+        result = until_stable(options, pid, time_limit) => result,
         () = shutdown => Err("the agent was stopped during the upgrade".to_owned()),
     };
     // An agent that connected and then hung does not stop when it is asked to.
@@ -115,9 +115,9 @@ async fn run_trial(
     Ok(())
 }
 
-/// Waits until the agent has been connected for `STABLE_PERIOD`, on a connection that started within `limit`.
-async fn until_stable(options: &Options, pid: i32, limit: Duration) -> Result<(), String> {
-    let deadline = Instant::now() + limit;
+/// Waits until the agent has been connected for `STABLE_PERIOD`, on a connection that started within `time_limit`.
+async fn until_stable(options: &Options, pid: i32, time_limit: Duration) -> Result<(), String> {
+    let deadline = Instant::now() + time_limit;
     let mut connection: Option<(String, Instant)> = None;
     loop {
         sleep(POLL_INTERVAL).await;
@@ -125,11 +125,14 @@ async fn until_stable(options: &Options, pid: i32, limit: Duration) -> Result<()
         let running = running.filter(|it| i64::from(it.pid) == i64::from(pid)).unwrap_or_default();
         connection = connection.filter(|(since, _)| running.online && *since == running.since);
         match &connection {
-            Some((_, began)) if began.elapsed() >= STABLE_PERIOD => return Ok(()),
+            Some((_, connected_at)) if connected_at.elapsed() >= STABLE_PERIOD => return Ok(()),
             Some(_) => {}
             None if Instant::now() >= deadline => {
                 let reason = running.reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-                return Err(format!("the new agent did not connect within {} s{reason}", limit.as_secs()));
+                return Err(format!(
+                    "the new agent did not connect within {} s{reason}",
+                    time_limit.as_secs()
+                ));
             }
             None => connection = running.online.then(|| (running.since, Instant::now())),
         }
@@ -137,11 +140,11 @@ async fn until_stable(options: &Options, pid: i32, limit: Duration) -> Result<()
 }
 
 /// Ends the child and its process group. Returns whether it exited cleanly in time.
-async fn stop(child: &mut Child, pid: i32, limit: Duration) -> bool {
+async fn stop(child: &mut Child, pid: i32, time_limit: Duration) -> bool {
     if child.id().is_some() {
         let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
     }
-    let clean = matches!(timeout(limit, child.wait()).await, Ok(Ok(status)) if status.success());
+    let clean = matches!(timeout(time_limit, child.wait()).await, Ok(Ok(status)) if status.success());
     let _ = killpg(Pid::from_raw(pid), Signal::SIGKILL);
     let _ = timeout(STOP_TIMEOUT, child.wait()).await;
     clean
@@ -157,8 +160,8 @@ fn install(staged: &Path, program: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Settles a trial whose parent died, or whose host lost power.
-async fn recover(program: &Path, record: &Record) -> Result<(), String> {
+/// Resolves a trial that was interrupted by the parent's death or a power loss.
+async fn recover(program: &Path, record: &UpgradeRecord) -> Result<(), String> {
     if let Some((pid, time)) = &record.child
         && start_time(*pid).as_ref() == Some(time)
     {
@@ -168,7 +171,7 @@ async fn recover(program: &Path, record: &Record) -> Result<(), String> {
             sleep(POLL_INTERVAL).await;
         }
     }
-    match stage::is_binary(program.to_owned(), &record.request).await {
+    match stage::matches_upgrade(program.to_owned(), &record.request).await {
         true => Ok(()),
         false => Err("the agent or its host restarted during the upgrade".to_owned()),
     }

@@ -45,11 +45,11 @@ impl Drop for EngineConnection {
 
 impl Engines {
     pub(crate) fn new(options: &Options, host: HostId, shared: watch::Sender<Option<Arc<Engine>>>) -> Self {
-        let places = FileDirs { files: options.files(), secrets: options.secrets() };
+        let dirs = FileDirs { files: options.files(), secrets: options.secrets() };
         let engine = EngineOptions {
             socket: PathBuf::from(&options.docker),
             host,
-            files: places.clone(),
+            files: dirs.clone(),
             allow_host_paths: options.allow_host_paths.clone(),
             host_access_file: Some(options.host_access_file()),
             program: options.program.clone().or_else(|| std::env::current_exe().ok()),
@@ -57,7 +57,7 @@ impl Engines {
         let uploads = Uploads::new(Arc::new(crate::blobs::ServerBlobs(options.identity.clone())));
         Self {
             options: engine,
-            files: Files::new(places),
+            files: Files::new(dirs),
             uploads,
             registry: Arc::new(ServerRegistry(options.identity.clone())),
             hints: None,

@@ -14,7 +14,9 @@ use host_proto::report::{ItemResult, ItemState, ReplicaReport, ReplicaState};
 use reconcile::adoption::{reserve_unclaimed_subnets, with_unclaimed};
 use reconcile::images::pull_name;
 use reconcile::report::{ReportContext, reports};
-use reconcile::{Actual, Allowed, Item, Observed, Phase, Plan, RetryState, Run, Step, has_capacity, plan};
+use reconcile::{
+    Actual, AllowedActions, Item, Observed, Phase, Plan, RetryState, Run, Step, has_capacity, plan,
+};
 use tokio::task::AbortHandle;
 
 use super::{ActivePass, GC_INTERVAL, PASSES_PER_LISTING, StepResult, Worker};
@@ -32,7 +34,7 @@ const THROTTLE_DELAY: Duration = Duration::from_secs(2);
 impl Worker {
     /// Starts a pass. It supersedes the current one, whose running steps continue to completion.
     pub(super) async fn pass(&mut self) {
-        let started_at = self.parts.clock.now();
+        let started_at = self.deps.clock.now();
         self.passes += 1;
         self.next_pass = started_at + self.interval;
         let mut request = std::mem::take(&mut self.next_observation);
@@ -45,19 +47,19 @@ impl Worker {
         request.reuse_containers =
             new_state && observation_current && !request.refresh_lists && request.changed.is_empty();
         let reuse_observation = request.reuse_containers;
-        let state = self.target.as_ref().map(|wanted| wanted.state.clone());
+        let state = self.target.as_ref().map(|target| target.state.clone());
         // The firewall depends only on the state, so it runs concurrently with the observation.
-        let observe = self.parts.engines.observe(state.as_ref(), &request);
-        let (mut actual, firewall) = self.parts.net.firewall_during(state.as_deref(), observe).await;
+        let observe = self.deps.engines.observe(state.as_ref(), &request);
+        let (mut actual, firewall) = self.deps.net.firewall_during(state.as_deref(), observe).await;
         self.track_engine_status(&actual, request);
         let state = self.adopt(&mut actual).or(state);
-        let now = self.parts.clock.now();
+        let now = self.deps.clock.now();
         self.crashes.observe(now, &actual);
         self.update_probe_targets(state.as_deref(), &actual).await;
         actual.set_health(&self.prober.states().borrow());
         let by_name =
-            self.parts.engines.drivers().is_some_and(|drivers| drivers.engine.picks_gateway_by_name());
-        self.parts.net.observe(state.as_deref(), &actual, by_name).await;
+            self.deps.engines.drivers().is_some_and(|drivers| drivers.engine.picks_gateway_by_name());
+        self.deps.net.observe(state.as_deref(), &actual, by_name).await;
         self.cancel_unneeded_pulls(state.as_deref());
         let plan = self.compute_plan(&actual);
         let retries = &mut self.retries;
@@ -67,7 +69,7 @@ impl Worker {
             tracing::debug!("{plan}");
         }
         let changed = !plan.is_idle();
-        self.run = Some(ActivePass {
+        self.active_pass = Some(ActivePass {
             run: Run::new(plan.clone()),
             plan,
             actual: Arc::new(actual),
@@ -92,7 +94,7 @@ impl Worker {
                 }
                 // Keep the pending inspections, and retry soon.
                 self.next_observation = ObserveRequest { refresh_lists: true, ..request };
-                self.next_pass = self.parts.clock.now() + RETRY_DELAY;
+                self.next_pass = self.deps.clock.now() + RETRY_DELAY;
             }
             Observed::Known(_) => {
                 if std::mem::replace(&mut self.engine_down, false) {
@@ -105,17 +107,17 @@ impl Worker {
     /// Keeps serving unclaimed replicas while their containers exist. The firewall is narrowed in the next pass.
     fn adopt(&mut self, actual: &mut Actual) -> Option<Arc<DesiredState>> {
         let in_progress = step_in_progress(&self.ended, &self.retries);
-        let wanted = self.target.as_mut()?;
-        let unclaimed = wanted.received.unclaimed.as_ref()?;
+        let target = self.target.as_mut()?;
+        let unclaimed = target.received.unclaimed.as_ref()?;
         let observed = actual.containers.known()?;
-        let adopted = with_unclaimed(&wanted.received.state, unclaimed, Some(observed), in_progress);
-        reserve_unclaimed_subnets(&adopted, &wanted.received.state, actual, MAX_USED_SUBNETS);
-        wanted.unclaimed = adopted.unclaimed;
-        if *wanted.state != adopted.state {
-            wanted.state = Arc::new(adopted.state);
+        let adopted = with_unclaimed(&target.received.state, unclaimed, Some(observed), in_progress);
+        reserve_unclaimed_subnets(&adopted, &target.received.state, actual, MAX_USED_SUBNETS);
+        target.unclaimed = adopted.unclaimed;
+        if *target.state != adopted.state {
+            target.state = Arc::new(adopted.state);
             self.due = true;
         }
-        Some(wanted.state.clone())
+        Some(target.state.clone())
     }
 
     /// Updates the prober with the replicas whose health checks the agent runs.
@@ -142,14 +144,14 @@ impl Worker {
     }
 
     fn compute_plan(&self, actual: &Actual) -> Plan {
-        let Some(wanted) = &self.target else { return Plan::default() };
-        let allowed = Allowed {
-            fresh: wanted.fresh,
-            adopt: wanted.received.adopt || wanted.state.adopt,
-            removals: wanted.state.removals,
-            unclaimed: wanted.unclaimed.clone(),
+        let Some(target) = &self.target else { return Plan::default() };
+        let allowed = AllowedActions {
+            fresh: target.fresh,
+            adopt: target.received.adopt || target.state.adopt,
+            removals: target.state.removals,
+            unclaimed: target.unclaimed.clone(),
         };
-        plan(&wanted.state, actual, &allowed, &self.retries, self.parts.clock.now())
+        plan(&target.state, actual, &allowed, &self.retries, self.deps.clock.now())
     }
 
     /// Starts the steps that are ready and advances through the phases (STATE-2). Nothing starts before the state is
@@ -159,22 +161,22 @@ impl Worker {
             return;
         }
         loop {
-            let Some(running) = &mut self.run else { return };
-            let Some(phase) = Self::phase(running) else { return self.finish() };
+            let Some(active) = &mut self.active_pass else { return };
+            let Some(phase) = Self::phase(active) else { return self.finish() };
             loop {
                 let in_flight = self.in_flight.values().map(|(item, _)| item);
-                let Some(step) = running.run.next(phase, |item| has_capacity(in_flight.clone(), item)) else {
+                let Some(step) = active.run.next(phase, |item| has_capacity(in_flight.clone(), item)) else {
                     break;
                 };
                 let item = step.item.clone();
                 self.retries.begin(&item);
-                let task = spawn_step(&mut self.steps, &self.parts, self.target.as_ref(), step);
+                let task = spawn_step(&mut self.steps, &self.deps, self.target.as_ref(), step);
                 self.in_flight.insert(task.id(), (item, task));
             }
-            if !running.run.is_finished(phase) {
+            if !active.run.is_finished(phase) {
                 return;
             }
-            running.phase += 1;
+            active.phase += 1;
             match phase {
                 Phase::Networks => self.check_firewall(),
                 Phase::Files => self.withdraw_traffic().await,
@@ -187,12 +189,12 @@ impl Worker {
     /// The firewall must be in place before any container is attached (R34). If it is not, the pass ends, because
     /// containers would be exposed.
     fn check_firewall(&mut self) {
-        let Some(running) = &mut self.run else { return };
-        match std::mem::replace(&mut running.firewall, Ok(Vec::new())) {
-            Ok(items) => running.net_items.extend(items),
+        let Some(active) = &mut self.active_pass else { return };
+        match std::mem::replace(&mut active.firewall, Ok(Vec::new())) {
+            Ok(items) => active.net_items.extend(items),
             Err(error) => {
-                running.phase = Phase::ALL.len();
-                running.firewall_error = Some(error.clone());
+                active.phase = Phase::ALL.len();
+                active.firewall_error = Some(error.clone());
                 self.log_error(&format!(
                     "cannot apply firewall rules, so no containers are started: {error}"
                 ));
@@ -203,57 +205,58 @@ impl Worker {
     /// Updates routes before stopping replicas: a host that was offline can receive a replica's removal without ever
     /// having received its replacement.
     async fn withdraw_traffic(&mut self) {
-        let stops = self.run.as_ref().is_some_and(|running| running.plan.stops_any());
-        let Some(state) = self.target.as_ref().map(|wanted| wanted.state.clone()) else { return };
+        let stops = self.active_pass.as_ref().is_some_and(|active| active.plan.stops_any());
+        let Some(state) = self.target.as_ref().map(|target| target.state.clone()) else { return };
         // A replica may need a service on another host as soon as it starts.
-        let needs_mesh = state.mesh.is_some() && self.run.as_ref().is_some_and(|running| running.changed);
+        let needs_mesh =
+            state.mesh.is_some() && self.active_pass.as_ref().is_some_and(|active| active.changed);
         if stops || needs_mesh {
-            self.parts.net.withdraw_traffic(&state).await;
+            self.deps.net.withdraw_traffic(&state).await;
         }
         if stops {
-            self.parts.net.forget_former_backends(&state).await;
+            self.deps.net.delete_former_backend_flows(&state).await;
         }
     }
 
     async fn serve(&mut self) {
-        let Some(state) = self.target.as_ref().map(|wanted| wanted.state.clone()) else { return };
-        let items = self.parts.net.serve(&state).await;
+        let Some(state) = self.target.as_ref().map(|target| target.state.clone()) else { return };
+        let items = self.deps.net.serve(&state).await;
         self.log_port_errors(&items);
-        if self.parts.net.last_error.is_some() {
-            self.next_pass = self.next_pass.min(self.parts.clock.now() + RETRY_DELAY);
+        if self.deps.net.last_error.is_some() {
+            self.next_pass = self.next_pass.min(self.deps.clock.now() + RETRY_DELAY);
         }
-        if let Some(running) = &mut self.run {
-            running.net_items.extend(items);
+        if let Some(active) = &mut self.active_pass {
+            active.net_items.extend(items);
         }
     }
 
     /// Logs each port error once, until it changes.
     fn log_port_errors(&mut self, items: &[ItemResult]) {
-        let is_bad = |it: &&ItemResult| matches!(it.state, ItemState::Failed | ItemState::Refused);
-        let bad: BTreeSet<String> = items.iter().filter(is_bad).map(describe_item).collect();
-        for text in bad.difference(&self.bad_ports) {
+        let is_error = |it: &&ItemResult| matches!(it.state, ItemState::Failed | ItemState::Refused);
+        let errors: BTreeSet<String> = items.iter().filter(is_error).map(describe_item).collect();
+        for text in errors.difference(&self.logged_port_errors) {
             tracing::warn!("{text}");
-            self.parts.log.push(HostLogLevel::Error, HostLogSource::Net, LogSubject::default(), text);
+            self.deps.log.push(HostLogLevel::Error, HostLogSource::Net, LogSubject::default(), text);
         }
-        self.bad_ports = bad;
+        self.logged_port_errors = errors;
     }
 
     /// Ends the pass. If it changed something, another pass verifies the result.
     fn finish(&mut self) {
         self.publish();
-        let Some(running) = self.run.take() else { return };
-        let now = self.parts.clock.now();
-        let elapsed = now.since(running.started_at);
-        self.parts.snapshot.send_modify(|snapshot| {
+        let Some(active) = self.active_pass.take() else { return };
+        let now = self.deps.clock.now();
+        let elapsed = now.since(active.started_at);
+        self.deps.snapshot.send_modify(|snapshot| {
             snapshot.reconciles += 1;
-            snapshot.reconciles_with_changes += u64::from(running.changed);
+            snapshot.reconciles_with_changes += u64::from(active.changed);
             snapshot.reconcile_last_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         });
-        if running.reused_observation {
+        if active.reused_observation {
             self.due = true;
             return;
         }
-        if running.changed && running.firewall_error.is_none() {
+        if active.changed && active.firewall_error.is_none() {
             // A plan that never converges, due to a bug here or in the engine, must not keep the host busy.
             self.changing_passes += 1;
             if self.changing_passes > MAX_IMMEDIATE_PASSES {
@@ -268,34 +271,34 @@ impl Worker {
             // The observation predates the end of these steps.
             self.due = true;
         } else if self.steps.is_empty() {
-            self.observation_current = running.actual.containers.known().is_some();
-            self.report_settled(running);
+            self.observation_current = active.actual.containers.known().is_some();
+            self.report_settled(active);
         }
     }
 
     /// Reports the result once no steps are left.
-    fn report_settled(&mut self, running: ActivePass) {
-        let Some(wanted) = &self.target else { return };
-        let now = self.parts.clock.now();
-        let mut items = running.plan.items(&self.retries, now);
-        items.extend(running.net_items);
-        self.parts.status.applied(items.iter().map(describe_item).collect(), wanted.state.replicas.len());
-        let engine_error = match &running.actual.containers {
+    fn report_settled(&mut self, active: ActivePass) {
+        let Some(target) = &self.target else { return };
+        let now = self.deps.clock.now();
+        let mut items = active.plan.items(&self.retries, now);
+        items.extend(active.net_items);
+        self.deps.status.set_applied(items.iter().map(describe_item).collect(), target.state.replicas.len());
+        let engine_error = match &active.actual.containers {
             Observed::Known(_) => None,
             Observed::Unknown(reason) => Some(reason.clone()),
         };
         let orphaned_volumes =
-            reconcile::volumes::orphaned(&wanted.received.state, &running.actual, MAX_ORPHANED_VOLUMES);
+            reconcile::volumes::orphaned(&target.received.state, &active.actual, MAX_ORPHANED_VOLUMES);
         let failed: Vec<Section> = items.iter().map(|item| item.section).collect();
-        let state = wanted.state.clone();
-        self.parts.snapshot.send_modify(|snapshot| snapshot.from_cache = !wanted.fresh);
+        let state = target.state.clone();
+        self.deps.snapshot.send_modify(|snapshot| snapshot.from_cache = !target.fresh);
         if engine_error.is_none() {
-            self.parts.snapshot.send_modify(|snapshot| {
+            self.deps.snapshot.send_modify(|snapshot| {
                 snapshot.sections = state.section_hashes.clone();
                 snapshot.sections.retain(|section, _| !failed.contains(section));
             });
         }
-        if !wanted.fresh {
+        if !target.fresh {
             return;
         }
         self.maintain_images();
@@ -303,13 +306,13 @@ impl Worker {
             state: &state,
             items,
             engine_error,
-            firewall_error: running.firewall_error,
-            netd_error: self.parts.net.last_error.clone(),
-            refused_removals: running.plan.refused.any(),
-            selftest: self.parts.net.selftest.clone(),
-            blocks: running.actual.used_subnets.known().cloned(),
+            firewall_error: active.firewall_error,
+            netd_error: self.deps.net.last_error.clone(),
+            refused_removals: active.plan.refused.any(),
+            selftest: self.deps.net.selftest.clone(),
+            used_subnets: active.actual.used_subnets.known().cloned(),
             orphaned_volumes,
-            inventory: reconcile::takeover::inventory(&state, &running.actual),
+            inventory: reconcile::takeover::inventory(&state, &active.actual),
             duration_ms: u64::try_from(now.since(self.state_received_at).as_millis()).unwrap_or(u64::MAX),
         };
         if let Some(applied) = self.reporter.applied(pass) {
@@ -319,13 +322,13 @@ impl Worker {
 
     /// Records image usage, and periodically removes unused images (R43).
     fn maintain_images(&mut self) {
-        let now = self.parts.clock.now();
-        let due = now >= self.next_sweep;
-        let Some(drivers) = self.parts.engines.drivers() else { return };
+        let now = self.deps.clock.now();
+        let due = now >= self.next_gc;
+        let Some(drivers) = self.deps.engines.drivers() else { return };
         if due {
-            self.next_sweep = now + GC_INTERVAL;
+            self.next_gc = now + GC_INTERVAL;
         }
-        let collector = self.parts.collector.clone();
+        let collector = self.deps.collector.clone();
         tokio::spawn(async move {
             collector.record_usage().await;
             if due {
@@ -336,15 +339,15 @@ impl Worker {
 
     /// Publishes the snapshot and reports replica changes to the server.
     fn publish(&mut self) {
-        let Some(running) = &self.run else { return };
-        let desired = self.target.as_ref().map(|wanted| wanted.state.as_ref());
+        let Some(active) = &self.active_pass else { return };
+        let desired = self.target.as_ref().map(|target| target.state.as_ref());
         let context = ReportContext {
             desired,
-            actual: &running.actual,
-            plan: &running.plan,
+            actual: &active.actual,
+            plan: &active.plan,
             retries: &self.retries,
             crashes: &self.crashes,
-            now: self.parts.clock.now(),
+            now: self.deps.clock.now(),
         };
         let mut observed = reports(&context);
         // Trailing log lines are displayed and stored by the server, so they must be masked. An agent that started
@@ -357,11 +360,11 @@ impl Worker {
             }
             // An error may be what a health check printed.
             for text in report.last_log_lines.iter_mut().chain(&mut report.last_error) {
-                *text = self.parts.log.masked(text);
+                *text = self.deps.log.masked(text);
             }
         }
         self.unhealthy = log_newly_unhealthy(
-            &self.parts.log,
+            &self.deps.log,
             desired,
             observed.as_deref().unwrap_or_default(),
             &self.unhealthy,
@@ -375,9 +378,9 @@ impl Worker {
         }
         let reported = |id: &ReplicaId| observed.iter().flatten().any(|report| report.replica_id == *id);
         let unlisted = self.reporter.known().any(|id| !reported(id) && in_progress(id));
-        let info = self.parts.engines.info.clone();
-        let actual = running.actual.clone();
-        self.parts.snapshot.send_modify(|snapshot| {
+        let info = self.deps.engines.info.clone();
+        let actual = active.actual.clone();
+        self.deps.snapshot.send_modify(|snapshot| {
             snapshot.in_progress = unlisted;
             snapshot.desired = self.target.as_ref().map(|it| it.state.clone());
             update_snapshot(snapshot, observed, info);
@@ -434,12 +437,12 @@ fn update_snapshot(
 /// Runs a step in its own task.
 fn spawn_step(
     steps: &mut tokio::task::JoinSet<StepResult>,
-    parts: &super::Parts,
-    wanted: Option<&super::TargetState>,
+    deps: &super::WorkerDeps,
+    target: Option<&super::TargetState>,
     step: Step,
 ) -> AbortHandle {
-    let (drivers, collector) = (parts.engines.drivers(), parts.collector.clone());
-    let state = wanted.map(|wanted| wanted.state.clone());
+    let (drivers, collector) = (deps.engines.drivers(), deps.collector.clone());
+    let state = target.map(|target| target.state.clone());
     let description = step.actions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     steps.spawn(async move {
         let result = match (drivers, &state) {

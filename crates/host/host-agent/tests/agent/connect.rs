@@ -6,13 +6,13 @@ use host_proto::report::Outcome;
 use host_proto::{Secret, ToAgent, ToServer};
 use testkit::{opcode, until, with_deadline};
 
-use crate::world::{Agent, ServerConnection, World};
+use crate::world::{Agent, ServerConnection, TestEnv};
 
 #[tokio::test]
 async fn connect_1_connect_3_host_sends_its_token_and_identity() {
-    let world = World::new().await;
-    let agent = Agent::start(world.joined());
-    let mut peer = world.server.accept().await;
+    let env = TestEnv::new().await;
+    let agent = Agent::start(env.write_joined_identity());
+    let mut peer = env.server.accept().await;
     let request = peer.upgrade().await;
     assert_eq!(request.line, "GET /api/agent/v1/connect HTTP/1.1");
     assert_eq!(request.header("authorization"), Some("Bearer mst_host_first"));
@@ -32,12 +32,12 @@ async fn connect_1_connect_3_host_sends_its_token_and_identity() {
 
 #[tokio::test]
 async fn state_3_secret_and_state_are_persisted_and_presented_after_a_restart() {
-    let world = World::new().await;
-    let options = world.joined();
+    let env = TestEnv::new().await;
+    let options = env.write_joined_identity();
     let agent = Agent::start(options.clone());
-    let mut server = ServerConnection::accept(&world).await;
+    let mut server = ServerConnection::accept(&env).await;
     server.send_hello_ack("secret-1").await;
-    until("the secret", || world.on_disk().session_secret == Some(Secret::new("secret-1"))).await;
+    until("the secret", || env.stored_identity().session_secret == Some(Secret::new("secret-1"))).await;
     server.send_state(7).await;
     let applied = server.wait_for("the result", |frame| match &frame.body {
         ToServer::StateApplied(applied) => Some((applied.clone(), options.cache().exists())),
@@ -49,7 +49,7 @@ async fn state_3_secret_and_state_are_persisted_and_presented_after_a_restart() 
     agent.stop().await;
 
     let agent = Agent::start(options);
-    let reconnected = ServerConnection::accept(&world).await;
+    let reconnected = ServerConnection::accept(&env).await;
     assert_eq!((reconnected.hello.epoch.as_deref(), reconnected.hello.generation), (Some("epoch-1"), 7));
     assert_eq!(reconnected.hello.identity.session_secret_prev, Some(Secret::new("secret-1")));
     assert!(reconnected.hello.from_cache);
@@ -59,12 +59,12 @@ async fn state_3_secret_and_state_are_persisted_and_presented_after_a_restart() 
 
 #[tokio::test]
 async fn state_12_corrupt_cache_is_quarantined_and_hello_reports_no_state() {
-    let world = World::new().await;
-    let options = world.joined();
+    let env = TestEnv::new().await;
+    let options = env.write_joined_identity();
     std::fs::create_dir_all(&options.data_dir).unwrap();
     std::fs::write(options.cache(), b"nonsense").unwrap();
     let agent = Agent::start(options.clone());
-    let mut server = ServerConnection::accept(&world).await;
+    let mut server = ServerConnection::accept(&env).await;
     assert_eq!((server.hello.epoch.as_deref(), server.hello.generation), (None, 0));
     assert!(options.data_dir.join("state.cache.bad").exists());
     server.send_hello_ack("secret-1").await;
@@ -83,14 +83,14 @@ async fn state_12_corrupt_cache_is_quarantined_and_hello_reports_no_state() {
 
 #[tokio::test]
 async fn token_3_new_token_is_persisted_before_it_is_confirmed() {
-    let world = World::new().await;
-    let agent = Agent::start(world.joined());
-    let mut server = ServerConnection::accept(&world).await;
+    let env = TestEnv::new().await;
+    let agent = Agent::start(env.write_joined_identity());
+    let mut server = ServerConnection::accept(&env).await;
     server.send_hello_ack("secret-1").await;
     let rotate = TokenRotate { host_token: Secret::new("mst_host_second"), grace_ms: 600_000 };
     server.send_frame(Frame::request("msg_1", ToAgent::TokenRotate(rotate))).await;
     let confirmed = server.wait_for("the confirmation", |frame| match &frame.body {
-        ToServer::TokenRotated(rotated) => Some((frame.re.clone(), rotated.ok, world.on_disk())),
+        ToServer::TokenRotated(rotated) => Some((frame.re.clone(), rotated.ok, env.stored_identity())),
         _ => None,
     });
     let (re, ok, on_disk) = confirmed.await;
@@ -98,7 +98,7 @@ async fn token_3_new_token_is_persisted_before_it_is_confirmed() {
     assert_eq!(on_disk.host_token.expose(), "mst_host_second");
     assert_eq!(on_disk.previous_token, Some(Secret::new("mst_host_first")));
     drop(server);
-    let mut peer = world.server.accept().await;
+    let mut peer = env.server.accept().await;
     assert_eq!(peer.upgrade().await.header("authorization"), Some("Bearer mst_host_second"));
     drop(peer);
     agent.stop().await;
@@ -106,17 +106,17 @@ async fn token_3_new_token_is_persisted_before_it_is_confirmed() {
 
 #[tokio::test]
 async fn connect_2_connect_8_untrusted_server_gets_no_token_and_a_401_keeps_it() {
-    let world = World::new().await;
-    let options = world.joined();
-    let impostor = testkit::Authority::new("Somebody else").server_config(&["localhost"]);
+    let env = TestEnv::new().await;
+    let options = env.write_joined_identity();
+    let impostor = testkit::TestCa::new("Somebody else").server_config(&["localhost"]);
     let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(impostor));
     let agent = Agent::start(options.clone());
-    let stream = world.server.accept_tcp().await;
+    let stream = env.server.accept_tcp().await;
     assert!(
         with_deadline("the end of the handshake", acceptor.accept(stream)).await.is_err(),
         "it trusts anybody"
     );
-    let mut peer = world.server.accept().await;
+    let mut peer = env.server.accept().await;
     let request = peer.request().await;
     assert_eq!(request.header("authorization"), Some("Bearer mst_host_first"));
     peer.respond(401, &[], br#"{"code":"unauthorized","detail":"this token was revoked"}"#).await;
@@ -127,15 +127,15 @@ async fn connect_2_connect_8_untrusted_server_gets_no_token_and_a_401_keeps_it()
         })
     })
     .await;
-    assert_eq!(world.on_disk().host_token.expose(), "mst_host_first");
+    assert_eq!(env.stored_identity().host_token.expose(), "mst_host_first");
     agent.stop().await;
 }
 
 #[tokio::test]
 async fn ping_is_answered_by_the_reconcile_task() {
-    let world = World::new().await;
-    let agent = Agent::start(world.joined());
-    let mut server = ServerConnection::accept(&world).await;
+    let env = TestEnv::new().await;
+    let agent = Agent::start(env.write_joined_identity());
+    let mut server = ServerConnection::accept(&env).await;
     server.send_hello_ack("secret-1").await;
     server.send(ToAgent::Ping(Ping { seq: 9, t_us: 7 })).await;
     let pong = server.wait_for("the answer", |frame| match &frame.body {
@@ -151,9 +151,9 @@ async fn ping_is_answered_by_the_reconcile_task() {
 
 #[tokio::test]
 async fn req_8_sends_metrics_and_goodbye_on_shutdown() {
-    let world = World::new().await;
-    let agent = Agent::start(world.joined());
-    let mut server = ServerConnection::accept(&world).await;
+    let env = TestEnv::new().await;
+    let agent = Agent::start(env.write_joined_identity());
+    let mut server = ServerConnection::accept(&env).await;
     server.send_hello_ack("secret-1").await;
     let metrics = server.wait_for("counters", |frame| match &frame.body {
         ToServer::Metrics(metrics) => Some(metrics.clone()),
@@ -168,10 +168,10 @@ async fn req_8_sends_metrics_and_goodbye_on_shutdown() {
 
 #[tokio::test]
 async fn two_agents_do_not_share_a_host() {
-    let world = World::new().await;
-    let options = world.joined();
+    let env = TestEnv::new().await;
+    let options = env.write_joined_identity();
     let first = Agent::start(options.clone());
-    let _server = ServerConnection::accept(&world).await;
+    let _server = ServerConnection::accept(&env).await;
     let second = host_agent::run(options, std::future::pending()).await;
     assert!(matches!(second, Err(host_agent::RunError::Running { .. })), "{second:?}");
     first.stop().await;

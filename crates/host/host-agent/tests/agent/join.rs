@@ -2,21 +2,21 @@
 
 use host_agent::{Identity, JoinFailure};
 use host_proto::join::{JoinError, JoinRequest, TrustAnchor};
-use testkit::{Authority, FakeServer};
+use testkit::{FakeServer, TestCa};
 
-use crate::world::World;
+use crate::world::TestEnv;
 
-async fn join(world: &World, trust: TrustAnchor) -> Result<host_agent::Joined, JoinFailure> {
-    host_agent::join(&world.join(trust)).await
+async fn join(env: &TestEnv, trust: TrustAnchor) -> Result<host_agent::Joined, JoinFailure> {
+    host_agent::join(&env.join_options(trust)).await
 }
 
 #[tokio::test]
 async fn join_sends_the_identity_and_stores_the_response() {
-    let world = World::new().await;
-    let (joined, request) = tokio::join!(join(&world, world.ca()), async {
-        let mut peer = world.server.accept().await;
+    let env = TestEnv::new().await;
+    let (joined, request) = tokio::join!(join(&env, env.ca()), async {
+        let mut peer = env.server.accept().await;
         let request = peer.request().await;
-        let response = serde_json::to_vec(&world.join_response()).unwrap();
+        let response = serde_json::to_vec(&env.join_response()).unwrap();
         peer.respond(201, &[("content-type", "application/json")], &response).await;
         request
     });
@@ -29,23 +29,23 @@ async fn join_sends_the_identity_and_stores_the_response() {
     let sent: JoinRequest = serde_json::from_slice(&request.body).unwrap();
     assert_eq!((sent.join_token.expose(), sent.machine_id.as_str()), ("mst_join_secret", "machine-1"));
     assert!(!sent.facts.hostname.is_empty());
-    let (identity, on_disk) = Identity::read_joined(&world.options().identity).unwrap();
+    let (identity, on_disk) = Identity::read_joined(&env.options().identity).unwrap();
     assert_eq!(on_disk, joined);
     assert_eq!(on_disk.host_token.expose(), "mst_host_first");
     assert_eq!((identity.wg_public_key(), identity.instance_id), (sent.wg_public_key, sent.instance_id));
-    let text = std::fs::read_to_string(world.options().identity).unwrap();
+    let text = std::fs::read_to_string(env.options().identity).unwrap();
     assert!(!text.contains("mst_join_secret"), "the join token is not kept");
-    let again = join(&world, world.ca()).await;
+    let again = join(&env, env.ca()).await;
     assert!(matches!(again, Err(JoinFailure::AlreadyJoined { .. })), "{again:?}");
 }
 
 #[tokio::test]
 async fn join_is_retried_with_the_same_identity_after_a_lost_response() {
-    let world = World::new().await;
+    let env = TestEnv::new().await;
     let mut sent: Vec<JoinRequest> = Vec::new();
     for _ in 0..2 {
-        let (failed, request) = tokio::join!(join(&world, world.ca()), async {
-            let mut peer = world.server.accept().await;
+        let (failed, request) = tokio::join!(join(&env, env.ca()), async {
+            let mut peer = env.server.accept().await;
             // Close the connection without responding.
             peer.request().await
         });
@@ -62,9 +62,9 @@ async fn join_is_retried_with_the_same_identity_after_a_lost_response() {
 
 #[tokio::test]
 async fn join_7_rejection_includes_advice() {
-    let world = World::new().await;
-    let (failed, ()) = tokio::join!(join(&world, world.ca()), async {
-        let mut peer = world.server.accept().await;
+    let env = TestEnv::new().await;
+    let (failed, ()) = tokio::join!(join(&env, env.ca()), async {
+        let mut peer = env.server.accept().await;
         peer.request().await;
         let problem =
             r#"{"title":"Duplicate host","status":409,"code":"duplicate_host","detail":"it is berlin's"}"#;
@@ -82,11 +82,11 @@ async fn join_7_rejection_includes_advice() {
 
 #[tokio::test]
 async fn join_10_server_without_the_pinned_key_receives_no_request() {
-    let world = World::new().await;
-    let other = TrustAnchor::Ca { pem: Authority::new("Somebody else").pem() };
+    let env = TestEnv::new().await;
+    let other = TrustAnchor::Ca { pem: TestCa::new("Somebody else").pem() };
     let pin = TrustAnchor::Spki { sha256: "0".repeat(64) };
     for trust in [other, pin] {
-        let (failed, handshake) = tokio::join!(join(&world, trust), world.server.handshake());
+        let (failed, handshake) = tokio::join!(join(&env, trust), env.server.handshake());
         assert!(handshake.is_err(), "the handshake succeeded");
         let text = failed.unwrap_err().to_string();
         assert!(text.contains("the server's certificate was rejected"), "{text}");
@@ -95,15 +95,15 @@ async fn join_10_server_without_the_pinned_key_receives_no_request() {
 
 #[tokio::test]
 async fn join_10_server_whose_ca_has_the_pinned_key_is_trusted() {
-    let world = World::new().await;
-    let der = world.cert_authority.der();
+    let env = TestEnv::new().await;
+    let der = env.cert_authority.der();
     let key = rustls::server::ParsedCertificate::try_from(&der).unwrap();
     let digest = <sha2::Sha256 as sha2::Digest>::digest(key.subject_public_key_info());
     let pin = TrustAnchor::Spki { sha256: format!("sha256:{}", hex::encode(digest)) };
-    let (joined, ()) = tokio::join!(join(&world, pin), async {
-        let mut peer = world.server.accept().await;
+    let (joined, ()) = tokio::join!(join(&env, pin), async {
+        let mut peer = env.server.accept().await;
         peer.request().await;
-        let response = serde_json::to_vec(&world.join_response()).unwrap();
+        let response = serde_json::to_vec(&env.join_response()).unwrap();
         peer.respond(200, &[], &response).await;
     });
     assert_eq!(joined.unwrap().name, "berlin");
@@ -112,9 +112,9 @@ async fn join_10_server_whose_ca_has_the_pinned_key_is_trusted() {
 #[tokio::test]
 async fn h43_certificate_validity_errors_mention_the_clock() {
     for (valid, expected) in [((1, 91), "not valid yet"), ((-91, -1), "has expired")] {
-        let mut world = World::new().await;
-        world.server = FakeServer::tls(world.cert_authority.server_config_valid(&["localhost"], valid)).await;
-        let (failed, handshake) = tokio::join!(join(&world, world.ca()), world.server.handshake());
+        let mut env = TestEnv::new().await;
+        env.server = FakeServer::tls(env.cert_authority.server_config_valid(&["localhost"], valid)).await;
+        let (failed, handshake) = tokio::join!(join(&env, env.ca()), env.server.handshake());
         assert!(handshake.is_err(), "the handshake succeeded");
         let text = failed.unwrap_err().to_string();
         assert!(text.contains(expected) && text.contains("the clock of this machine is wrong"), "{text}");
@@ -123,8 +123,8 @@ async fn h43_certificate_validity_errors_mention_the_clock() {
 
 #[tokio::test]
 async fn join_requires_tls() {
-    let world = World::new().await;
-    let mut options = world.join(world.ca());
+    let env = TestEnv::new().await;
+    let mut options = env.join_options(env.ca());
     options.server = options.server.replace("https", "http");
     let text = host_agent::join(&options).await.unwrap_err().to_string();
     assert!(text.contains("must use https"), "{text}");

@@ -5,19 +5,19 @@ use host_proto::frame::Frame;
 use host_proto::join::{JoinResponse, MeshAddress, RegistryAddress, TrustAnchor};
 use host_proto::message::{Hello, HelloAck, ProtocolVersion};
 use host_proto::{DesiredState, Secret, ToAgent, ToServer};
-use testkit::{Authority, FakeServer, Peer, opcode, with_deadline};
+use testkit::{FakeServer, Peer, TestCa, opcode, with_deadline};
 
-pub(crate) struct World {
+pub(crate) struct TestEnv {
     pub(crate) dir: tempfile::TempDir,
-    pub(crate) cert_authority: Authority,
+    pub(crate) cert_authority: TestCa,
     pub(crate) server: FakeServer,
 }
 
-impl World {
+impl TestEnv {
     pub(crate) async fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("machine-id"), "machine-1\n").unwrap();
-        let cert_authority = Authority::new("Test control plane");
+        let cert_authority = TestCa::new("Test control plane");
         let server = FakeServer::tls(cert_authority.server_config(&["localhost"])).await;
         Self { dir, cert_authority, server }
     }
@@ -43,7 +43,7 @@ impl World {
         TrustAnchor::Ca { pem: self.cert_authority.pem() }
     }
 
-    pub(crate) fn join(&self, trust: TrustAnchor) -> JoinOptions {
+    pub(crate) fn join_options(&self, trust: TrustAnchor) -> JoinOptions {
         JoinOptions {
             agent: self.options(),
             server: format!("https://localhost:{}", self.port()),
@@ -71,7 +71,7 @@ impl World {
     }
 
     /// Writes the identity of a joined host and returns its options.
-    pub(crate) fn joined(&self) -> Options {
+    pub(crate) fn write_joined_identity(&self) -> Options {
         let options = self.options();
         let mut identity = Identity::generate().unwrap();
         identity.join(self.join_response());
@@ -80,7 +80,7 @@ impl World {
     }
 
     /// Reads the stored identity.
-    pub(crate) fn on_disk(&self) -> Joined {
+    pub(crate) fn stored_identity(&self) -> Joined {
         Identity::read_joined(&self.options().identity).unwrap().1
     }
 }
@@ -114,8 +114,8 @@ pub(crate) struct ServerConnection {
 
 impl ServerConnection {
     /// Accepts the handshake and reads `hello`.
-    pub(crate) async fn accept(world: &World) -> Self {
-        let mut peer = world.server.accept().await;
+    pub(crate) async fn accept(env: &TestEnv) -> Self {
+        let mut peer = env.server.accept().await;
         peer.upgrade().await;
         let ToServer::Hello(hello) = next_message(&mut peer).await.body else { panic!("no hello") };
         Self { peer, hello: *hello }

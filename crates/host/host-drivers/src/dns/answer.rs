@@ -18,7 +18,7 @@ const PLAIN_PAYLOAD: u16 = 512;
 /// Size of the shortest answer record: an IPv4 address with a compressed name.
 const SHORTEST_RECORD: usize = 16;
 /// Header size (RFC 1035, 4.1.1).
-const HEADER: usize = 12;
+const HEADER_LEN: usize = 12;
 
 /// The transport of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum Transport {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// Send this response.
-    Answer(Vec<u8>, Verdict),
+    Answer(Vec<u8>, ResponseKind),
     /// Forward it to the upstream resolvers.
     Forward,
     /// Do not respond: it is not a query, and a response could cause a loop.
@@ -41,7 +41,7 @@ pub enum Reply {
 
 /// The kind of response, for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ResponseKind {
     /// NOERROR, with or without data.
     Found,
     /// NXDOMAIN.
@@ -52,7 +52,7 @@ pub enum Verdict {
 
 /// Answers one encoded query from `client`.
 pub fn answer(zone: &Zone, client: IpAddr, packet: &[u8], transport: Transport) -> Reply {
-    if packet.len() < HEADER || packet[2] & 0x80 != 0 {
+    if packet.len() < HEADER_LEN || packet[2] & 0x80 != 0 {
         return Reply::Ignore;
     }
     let Ok(request) = Message::from_vec(packet) else {
@@ -86,13 +86,13 @@ pub fn answer(zone: &Zone, client: IpAddr, packet: &[u8], transport: Transport) 
     match zone.find(client, name.trim_end_matches('.'), kind) {
         None => error(&request, packet, ResponseCode::Refused),
         Some(Lookup::External) => Reply::Forward,
-        Some(found) => from_zone(zone, &request, question, found, transport),
+        Some(found) => authoritative_reply(zone, &request, question, found, transport),
     }
 }
 
 /// Builds the SERVFAIL response to an encoded query.
 pub(super) fn servfail(packet: &[u8]) -> Option<Vec<u8>> {
-    if packet.len() < HEADER {
+    if packet.len() < HEADER_LEN {
         return None;
     }
     let request = Message::from_vec(packet).unwrap_or_else(|_| Message::query());
@@ -124,15 +124,21 @@ fn error(request: &Message, packet: &[u8], code: ResponseCode) -> Reply {
     if response.queries.len() > 1 {
         response.queries.clear();
     }
-    response.to_vec().map_or(Reply::Ignore, |bytes| Reply::Answer(bytes, Verdict::Refused))
+    response.to_vec().map_or(Reply::Ignore, |bytes| Reply::Answer(bytes, ResponseKind::Refused))
 }
 
-fn from_zone(zone: &Zone, request: &Message, question: &Query, found: Lookup, transport: Transport) -> Reply {
+fn authoritative_reply(
+    zone: &Zone,
+    request: &Message,
+    question: &Query,
+    found: Lookup,
+    transport: Transport,
+) -> Reply {
     let mut response = response(request);
     response.metadata.authoritative = true;
     let name = question.name().clone();
     let ttl = zone.ttl_s();
-    let mut verdict = Verdict::Found;
+    let mut response_kind = ResponseKind::Found;
     match found {
         Lookup::Addresses(mut addresses) => {
             fastrand::shuffle(&mut addresses);
@@ -147,7 +153,7 @@ fn from_zone(zone: &Zone, request: &Message, question: &Query, found: Lookup, tr
             response.add_authority(soa_record(zone, question.name()));
         }
         Lookup::NxDomain | Lookup::External => {
-            verdict = Verdict::NxDomain;
+            response_kind = ResponseKind::NxDomain;
             response.metadata.response_code = ResponseCode::NXDomain;
             response.add_authority(soa_record(zone, question.name()));
         }
@@ -157,7 +163,7 @@ fn from_zone(zone: &Zone, request: &Message, question: &Query, found: Lookup, tr
         (Transport::Udp, Some(edns)) => edns.max_payload().clamp(PLAIN_PAYLOAD, UDP_PAYLOAD),
         (Transport::Udp, None) => PLAIN_PAYLOAD,
     };
-    encode_truncated(&response, limit).map_or(Reply::Ignore, |bytes| Reply::Answer(bytes, verdict))
+    encode_truncated(&response, limit).map_or(Reply::Ignore, |bytes| Reply::Answer(bytes, response_kind))
 }
 
 fn address(ip: IpAddr) -> RData {

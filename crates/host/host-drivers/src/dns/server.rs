@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::answer::{self, MAX_UDP_QUERY, Reply, Transport, Verdict, answer};
+use super::answer::{self, MAX_UDP_QUERY, Reply, ResponseKind, Transport, answer};
 use super::limit::{ConcurrencyLimiter, RateLimiter};
 use super::relay;
 use super::upstream::{ResolverFiles, Upstreams};
@@ -60,10 +60,10 @@ pub struct DnsCounters {
 
 #[derive(Debug, Default)]
 struct Counters {
-    found: AtomicU64,
-    no_name: AtomicU64,
+    answered: AtomicU64,
+    nxdomain: AtomicU64,
     refused: AtomicU64,
-    asked: AtomicU64,
+    forwarded: AtomicU64,
     failed: AtomicU64,
     dropped: AtomicU64,
 }
@@ -106,21 +106,24 @@ impl Server {
     pub async fn set(&mut self, config: &Config) -> Vec<(Ipv4Addr, io::Result<SocketAddr>)> {
         *self.shared.zone_config.write().unwrap_or_else(PoisonError::into_inner) =
             Arc::new(ZoneConfig::new(config));
-        let wanted: Vec<_> =
+        let desired_gateways: Vec<_> =
             config.networks.iter().filter(|network| network.names).map(|network| network.gateway).collect();
         let port = self.port.unwrap_or(config.dns_port);
-        let stays =
-            |at: SocketAddr, gateway: &Ipv4Addr| wanted.contains(gateway) && (port == 0 || at.port() == port);
-        let removed: Vec<_> = self.gateways.extract_if(.., |gateway, (_, at)| !stays(*at, gateway)).collect();
+        let is_current = |address: SocketAddr, gateway: &Ipv4Addr| {
+            desired_gateways.contains(gateway) && (port == 0 || address.port() == port)
+        };
+        let removed: Vec<_> =
+            self.gateways.extract_if(.., |gateway, (_, address)| !is_current(*address, gateway)).collect();
         for (_, (mut tasks, _)) in removed {
             tasks.shutdown().await;
         }
-        wanted.into_iter().map(|gateway| (gateway, self.listen(gateway, port))).collect()
+        desired_gateways.into_iter().map(|gateway| (gateway, self.listen(gateway, port))).collect()
     }
 
     /// Returns the counters since the process started.
     pub fn counters(&self) -> DnsCounters {
-        let Counters { found, no_name, refused, asked, failed, dropped } = &self.shared.counters;
+        let Counters { answered: found, nxdomain: no_name, refused, forwarded: asked, failed, dropped } =
+            &self.shared.counters;
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         DnsCounters {
             found: get(found),
@@ -255,7 +258,7 @@ async fn serve_connection(mut stream: TcpStream, from: IpAddr, shared: &Shared) 
 }
 
 impl Shared {
-    fn names(&self) -> Arc<ZoneConfig> {
+    fn zone_config(&self) -> Arc<ZoneConfig> {
         Arc::clone(&self.zone_config.read().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -271,12 +274,12 @@ impl Shared {
 
     /// Answers locally. Returns empty bytes for a message that is not a query, and `None` if it must be forwarded.
     fn answer(&self, client: IpAddr, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        match answer(&self.names().zone, client, packet, transport) {
-            Reply::Answer(bytes, verdict) => {
-                let counter = match verdict {
-                    Verdict::Found => &self.counters.found,
-                    Verdict::NxDomain => &self.counters.no_name,
-                    Verdict::Refused => &self.counters.refused,
+        match answer(&self.zone_config().zone, client, packet, transport) {
+            Reply::Answer(bytes, response_kind) => {
+                let counter = match response_kind {
+                    ResponseKind::Found => &self.counters.answered,
+                    ResponseKind::NxDomain => &self.counters.nxdomain,
+                    ResponseKind::Refused => &self.counters.refused,
                 };
                 counter.fetch_add(1, Ordering::Relaxed);
                 Some(bytes)
@@ -288,16 +291,16 @@ impl Shared {
 
     /// Forwards a query. Fails immediately with SERVFAIL if there are no upstreams or too many pending queries.
     async fn forward(&self, client: IpAddr, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        self.counters.asked.fetch_add(1, Ordering::Relaxed);
+        self.counters.forwarded.fetch_add(1, Ordering::Relaxed);
         let response = match self.forwards.try_acquire(client) {
             Some(_permit) => {
-                let names = self.names();
-                let host;
-                let servers = if names.upstreams.is_empty() {
-                    host = self.upstreams.servers(&names.gateways);
-                    &host
+                let zone_config = self.zone_config();
+                let host_servers;
+                let servers = if zone_config.upstreams.is_empty() {
+                    host_servers = self.upstreams.servers(&zone_config.gateways);
+                    &host_servers
                 } else {
-                    &names.upstreams
+                    &zone_config.upstreams
                 };
                 relay::forward(servers, packet, transport).await
             }

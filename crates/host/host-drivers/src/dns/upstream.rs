@@ -9,25 +9,25 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// How often the file is checked for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// More than glibc reads.
+/// Maximum number of name servers, which is more than glibc reads.
 const MAX_SERVERS: usize = 8;
 
 /// Location of the host's resolver configuration.
 #[derive(Debug, Clone)]
 pub struct ResolverFiles {
     /// Path of `resolv.conf`.
-    pub etc: PathBuf,
+    pub resolv_conf: PathBuf,
     /// The port on which the listed servers are queried.
     pub port: u16,
 }
 
 impl Default for ResolverFiles {
     fn default() -> Self {
-        Self { etc: PathBuf::from("/etc/resolv.conf"), port: 53 }
+        Self { resolv_conf: PathBuf::from("/etc/resolv.conf"), port: 53 }
     }
 }
 
-type Stamp = Option<(SystemTime, u64)>;
+type FileVersion = Option<(SystemTime, u64)>;
 
 /// The host's upstream servers, reloaded on demand.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(super) struct Upstreams {
 #[derive(Debug)]
 struct CachedServers {
     checked_at: Instant,
-    stamp: Stamp,
+    stamp: FileVersion,
     servers: Vec<IpAddr>,
 }
 
@@ -56,7 +56,7 @@ impl Upstreams {
             .as_ref()
             .is_none_or(|cache| now.saturating_duration_since(cache.checked_at) >= CHECK_INTERVAL)
         {
-            let stamp = stamp(&self.files.etc);
+            let stamp = stamp(&self.files.resolv_conf);
             let servers = match cache.take() {
                 Some(old) if old.stamp == stamp => old.servers,
                 _ => self.load(),
@@ -71,21 +71,21 @@ impl Upstreams {
     }
 
     fn load(&self) -> Vec<IpAddr> {
-        let etc = std::fs::read_to_string(&self.files.etc).unwrap_or_default();
-        let servers = parse(&etc);
+        let text = std::fs::read_to_string(&self.files.resolv_conf).unwrap_or_default();
+        let servers = parse(&text);
         tracing::info!(servers = ?servers, "upstream DNS servers: {servers:?}");
         servers
     }
 }
 
-fn stamp(path: &PathBuf) -> Stamp {
+fn stamp(path: &PathBuf) -> FileVersion {
     let meta = std::fs::metadata(path).ok()?;
     Some((meta.modified().ok()?, meta.len()))
 }
 
 /// The host's search domains, which a new container inherits.
 pub(crate) fn host_search_domains() -> Vec<String> {
-    search_domains(&std::fs::read_to_string(ResolverFiles::default().etc).unwrap_or_default())
+    search_domains(&std::fs::read_to_string(ResolverFiles::default().resolv_conf).unwrap_or_default())
 }
 
 /// The last `search` or `domain` line wins, as in libc.
@@ -142,15 +142,15 @@ mod tests {
     #[test]
     fn changed_file_is_reloaded_and_own_addresses_are_excluded() {
         let dir = tempfile::tempdir().unwrap();
-        let files = ResolverFiles { etc: dir.path().join("a"), port: 53 };
-        std::fs::write(&files.etc, "nameserver 1.1.1.1\nnameserver 10.208.1.1\n").unwrap();
+        let files = ResolverFiles { resolv_conf: dir.path().join("a"), port: 53 };
+        std::fs::write(&files.resolv_conf, "nameserver 1.1.1.1\nnameserver 10.208.1.1\n").unwrap();
         let upstreams = Upstreams::new(files.clone());
         let own_addresses = HashSet::from([IpAddr::from([10, 208, 1, 1])]);
         assert_eq!(upstreams.servers(&own_addresses), ["1.1.1.1:53".parse().unwrap()]);
-        std::fs::write(&files.etc, "nameserver 8.8.8.8\nnameserver 8.8.4.4\n").unwrap();
+        std::fs::write(&files.resolv_conf, "nameserver 8.8.8.8\nnameserver 8.8.4.4\n").unwrap();
         upstreams.cache.lock().unwrap().as_mut().unwrap().checked_at -= CHECK_INTERVAL;
         assert_eq!(upstreams.servers(&own_addresses).len(), 2);
-        std::fs::remove_file(&files.etc).unwrap();
+        std::fs::remove_file(&files.resolv_conf).unwrap();
         upstreams.cache.lock().unwrap().as_mut().unwrap().checked_at -= CHECK_INTERVAL;
         assert!(upstreams.servers(&own_addresses).is_empty());
     }

@@ -102,8 +102,9 @@ impl Zone {
     /// Looks up a lower-case name without its final dot. Returns `None` if the query is refused.
     pub(super) fn find(&self, client: IpAddr, name: &str, kind: QueryKind) -> Option<Lookup> {
         let IpAddr::V4(v4) = client else { return None };
-        let home = self.networks.iter().find(|network| network.names && network.subnet.contains(v4))?;
-        let view = ClientView { zone: self, home, client };
+        let client_network =
+            self.networks.iter().find(|network| network.names && network.subnet.contains(v4))?;
+        let view = ClientView { zone: self, network: client_network, client };
         let found = match kind {
             QueryKind::Pointer => view.pointer(name),
             _ => view.forward(name, kind),
@@ -123,14 +124,14 @@ impl Project {
             self.parents.insert(parent.to_owned());
             rest = parent;
         }
-        let fits = |value: &&DnsValue| value.ip.is_ipv4() == (record.kind == RecordType::A);
-        let values: Vec<_> = record.values.iter().filter(fits).cloned().collect();
+        let matches_family = |value: &&DnsValue| value.ip.is_ipv4() == (record.kind == RecordType::A);
+        let values: Vec<_> = record.values.iter().filter(matches_family).cloned().collect();
         for value in values.iter().filter(|_| !record.forward_only) {
             // Prefer the most specific name: `web-1` has one address, `web` may have many.
             let rank = |(addresses, name): &(usize, String)| (*addresses, Reverse(name.len()));
-            let this = (values.len(), name.clone());
-            if self.names.get(&value.ip).is_none_or(|other| rank(&this) < rank(other)) {
-                self.names.insert(value.ip, this);
+            let candidate = (values.len(), name.clone());
+            if self.names.get(&value.ip).is_none_or(|other| rank(&candidate) < rank(other)) {
+                self.names.insert(value.ip, candidate);
             }
         }
         self.records.entry(name).or_default().extend(values);
@@ -140,7 +141,7 @@ impl Project {
 /// The zone as one client sees it.
 struct ClientView<'a> {
     zone: &'a Zone,
-    home: &'a Network,
+    network: &'a Network,
     client: IpAddr,
 }
 
@@ -175,7 +176,7 @@ impl ClientView<'_> {
         let project = self.zone.projects.get_key_value(id);
         let is_parent = name.is_empty() || project.is_some_and(|(_, project)| project.parents.contains(name));
         match self.lookup(project.into_iter(), name, kind) {
-            Lookup::NxDomain if is_parent && *id == self.home.project_id => Lookup::NoData,
+            Lookup::NxDomain if is_parent && *id == self.network.project_id => Lookup::NoData,
             found => found,
         }
     }
@@ -187,12 +188,12 @@ impl ClientView<'_> {
         name: &str,
         kind: QueryKind,
     ) -> Lookup {
-        let (mut visible, mut is_idle) = (Vec::new(), false);
+        let (mut visible, mut has_empty_record) = (Vec::new(), false);
         for (id, values) in projects.filter_map(|(id, project)| Some((id, project.records.get(name)?))) {
-            is_idle |= values.is_empty() && *id == self.home.project_id;
+            has_empty_record |= values.is_empty() && *id == self.network.project_id;
             visible.extend(values.iter().filter(|value| self.is_attached_to(&value.network_id)));
         }
-        if visible.is_empty() && !is_idle {
+        if visible.is_empty() && !has_empty_record {
             return Lookup::NxDomain;
         }
         let mut unique = HashSet::new();
@@ -221,8 +222,8 @@ impl ClientView<'_> {
     }
 
     fn pointer(&self, name: &str) -> Lookup {
-        let Some(ip) = address_of(name) else { return self.forward(name, QueryKind::Other) };
-        let project = self.zone.projects.get(&self.home.project_id);
+        let Some(ip) = parse_reverse_name(name) else { return self.forward(name, QueryKind::Other) };
+        let project = self.zone.projects.get(&self.network.project_id);
         let replicas = self.zone.stable.iter().filter(|(_, it)| it.ip == ip).map(|(replica, _)| *replica);
         let ip =
             replicas.filter(|it| project.is_some_and(|all| all.names.contains_key(it))).min().unwrap_or(ip);
@@ -236,7 +237,7 @@ impl ClientView<'_> {
         });
         match (named, ip) {
             (Some(name), _) => {
-                let project = self.home.project.to_ascii_lowercase();
+                let project = self.network.project.to_ascii_lowercase();
                 Lookup::Pointer(format!("{name}.{project}.{}", self.zone.domain))
             }
             (None, IpAddr::V4(v4)) if self.is_managed(v4) => Lookup::NxDomain,
@@ -249,13 +250,13 @@ impl ClientView<'_> {
     }
 
     fn is_attached_to(&self, network: &NetworkId) -> bool {
-        *network == self.home.id
+        *network == self.network.id
             || self.zone.members.get(&self.client).is_some_and(|networks| networks.contains(network))
     }
 }
 
-/// The address that a name below `in-addr.arpa` or `ip6.arpa` stands for.
-fn address_of(name: &str) -> Option<IpAddr> {
+/// Parses the address in a name below `in-addr.arpa` or `ip6.arpa`.
+fn parse_reverse_name(name: &str) -> Option<IpAddr> {
     if let Some(digits) = name.strip_suffix(".in-addr.arpa") {
         let mut parts: Vec<&str> = digits.split('.').collect();
         parts.reverse();

@@ -121,7 +121,7 @@ impl Engine {
                 super::errors::retryable(format!("image {} not found on this host", spec.image.reference))
             })?,
         };
-        let Request { mut body, extra_networks: more } =
+        let Request { mut body, extra_networks } =
             spec::request(&self.options, self.api, desired, spec, image).map_err(refused)?;
         Self::adapt_to_image(&config, spec, &mut body);
         self.resolve_volumes(desired, spec, &mut body).await?;
@@ -135,7 +135,7 @@ impl Engine {
             self.warnings()
                 .insert(created.id.clone(), format!("Docker warns: {}", created.warnings.join(" ")));
         }
-        for (network, endpoint) in more {
+        for (network, endpoint) in extra_networks {
             if let Err(error) = self.attach(&created.id, &network, endpoint).await {
                 let _ = self.remove(&created.id, true).await;
                 return Err(error);

@@ -1,7 +1,8 @@
-//! The restart policy `UnlessCompleted`. A server that is stopped often exits with 0, like a job that has finished, so the
-//! engine's event log tells the two apart. That log is short and ends with the engine, so the container's own restart
-//! policy records the answer: `on-failure` while it runs, and `no` once it has completed. Without evidence a container has
-//! not completed: running a job again is what `docker compose up` does, while leaving a server down is an outage.
+//! Implements the restart policy `UnlessCompleted`. A stopped server often exits with 0, like a finished job, so the
+//! engine's event log is used to distinguish them. That log is short and is lost when the engine restarts, so the
+//! result is stored in the container's restart policy: `on-failure` while it runs, and `no` once it has completed.
+//! Without evidence, a container counts as not completed: rerunning a job matches `docker compose up`, while leaving a
+//! server down is an outage.
 
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -26,14 +27,14 @@ impl Engine {
         id: &str,
         found: &ContainerInspectResponse,
     ) -> Result<bool, StepError> {
-        let own_labels = found.config.as_ref().and_then(|it| it.labels.as_ref());
+        let container_labels = found.config.as_ref().and_then(|it| it.labels.as_ref());
         let state = found
             .state
             .as_ref()
-            .filter(|_| own_labels.is_some_and(|it| it.contains_key(labels::UNLESS_COMPLETED)));
+            .filter(|_| container_labels.is_some_and(|it| it.contains_key(labels::UNLESS_COMPLETED)));
         let Some(state) = state else { return Ok(false) };
         let policy = found.host_config.as_ref().and_then(|it| it.restart_policy.as_ref()?.name);
-        let wanted = match (state.status, state.exit_code) {
+        let desired_policy = match (state.status, state.exit_code) {
             (Some(Status::EXITED), Some(0)) => {
                 let completed = policy == Some(Policy::NO) || exited_by_itself(&self.lifecycle(id).await?);
                 if completed { Policy::NO } else { Policy::ON_FAILURE }
@@ -43,17 +44,18 @@ impl Engine {
             (Some(Status::RUNNING | Status::RESTARTING), _) => Policy::ON_FAILURE,
             _ => return Ok(false),
         };
-        if policy != Some(wanted) {
-            let restart_policy = Some(RestartPolicy { name: Some(wanted), maximum_retry_count: None });
+        if policy != Some(desired_policy) {
+            let restart_policy =
+                Some(RestartPolicy { name: Some(desired_policy), maximum_retry_count: None });
             let call = self
                 .docker
                 .update_container(id, ContainerUpdateBody { restart_policy, ..Default::default() });
             with_timeout(TIMEOUT, "set restart policy", call).await?;
         }
-        Ok(wanted == Policy::NO)
+        Ok(desired_policy == Policy::NO)
     }
 
-    /// The starts, stops and exits of a container that the engine still remembers, oldest first.
+    /// Returns the container's start, kill, stop and die events that are still in the engine's event log, oldest first.
     async fn lifecycle(&self, id: &str) -> Result<Vec<String>, StepError> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let actions = ["start", "kill", "stop", "die"].map(str::to_owned).to_vec();
@@ -70,7 +72,7 @@ impl Engine {
     }
 }
 
-/// Whether nothing but an exit follows the last start.
+/// Whether the only event since the last start is `die`.
 fn exited_by_itself(actions: &[String]) -> bool {
     actions.iter().rev().take_while(|it| *it != "start").eq(["die"])
 }

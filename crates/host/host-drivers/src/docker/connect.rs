@@ -79,7 +79,7 @@ impl FromStr for ApiVersion {
 /// Information about the engine.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EngineInfo {
-    /// For `hello`.
+    /// Facts reported in `hello`.
     pub facts: DockerFacts,
     /// Number of containers, including foreign ones.
     pub containers: u64,
@@ -139,7 +139,7 @@ impl Engine {
             registry: None,
             images: Mutex::default(),
             started: Mutex::default(),
-            held: Mutex::default(),
+            stopped_for_backup: Mutex::default(),
             restart_policies: Default::default(),
             resumed: Default::default(),
             pulled: Mutex::default(),

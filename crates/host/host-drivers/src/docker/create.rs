@@ -21,7 +21,7 @@ impl Engine {
         Ok(with_timeout(TIMEOUT, "inspect volume", self.docker.inspect_volume(name)).await?.mountpoint.into())
     }
 
-    /// Mounts inherited anonymous volumes, and leaves process 1 to an image with its own init system.
+    /// Mounts inherited anonymous volumes, and disables Docker's init for an image with its own init system.
     pub(super) fn adapt_to_image(image: &ImageConfig, spec: &ReplicaSpec, body: &mut ContainerCreateBody) {
         let host = body.host_config.get_or_insert_default();
         let mut programs = [
@@ -77,7 +77,7 @@ impl Engine {
         Ok(())
     }
 
-    /// A volume that was created externally can be a host path under another name.
+    /// Checks a pre-existing volume, which may be a bind mount of a host path.
     async fn check_existing(&self, volume: &Volume, spec: &ReplicaSpec) -> Result<(), StepError> {
         let name = &volume.name;
         let operation = format!("external volume {name} (create it with: docker volume create {name})");

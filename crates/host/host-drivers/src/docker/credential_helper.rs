@@ -17,7 +17,7 @@ const NOT_FOUND: &str = "credentials not found in native keychain";
 /// The user name that marks a secret as an identity token.
 const TOKEN_USER: &str = "<token>";
 
-/// Asks the helper that the Docker CLI's configuration names for a registry, if it names one.
+/// Queries the credential helper that the Docker CLI configures for a registry, if any.
 pub(super) async fn credentials(registry: &str) -> Result<Option<DockerCredentials>, String> {
     // systemd sets no HOME for system services.
     let home = PathBuf::from(env::var_os("HOME").unwrap_or_else(|| "/root".into()));

@@ -32,7 +32,7 @@ pub struct Hint {
     /// Engine ids of the containers that exited or changed.
     pub changed: BTreeSet<String>,
     /// Whether a network or volume was created or removed.
-    pub lists: bool,
+    pub refresh_lists: bool,
     /// Whether the stream was reopened, so events may be lost and the engine may have changed.
     pub reopened: bool,
 }
@@ -48,7 +48,7 @@ impl Hint {
                     self.changed.extend(actor.and_then(|actor| actor.id.clone()));
                 }
             }
-            _ => self.lists = true,
+            _ => self.refresh_lists = true,
         }
     }
 
@@ -62,22 +62,22 @@ pub async fn watch(engine: Arc<Engine>, hints: mpsc::Sender<Hint>, idle_timeout:
     let mut since = None;
     // The receiver lists everything on this hint. It is sent after the stream is requested, so no change falls in
     // between.
-    let reopened_hint = || Hint { reopened: true, lists: true, ..Hint::default() };
-    let mut opened = reopened_hint();
+    let reopened_hint = || Hint { reopened: true, refresh_lists: true, ..Hint::default() };
+    let mut initial_hint = reopened_hint();
     loop {
         let end = tokio::select! {
-            end = read(&engine, &hints, idle_timeout, &mut since, opened) => end,
+            end = read(&engine, &hints, idle_timeout, &mut since, initial_hint) => end,
             () = hints.closed() => return,
         };
         match end {
             // The connection stayed open, so it is the same engine, and the overlap replays any events in between.
             StreamEnd::Idle => {
-                opened = Hint::default();
+                initial_hint = Hint::default();
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 since = i64::try_from(now.saturating_sub(OVERLAP).as_secs()).ok();
             }
             StreamEnd::Closed => {
-                opened = reopened_hint();
+                initial_hint = reopened_hint();
                 sleep(RECONNECT_DELAY).await;
             }
         }
@@ -97,7 +97,7 @@ async fn read(
     hints: &mpsc::Sender<Hint>,
     idle_timeout: Duration,
     since: &mut Option<i64>,
-    opened: Hint,
+    initial_hint: Hint,
 ) -> StreamEnd {
     let options = EventsOptions {
         since: since.map(|second| second.to_string()),
@@ -105,20 +105,20 @@ async fn read(
         filters: Some(filters()),
     };
     let mut events = Box::pin(engine.docker.events(Some(options)));
-    let mut first = (!opened.is_empty()).then(Instant::now);
-    let mut hint = opened;
+    let mut first_event_at = (!initial_hint.is_empty()).then(Instant::now);
+    let mut hint = initial_hint;
     loop {
-        let overdue = first.is_some_and(|first| first.elapsed() >= MAX_DEBOUNCE);
-        if overdue && !flush(hints, &mut hint, &mut first).await {
+        let overdue = first_event_at.is_some_and(|first_event_at| first_event_at.elapsed() >= MAX_DEBOUNCE);
+        if overdue && !flush(hints, &mut hint, &mut first_event_at).await {
             return StreamEnd::Closed;
         }
-        let wait = if first.is_some() { DEBOUNCE } else { idle_timeout };
+        let wait = if first_event_at.is_some() { DEBOUNCE } else { idle_timeout };
         match timeout(wait, events.next()).await {
             Ok(Some(Ok(event))) => {
                 *since = event.time.or(*since);
                 hint.add_event(&event, engine);
                 if !hint.is_empty() {
-                    first.get_or_insert_with(Instant::now);
+                    first_event_at.get_or_insert_with(Instant::now);
                 }
             }
             // The engine disconnected or sent an unreadable event, so trigger an observation.
@@ -126,8 +126,8 @@ async fn read(
                 let _ = hints.send(hint).await;
                 return StreamEnd::Closed;
             }
-            Err(_) if first.is_some() => {
-                if !flush(hints, &mut hint, &mut first).await {
+            Err(_) if first_event_at.is_some() => {
+                if !flush(hints, &mut hint, &mut first_event_at).await {
                     return StreamEnd::Closed;
                 }
             }
@@ -136,8 +136,8 @@ async fn read(
     }
 }
 
-async fn flush(hints: &mpsc::Sender<Hint>, hint: &mut Hint, first: &mut Option<Instant>) -> bool {
-    *first = None;
+async fn flush(hints: &mpsc::Sender<Hint>, hint: &mut Hint, first_event_at: &mut Option<Instant>) -> bool {
+    *first_event_at = None;
     hints.send(std::mem::take(hint)).await.is_ok()
 }
 

@@ -1,4 +1,4 @@
-//! Runs commands in containers, and ends them when their client is gone.
+//! Runs commands in containers, and terminates them when their client disconnects.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,7 @@ use super::{ApiVersion, Engine, spec};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a process has between the first signal and SIGKILL.
-const GRACE: Duration = Duration::from_secs(10);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// The first API version that creates a terminal with a size.
 const CONSOLE_SIZE: ApiVersion = ApiVersion { major: 1, minor: 42 };
 /// The engine has no way to turn detaching off, and its default swallows Ctrl-P.
@@ -33,15 +33,14 @@ const SHELL: &str = "if command -v bash >/dev/null 2>&1; then exec bash; else ex
 
 /// A running command.
 pub struct Exec {
-    /// Its standard input. Shutting it down closes that, unless there is a terminal.
+    /// Standard input. Shutting it down closes the process's stdin, unless there is a terminal.
     pub input: Pin<Box<dyn AsyncWrite + Send>>,
-    /// Its output.
     pub output: BoxStream<'static, (Channel, Bytes)>,
-    /// The process.
     pub process: Process,
 }
 
-/// The process of an exec. Dropping it before it has exited hangs it up, and kills its process group a little later.
+/// The process of an exec. Dropping it before it exits sends SIGHUP with a terminal and SIGTERM without, then SIGKILL
+/// to its process group after `GRACE_PERIOD`.
 pub struct Process {
     docker: Docker,
     id: String,
@@ -58,8 +57,9 @@ struct Session {
 }
 
 impl Engine {
-    /// Whether the host's current settings permit a replica's host access. Whoever enters a container has its access.
-    pub fn permits_entry(&self, desired: &DesiredState, replica: &ReplicaSpec) -> bool {
+    /// Whether the host's current settings permit exec and tunnels into a replica. A session inherits the container's
+    /// host access.
+    pub fn permits_exec(&self, desired: &DesiredState, replica: &ReplicaSpec) -> bool {
         (!replica.host_access && spec::overrides::needed_host_access(desired, replica).is_empty())
             || spec::request(&self.options, self.api, desired, replica, String::new()).is_ok()
     }
@@ -108,7 +108,7 @@ impl Engine {
         let session = Session { container: container.to_owned(), leader: None };
         let (docker, tty) = (self.docker.clone(), open.tty.is_some());
         let mut process = Process { docker, id, session, tty, exited: AtomicBool::new(false) };
-        let started = process.until(|it| it.pid.is_some_and(|pid| pid > 0) || it.exit_code.is_some());
+        let started = process.poll_until(|it| it.pid.is_some_and(|pid| pid > 0) || it.exit_code.is_some());
         let started = tokio::time::timeout(TIMEOUT, started).await;
         let pid = started.map_err(|_| retryable("exec: the command did not start in time".to_owned()))??.pid;
         process.session.leader = pid.and_then(|pid| i32::try_from(pid).ok()).filter(|pid| *pid > 1);
@@ -134,7 +134,7 @@ impl Engine {
 }
 
 impl Process {
-    /// Resizes the terminal. A process that has ended is no error.
+    /// Resizes the terminal. Errors are ignored, since the process may have exited.
     pub async fn resize(&self, size: TerminalSize) {
         let size = ResizeExecOptions { height: size.rows, width: size.cols };
         let _ = with_timeout(TIMEOUT, "resize", self.docker.resize_exec(&self.id, size)).await;
@@ -148,18 +148,21 @@ impl Process {
     }
 
     /// Whether the process is gone. Its output may still be in flight.
-    pub fn is_gone(&self) -> bool {
+    pub fn has_exited(&self) -> bool {
         self.session.leader.is_none_or(|pid| !is_in_container(pid, &self.session.container))
     }
 
     /// Waits for the exit code.
     pub async fn exit_code(&self) -> Result<i32, StepError> {
-        let code = self.until(|it| it.running != Some(true) && it.exit_code.is_some()).await?.exit_code;
+        let code = self.poll_until(|it| it.running != Some(true) && it.exit_code.is_some()).await?.exit_code;
         self.exited.store(true, Ordering::Relaxed);
         Ok(code.and_then(|code| i32::try_from(code).ok()).unwrap_or(255))
     }
 
-    async fn until(&self, done: fn(&ExecInspectResponse) -> bool) -> Result<ExecInspectResponse, StepError> {
+    async fn poll_until(
+        &self,
+        done: fn(&ExecInspectResponse) -> bool,
+    ) -> Result<ExecInspectResponse, StepError> {
         let mut delay = Duration::from_millis(5);
         loop {
             let found = with_timeout(TIMEOUT, "exec", self.docker.inspect_exec(&self.id)).await?;
@@ -181,7 +184,7 @@ impl Drop for Process {
         self.session.signal(if self.tty { Signal::SIGHUP } else { Signal::SIGTERM }, self.tty);
         let session = self.session.clone();
         let _ = std::thread::Builder::new().spawn(move || {
-            std::thread::sleep(GRACE);
+            std::thread::sleep(GRACE_PERIOD);
             session.signal(Signal::SIGKILL, false);
         });
     }

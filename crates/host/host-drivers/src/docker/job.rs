@@ -1,4 +1,4 @@
-//! The container of a job run: found by its replica id, started once, and followed to its end.
+//! Finds a job's container by its replica id, and follows its output.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -32,9 +32,9 @@ pub struct JobContainer {
 impl Engine {
     /// The container of a job, if there is one.
     pub async fn job_container(&self, replica: &ReplicaId) -> Result<Option<JobContainer>, StepError> {
-        let wanted =
+        let label_filters =
             vec![format!("{}={}", labels::HOST, self.host()), format!("{}={replica}", labels::REPLICA)];
-        let filters = Some(HashMap::from([("label".to_owned(), wanted)]));
+        let filters = Some(HashMap::from([("label".to_owned(), label_filters)]));
         let options = ListContainersOptions { all: true, filters, ..ListContainersOptions::default() };
         let found =
             with_timeout(TIMEOUT, "list containers", self.docker.list_containers(Some(options))).await?;
@@ -73,7 +73,7 @@ impl Engine {
     }
 }
 
-/// Whether an error says nothing about the container, so that the same call can be made again.
+/// Whether the error is because the engine is unavailable, so the call can be retried.
 pub fn is_transient(error: &StepError) -> bool {
     error.kind == StepErrorKind::Unavailable
 }

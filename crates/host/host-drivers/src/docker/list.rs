@@ -87,7 +87,7 @@ pub(super) fn storage(mounts: &[MountPoint]) -> Vec<StorageMount> {
     mounts
 }
 
-/// Lists a volume that binds a host path a second time, as that path.
+/// For each volume that binds a host path, adds a second mount entry with that path.
 pub(super) fn add_devices(mounts: &mut Vec<StorageMount>, devices: &BTreeMap<String, String>) {
     let bound = mounts.iter().filter_map(|mount| {
         Some(StorageMount {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bollard::container::LogOutput;
 use bollard::errors::Error;
 use bollard::query_parameters::LogsOptions;
-pub use follow::{Followed, Follower};
+pub use follow::{FollowEvent, Follower};
 use futures_util::{Stream, StreamExt};
 use host_proto::id::ReplicaId;
 use host_proto::limits::MAX_LOG_QUERY_LINES;
@@ -89,16 +89,16 @@ impl Engine {
         let from_front = query.direction == Direction::Forward;
         // Without filters, the engine can find the last lines itself. Its `tail` counts both streams, whichever are
         // requested.
-        let all_text = filter.contains.is_none() && filter.streams.is_empty();
-        let simple = !from_front && all_text && query.until_us.is_none();
-        let tail = if simple { limit.to_string() } else { "all".to_owned() };
+        let unfiltered = filter.contains.is_none() && filter.streams.is_empty();
+        let use_tail = !from_front && unfiltered && query.until_us.is_none();
+        let tail = if use_tail { limit.to_string() } else { "all".to_owned() };
         let mut frames = self.frames(container, &filter, false, query.since_us, &tail);
         let mut buffer = LineBuffer { lines: VecDeque::new(), bytes: 0, limit, from_front, truncated: None };
         while let Some(frame) = frames.next().await {
             for line in frame::lines(id, frame.map_err(|error| classify("logs", error))?) {
-                let early = query.since_us.is_some_and(|since| line.ts_us < since);
-                let late = query.until_us.is_some_and(|until| line.ts_us > until);
-                if !early && !late && filter.matches(&line) && !buffer.push(line) {
+                let too_early = query.since_us.is_some_and(|since| line.ts_us < since);
+                let too_late = query.until_us.is_some_and(|until| line.ts_us > until);
+                if !too_early && !too_late && filter.matches(&line) && !buffer.push(line) {
                     return Ok(buffer.into_result());
                 }
             }

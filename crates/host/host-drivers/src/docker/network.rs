@@ -15,7 +15,7 @@ use super::labels;
 
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 const MTU: &str = "com.docker.network.driver.mtu";
-const TRUSTED: &str = "com.docker.network.bridge.trusted_host_interfaces";
+const TRUSTED_INTERFACES_OPTION: &str = "com.docker.network.bridge.trusted_host_interfaces";
 const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
 const UNPROTECTED: &str = "nat-unprotected";
 
@@ -61,7 +61,7 @@ fn options(network: &Network, api: ApiVersion) -> HashMap<String, String> {
     // option. 28.0 and 28.1 only have a mode that allows them from anywhere, which Muster's firewall then restricts.
     if let Some(interface) = &network.trusted_interface {
         if api >= ApiVersion::TRUSTED_INTERFACES {
-            options.insert(TRUSTED.to_owned(), interface.clone());
+            options.insert(TRUSTED_INTERFACES_OPTION.to_owned(), interface.clone());
         } else if api >= ApiVersion::GATEWAY_PRIORITY {
             options.insert(GATEWAY_MODE.to_owned(), UNPROTECTED.to_owned());
         }
@@ -85,10 +85,10 @@ mod tests {
     #[test]
     fn r47_trusted_interface_option_depends_on_the_api_version() {
         let options_for = |minor| options(&network(), ApiVersion { major: 1, minor });
-        assert_eq!(options_for(41).get(TRUSTED), None);
+        assert_eq!(options_for(41).get(TRUSTED_INTERFACES_OPTION), None);
         assert_eq!(options_for(41).get(GATEWAY_MODE), None);
         assert_eq!(options_for(48)[GATEWAY_MODE], "nat-unprotected");
-        assert_eq!(options_for(50)[TRUSTED], "mst-mesh");
+        assert_eq!(options_for(50)[TRUSTED_INTERFACES_OPTION], "mst-mesh");
         assert_eq!(options_for(50).get(GATEWAY_MODE), None);
         assert_eq!((&*options_for(41)[BRIDGE_NAME], &*options_for(41)[MTU]), ("mst0123456789", "1420"));
     }

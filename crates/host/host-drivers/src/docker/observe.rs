@@ -85,12 +85,12 @@ impl Observer {
             .map(|(desired, (last, _))| images_to_check(desired, &existing_containers(last)));
         let cached =
             last.filter(|_| request.reuse_containers && !request.refresh_lists && request.changed.is_empty());
-        let guessed: BTreeSet<String> = needed_images.iter().flat_map(BTreeMap::keys).cloned().collect();
+        let prefetched: BTreeSet<String> = needed_images.iter().flat_map(BTreeMap::keys).cloned().collect();
         let (containers, networks, volumes, mut found) = tokio::join!(
             containers(&engine, cached),
             networks(&engine, self.networks.take()),
             volumes(&engine, self.volumes.take()),
-            find(&engine, needed_images.unwrap_or_default()),
+            find_images(&engine, needed_images.unwrap_or_default()),
         );
         // If the container list fails, the other results cannot be trusted.
         let (mut containers, mut foreign) = match containers {
@@ -100,15 +100,16 @@ impl Observer {
         self.networks = networks.as_ref().ok().cloned();
         self.volumes = volumes.as_ref().ok().cloned();
         let existing = existing_containers(&containers);
-        let needed_images =
-            desired.map(|desired| images_to_check_except(desired, &existing, &guessed)).unwrap_or_default();
+        let needed_images = desired
+            .map(|desired| images_to_check_except(desired, &existing, &prefetched))
+            .unwrap_or_default();
         let ((), (), rest) = tokio::join!(
             self.inspect_changed(&mut containers, &request.changed),
             engine.read_restart_policies(&mut foreign, &request.changed),
-            find(&engine, needed_images),
+            find_images(&engine, needed_images),
         );
         self.last = Some((containers.clone(), foreign.clone()));
-        engine.mark_held(&mut containers);
+        engine.mark_stopped_for_backup(&mut containers);
         if let Ok((_, devices)) = &volumes {
             let mounts = containers
                 .iter_mut()
@@ -262,19 +263,23 @@ fn images_to_check_except(
     existing: &ExistingContainers,
     cached: &BTreeSet<String>,
 ) -> BTreeMap<String, Image> {
-    let lacks = |spec: &&ReplicaSpec| {
+    let needs_container = |spec: &&ReplicaSpec| {
         let existing = existing.get(&spec.replica_id);
         let is_current =
             existing.is_some_and(|(hash, state)| *hash == spec.spec_hash && *state != ContainerState::Dead);
         !is_current && matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped | DesiredRun::Job)
     };
-    let lacking = desired.replicas.iter().filter(lacks).map(|spec| (pull_name(&spec.image), &spec.image));
-    lacking.filter(|(name, _)| !cached.contains(name)).map(|(name, image)| (name, image.clone())).collect()
+    let missing =
+        desired.replicas.iter().filter(needs_container).map(|spec| (pull_name(&spec.image), &spec.image));
+    missing.filter(|(name, _)| !cached.contains(name)).map(|(name, image)| (name, image.clone())).collect()
 }
 
 /// Returns the images that are present, with their engine names.
-async fn find(engine: &Engine, wanted: BTreeMap<String, Image>) -> BTreeMap<String, super::LocalImage> {
-    let lookups = wanted.into_iter().map(|(name, image)| async move {
+async fn find_images(
+    engine: &Engine,
+    images: BTreeMap<String, Image>,
+) -> BTreeMap<String, super::LocalImage> {
+    let lookups = images.into_iter().map(|(name, image)| async move {
         let found = engine.find_image(&image).await?;
         Some((name, found))
     });

@@ -1,4 +1,4 @@
-//! Whether an image is in a registry, where other hosts can get it, or only on this host (R44).
+//! Determines whether an image is available from a registry or exists only on this host (R44).
 
 use std::sync::PoisonError;
 
@@ -17,9 +17,9 @@ impl Engine {
         let image =
             with_timeout(INSPECT_TIMEOUT, "inspect image", self.docker.inspect_image(id)).await.ok()?;
         let reference = Reference::parse(&self.engine_name(reference));
-        let repository = short(&reference.name);
+        let repository = short_name(&reference.name);
         let mut digests = image.repo_digests.iter().flatten().filter_map(|it| it.split_once('@'));
-        let mut digest = digests.find(|(name, _)| short(name) == repository).map(|(_, digest)| digest);
+        let mut digest = digests.find(|(name, _)| short_name(name) == repository).map(|(_, digest)| digest);
         // In the containerd image store the id is the digest, and every tag makes it a repository digest.
         if digest == Some(id) && !self.is_in_repository(id, repository).await {
             digest = None;
@@ -29,7 +29,7 @@ impl Engine {
 
     pub(super) fn record_pull(&self, repository: &str, digest: &str) {
         let mut pulled = self.pulled.lock().unwrap_or_else(PoisonError::into_inner);
-        pulled.insert((short(repository).to_owned(), digest.to_owned()));
+        pulled.insert((short_name(repository).to_owned(), digest.to_owned()));
     }
 
     /// An engine without the image identity API rejects the request. The image then counts as local, unless this agent
@@ -45,12 +45,12 @@ impl Engine {
         let sources = image.and_then(|it| it.identity?.pull).into_iter().flatten();
         // containerd records a registry without its port.
         let port = registry_of(repository).rsplit_once(':').map(|(_, port)| format!(":{port}/"));
-        let wanted = port.map_or_else(|| repository.to_owned(), |port| repository.replacen(&port, "/", 1));
-        sources.filter_map(|it| it.repository).any(|it| short(&it) == wanted)
+        let expected = port.map_or_else(|| repository.to_owned(), |port| repository.replacen(&port, "/", 1));
+        sources.filter_map(|it| it.repository).any(|it| short_name(&it) == expected)
     }
 }
 
 /// The engine lists Docker Hub's repositories by their short names.
-fn short(name: &str) -> &str {
+fn short_name(name: &str) -> &str {
     name.trim_start_matches("docker.io/").trim_start_matches("library/")
 }

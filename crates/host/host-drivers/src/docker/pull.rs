@@ -22,34 +22,34 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for a whole pull, enough for several gigabytes over a slow link.
 const PULL_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// The registry of the host's server.
+/// The server's built-in registry.
 pub trait BuiltInRegistry: std::fmt::Debug + Send + Sync {
-    /// Its address, and the host's credential for it.
+    /// Returns the registry's address and the host's credential for it.
     fn credential(&self) -> std::io::Result<RegistryAuth>;
     /// Makes the engine trust its certificate.
     fn trust(&self) -> std::io::Result<()>;
 }
 
 impl Engine {
-    /// The engine with access to the built-in registry.
+    /// Enables access to the built-in registry.
     pub fn with_registry(self, registry: Arc<dyn BuiltInRegistry>) -> Self {
         Self { registry: Some(registry), ..self }
     }
 
-    /// An image name with the real address of the built-in registry.
+    /// Replaces the built-in registry's placeholder in an image name with its real address.
     pub(super) fn engine_name(&self, name: &str) -> String {
         let path = name.strip_prefix(BUILT_IN_REGISTRY).filter(|it| it.starts_with('/'));
         let real = path.and_then(|path| Some(self.registry.as_ref()?.credential().ok()?.registry + path));
         real.unwrap_or_else(|| name.to_owned())
     }
 
-    /// The credentials of a state, after the host's own if `wanted` is the built-in registry.
-    fn with_own_credential(&self, registry: &Registry, wanted: &str) -> Result<Registry, StepError> {
+    /// Returns the state's credentials, preceded by the host's own if `registry_host` is the built-in registry.
+    fn with_own_credential(&self, registry: &Registry, registry_host: &str) -> Result<Registry, StepError> {
         let mut registry = registry.clone();
-        if let Some(own) = &self.registry
-            && let Some(credential) = own.credential().ok().filter(|it| it.is_for(wanted))
+        if let Some(built_in) = &self.registry
+            && let Some(credential) = built_in.credential().ok().filter(|it| it.is_for(registry_host))
         {
-            own.trust().map_err(|error| retryable(format!("pull: {error}")))?;
+            built_in.trust().map_err(|error| retryable(format!("pull: {error}")))?;
             registry.auth.insert(0, credential);
         }
         Ok(registry)
@@ -68,15 +68,16 @@ impl Engine {
         None
     }
 
-    /// The inner error is a credential helper's.
+    /// Returns the stored credential for a registry, or queries its credential helper. The inner error is a helper
+    /// failure.
     async fn find_credentials(
         &self,
         registry: &Registry,
-        wanted: &str,
+        registry_host: &str,
     ) -> Result<Result<Option<DockerCredentials>, String>, StepError> {
-        Ok(match credentials(&self.with_own_credential(registry, wanted)?, wanted) {
+        Ok(match credentials(&self.with_own_credential(registry, registry_host)?, registry_host) {
             Some(stored) => Ok(Some(stored)),
-            None => credential_helper::credentials(wanted).await,
+            None => credential_helper::credentials(registry_host).await,
         })
     }
 
@@ -166,8 +167,8 @@ fn report_progress(line: CreateImageInfo, progress: &mut impl FnMut(&str)) {
 }
 
 /// The credential for a registry.
-fn credentials(registry: &Registry, wanted: &str) -> Option<DockerCredentials> {
-    let auth = registry.auth.iter().find(|auth| auth.is_for(wanted))?;
+fn credentials(registry: &Registry, registry_host: &str) -> Option<DockerCredentials> {
+    let auth = registry.auth.iter().find(|auth| auth.is_for(registry_host))?;
     Some(DockerCredentials {
         username: Some(auth.username.clone()),
         password: Some(auth.password.expose().to_owned()),

@@ -116,7 +116,7 @@ pub(super) async fn containerd_root(info: &SystemInfo) -> Option<PathBuf> {
     let named = info.containerd.as_ref().and_then(|it| it.address.as_deref());
     for socket in named.map_or(CONTAINERD_SOCKETS.to_vec(), |it| vec![it]) {
         let peer = UnixStream::connect(socket).await.and_then(|it| it.peer_cred());
-        if let Some(root) = peer.ok().and_then(|it| open_root(it.pid()?)) {
+        if let Some(root) = peer.ok().and_then(|it| root_from_open_files(it.pid()?)) {
             return Some(root);
         }
     }
@@ -125,7 +125,7 @@ pub(super) async fn containerd_root(info: &SystemInfo) -> Option<PathBuf> {
 
 /// No API reports containerd's root, and a flag or any imported configuration file can set it. Find it from the
 /// process's open database file.
-fn open_root(pid: i32) -> Option<PathBuf> {
+fn root_from_open_files(pid: i32) -> Option<PathBuf> {
     let mut open =
         fs::read_dir(format!("/proc/{pid}/fd")).ok()?.filter_map(|it| fs::read_link(it.ok()?.path()).ok());
     open.find_map(|file| {

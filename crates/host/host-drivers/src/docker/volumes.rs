@@ -18,12 +18,12 @@ const STOP_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Containers that are stopped for a backup. Dropping this starts them again, and so does an agent restart.
 #[derive(Debug)]
-pub struct Stopped {
+pub struct StoppedContainers {
     engine: Arc<Engine>,
     containers: Vec<String>,
 }
 
-impl Stopped {
+impl StoppedContainers {
     /// Starts the containers. The reconciler retries one that fails.
     pub async fn resume(mut self) {
         while let Some(id) = self.containers.last() {
@@ -31,13 +31,13 @@ impl Stopped {
             if let Err(error) = with_timeout(TIMEOUT, "start", start).await {
                 tracing::warn!("cannot start a container after its backup: {}", error.text);
             }
-            self.engine.held.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+            self.engine.stopped_for_backup.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
             self.containers.pop();
         }
     }
 }
 
-impl Drop for Stopped {
+impl Drop for StoppedContainers {
     fn drop(&mut self) {
         if let Some(runtime) =
             tokio::runtime::Handle::try_current().ok().filter(|_| !self.containers.is_empty())
@@ -64,7 +64,7 @@ impl Engine {
         labels.get(labels::HOST).is_some_and(|id| id == self.host().as_str())
     }
 
-    async fn running_on(&self, volume: &str) -> Result<Vec<ContainerSummary>, StepError> {
+    async fn running_containers_using(&self, volume: &str) -> Result<Vec<ContainerSummary>, StepError> {
         let filters = Some(HashMap::from([("volume".to_owned(), vec![volume.to_owned()])]));
         let options = ListContainersOptions { filters, ..ListContainersOptions::default() };
         with_timeout(TIMEOUT, "list containers", self.docker.list_containers(Some(options))).await
@@ -72,13 +72,13 @@ impl Engine {
 
     /// Whether a running container mounts a volume.
     pub async fn is_volume_in_use(&self, volume: &str) -> Result<bool, StepError> {
-        Ok(!self.running_on(volume).await?.is_empty())
+        Ok(!self.running_containers_using(volume).await?.is_empty())
     }
 
     /// Stops the containers that mount a volume, newest first. Fails if one is unmanaged, or is a job, which must not
     /// run twice.
-    pub async fn stop_volume_users(self: &Arc<Self>, volume: &str) -> Result<Stopped, StepError> {
-        let users = self.running_on(volume).await?;
+    pub async fn stop_volume_users(self: &Arc<Self>, volume: &str) -> Result<StoppedContainers, StepError> {
+        let users = self.running_containers_using(volume).await?;
         let is_replica = |labels: &HashMap<String, String>| {
             self.owns(labels) && labels.get(labels::SERVICE).is_some_and(|id| !id.ends_with("-jobs"))
         };
@@ -88,9 +88,9 @@ impl Engine {
                 "container {name} uses the volume and is not a replica; try again when it has ended"
             )));
         }
-        let mut stopped = Stopped { engine: self.clone(), containers: Vec::new() };
+        let mut stopped = StoppedContainers { engine: self.clone(), containers: Vec::new() };
         for id in users.into_iter().filter_map(|it| it.id) {
-            self.held.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone());
+            self.stopped_for_backup.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone());
             stopped.containers.push(id.clone());
             with_timeout(STOP_TIMEOUT, "stop", self.docker.stop_container(&id, None::<StopContainerOptions>))
                 .await?;
@@ -98,9 +98,9 @@ impl Engine {
         Ok(stopped)
     }
 
-    /// Shows containers that are stopped for a backup as paused, which the reconciler leaves alone.
-    pub(super) fn mark_held(&self, containers: &mut [Container]) {
-        let held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Marks containers that are stopped for a backup as paused, so that the reconciler leaves them alone.
+    pub(super) fn mark_stopped_for_backup(&self, containers: &mut [Container]) {
+        let held = self.stopped_for_backup.lock().unwrap_or_else(PoisonError::into_inner);
         for container in containers.iter_mut().filter(|it| held.contains(&it.id)) {
             container.state = ContainerState::Paused;
         }

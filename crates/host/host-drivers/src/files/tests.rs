@@ -150,7 +150,7 @@ fn concurrent_callers_mount_only_one_tmpfs() {
         });
         let mounted = mounts();
         for _ in 0..mounted {
-            super::release(dir.path()).unwrap();
+            super::unmount_tmpfs(dir.path()).unwrap();
         }
         assert_eq!((mounted, mounts()), (1, 0));
     }

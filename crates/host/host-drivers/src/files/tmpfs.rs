@@ -35,7 +35,7 @@ pub(super) fn ensure(dir: &Path) -> Result<(), StepError> {
 ///
 /// # Errors
 /// If the unmount fails.
-pub fn release(dir: &Path) -> std::io::Result<()> {
+pub fn unmount_tmpfs(dir: &Path) -> std::io::Result<()> {
     match umount2(dir, MntFlags::MNT_DETACH) {
         // Not a mount point, or no such directory.
         Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 /// Maximum bytes per read.
-const CHUNK: usize = 64 * 1024;
+const CHUNK_SIZE: usize = 64 * 1024;
 /// Idle timeout of an open session. Databases keep connections for hours, and keepalive detects dead peers much sooner.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Idle timeout of a half-closed session.
@@ -20,11 +20,11 @@ const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(600);
 
 thread_local! {
     /// Shared by all sessions of a thread; never held across an await.
-    pub(super) static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK]);
+    pub(super) static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK_SIZE]);
 }
 
 /// Byte counters and last activity of a session.
-pub(super) struct Flow<'a> {
+pub(super) struct SessionStats<'a> {
     started: Instant,
     last_ms: AtomicU64,
     /// Number of directions that have reached EOF.
@@ -41,7 +41,7 @@ enum Step {
     Eof,
 }
 
-impl<'a> Flow<'a> {
+impl<'a> SessionStats<'a> {
     pub(super) fn new(bytes_in: &'a AtomicU64, bytes_out: &'a AtomicU64) -> Self {
         let (last_ms, ended) = (AtomicU64::new(0), AtomicU64::new(0));
         Self { started: Instant::now(), last_ms, ended, bytes_in, bytes_out }
@@ -69,7 +69,7 @@ impl<'a> Flow<'a> {
 }
 
 /// Sets `TCP_NODELAY`, and a keepalive that detects a dead peer within two minutes.
-pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
+pub(super) fn configure_socket(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new()
         .with_time(Duration::from_secs(60))
@@ -90,34 +90,39 @@ pub(super) fn reset(stream: &TcpStream) {
 pub(super) async fn copy_bidirectional(
     client: &TcpStream,
     upstream: &TcpStream,
-    flow: &Flow<'_>,
+    stats: &SessionStats<'_>,
 ) -> io::Result<()> {
     let both = async {
         tokio::try_join!(
-            one_way(client, upstream, flow, flow.bytes_in),
-            one_way(upstream, client, flow, flow.bytes_out)
+            copy_one_way(client, upstream, stats, stats.bytes_in),
+            copy_one_way(upstream, client, stats, stats.bytes_out)
         )
     };
     tokio::select! {
         ended = both => ended.map(|_| ()),
-        () = flow.idle_timeout() => Err(io::ErrorKind::TimedOut.into()),
+        () = stats.idle_timeout() => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 
-async fn one_way(from: &TcpStream, to: &TcpStream, flow: &Flow<'_>, counter: &AtomicU64) -> io::Result<()> {
+async fn copy_one_way(
+    source: &TcpStream,
+    destination: &TcpStream,
+    stats: &SessionStats<'_>,
+    counter: &AtomicU64,
+) -> io::Result<()> {
     loop {
-        from.readable().await?;
-        match step(from, to)? {
+        source.readable().await?;
+        match step(source, destination)? {
             Step::WouldBlock => {}
-            Step::Copied(bytes) => flow.record(counter, bytes),
+            Step::Copied(bytes) => stats.record(counter, bytes),
             Step::Full(bytes, rest) => {
-                flow.record(counter, bytes);
-                write_all(to, &rest).await?;
-                flow.record(counter, rest.len());
+                stats.record(counter, bytes);
+                write_all(destination, &rest).await?;
+                stats.record(counter, rest.len());
             }
             Step::Eof => {
-                flow.ended.fetch_add(1, Ordering::Relaxed);
-                return SockRef::from(to).shutdown(Shutdown::Write);
+                stats.ended.fetch_add(1, Ordering::Relaxed);
+                return SockRef::from(destination).shutdown(Shutdown::Write);
             }
         }
         // Yield, so that a fast pair of peers does not starve other tasks.
@@ -125,15 +130,15 @@ async fn one_way(from: &TcpStream, to: &TcpStream, flow: &Flow<'_>, counter: &At
     }
 }
 
-fn step(from: &TcpStream, to: &TcpStream) -> io::Result<Step> {
+fn step(source: &TcpStream, destination: &TcpStream) -> io::Result<Step> {
     BUFFER.with_borrow_mut(|buffer| {
-        let length = match from.try_read(buffer) {
+        let length = match source.try_read(buffer) {
             Ok(0) => return Ok(Step::Eof),
             Ok(length) => length,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Step::WouldBlock),
             Err(error) => return Err(error),
         };
-        let written = match to.try_write(&buffer[..length]) {
+        let written = match destination.try_write(&buffer[..length]) {
             Ok(written) => written,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
             Err(error) => return Err(error),
@@ -145,10 +150,10 @@ fn step(from: &TcpStream, to: &TcpStream) -> io::Result<Step> {
     })
 }
 
-async fn write_all(to: &TcpStream, mut rest: &[u8]) -> io::Result<()> {
+async fn write_all(destination: &TcpStream, mut rest: &[u8]) -> io::Result<()> {
     while !rest.is_empty() {
-        to.writable().await?;
-        match to.try_write(rest) {
+        destination.writable().await?;
+        match destination.try_write(rest) {
             Ok(written) => rest = &rest[written..],
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),

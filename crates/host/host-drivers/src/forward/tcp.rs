@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::ListenerState;
-use super::relay::{self, Flow};
+use super::relay::{self, SessionStats};
 
 /// Connect timeout per replica, after which the next is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,11 +48,11 @@ async fn session(client: TcpStream, state: &ListenerState) {
         return;
     };
     let mut guard = state.sessions.register(address.ip());
-    let flow = Flow::new(&state.counters.bytes_in, &state.counters.bytes_out);
+    let stats = SessionStats::new(&state.counters.bytes_in, &state.counters.bytes_out);
     let relayed = async {
-        relay::prepare(&client)?;
-        relay::prepare(&upstream)?;
-        relay::copy_bidirectional(&client, &upstream, &flow).await
+        relay::configure_socket(&client)?;
+        relay::configure_socket(&upstream)?;
+        relay::copy_bidirectional(&client, &upstream, &stats).await
     };
     let completed = tokio::select! {
         ended = relayed => ended.is_ok(),

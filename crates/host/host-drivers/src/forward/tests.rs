@@ -58,7 +58,7 @@ fn listening(results: Vec<PortResult>) -> SocketAddr {
     results.into_iter().next().unwrap().listening.unwrap()
 }
 
-async fn name_of(address: SocketAddr) -> io::Result<(TcpStream, String)> {
+async fn connect_and_read_name(address: SocketAddr) -> io::Result<(TcpStream, String)> {
     let mut stream = TcpStream::connect(address).await?;
     let mut name = [0; 1];
     timeout(TIMEOUT, stream.read_exact(&mut name)).await??;
@@ -72,12 +72,12 @@ async fn connections_are_round_robin_and_skip_a_down_replica() {
     let address = listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a, b])])).await);
     let mut names = Vec::new();
     for _ in 0..4 {
-        names.push(name_of(address).await.unwrap().1);
+        names.push(connect_and_read_name(address).await.unwrap().1);
     }
     assert_eq!(names.concat(), "abab");
     drop(b_task);
     for _ in 0..6 {
-        assert_eq!(name_of(address).await.unwrap().1, "a");
+        assert_eq!(connect_and_read_name(address).await.unwrap().1, "a");
     }
     let counters = ports.counters();
     let port_counters = counters.values().next().unwrap();
@@ -89,7 +89,7 @@ async fn half_close_keeps_the_other_direction_open() {
     let (a, _task) = replica("a").await;
     let mut ports = Ports::new(4096);
     let address = listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a])])).await);
-    let (stream, _) = name_of(address).await.unwrap();
+    let (stream, _) = connect_and_read_name(address).await.unwrap();
     // More than all socket buffers hold, to exercise backpressure in both directions.
     let sent: Vec<u8> = (0..16_000_000_u32).map(|n| (n % 251) as u8).collect();
     let (mut read, mut write) = stream.into_split();
@@ -110,13 +110,13 @@ async fn changing_upstreams_does_not_affect_open_connections() {
     let ((a, _a), (b, _b)) = (replica("a").await, replica("b").await);
     let mut ports = Ports::new(4096);
     let address = listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a])])).await);
-    let (mut old, name) = name_of(address).await.unwrap();
+    let (mut old, name) = connect_and_read_name(address).await.unwrap();
     assert_eq!(name, "a");
     assert_eq!(
         listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[b])])).await),
         address
     );
-    assert_eq!(name_of(address).await.unwrap().1, "b");
+    assert_eq!(connect_and_read_name(address).await.unwrap().1, "b");
     // Remove the route. The upstreams share one IP address, so the old replica is still known.
     let other_address = config(vec![route(RouteKind::Tcp, "127.0.0.3:0", &[b])]);
     ports.set(&other_address).await;
@@ -133,7 +133,7 @@ async fn connections_to_a_removed_replica_close_after_the_grace_period() {
     let (a, _task) = replica("a").await;
     let mut ports = Ports { sessions: SessionTracker::new(Duration::from_millis(100)), ..Ports::new(4096) };
     let address = listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a])])).await);
-    let (mut stream, _) = name_of(address).await.unwrap();
+    let (mut stream, _) = connect_and_read_name(address).await.unwrap();
     let started = std::time::Instant::now();
     ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[])])).await;
     let ended = timeout(TIMEOUT, stream.read_u8()).await.unwrap();
@@ -141,7 +141,7 @@ async fn connections_to_a_removed_replica_close_after_the_grace_period() {
 
     // If the replica returns in time, its sessions continue.
     ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a])])).await;
-    let (mut stream, _) = name_of(address).await.unwrap();
+    let (mut stream, _) = connect_and_read_name(address).await.unwrap();
     ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[])])).await;
     ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a])])).await;
     assert!(timeout(Duration::from_millis(300), stream.read_u8()).await.is_err());
@@ -151,7 +151,7 @@ async fn connections_to_a_removed_replica_close_after_the_grace_period() {
 async fn a_port_without_replicas_is_held_and_resets() {
     let mut ports = Ports::new(4096);
     let address = listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[])])).await);
-    let error = name_of(address).await.unwrap_err();
+    let error = connect_and_read_name(address).await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
     assert!(TcpListener::bind(address).await.is_err());
 }
@@ -178,7 +178,7 @@ async fn port_in_use_fails_alone_and_binds_once_free() {
     );
     drop(foreign);
     assert_eq!(listening(ports.set(&config(routes)).await), taken);
-    assert_eq!(name_of(taken).await.unwrap().1, "a");
+    assert_eq!(connect_and_read_name(taken).await.unwrap().1, "a");
 }
 
 #[tokio::test]
@@ -190,9 +190,12 @@ async fn without_an_address_a_port_is_open_on_both_families() {
     let results = ports.set(&config(vec![open])).await;
     assert_eq!(results[0].name, "port 0/tcp");
     let port = listening(results).port();
-    assert_eq!(name_of(SocketAddr::from(([127, 0, 0, 1], port))).await.unwrap().1, "a");
+    assert_eq!(connect_and_read_name(SocketAddr::from(([127, 0, 0, 1], port))).await.unwrap().1, "a");
     if std::net::UdpSocket::bind("[::1]:0").is_ok() {
-        assert_eq!(name_of(SocketAddr::from((Ipv6Addr::LOCALHOST, port))).await.unwrap().1, "a");
+        assert_eq!(
+            connect_and_read_name(SocketAddr::from((Ipv6Addr::LOCALHOST, port))).await.unwrap().1,
+            "a"
+        );
     }
 }
 
@@ -219,7 +222,7 @@ async fn exchange(client: &UdpSocket, text: &str) -> Option<String> {
     Some(String::from_utf8_lossy(&buffer[..length]).into_owned())
 }
 
-async fn client_of(address: SocketAddr) -> UdpSocket {
+async fn udp_client(address: SocketAddr) -> UdpSocket {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     socket.connect(address).await.unwrap();
     socket
@@ -231,7 +234,7 @@ async fn packets_of_a_client_go_to_one_replica_until_it_is_down() {
     let mut ports = Ports::new(4096);
     let routes = config(vec![route(RouteKind::Udp, "127.0.0.1:0", &[a, b])]);
     let address = listening(ports.set(&routes).await);
-    let (one, two) = (client_of(address).await, client_of(address).await);
+    let (one, two) = (udp_client(address).await, udp_client(address).await);
     for _ in 0..3 {
         assert_eq!(exchange(&one, "1").await.as_deref(), Some("a1"));
         assert_eq!(exchange(&two, "2").await.as_deref(), Some("b2"));
@@ -250,7 +253,7 @@ async fn a_replica_that_left_a_route_gets_no_more_packets_and_a_closed_port_is_f
     let ((a, _a), (b, _b)) = (udp_replica("a").await, udp_replica("b").await);
     let mut ports = Ports::new(4096);
     let address = listening(ports.set(&config(vec![route(RouteKind::Udp, "127.0.0.1:0", &[a])])).await);
-    let client = client_of(address).await;
+    let client = udp_client(address).await;
     assert_eq!(exchange(&client, "x").await.as_deref(), Some("ax"));
     ports.set(&config(vec![route(RouteKind::Udp, "127.0.0.1:0", &[b])])).await;
     assert_eq!(exchange(&client, "x").await.as_deref(), Some("bx"));
@@ -268,15 +271,15 @@ async fn udp_reply_comes_from_the_destination_address() {
     let port = listening(ports.set(&config(vec![open])).await).port();
     // A connected socket accepts replies only from its peer address.
     for destination in ["127.0.0.1", "127.0.0.77", "127.9.9.9"] {
-        let client = client_of(SocketAddr::new(destination.parse().unwrap(), port)).await;
+        let client = udp_client(SocketAddr::new(destination.parse().unwrap(), port)).await;
         assert_eq!(exchange(&client, "x").await.as_deref(), Some("ax"), "{destination}");
     }
 }
 
 /// Returns a wildcard and a single-address route with the same port and upstream.
 fn wildcard_and_specific(kind: RouteKind, port: u16, upstream: SocketAddr) -> [Route; 2] {
-    let narrow = route(kind, &format!("127.0.0.1:{port}"), &[upstream]);
-    [Route { id: "rte_wide".parse().unwrap(), listen_ip: None, ..narrow.clone() }, narrow]
+    let specific = route(kind, &format!("127.0.0.1:{port}"), &[upstream]);
+    [Route { id: "rte_wide".parse().unwrap(), listen_ip: None, ..specific.clone() }, specific]
 }
 
 /// A free TCP and UDP port below the ephemeral range, so that the kernel cannot assign it to another test meanwhile.
@@ -291,7 +294,7 @@ fn free_port() -> u16 {
     (0..1_000).map(candidate).map(|port| port as u16).find(is_free).expect("a free port")
 }
 
-async fn all_listen(ports: &mut Ports, routes: &[Route]) {
+async fn set_and_assert_listening(ports: &mut Ports, routes: &[Route]) {
     for result in ports.set(&config(routes.to_vec())).await {
         assert!(result.listening.is_ok(), "{result:?}");
     }
@@ -301,31 +304,32 @@ async fn all_listen(ports: &mut Ports, routes: &[Route]) {
 async fn port_moves_between_wildcard_and_specific_address() {
     let (a, _a) = replica("a").await;
     let port = free_port();
-    let [wide, narrow] = wildcard_and_specific(RouteKind::Tcp, port, a);
-    let zero = Route {
+    let [wildcard, specific] = wildcard_and_specific(RouteKind::Tcp, port, a);
+    let ipv4_wildcard = Route {
         listen_ip: Some(Ipv4Addr::UNSPECIFIED.into()),
         id: "rte_zero".parse().unwrap(),
-        ..wide.clone()
+        ..wildcard.clone()
     };
     let at = |last| SocketAddr::from(([127, 0, 0, last], port));
     let mut ports = Ports::new(4096);
     for (routes, open) in [
-        (vec![wide.clone()], [true, true]),
-        (vec![wide.clone(), narrow.clone()], [true, true]),
-        (vec![narrow.clone()], [true, false]),
-        (vec![narrow.clone(), wide.clone()], [true, true]),
-        (vec![zero.clone(), wide.clone()], [true, true]),
-        (vec![narrow.clone(), zero.clone()], [true, true]),
-        (vec![narrow.clone()], [true, false]),
+        (vec![wildcard.clone()], [true, true]),
+        (vec![wildcard.clone(), specific.clone()], [true, true]),
+        (vec![specific.clone()], [true, false]),
+        (vec![specific.clone(), wildcard.clone()], [true, true]),
+        (vec![ipv4_wildcard.clone(), wildcard.clone()], [true, true]),
+        (vec![specific.clone(), ipv4_wildcard.clone()], [true, true]),
+        (vec![specific.clone()], [true, false]),
     ] {
-        all_listen(&mut ports, &routes).await;
-        let answers = [name_of(at(1)).await.is_ok(), name_of(at(2)).await.is_ok()];
+        set_and_assert_listening(&mut ports, &routes).await;
+        let answers =
+            [connect_and_read_name(at(1)).await.is_ok(), connect_and_read_name(at(2)).await.is_ok()];
         assert_eq!(answers, open, "{routes:?}");
     }
     // An open connection is unaffected.
-    let (mut stream, _) = name_of(at(1)).await.unwrap();
-    all_listen(&mut ports, &[wide.clone(), narrow.clone()]).await;
-    all_listen(&mut ports, &[wide]).await;
+    let (mut stream, _) = connect_and_read_name(at(1)).await.unwrap();
+    set_and_assert_listening(&mut ports, &[wildcard.clone(), specific.clone()]).await;
+    set_and_assert_listening(&mut ports, &[wildcard]).await;
     stream.write_all(b"x").await.unwrap();
     stream.shutdown().await.unwrap();
     let mut rest = String::new();
@@ -337,14 +341,14 @@ async fn port_moves_between_wildcard_and_specific_address() {
 async fn unassigned_address_is_reported_while_the_wildcard_serves() {
     let (a, _a) = replica("a").await;
     let port = free_port();
-    let [wide, narrow] = wildcard_and_specific(RouteKind::Tcp, port, a);
-    let other_address = Route { listen_ip: Some([192, 0, 2, 77].into()), ..narrow };
+    let [wildcard, specific] = wildcard_and_specific(RouteKind::Tcp, port, a);
+    let other_address = Route { listen_ip: Some([192, 0, 2, 77].into()), ..specific };
     let mut ports = Ports::new(4096);
-    let results = ports.set(&config(vec![wide, other_address])).await;
+    let results = ports.set(&config(vec![wildcard, other_address])).await;
     assert!(results[0].listening.is_ok(), "{results:?}");
     let error = results[1].listening.as_ref().unwrap_err();
     assert_eq!(error.to_string(), "the address is not assigned to this host");
-    assert!(name_of(SocketAddr::from(([127, 0, 0, 1], port))).await.is_ok());
+    assert!(connect_and_read_name(SocketAddr::from(([127, 0, 0, 1], port))).await.is_ok());
 }
 
 #[tokio::test]
@@ -352,14 +356,14 @@ async fn specific_port_stays_open_when_the_wildcard_bind_fails() {
     let (a, _a) = replica("a").await;
     let port = free_port();
     let _foreign = TcpListener::bind(("127.0.0.2", port)).await.unwrap();
-    let [wide, narrow] = wildcard_and_specific(RouteKind::Tcp, port, a);
+    let [wildcard, specific] = wildcard_and_specific(RouteKind::Tcp, port, a);
     let mut ports = Ports::new(4096);
-    all_listen(&mut ports, std::slice::from_ref(&narrow)).await;
+    set_and_assert_listening(&mut ports, std::slice::from_ref(&specific)).await;
     for _ in 0..2 {
-        let results = ports.set(&config(vec![narrow.clone(), wide.clone()])).await;
+        let results = ports.set(&config(vec![specific.clone(), wildcard.clone()])).await;
         assert!(results[0].listening.is_ok(), "{results:?}");
         assert_eq!(results[1].listening.as_ref().unwrap_err().kind(), io::ErrorKind::AddrInUse);
-        assert!(name_of(SocketAddr::from(([127, 0, 0, 1], port))).await.is_ok());
+        assert!(connect_and_read_name(SocketAddr::from(([127, 0, 0, 1], port))).await.is_ok());
     }
 }
 
@@ -367,10 +371,10 @@ async fn specific_port_stays_open_when_the_wildcard_bind_fails() {
 async fn routes_with_different_upstreams_do_not_share_a_socket() {
     let ((a, _a), (b, _b)) = (replica("a").await, replica("b").await);
     let port = free_port();
-    let [wide, _] = wildcard_and_specific(RouteKind::Tcp, port, a);
-    let [_, narrow] = wildcard_and_specific(RouteKind::Tcp, port, b);
+    let [wildcard, _] = wildcard_and_specific(RouteKind::Tcp, port, a);
+    let [_, specific] = wildcard_and_specific(RouteKind::Tcp, port, b);
     let mut ports = Ports::new(4096);
-    let results = ports.set(&config(vec![wide, narrow])).await;
+    let results = ports.set(&config(vec![wildcard, specific])).await;
     assert!(results[0].listening.is_ok(), "{results:?}");
     assert_eq!(results[1].listening.as_ref().unwrap_err().kind(), io::ErrorKind::AddrInUse);
 }
@@ -379,13 +383,16 @@ async fn routes_with_different_upstreams_do_not_share_a_socket() {
 async fn udp_is_served_while_moving_from_wildcard_to_specific_address() {
     let (a, _a) = udp_replica("a").await;
     let port = free_port();
-    let [wide, narrow] = wildcard_and_specific(RouteKind::Udp, port, a);
+    let [wildcard, specific] = wildcard_and_specific(RouteKind::Udp, port, a);
     let mut ports = Ports::new(4096);
-    for routes in
-        [vec![wide.clone()], vec![wide.clone(), narrow.clone()], vec![narrow.clone()], vec![narrow, wide]]
-    {
-        all_listen(&mut ports, &routes).await;
-        let client = client_of(SocketAddr::from(([127, 0, 0, 1], port))).await;
+    for routes in [
+        vec![wildcard.clone()],
+        vec![wildcard.clone(), specific.clone()],
+        vec![specific.clone()],
+        vec![specific, wildcard],
+    ] {
+        set_and_assert_listening(&mut ports, &routes).await;
+        let client = udp_client(SocketAddr::from(([127, 0, 0, 1], port))).await;
         assert_eq!(exchange(&client, "x").await.as_deref(), Some("ax"), "{routes:?}");
     }
 }

@@ -24,7 +24,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A client's address and the local address that it sent to, which together address a reply.
 type Client = (SocketAddr, Option<IpAddr>);
-type Table = Arc<Mutex<HashMap<Client, Arc<Session>>>>;
+type SessionTable = Arc<Mutex<HashMap<Client, Arc<Session>>>>;
 
 #[derive(Debug)]
 struct Session {
@@ -44,14 +44,14 @@ struct SessionResources {
 
 /// Forwards the packets of one route.
 struct Forwarder {
-    table: Table,
+    table: SessionTable,
     socket: Arc<RouteSocket>,
     state: Arc<ListenerState>,
 }
 
 /// Receives packets until dropped. The reply tasks then end on their idle timeout.
 pub(super) async fn receive(route_socket: RouteSocket, state: Arc<ListenerState>) {
-    let forwarder = Forwarder { table: Table::default(), socket: Arc::new(route_socket), state };
+    let forwarder = Forwarder { table: SessionTable::default(), socket: Arc::new(route_socket), state };
     loop {
         match forwarder.socket.receive().await {
             Ok((packet, from, to)) => {
@@ -99,7 +99,7 @@ impl Forwarder {
         let upstream = *self.state.pool().order(Instant::now()).first()?;
         let session = Arc::new(Session {
             upstream,
-            socket: connected(upstream).await.ok()?,
+            socket: connect_upstream(upstream).await.ok()?,
             client_active: AtomicBool::new(true),
             closed: Notify::new(),
         });
@@ -134,7 +134,7 @@ async fn forward_replies(
 ) {
     loop {
         let received = tokio::select! {
-            received = timeout(IDLE_TIMEOUT, reply(&session.socket)) => received,
+            received = timeout(IDLE_TIMEOUT, receive_reply(&session.socket)) => received,
             () = session.closed.notified() => return,
             () = resources.guard.closed() => return,
         };
@@ -155,13 +155,13 @@ async fn forward_replies(
 }
 
 /// Waits for a packet without holding a buffer.
-async fn reply(socket: &UdpSocket) -> io::Result<Vec<u8>> {
+async fn receive_reply(socket: &UdpSocket) -> io::Result<Vec<u8>> {
     let read =
         |buffer: &mut Vec<u8>| (&*SockRef::from(socket)).read(buffer).map(|length| buffer[..length].to_vec());
     socket.async_io(Interest::READABLE | Interest::ERROR, || BUFFER.with_borrow_mut(read)).await
 }
 
-async fn connected(upstream: SocketAddr) -> io::Result<UdpSocket> {
+async fn connect_upstream(upstream: SocketAddr) -> io::Result<UdpSocket> {
     let local_ip: IpAddr = match upstream {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -171,12 +171,12 @@ async fn connected(upstream: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-fn lock(table: &Table) -> MutexGuard<'_, HashMap<Client, Arc<Session>>> {
+fn lock(table: &SessionTable) -> MutexGuard<'_, HashMap<Client, Arc<Session>>> {
     table.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Removes a session from the table, unless it was already replaced.
-fn remove_session(table: &Table, client: Client, session: &Arc<Session>) {
+fn remove_session(table: &SessionTable, client: Client, session: &Arc<Session>) {
     session.closed.notify_one();
     let mut table = lock(table);
     if table.get(&client).is_some_and(|known| Arc::ptr_eq(known, session)) {

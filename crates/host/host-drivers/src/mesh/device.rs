@@ -65,7 +65,7 @@ impl Device {
         }
     }
 
-    /// Adds or updates a peer and keeps its session. Without `endpoint`, it keeps the one that it has.
+    /// Adds or updates a peer, keeping its session. If `endpoint` is `None`, the peer's current endpoint is kept.
     pub(super) async fn set_peer(&mut self, peer: &Peer, endpoint: Option<SocketAddr>) -> io::Result<()> {
         let device = match self {
             Self::Kernel(kernel) => return kernel.set_peer(peer, endpoint),
@@ -95,7 +95,7 @@ impl Device {
         }
     }
 
-    /// Every peer that the device has.
+    /// Returns the counters of every peer on the device.
     pub(super) async fn counters(&mut self) -> io::Result<BTreeMap<Key, Counters>> {
         let device = match self {
             Self::Kernel(kernel) => return kernel.counters(),

@@ -17,8 +17,8 @@ use rtnetlink::{Handle, LinkUnspec, LinkWireguard, RouteMessageBuilder};
 use super::Config;
 
 /// Route metrics of the tunnel and blackhole routes to a subnet. They also identify managed routes.
-const TUNNEL: u32 = 50_500;
-pub(crate) const BLACKHOLE: u32 = 50_501;
+const TUNNEL_METRIC: u32 = 50_500;
+pub(crate) const BLACKHOLE_METRIC: u32 = 50_501;
 
 pub(super) struct Interface(Handle);
 
@@ -64,7 +64,7 @@ impl Interface {
             io::ErrorKind::AddrInUse => io::Error::other(format!("UDP port {PORT}: {error}")),
             _ => error,
         })?;
-        let used_subnets = crate::used_subnets::of_machine();
+        let used_subnets = crate::used_subnets::from_interfaces_and_routes();
         // Taking an address of the host's own network could cut it off from its gateway.
         if let Some(other) = Subnet::new(address, 32).ok().and_then(|it| conflict(&used_subnets, it)) {
             return Err(io::Error::other(format!(
@@ -78,7 +78,7 @@ impl Interface {
                 Some(other) => problems.push(format!(
                     "{subnet} of another host is unreachable because it overlaps {other}; renumber one of the two"
                 )),
-                None => missing.extend([(*subnet, TUNNEL), (*subnet, BLACKHOLE)]),
+                None => missing.extend([(*subnet, TUNNEL_METRIC), (*subnet, BLACKHOLE_METRIC)]),
             }
         }
         self.prune_routes(&mut missing).await?;
@@ -86,7 +86,7 @@ impl Interface {
             let route =
                 RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(subnet.base(), subnet.prefix());
             let route = match metric {
-                TUNNEL => route.output_interface(index).scope(RouteScope::Link).pref_source(address),
+                TUNNEL_METRIC => route.output_interface(index).scope(RouteScope::Link).pref_source(address),
                 _ => route.kind(RouteType::BlackHole),
             };
             self.0.route().add(route.priority(metric).build()).replace().execute().await.map_err(io_error)?;
@@ -94,11 +94,12 @@ impl Interface {
         Ok(problems)
     }
 
-    /// Deletes the managed routes that are not in `wanted`, and leaves only the missing ones in it.
-    async fn prune_routes(&self, wanted: &mut BTreeSet<(Subnet, u32)>) -> io::Result<()> {
+    /// Deletes the managed routes that are not in `desired`, and removes existing routes from `desired`, leaving the
+    /// missing ones.
+    async fn prune_routes(&self, desired: &mut BTreeSet<(Subnet, u32)>) -> io::Result<()> {
         let all = self.0.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
         let stale = all.try_filter(|route| {
-            std::future::ready(managed_route(route).is_some_and(|it| !wanted.remove(&it)))
+            std::future::ready(managed_route(route).is_some_and(|it| !desired.remove(&it)))
         });
         for route in stale.try_collect::<Vec<_>>().await.map_err(io_error)? {
             self.0.route().del(route).execute().await.map_err(io_error)?;
@@ -107,7 +108,8 @@ impl Interface {
     }
 }
 
-/// The host's own network that a subnet overlaps. A wider route, such as a VPN's 10.0.0.0/8, leaves room for ours.
+/// Returns the host network that overlaps a subnet, if any. A wider route, such as a VPN's 10.0.0.0/8, is not a
+/// conflict.
 fn conflict(used_subnets: &[UsedSubnet], subnet: Subnet) -> Option<String> {
     used_subnets.iter().find_map(|it| {
         let block: Subnet = it.block.parse().ok()?;
@@ -118,7 +120,7 @@ fn conflict(used_subnets: &[UsedSubnet], subnet: Subnet) -> Option<String> {
 }
 
 fn managed_route(route: &RouteMessage) -> Option<(Subnet, u32)> {
-    let metric = [TUNNEL, BLACKHOLE]
+    let metric = [TUNNEL_METRIC, BLACKHOLE_METRIC]
         .into_iter()
         .find(|it| route.attributes.contains(&RouteAttribute::Priority(*it)))?;
     let base = route.attributes.iter().find_map(|it| match it {

@@ -8,19 +8,20 @@ use host_proto::mesh::INTERFACE;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::UdpSocket;
 
-const IP_HEADER: usize = 20;
-/// Type and code, checksum, our tag as identifier and sequence number, and the time of sending.
-const ECHO: usize = 12;
+const IP_HEADER_LEN: usize = 20;
+/// Length of a small echo request in bytes: type and code, checksum, the tag as identifier and sequence number, and the
+/// send time.
+const ECHO_LEN: usize = 12;
 const ECHO_REQUEST: u8 = 8;
 
 pub(super) struct Prober {
     /// A raw socket, which has the same calls as a UDP socket.
     socket: UdpSocket,
     tag: [u8; 4],
-    opened: Instant,
+    opened_at: Instant,
 }
 
-pub(super) struct Reply {
+pub(super) struct EchoReply {
     pub(super) from: IpAddr,
     pub(super) full_size: bool,
     pub(super) rtt_us: u32,
@@ -33,40 +34,40 @@ impl Prober {
         // One round's replies from hundreds of peers arrive together.
         nix::sys::socket::setsockopt(&socket, nix::sys::socket::sockopt::RcvBufForce, &(4 << 20)).ok();
         let socket = UdpSocket::from_std(socket.into())?;
-        Ok(Self { socket, tag: fastrand::u32(..).to_be_bytes(), opened: Instant::now() })
+        Ok(Self { socket, tag: fastrand::u32(..).to_be_bytes(), opened_at: Instant::now() })
     }
 
     /// A probe that cannot be sent counts as lost.
-    pub(super) fn send(&self, to: Ipv4Addr, mtu: u16) {
-        let mut packet = [[ECHO_REQUEST, 0, 0, 0], self.tag, self.clock().to_be_bytes()].concat();
+    pub(super) fn send(&self, destination: Ipv4Addr, mtu: u16) {
+        let mut packet = [[ECHO_REQUEST, 0, 0, 0], self.tag, self.elapsed_us().to_be_bytes()].concat();
         let sum = packet.chunks(2).fold(0_u16, |sum, word| {
             let (sum, carry) = sum.overflowing_add(u16::from_be_bytes([word[0], word[1]]));
             sum + u16::from(carry)
         });
         packet[2..4].copy_from_slice(&(!sum).to_be_bytes());
-        for size in [ECHO, usize::from(mtu).saturating_sub(IP_HEADER)] {
+        for size in [ECHO_LEN, usize::from(mtu).saturating_sub(IP_HEADER_LEN)] {
             packet.resize(size, 0);
-            let _ = SockRef::from(&self.socket).send_to(&packet, &SocketAddr::from((to, 0)).into());
+            let _ = SockRef::from(&self.socket).send_to(&packet, &SocketAddr::from((destination, 0)).into());
         }
     }
 
-    pub(super) async fn receive(&self) -> io::Result<Reply> {
+    pub(super) async fn receive(&self) -> io::Result<EchoReply> {
         // One byte more than a small reply tells the two sizes apart.
-        let mut buffer = [0; IP_HEADER + ECHO + 1];
+        let mut buffer = [0; IP_HEADER_LEN + ECHO_LEN + 1];
         loop {
             let (size, from) = self.socket.recv_from(&mut buffer).await?;
-            let echo = buffer.get(IP_HEADER..size).unwrap_or_default();
+            let echo = buffer.get(IP_HEADER_LEN..size).unwrap_or_default();
             if let ([[0, ..], tag, sent], rest) = echo.as_chunks::<4>()
                 && *tag == self.tag
             {
-                let rtt_us = self.clock().wrapping_sub(u32::from_be_bytes(*sent));
-                return Ok(Reply { from: from.ip(), full_size: !rest.is_empty(), rtt_us });
+                let rtt_us = self.elapsed_us().wrapping_sub(u32::from_be_bytes(*sent));
+                return Ok(EchoReply { from: from.ip(), full_size: !rest.is_empty(), rtt_us });
             }
         }
     }
 
-    /// Microseconds, wrapping.
-    fn clock(&self) -> u32 {
-        u32::try_from(self.opened.elapsed().as_micros() & u128::from(u32::MAX)).unwrap_or_default()
+    /// Returns the microseconds since the socket was opened, wrapping at `u32::MAX`.
+    fn elapsed_us(&self) -> u32 {
+        u32::try_from(self.opened_at.elapsed().as_micros() & u128::from(u32::MAX)).unwrap_or_default()
     }
 }

@@ -21,13 +21,13 @@ pub(super) struct Tunnel {
     interface: Interface,
     device: Device,
     prober: Prober,
-    peers: BTreeMap<Key, Tracked>,
+    peers: BTreeMap<Key, PeerState>,
     /// What the interface was last configured with, and when.
     synced: Option<(Config, Instant)>,
     problems: Vec<String>,
 }
 
-struct Tracked {
+struct PeerState {
     /// The peer configuration that the device has.
     applied: Option<Peer>,
     created: Instant,
@@ -52,7 +52,7 @@ impl Tunnel {
         })
     }
 
-    /// Applies what has changed, sends the probes that are due and reports. Only `peers` get a tunnel.
+    /// Applies configuration changes, sends due probes and returns the status. Only `peers` get a tunnel.
     pub(super) async fn tick(&mut self, config: &Config, peers: &[Peer]) -> io::Result<MeshStatus> {
         let counters = self.device.counters().await?;
         if self.synced.as_ref().is_none_or(|(synced, at)| synced != config || at.elapsed() > RESYNC_INTERVAL)
@@ -60,32 +60,32 @@ impl Tunnel {
             self.problems = self.interface.configure(self.address, config).await?;
             self.synced = Some((config.clone(), Instant::now()));
         }
-        let wanted: BTreeSet<_> = peers.iter().map(|it| it.key).collect();
-        for key in counters.keys().filter(|key| !wanted.contains(*key)) {
+        let desired_keys: BTreeSet<_> = peers.iter().map(|it| it.key).collect();
+        for key in counters.keys().filter(|key| !desired_keys.contains(*key)) {
             self.device.remove_peer(*key).await?;
         }
-        self.peers.retain(|key, _| counters.contains_key(key) && wanted.contains(key));
+        self.peers.retain(|key, _| counters.contains_key(key) && desired_keys.contains(key));
         let mut links = Vec::new();
         for peer in peers {
             let new =
-                || Tracked { applied: None, created: Instant::now(), link: Link::default(), rtt_us: None };
-            let tracked = self.peers.entry(peer.key).or_insert_with(new);
+                || PeerState { applied: None, created: Instant::now(), link: Link::default(), rtt_us: None };
+            let peer_state = self.peers.entry(peer.key).or_insert_with(new);
             let (now, peer_counters) =
-                (tracked.created.elapsed(), counters.get(&peer.key).copied().unwrap_or_default());
-            let endpoint = tracked.link.next_endpoint(now, peer_counters.rx_bytes, &peer.endpoints);
-            if endpoint.is_some() || tracked.applied.as_ref() != Some(peer) {
+                (peer_state.created.elapsed(), counters.get(&peer.key).copied().unwrap_or_default());
+            let endpoint = peer_state.link.next_endpoint(now, peer_counters.rx_bytes, &peer.endpoints);
+            if endpoint.is_some() || peer_state.applied.as_ref() != Some(peer) {
                 self.device.set_peer(peer, endpoint).await?;
-                tracked.applied = Some(peer.clone());
+                peer_state.applied = Some(peer.clone());
             }
-            if tracked.link.needs_probe(now) {
+            if peer_state.link.needs_probe(now) {
                 self.prober.send(peer.address, config.mtu);
             }
-            let state = tracked.link.state(now);
+            let state = peer_state.link.state(now);
             links.push(LinkStatus {
                 host_id: peer.host_id.clone(),
                 state,
                 endpoint: endpoint.or(peer_counters.endpoint),
-                rtt_us: tracked.rtt_us.filter(|_| state != LinkState::Down),
+                rtt_us: peer_state.rtt_us.filter(|_| state != LinkState::Down),
                 rx_bytes: peer_counters.rx_bytes,
                 tx_bytes: peer_counters.tx_bytes,
             });
@@ -102,10 +102,10 @@ impl Tunnel {
         loop {
             let reply = self.prober.receive().await?;
             let is_sender =
-                |it: &&mut Tracked| it.applied.as_ref().is_some_and(|it| it.address == reply.from);
-            if let Some(tracked) = self.peers.values_mut().find(is_sender) {
-                tracked.link.on_reply(tracked.created.elapsed(), reply.full_size);
-                tracked.rtt_us = Some(reply.rtt_us);
+                |it: &&mut PeerState| it.applied.as_ref().is_some_and(|it| it.address == reply.from);
+            if let Some(peer_state) = self.peers.values_mut().find(is_sender) {
+                peer_state.link.on_reply(peer_state.created.elapsed(), reply.full_size);
+                peer_state.rtt_us = Some(reply.rtt_us);
             }
         }
     }

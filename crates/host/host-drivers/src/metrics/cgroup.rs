@@ -26,21 +26,21 @@ pub(super) fn read(root: &Path, groups: &str, container: &str) -> Option<Usage> 
     let v1 = |controller: &str| dir_v1(root, groups, controller);
     match v1("memory") {
         Some(memory) => Some(Usage {
-            cpu_us: number(&v1("cpuacct")?.join("cpuacct.usage")) / 1000,
-            memory_bytes: number(&memory.join("memory.usage_in_bytes"))
-                .saturating_sub(field(&memory.join("memory.stat"), "total_inactive_file")),
-            limit_bytes: limit(&memory.join("memory.limit_in_bytes")),
-            pids: v1("pids").map_or(0, |pids| number(&pids.join("pids.current"))),
+            cpu_us: read_number(&v1("cpuacct")?.join("cpuacct.usage")) / 1000,
+            memory_bytes: read_number(&memory.join("memory.usage_in_bytes"))
+                .saturating_sub(read_field(&memory.join("memory.stat"), "total_inactive_file")),
+            limit_bytes: read_limit(&memory.join("memory.limit_in_bytes")),
+            pids: v1("pids").map_or(0, |pids| read_number(&pids.join("pids.current"))),
         }),
         None => {
             let path = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
             let dir = root.join(path.trim_start_matches('/'));
             Some(Usage {
-                cpu_us: field(&dir.join("cpu.stat"), "usage_usec"),
-                memory_bytes: number(&dir.join("memory.current"))
-                    .saturating_sub(field(&dir.join("memory.stat"), "inactive_file")),
-                limit_bytes: limit(&dir.join("memory.max")),
-                pids: number(&dir.join("pids.current")),
+                cpu_us: read_field(&dir.join("cpu.stat"), "usage_usec"),
+                memory_bytes: read_number(&dir.join("memory.current"))
+                    .saturating_sub(read_field(&dir.join("memory.stat"), "inactive_file")),
+                limit_bytes: read_limit(&dir.join("memory.max")),
+                pids: read_number(&dir.join("pids.current")),
             })
         }
     }
@@ -58,16 +58,16 @@ fn dir_v1(root: &Path, groups: &str, controller: &str) -> Option<PathBuf> {
     [names, controller].iter().map(|mounted| root.join(mounted).join(path)).find(|dir| dir.is_dir())
 }
 
-fn number(path: &Path) -> u64 {
+fn read_number(path: &Path) -> u64 {
     fs::read_to_string(path).ok().and_then(|text| text.trim().parse().ok()).unwrap_or_default()
 }
 
-fn limit(path: &Path) -> u64 {
-    let limit = number(path);
+fn read_limit(path: &Path) -> u64 {
+    let limit = read_number(path);
     if limit >= NO_LIMIT { 0 } else { limit }
 }
 
-fn field(path: &Path, name: &str) -> u64 {
+fn read_field(path: &Path, name: &str) -> u64 {
     let text = fs::read_to_string(path).unwrap_or_default();
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok());
     value.unwrap_or_default()

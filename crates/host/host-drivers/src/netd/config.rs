@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// server of the host.
 pub const DNS_PORT: u16 = 20053;
 
-/// An agent that predates the redirect does not name a port.
+/// Default DNS port, for agents that predate the redirect and send none.
 const fn standard_dns_port() -> u16 {
     53
 }
@@ -117,9 +117,10 @@ impl Config {
     /// but they can still resolve names. An old network that overlaps a new one is dropped.
     pub fn with_departing(mut self, before: &Self) -> Self {
         let overlap = |a: &Network, b: &Network| a.subnet.contains(b.gateway) || b.subnet.contains(a.gateway);
-        let free = |it: &&Network| !self.networks.iter().any(|own| own.id == it.id || overlap(own, it));
-        let more: Vec<_> = before.networks.iter().filter(free).cloned().collect();
-        self.networks.extend(more);
+        let is_retained =
+            |it: &&Network| !self.networks.iter().any(|own| own.id == it.id || overlap(own, it));
+        let departing: Vec<_> = before.networks.iter().filter(is_retained).cloned().collect();
+        self.networks.extend(departing);
         for (ip, networks) in &before.members {
             self.members.entry(*ip).or_insert_with(|| networks.clone());
         }

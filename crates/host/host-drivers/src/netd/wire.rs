@@ -64,10 +64,10 @@ pub struct Status {
 
 /// Reads one message. Returns `None` at EOF.
 pub(super) async fn read<T: DeserializeOwned>(
-    from: &mut (impl AsyncBufRead + Unpin),
+    reader: &mut (impl AsyncBufRead + Unpin),
 ) -> io::Result<Option<T>> {
     let mut line = Vec::new();
-    from.take(MAX_LINE + 1).read_until(b'\n', &mut line).await?;
+    reader.take(MAX_LINE + 1).read_until(b'\n', &mut line).await?;
     if line.is_empty() {
         return Ok(None);
     }
@@ -79,8 +79,11 @@ pub(super) async fn read<T: DeserializeOwned>(
 }
 
 /// Writes one line.
-pub(super) async fn write(to: &mut (impl AsyncWrite + Unpin), message: &impl Serialize) -> io::Result<()> {
+pub(super) async fn write(
+    writer: &mut (impl AsyncWrite + Unpin),
+    message: &impl Serialize,
+) -> io::Result<()> {
     let mut line = serde_json::to_vec(message)?;
     line.push(b'\n');
-    to.write_all(&line).await
+    writer.write_all(&line).await
 }

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use reconcile::firewall::{PublishedPort, Subnet};
 
-use super::netlink::{self, HEADER, attribute};
+use super::netlink::{self, HEADER_LEN, attribute};
 
 // From linux/netlink.h and linux/netfilter/nfnetlink_conntrack.h.
 const NLMSG_ERROR: u16 = 2;
@@ -71,12 +71,12 @@ impl UdpRoutes {
             }
             let (ip, port) = (*destination.ip(), destination.port());
             let published = backends.get(&(Some(ip), port)).or_else(|| backends.get(&(None, port)));
-            let was_ours = if replier == destination {
+            let was_managed = if replier == destination {
                 published.is_some() && local.contains(&ip)
             } else {
                 is_container(replier.ip())
             };
-            was_ours && !published.is_some_and(|backends| backends.contains(&replier))
+            was_managed && !published.is_some_and(|backends| backends.contains(&replier))
         };
         let deletions = netlink::open()?;
         dump(|entry| match flow(entry, UDP).is_some_and(is_stale) {
@@ -117,7 +117,7 @@ fn dump(mut visit: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         let received = socket.read(&mut buffer)?;
         let mut rest = &buffer[..received];
         while let Some(length) = rest.first_chunk().map(|bytes| u32::from_ne_bytes(*bytes) as usize) {
-            match (netlink::kind(rest), rest.get(HEADER..length)) {
+            match (netlink::kind(rest), rest.get(HEADER_LEN..length)) {
                 (Some(NLMSG_DONE), _) => return Ok(()),
                 (Some(NLMSG_ERROR), _) | (_, None) => {
                     return Err(io::Error::other(

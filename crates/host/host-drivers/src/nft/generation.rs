@@ -3,7 +3,7 @@
 
 use std::io::{self, Read};
 
-use super::netlink::{self, HEADER};
+use super::netlink::{self, HEADER_LEN};
 
 /// Subsystem nftables, with the messages "get generation" and "new generation".
 const GET_GENERATION: u16 = (10 << 8) | 16;
@@ -43,7 +43,9 @@ pub(super) fn current() -> io::Result<u32> {
 
 fn parse_generation(message: &[u8]) -> Option<u32> {
     netlink::kind(message).filter(|kind| *kind == NEW_GENERATION)?;
-    Some(u32::from_be_bytes(*netlink::attribute(message.get(HEADER..)?, &[GENERATION_ID])?.first_chunk()?))
+    Some(u32::from_be_bytes(
+        *netlink::attribute(message.get(HEADER_LEN..)?, &[GENERATION_ID])?.first_chunk()?,
+    ))
 }
 
 #[cfg(test)]
@@ -52,7 +54,7 @@ mod tests {
 
     #[test]
     fn parses_response_and_rejects_malformed_ones() {
-        let mut response = vec![0; HEADER];
+        let mut response = vec![0; HEADER_LEN];
         response[4..6].copy_from_slice(&NEW_GENERATION.to_ne_bytes());
         assert_eq!(parse_generation(&response), None);
         response.extend_from_slice(&[6_u16.to_ne_bytes(), 3_u16.to_ne_bytes()].concat());

@@ -11,8 +11,8 @@ const FORWARDED: &[&str] = &[
 ];
 /// DNS queries and connections to netd's proxy.
 const LOCAL: &[&str] = &["-i mst+ -m comment --comment muster -j ACCEPT"];
-/// The copy in DOCKER-USER stays ahead of Docker's drops once a restarted Docker has reordered FORWARD. The copy in FORWARD
-/// covers packets that leave DOCKER-USER by an operator's RETURN, and engines without that chain.
+/// The rules in DOCKER-USER stay ahead of Docker's drops after a restarted Docker reorders FORWARD. The same rules in
+/// FORWARD cover packets that leave DOCKER-USER through an operator's RETURN, and engines without that chain.
 const CHAINS: &Chains = &[("DOCKER-USER", FORWARDED), ("FORWARD", FORWARDED), ("INPUT", LOCAL)];
 
 const FROM_MESH: &str = "-i mst-mesh -m comment --comment muster -j ACCEPT";
@@ -34,7 +34,7 @@ type Chains = [(&'static str, &'static [&'static str])];
 #[derive(Debug, Default)]
 pub struct Iptables {
     /// The nftables generation at which the rules were last found in place.
-    checked: Option<u32>,
+    verified_generation: Option<u32>,
     docker_intact: bool,
     mesh: bool,
 }
@@ -43,7 +43,7 @@ impl Iptables {
     /// Sets whether [`Iptables::ensure`] also admits the mesh.
     pub fn set_mesh(&mut self, mesh: bool) {
         if std::mem::replace(&mut self.mesh, mesh) != mesh {
-            self.checked = None;
+            self.verified_generation = None;
         }
     }
 
@@ -54,7 +54,7 @@ impl Iptables {
     pub async fn ensure(&mut self) -> Result<(), NftError> {
         // Legacy rules do not advance the generation.
         let generation = generation::current().ok().filter(|_| !has_legacy_filter());
-        if generation.is_some() && generation == self.checked {
+        if generation.is_some() && generation == self.verified_generation {
             return Ok(());
         }
         let mut intact = false;
@@ -70,7 +70,7 @@ impl Iptables {
                 intact |= rules(&nat, "POSTROUTING").any(|rule| rule.contains("! -o mst"));
             }
         }
-        self.checked = generation;
+        self.verified_generation = generation;
         self.docker_intact = intact;
         Ok(())
     }
@@ -114,9 +114,9 @@ async fn list(program: &str, table: &str) -> Result<Option<String>, NftError> {
 }
 
 /// A kernel without the raw table has none of Docker's rules there either.
-async fn edit_raw(program: &str, wanted: bool) -> Result<(), NftError> {
+async fn edit_raw(program: &str, install: bool) -> Result<(), NftError> {
     let Ok(Some(raw)) = list(program, "raw").await else { return Ok(()) };
-    restore(program, "raw", &edits(&raw, RAW_CHAINS, wanted)).await
+    restore(program, "raw", &edits(&raw, RAW_CHAINS, install)).await
 }
 
 async fn restore(program: &str, table: &str, edits: &[String]) -> Result<(), NftError> {
@@ -134,31 +134,38 @@ fn rules<'a>(listing: &'a str, chain: &str) -> impl Iterator<Item = &'a str> {
 
 /// The commands that put our rules in place, or remove them. Forwarding rules come after the operator's rules in
 /// DOCKER-USER, so those restrict our published ports as they restrict Docker's.
-fn edits(listing: &str, chains: &Chains, wanted: bool) -> Vec<String> {
+fn edits(listing: &str, chains: &Chains, install: bool) -> Vec<String> {
     let mut edits = Vec::new();
-    for &(chain, ours) in chains {
+    for &(chain, managed_rules) in chains {
         let all: Vec<&str> = rules(listing, chain).collect();
         let (present, others): (Vec<&str>, Vec<&str>) =
             all.iter().partition(|rule| rule.ends_with("--comment muster -j ACCEPT"));
         let find = |rule: &str| others.iter().position(|other| *other == rule);
         // While Docker 28 starts, its drop rules precede DOCKER-USER. It moves that jump back only when it is ready.
-        let overtaken = find("-j DOCKER-FORWARD").filter(|at| wanted && Some(*at) < find("-j DOCKER-USER"));
+        let preceding_docker_jump =
+            find("-j DOCKER-FORWARD").filter(|at| install && Some(*at) < find("-j DOCKER-USER"));
         let position = match chain {
             "DOCKER-USER" if !listing.lines().any(|line| line == "-N DOCKER-USER") => continue,
             "DOCKER-USER" => find("-j RETURN").unwrap_or(others.len()),
-            "FORWARD" => overtaken.or(find("-j DOCKER-USER")).map_or(0, |jump| jump + 1),
-            _ => all.iter().position(|rule| ours.contains(rule)).unwrap_or(0),
+            "FORWARD" => preceding_docker_jump.or(find("-j DOCKER-USER")).map_or(0, |jump| jump + 1),
+            _ => all.iter().position(|rule| managed_rules.contains(rule)).unwrap_or(0),
         };
-        if wanted && overtaken.is_none() && present == ours && all[position..].starts_with(ours) {
+        if install
+            && preceding_docker_jump.is_none()
+            && present == managed_rules
+            && all[position..].starts_with(managed_rules)
+        {
             continue;
         }
         edits.extend(present.iter().map(|rule| format!("-D {chain} {rule}")));
-        if overtaken.is_some() {
+        if preceding_docker_jump.is_some() {
             edits.push(format!("-D {chain} -j DOCKER-USER"));
             edits.push(format!("-I {chain} {position} -j DOCKER-USER"));
         }
-        if wanted {
-            edits.extend(ours.iter().zip(position + 1..).map(|(rule, at)| format!("-I {chain} {at} {rule}")));
+        if install {
+            edits.extend(
+                managed_rules.iter().zip(position + 1..).map(|(rule, at)| format!("-I {chain} {at} {rule}")),
+            );
         }
     }
     edits
@@ -168,8 +175,8 @@ fn edits(listing: &str, chains: &Chains, wanted: bool) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn heads(listing: &str, wanted: bool) -> Vec<String> {
-        edits(listing, CHAINS, wanted)
+    fn edit_prefixes(listing: &str, install: bool) -> Vec<String> {
+        edits(listing, CHAINS, install)
             .iter()
             .map(|edit| edit.split(" mst+").next().unwrap().to_owned())
             .collect()
@@ -180,7 +187,7 @@ mod tests {
         let listing = "-N DOCKER-USER\n-A FORWARD -j DOCKER-USER\n-A FORWARD -j DOCKER-FORWARD\n\
                        -A DOCKER-USER -s 192.0.2.0/24 -j DROP\n-A DOCKER-USER -j RETURN\n";
         assert_eq!(
-            heads(listing, true),
+            edit_prefixes(listing, true),
             [
                 "-I DOCKER-USER 2 -o",
                 "-I DOCKER-USER 3 -i",
@@ -199,7 +206,7 @@ mod tests {
             FORWARDED[0], FORWARDED[1], LOCAL[0]
         );
         assert_eq!(
-            heads(&listing, true),
+            edit_prefixes(&listing, true),
             [
                 "-D FORWARD -o",
                 "-D FORWARD -i",
@@ -209,17 +216,17 @@ mod tests {
                 "-I FORWARD 4 -i"
             ]
         );
-        assert_eq!(heads(&listing, false), ["-D FORWARD -o", "-D FORWARD -i", "-D INPUT -i"]);
+        assert_eq!(edit_prefixes(&listing, false), ["-D FORWARD -o", "-D FORWARD -i", "-D INPUT -i"]);
     }
 
     #[test]
     fn rules_are_left_in_place_moved_when_displaced_and_removed_on_leave() {
-        let ours =
+        let managed_rules =
             format!("-A FORWARD {}\n-A FORWARD {}\n-A INPUT {}\n", FORWARDED[0], FORWARDED[1], LOCAL[0]);
-        assert_eq!(heads(&ours, true), [""; 0]);
-        assert_eq!(heads(&ours, false), ["-D FORWARD -o", "-D FORWARD -i", "-D INPUT -i"]);
+        assert_eq!(edit_prefixes(&managed_rules, true), [""; 0]);
+        assert_eq!(edit_prefixes(&managed_rules, false), ["-D FORWARD -o", "-D FORWARD -i", "-D INPUT -i"]);
         assert_eq!(
-            heads(&format!("-A FORWARD -j DOCKER-FORWARD\n{ours}"), true),
+            edit_prefixes(&format!("-A FORWARD -j DOCKER-FORWARD\n{managed_rules}"), true),
             ["-D FORWARD -o", "-D FORWARD -i", "-I FORWARD 1 -o", "-I FORWARD 2 -i"]
         );
     }

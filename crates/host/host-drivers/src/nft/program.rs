@@ -87,11 +87,11 @@ impl Program {
     }
 
     async fn run(&self, arguments: &[&str], input: &str) -> Result<Output, NftError> {
-        let (program, first) = self.command.split_first().ok_or_else(|| {
+        let (program, leading_args) = self.command.split_first().ok_or_else(|| {
             NftError::Io(io::Error::new(io::ErrorKind::InvalidInput, "the nft command is empty"))
         })?;
         let mut child = Command::new(program)
-            .args(first)
+            .args(leading_args)
             .args(arguments)
             .env("LC_ALL", "C")
             .stdin(Stdio::piped())

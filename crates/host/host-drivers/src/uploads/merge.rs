@@ -15,9 +15,9 @@ use tar::EntryType;
 use super::tree::{Dir, invalid, open_file};
 
 /// Holds the manifest and the downloaded blobs, beside the directories that containers mount.
-const STATE: &str = ".muster";
+const STATE_DIR: &str = ".muster";
 const MANIFEST: &str = "manifest.json";
-/// A file that is being written.
+/// Name of the temporary file for the entry being written.
 const STAGED: &str = "staged";
 /// Suffixes of SQLite's side files, which are only valid with their own database file.
 const JOURNALS: [&str; 3] = ["-wal", "-shm", "-journal"];
@@ -27,14 +27,14 @@ pub(super) type Fetch<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Manifest {
-    files: BTreeMap<PathBuf, Version>,
+    files: BTreeMap<PathBuf, FileVersion>,
     /// Uploads that were completely installed at least once. Containers start only after that.
     seeded: BTreeSet<PathBuf>,
-    directories: BTreeMap<PathBuf, Version>,
+    directories: BTreeMap<PathBuf, FileVersion>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Version {
+struct FileVersion {
     /// SHA-256 of a file, or `-> target` for a link.
     content: String,
     mode: u32,
@@ -50,16 +50,16 @@ struct Merge {
     changed: bool,
 }
 
-/// Merges the uploads into the volume at `root`. Returns the paths where the host's version was kept.
-/// `collect`: snapshots that are not among the uploads are removed.
+/// Merges the uploads into the volume at `root`. Returns the paths where the host's version was kept. If `gc_snapshots`
+/// is set, snapshots that are not among the uploads are removed.
 pub(super) fn sync(
     root: &Path,
     uploads: &[Upload],
     fetch: Fetch<'_>,
-    collect: bool,
+    gc_snapshots: bool,
 ) -> io::Result<Vec<String>> {
     let root = Dir::open(root)?;
-    let state = root.descend(Path::new(STATE), true)?;
+    let state = root.descend(Path::new(STATE_DIR), true)?;
     let manifest = match open_file(&state.entry(MANIFEST), false) {
         Err(error) if error.kind() == ErrorKind::NotFound => Manifest::default(),
         file => serde_json::from_reader(io::BufReader::new(file?))?,
@@ -71,7 +71,7 @@ pub(super) fn sync(
         merge.apply(upload).map_err(|error| io::Error::other(format!("{}: {error}", upload.path)))
     });
     applied.and(merge.save())?;
-    if collect {
+    if gc_snapshots {
         merge.remove_snapshots(uploads)?;
     }
     for entry in fs::read_dir(merge.state.entry("."))?.flatten() {
@@ -87,7 +87,7 @@ impl Merge {
         if !is_sha256(blob) {
             return Err(invalid(Path::new(blob)));
         }
-        if content(&self.state.entry(blob))?.as_deref() == Some(blob) {
+        if content_id(&self.state.entry(blob))?.as_deref() == Some(blob) {
             return Ok(());
         }
         if copy_hashed(fetch(blob)?.as_slice(), self.stage()?)? != blob {
@@ -97,7 +97,7 @@ impl Merge {
     }
 
     fn stage(&self) -> io::Result<File> {
-        // If this fails, so does the next line.
+        // If the removal fails, `create_new` reports the error.
         let _ = fs::remove_file(self.state.entry(STAGED));
         File::create_new(self.state.entry(STAGED))
     }
@@ -112,9 +112,9 @@ impl Merge {
         Ok(())
     }
 
-    fn remove_snapshots(&mut self, wanted: &[Upload]) -> io::Result<()> {
+    fn remove_snapshots(&mut self, uploads: &[Upload]) -> io::Result<()> {
         let unwanted = |path: &PathBuf| {
-            path.starts_with(Upload::SNAPSHOTS) && !wanted.iter().any(|it| path.starts_with(&it.path))
+            path.starts_with(Upload::SNAPSHOTS) && !uploads.iter().any(|it| path.starts_with(&it.path))
         };
         let stale: Vec<PathBuf> = self.manifest.seeded.extract_if(.., unwanted).collect();
         self.manifest.files.retain(|path, _| !unwanted(path));
@@ -198,7 +198,7 @@ impl Merge {
     ) -> io::Result<()> {
         let (header, mut staged) = (entry.header().clone(), self.stage()?);
         let id = |number: u64| u32::try_from(number).map_err(io::Error::other);
-        let mut new = Version {
+        let mut new = FileVersion {
             content: String::new(),
             mode: header.mode()? & 0o1777,
             uid: id(header.uid()?)?,
@@ -226,24 +226,26 @@ impl Merge {
         let (_parent, target) = self.root.locate(path, true)?;
         // An empty directory is left from a release in which this file was missing.
         let _ = fs::remove_dir(&target);
-        let actual = content(&target)?;
+        let actual = content_id(&target)?;
         if old == Some(&new) && actual.is_some() {
             return Ok(());
         }
-        let written = actual.is_some_and(|it| it != new.content && Some(&it) != old.map(|old| &old.content));
-        if written || has_live_journal(&target) {
+        let modified_by_container =
+            actual.is_some_and(|it| it != new.content && Some(&it) != old.map(|old| &old.content));
+        if modified_by_container || has_live_journal(&target) {
             self.conflicts.insert(path.to_owned());
             return Ok(());
         }
-        // A renamed file would leave that container writing to a deleted one. A running program must not change, though.
+        // Write in place, because a rename would leave the container writing to a deleted file. Executables are still
+        // renamed, so that a running program is not modified.
         let in_place = mounted && header.entry_type().is_file() && new.mode & 0o111 == 0;
         if let Some(mut file) = in_place.then(|| open_file(&target, true).ok()).flatten() {
             staged.rewind()?;
             let length = io::copy(&mut staged, &mut file)?;
             file.set_len(length)?;
-            set_access(&file, &new)?;
+            set_owner_and_mode(&file, &new)?;
         } else {
-            set_access(&staged, &new)?;
+            set_owner_and_mode(&staged, &new)?;
             fs::rename(self.state.entry(STAGED), &target)?;
         }
         self.manifest.files.insert(path.to_owned(), new);
@@ -260,11 +262,11 @@ impl Merge {
         let Ok((_parent, entry)) = self.root.locate(database, false) else { return Ok(false) };
         let installed = self.manifest.files.get(database).map(|it| &it.content);
         Ok(self.conflicts.contains(database)
-            || content(&entry)?.is_some_and(|it| is_sha256(&it) && Some(&it) != installed))
+            || content_id(&entry)?.is_some_and(|it| is_sha256(&it) && Some(&it) != installed))
     }
 
     /// Containers often set the owner and mode of a directory. Those are kept.
-    fn install_directory(&mut self, path: &Path, version: &Version) -> io::Result<()> {
+    fn install_directory(&mut self, path: &Path, version: &FileVersion) -> io::Result<()> {
         self.remove_if_unchanged(path)?;
         let existed = self.root.descend(path, false).is_ok();
         let directory = self.root.descend(path, true)?;
@@ -273,7 +275,7 @@ impl Merge {
         self.changed |= old.as_ref() != Some(version);
         let installed = old.map_or((0o755, 0, 0), |it| (it.mode, it.uid, it.gid));
         if !existed || (meta.mode() & 0o1777, meta.uid(), meta.gid()) == installed {
-            set_access(&directory.0, version)?;
+            set_owner_and_mode(&directory.0, version)?;
         }
         Ok(())
     }
@@ -305,7 +307,7 @@ impl Merge {
         self.changed = true;
         match self.root.locate(path, false) {
             Ok((_parent, entry))
-                if content(&entry)?.as_ref() == Some(&old.content) && !has_live_journal(&entry) =>
+                if content_id(&entry)?.as_ref() == Some(&old.content) && !has_live_journal(&entry) =>
             {
                 fs::remove_file(&entry)
             }
@@ -321,8 +323,9 @@ fn has_live_journal(entry: &Path) -> bool {
     fs::symlink_metadata(log).is_ok_and(|it| it.len() > 0)
 }
 
-/// What is at a path, in the form of [`Version::content`]; empty for other file types.
-fn content(entry: &Path) -> io::Result<Option<String>> {
+/// Returns the content id of a path, in the format of `FileVersion::content`. It is empty for other file types, and
+/// `None` if the path is missing.
+fn content_id(entry: &Path) -> io::Result<Option<String>> {
     Ok(Some(match entry.symlink_metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
@@ -334,16 +337,16 @@ fn content(entry: &Path) -> io::Result<Option<String>> {
     }))
 }
 
-fn copy_hashed(mut from: impl Read, mut to: impl Write) -> io::Result<String> {
+fn copy_hashed(mut reader: impl Read, mut writer: impl Write) -> io::Result<String> {
     let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 64 << 10]);
-    while let length @ 1.. = from.read(&mut buffer)? {
+    while let length @ 1.. = reader.read(&mut buffer)? {
         hasher.update(&buffer[..length]);
-        to.write_all(&buffer[..length])?;
+        writer.write_all(&buffer[..length])?;
     }
     Ok(hex::encode(hasher.finalize()))
 }
 
-fn set_access(file: &File, version: &Version) -> io::Result<()> {
+fn set_owner_and_mode(file: &File, version: &FileVersion) -> io::Result<()> {
     fchown(file, Some(version.uid), Some(version.gid))?;
     file.set_permissions(Permissions::from_mode(version.mode))
 }

@@ -57,7 +57,7 @@ impl Volume {
         sync(
             self.0.path(),
             &[upload],
-            &|wanted| Ok(bytes.chunks(700).find(|it| hash(it) == wanted).unwrap().to_vec()),
+            &|sha256| Ok(bytes.chunks(700).find(|it| hash(it) == sha256).unwrap().to_vec()),
             true,
         )
     }

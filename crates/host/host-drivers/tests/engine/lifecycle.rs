@@ -107,7 +107,7 @@ async fn state_8_foreign_name_conflicts_are_refused_and_foreign_objects_survive(
     let taken = other.desired.volumes[0].name.clone();
     host.desired.volumes[0].name.clone_from(&taken);
     host.pass().await;
-    let refused = host.memory.attempts(&Item::Replica(host.spec(1).replica_id.clone())).unwrap().clone();
+    let refused = host.retries.attempts(&Item::Replica(host.spec(1).replica_id.clone())).unwrap().clone();
     assert!(refused.refused && refused.error.contains("already in use"), "{refused:?}");
     assert!(
         host.plan().to_string().contains("is in use by a resource not managed by Muster"),
@@ -149,7 +149,7 @@ async fn start_failure_reports_engine_error() {
     let mut host = TestHost::new(17).await;
     host.add_replica(1, "", json!({"command": ["/no/such/program"], "init": false}));
     host.pass().await;
-    let error = host.memory.attempts(&Item::Replica(host.spec(1).replica_id.clone())).unwrap().error.clone();
+    let error = host.retries.attempts(&Item::Replica(host.spec(1).replica_id.clone())).unwrap().error.clone();
     assert!(error.starts_with("start: ") && error.contains("/no/such/program"), "{error}");
     let stopped = host.wait_for(1, |it| it.details.is_some()).await;
     assert!(stopped.details.unwrap().error.unwrap().contains("/no/such/program"));
@@ -190,11 +190,11 @@ async fn r37_container_exit_emits_hint_immediately() {
     let container = host.wait_for(1, is_running).await;
     let kill = reconcile::Action::Kill { container: container.id.clone() };
     host.drivers.engine.apply(&kill, &host.desired).await.unwrap();
-    let mut suspects = BTreeSet::new();
-    while !suspects.contains(&container.id) {
+    let mut changed_ids = BTreeSet::new();
+    while !changed_ids.contains(&container.id) {
         let hint =
             tokio::time::timeout(Duration::from_secs(10), hint_rx.recv()).await.expect("a hint").unwrap();
-        suspects.extend(hint.changed);
+        changed_ids.extend(hint.changed);
     }
     drop(hint_rx);
     tokio::time::timeout(Duration::from_secs(10), watch).await.expect("nobody listens, so it ends").unwrap();

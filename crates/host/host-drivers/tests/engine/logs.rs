@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use host_drivers::docker::logs::{Filter, Followed, Follower};
+use host_drivers::docker::logs::{Filter, FollowEvent, Follower};
 use host_proto::message::{Direction, LogLine, LogStream, LogsQuery};
 use serde_json::json;
 use testkit::until_async;
@@ -82,8 +82,8 @@ async fn req_3_log_follow_survives_restarts_without_duplicates_and_ends_with_con
     let mut lines = Vec::new();
     while lines.len() < 6 {
         match tokio::time::timeout(Duration::from_secs(30), follower.next()).await.expect("a line") {
-            Followed::Line(line) => lines.push((line.ts_us, line.text.unwrap())),
-            Followed::Removed => panic!("ended early: {lines:?}"),
+            FollowEvent::Line(line) => lines.push((line.ts_us, line.text.unwrap())),
+            FollowEvent::Removed => panic!("ended early: {lines:?}"),
         }
     }
     let texts: Vec<&str> = lines.iter().map(|line| line.1.as_str()).collect();
@@ -92,6 +92,6 @@ async fn req_3_log_follow_survives_restarts_without_duplicates_and_ends_with_con
     times.dedup();
     assert_eq!(times.len(), 6);
     host.tear_down().await;
-    let ended = async { while follower.next().await != Followed::Removed {} };
+    let ended = async { while follower.next().await != FollowEvent::Removed {} };
     tokio::time::timeout(Duration::from_secs(30), ended).await.expect("an end");
 }

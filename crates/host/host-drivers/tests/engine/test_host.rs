@@ -12,7 +12,7 @@ use host_drivers::files::Files;
 use host_proto::desired::{File, ReplicaSpec};
 use host_proto::id::HostId;
 use host_proto::{DesiredState, Moment, Secret};
-use reconcile::{Actual, Allowed, Container, Phase, Plan, RetryState, Run, plan};
+use reconcile::{Actual, AllowedActions, Container, Phase, Plan, RetryState, Run, plan};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use testkit::until_some;
@@ -21,7 +21,7 @@ pub(crate) struct TestHost {
     pub(crate) drivers: Drivers,
     pub(crate) observer: Observer,
     pub(crate) desired: DesiredState,
-    pub(crate) memory: RetryState,
+    pub(crate) retries: RetryState,
     pub(crate) actual: Actual,
     tag: String,
     third_octet: u8,
@@ -64,7 +64,7 @@ impl TestHost {
             drivers,
             observer,
             desired,
-            memory: RetryState::new(1),
+            retries: RetryState::new(1),
             actual,
             tag,
             third_octet,
@@ -121,15 +121,16 @@ impl TestHost {
         &self.desired.replicas[number - 1]
     }
 
-    pub(crate) async fn observe(&mut self, suspects: BTreeSet<String>) {
+    pub(crate) async fn observe(&mut self, changed_ids: BTreeSet<String>) {
         let desired = Arc::new(self.desired.clone());
-        let request = ObserveRequest { refresh_lists: true, changed: suspects, ..ObserveRequest::default() };
+        let request =
+            ObserveRequest { refresh_lists: true, changed: changed_ids, ..ObserveRequest::default() };
         self.actual = self.drivers.observe(&mut self.observer, Some(&desired), &request).await;
     }
 
     pub(crate) fn plan(&self) -> Plan {
-        let allowed = Allowed::for_state(&self.desired, true);
-        plan(&self.desired, &self.actual, &allowed, &self.memory, Moment(1_000_000))
+        let allowed = AllowedActions::for_state(&self.desired, true);
+        plan(&self.desired, &self.actual, &allowed, &self.retries, Moment(1_000_000))
     }
 
     /// Runs one reconcile pass (observe, plan, execute) and returns the plan.
@@ -142,7 +143,7 @@ impl TestHost {
             while let Some(step) = run.next(phase, |_| true) {
                 let outcome = self.drivers.execute(&step, &desired).await;
                 run.end(&step.item, outcome.is_ok());
-                self.memory.end(Moment(1_000_000), &step.item, outcome);
+                self.retries.end(Moment(1_000_000), &step.item, outcome);
             }
         }
         plan
@@ -170,7 +171,7 @@ impl TestHost {
     ) -> Container {
         let id = self.spec(number).replica_id.clone();
         until_some(&format!("container of {id}"), async || {
-            self.observe(self.suspects()).await;
+            self.observe(self.container_ids()).await;
             self.containers()
                 .iter()
                 .find(|container| container.replica_id == id)
@@ -180,7 +181,7 @@ impl TestHost {
         .await
     }
 
-    fn suspects(&self) -> BTreeSet<String> {
+    fn container_ids(&self) -> BTreeSet<String> {
         self.actual.containers.known().into_iter().flatten().map(|container| container.id.clone()).collect()
     }
 
@@ -193,7 +194,7 @@ impl TestHost {
             volume.state = host_proto::desired::VolumeState::Delete;
             volume.delete_confirmation = Some(volume.id.to_string());
         }
-        self.memory = RetryState::new(1);
+        self.retries = RetryState::new(1);
         self.settle().await;
         assert!(self.containers().is_empty());
         assert!(self.actual.networks.known().unwrap().managed.is_empty());

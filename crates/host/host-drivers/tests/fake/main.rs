@@ -17,7 +17,7 @@ use host_drivers::docker::{Engine, EngineOptions, FileDirs, ObserveRequest, Obse
 use host_proto::DesiredState;
 use host_proto::report::HealthState;
 use reconcile::{
-    Action, Actual, Allowed, ContainerState, Observed, RetryState, StepError, StepErrorKind, plan,
+    Action, Actual, AllowedActions, ContainerState, Observed, RetryState, StepError, StepErrorKind, plan,
 };
 use serde_json::{Value, json};
 
@@ -205,7 +205,7 @@ async fn r29_engine_failure_makes_state_unknown_not_empty() {
         fake.on("GET /v1.41/containers/json", reply);
         let actual = observer.observe(Some(&desired), &ObserveRequest::default()).await;
         assert!(actual.containers.known().is_none() && actual.networks.known().is_none());
-        let allowed = Allowed::for_state(&desired, true);
+        let allowed = AllowedActions::for_state(&desired, true);
         assert!(plan(&desired, &actual, &allowed, &RetryState::new(1), host_proto::Moment(0)).is_idle());
     }
 }
@@ -224,7 +224,7 @@ async fn state_11_converged_pass_makes_a_single_list_request() {
     let plan = plan(
         &desired,
         &actual,
-        &Allowed::for_state(&desired, true),
+        &AllowedActions::for_state(&desired, true),
         &RetryState::new(1),
         host_proto::Moment(0),
     );
@@ -305,7 +305,7 @@ async fn image_removed_after_observation_is_retried_and_pulled() {
     let plan = plan(
         &desired,
         &actual,
-        &Allowed::for_state(&desired, true),
+        &AllowedActions::for_state(&desired, true),
         &RetryState::new(1),
         host_proto::Moment(0),
     );
@@ -368,7 +368,7 @@ async fn r37_closed_event_stream_is_reopened_and_triggers_full_list() {
     for _ in 0..3 {
         let hint =
             tokio::time::timeout(Duration::from_secs(10), hint_rx.recv()).await.expect("a hint").unwrap();
-        assert!(hint.reopened && hint.lists);
+        assert!(hint.reopened && hint.refresh_lists);
     }
     fake.on("GET /v1.41/events", Reply::Hang);
     let silent = loop {
@@ -391,7 +391,7 @@ async fn state_11_idle_event_stream_is_reopened_without_listing() {
     let (hints, mut hint_rx) = tokio::sync::mpsc::channel(8);
     tokio::spawn(events::watch(engine, hints, Duration::from_millis(200)));
     let first = hint_rx.recv().await.unwrap();
-    assert!(first.reopened && first.lists);
+    assert!(first.reopened && first.refresh_lists);
     fake.clear_requests();
     testkit::until("a third stream", || fake.requests().len() >= 2).await;
     assert!(hint_rx.try_recv().is_err(), "that was a reason to look");
@@ -500,7 +500,7 @@ async fn a_pass_over_200_replicas_is_cheap() {
         let plan = plan(
             &desired,
             &actual,
-            &Allowed::for_state(&desired, true),
+            &AllowedActions::for_state(&desired, true),
             &RetryState::new(1),
             host_proto::Moment(0),
         );

@@ -16,12 +16,12 @@ static NEXT_TOPOLOGY: AtomicU32 = AtomicU32::new(0);
 
 /// Result of a connection attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum ConnectOutcome {
     Open,
     /// Rejected immediately by a rule.
     Refused,
     /// No response before the timeout.
-    Silence,
+    TimedOut,
 }
 
 /// A TCP segment without payload.
@@ -109,7 +109,7 @@ impl Topology {
         }
     }
 
-    /// A neighbour that also has an address of the range, as another host's container would.
+    /// Connects the neighbour. It also has an address in the managed range, like a container on another host.
     fn wire_neighbour(&self) {
         let (host, inner) = (self.name("host"), self.name("world"));
         self.ip(&format!("-n {host} link add up0 type veth peer name eth0 netns {inner}"));
@@ -171,20 +171,20 @@ impl Topology {
 
     /// Tries to connect. After a burst of six, the kernel rate-limits rejections to one per second and peer, so the
     /// timeout covers the SYN retransmissions after 1 and 3 s.
-    pub(crate) fn connect(&self, from: &str, to: SocketAddr) -> Outcome {
+    pub(crate) fn connect(&self, from: &str, to: SocketAddr) -> ConnectOutcome {
         self.connect_from_port(from, 0, to)
     }
 
     /// Like `connect`, from the given source port; 0 picks any.
-    pub(crate) fn connect_from_port(&self, from: &str, port: u16, to: SocketAddr) -> Outcome {
+    pub(crate) fn connect_from_port(&self, from: &str, port: u16, to: SocketAddr) -> ConnectOutcome {
         self.in_namespace(from, move || {
             let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
             socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into()).unwrap();
             match socket.connect_timeout(&to.into(), Duration::from_millis(3_500)) {
-                Ok(()) => Outcome::Open,
-                Err(error) if error.kind() == io::ErrorKind::TimedOut => Outcome::Silence,
-                // EHOSTUNREACH, what "administratively prohibited" becomes.
-                Err(error) if error.raw_os_error() == Some(113) => Outcome::Refused,
+                Ok(()) => ConnectOutcome::Open,
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => ConnectOutcome::TimedOut,
+                // EHOSTUNREACH, caused by an ICMP "administratively prohibited" reply.
+                Err(error) if error.raw_os_error() == Some(113) => ConnectOutcome::Refused,
                 Err(error) => panic!("{to}: {error}"),
             }
         })

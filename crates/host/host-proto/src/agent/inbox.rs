@@ -1,6 +1,6 @@
 //! Handles messages from the server on an established connection.
 
-use super::session::{Link, Session};
+use super::session::{ConnectionState, Session};
 use super::{Event, Output};
 use crate::desired::DesiredState;
 use crate::frame::Frame;
@@ -12,29 +12,32 @@ use crate::strikes::StrikeAction;
 
 impl Session {
     pub(super) fn handle_text(&mut self, now: Moment, text: &str) {
-        if !matches!(self.link, Link::Greeting { .. } | Link::Open { .. }) {
+        if !matches!(
+            self.connection_state,
+            ConnectionState::Handshaking { .. } | ConnectionState::Open { .. }
+        ) {
             return;
         }
         self.liveness.record_activity(now);
         let frame = match Frame::<ToAgent>::decode(text) {
             Ok(frame) => frame,
-            Err(fault) => {
-                let verdict = self.strikes.handle_decode_error(&fault);
-                return self.apply_verdict(now, verdict);
+            Err(violation) => {
+                let action = self.strikes.handle_decode_error(&violation);
+                return self.apply_strike_action(now, action);
             }
         };
-        if let Some(fault) = self.ordering_error(&frame.body) {
-            let verdict = self.strikes.record_violation(frame.id, fault.to_owned());
-            return self.apply_verdict(now, verdict);
+        if let Some(violation) = self.ordering_error(&frame.body) {
+            let action = self.strikes.record_violation(frame.id, violation.to_owned());
+            return self.apply_strike_action(now, action);
         }
         self.strikes.reset();
         self.handle_message(now, frame);
     }
 
     fn ordering_error(&self, body: &ToAgent) -> Option<&'static str> {
-        match (&self.link, body) {
-            (Link::Open { .. }, ToAgent::HelloAck(_)) => Some("duplicate hello response"),
-            (Link::Open { .. }, _) => None,
+        match (&self.connection_state, body) {
+            (ConnectionState::Open { .. }, ToAgent::HelloAck(_)) => Some("duplicate hello response"),
+            (ConnectionState::Open { .. }, _) => None,
             (
                 _,
                 ToAgent::HelloAck(_)
@@ -48,8 +51,8 @@ impl Session {
         }
     }
 
-    fn apply_verdict(&mut self, now: Moment, verdict: StrikeAction) {
-        match verdict {
+    fn apply_strike_action(&mut self, now: Moment, action: StrikeAction) {
+        match action {
             StrikeAction::Drop => {}
             StrikeAction::Respond { re, error } => {
                 self.outbox.push(Frame::response(re, ToServer::Error(error)))
@@ -65,7 +68,7 @@ impl Session {
     fn handle_message(&mut self, now: Moment, frame: Frame<ToAgent>) {
         match frame.body {
             ToAgent::HelloAck(ack) => self.handle_hello_ack(now, ack),
-            ToAgent::Ping(ping) => self.outputs.push_back(Output::Probe(ping)),
+            ToAgent::Ping(ping) => self.outputs.push_back(Output::ForwardPing(ping)),
             ToAgent::Pong(_) => self.liveness.record_pong(),
             ToAgent::Goodbye(goodbye) => {
                 let after = goodbye.reconnect_after_ms.map(std::time::Duration::from_millis);
@@ -88,7 +91,7 @@ impl Session {
         self.secret = Some(ack.session_secret.clone());
         self.outputs.push_back(Output::PersistSecret(ack.session_secret.clone()));
         self.previous_tried = false;
-        self.link = Link::Open { since: now };
+        self.connection_state = ConnectionState::Open { since: now };
         self.outputs.push_back(Output::Event(Event::Online(Box::new(ack))));
     }
 
@@ -114,14 +117,14 @@ impl Session {
 
     /// Accepts a desired state unless its generation is stale (STATE-6, R32).
     fn handle_desired_state(&mut self, state: Box<DesiredState>) {
-        let mark = StateVersion::new(state.epoch.clone(), state.generation);
-        let current = self.position.as_ref().filter(|position| position.mark.epoch == mark.epoch);
-        if let Some(current) = current.filter(|current| mark.generation <= current.mark.generation) {
-            let applied = current.mark.clone();
-            return self.reject_stale_state(&mark, applied);
+        let version = StateVersion::new(state.epoch.clone(), state.generation);
+        let current = self.position.as_ref().filter(|position| position.version.epoch == version.epoch);
+        if let Some(current) = current.filter(|current| version.generation <= current.version.generation) {
+            let applied = current.version.clone();
+            return self.reject_stale_state(&version, applied);
         }
         let adopting = state.adopt || current.is_none();
-        self.position = Some(super::Position { mark, adopting });
+        self.position = Some(super::Position { version, adopting });
         self.fresh = true;
         self.outputs.push_back(Output::Apply { state, adopt: adopting });
     }

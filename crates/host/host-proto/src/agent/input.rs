@@ -23,8 +23,8 @@ pub enum Input {
     Sent,
     /// The deadline from `Session::poll_timeout` has passed. Early or extra timers are harmless.
     Timer,
-    /// The reconciler's response to `Output::Probe` (R18).
-    Alive(Pong),
+    /// The reconciler's response to `Output::ForwardPing` (R18).
+    Pong(Pong),
     /// The result of `Output::PersistToken` (R88).
     TokenPersisted(Result<(), String>),
     /// Sends a frame if connected. Otherwise it is dropped, because the next hello reports the full state.

@@ -13,7 +13,8 @@ use crate::moment::Moment;
 const MAX_BATCHES: usize = 128;
 /// Maximum number of queued results. Exceeded only if the server requests too much and stops reading.
 const MAX_RESULTS: usize = 4096;
-/// A write that is pending for this long means that the connection is blocked. See the server side.
+/// A write that is pending for this long means that the connection is blocked. Matches the timeout in
+/// `server/outbox.rs`.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Default)]

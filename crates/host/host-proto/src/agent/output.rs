@@ -35,8 +35,8 @@ pub enum Output {
         /// Remove nothing (STATE-7, R32), regardless of the state's own `adopt` flag.
         adopt: bool,
     },
-    /// Pass this to the reconciler, which responds with `Input::Alive` and the ping's `seq` and `t_us`.
-    Probe(Ping),
+    /// Pass this ping to the reconciler, which responds with `Input::Pong` and the ping's `seq` and `t_us`.
+    ForwardPing(Ping),
     /// A request for the agent. If it has an ID, the response must carry that as `re`.
     Request(Box<Frame<ToAgent>>),
     /// A notification for the agent.

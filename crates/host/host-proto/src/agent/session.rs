@@ -1,9 +1,9 @@
 //! The lifecycle of the connection to the server.
 //!
 //! ```text
-//! Off ─ Start ─▶ Connecting ─▶ Greeting ─ hello_ack ─▶ Open
-//!                   ▲  └─────────┴── failure ───────────┤
-//!                   └─ delay ends ─ Waiting ◀───────────┴─▶ Closing ─▶ Waiting or Stopped
+//! Off ─ Start ─▶ Connecting ─▶ Handshaking ─ hello_ack ─▶ Open
+//!                   ▲  └─────────┴── failure ──────────────┤
+//!                   └─ delay ends ─ Waiting ◀──────────────┴─▶ Closing ─▶ Waiting or Stopped
 //! host_removed: Removed, permanently (R7)
 //! ```
 //!
@@ -48,17 +48,17 @@ pub struct Settings {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Position {
     /// The newest accepted state.
-    pub mark: StateVersion,
+    pub version: StateVersion,
     /// Whether that state was applied in adoption mode (R32).
     pub adopting: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Link {
+pub(super) enum ConnectionState {
     Off,
     Waiting { until: Moment },
     Connecting { until: Moment },
-    Greeting { until: Moment },
+    Handshaking { until: Moment },
     Open { since: Moment },
     Closing { until: Moment },
     Removed,
@@ -68,7 +68,7 @@ pub(super) enum Link {
 /// The host's protocol state, across all connections.
 #[derive(Debug)]
 pub struct Session {
-    pub(super) link: Link,
+    pub(super) connection_state: ConnectionState,
     pub(super) liveness: Liveness,
     pub(super) strikes: Strikes,
     pub(super) outbox: Outbox,
@@ -93,7 +93,7 @@ impl Session {
     /// Creates a session that has not started. `seed` seeds the backoff jitter.
     pub fn new(settings: Settings, seed: u64) -> Self {
         Self {
-            link: Link::Off,
+            connection_state: ConnectionState::Off,
             liveness: Liveness::new(Moment::default(), &Intervals::default()),
             strikes: Strikes::default(),
             outbox: Outbox::default(),
@@ -115,7 +115,9 @@ impl Session {
     /// Handles one input.
     pub fn handle(&mut self, now: Moment, input: Input) {
         match input {
-            Input::Start if self.link == Link::Off => self.attempt(now, TokenChoice::Current),
+            Input::Start if self.connection_state == ConnectionState::Off => {
+                self.attempt(now, TokenChoice::Current)
+            }
             Input::Start => {}
             Input::Connected => self.connected(now),
             Input::Hello(hello) => self.hello(*hello),
@@ -123,7 +125,7 @@ impl Session {
             Input::Activity => self.liveness.record_activity(now),
             Input::Sent => self.outbox.sent(),
             Input::Timer => self.handle_timer(now),
-            Input::Alive(pong) => self.push(Frame::notification(ToServer::Pong(pong))),
+            Input::Pong(pong) => self.push(Frame::notification(ToServer::Pong(pong))),
             Input::TokenPersisted(result) => self.token_persisted(result),
             Input::Send(frame) => self.push(*frame),
             Input::Failed(failure) => self.handle_failure(now, &failure),
@@ -139,15 +141,15 @@ impl Session {
 
     /// When `Input::Timer` is due; `None` if no timer is pending.
     pub fn poll_timeout(&self) -> Option<Moment> {
-        match self.link {
-            Link::Off | Link::Removed | Link::Stopped => None,
-            Link::Waiting { until }
-            | Link::Connecting { until }
-            | Link::Greeting { until }
-            | Link::Closing { until } => Some(until),
-            Link::Open { .. } => {
-                let stuck = self.outbox.deadline().unwrap_or(self.liveness.deadline());
-                Some(stuck.min(self.liveness.deadline()))
+        match self.connection_state {
+            ConnectionState::Off | ConnectionState::Removed | ConnectionState::Stopped => None,
+            ConnectionState::Waiting { until }
+            | ConnectionState::Connecting { until }
+            | ConnectionState::Handshaking { until }
+            | ConnectionState::Closing { until } => Some(until),
+            ConnectionState::Open { .. } => {
+                let write_deadline = self.outbox.deadline().unwrap_or(self.liveness.deadline());
+                Some(write_deadline.min(self.liveness.deadline()))
             }
         }
     }
@@ -160,7 +162,7 @@ impl Session {
 
     /// Whether the handshake is complete and the connection is open.
     pub fn is_online(&self) -> bool {
-        matches!(self.link, Link::Open { .. })
+        matches!(self.connection_state, ConnectionState::Open { .. })
     }
 
     /// The newest accepted state's position.
@@ -174,39 +176,43 @@ impl Session {
         self.strikes = Strikes::default();
         self.close_reason = None;
         self.outputs.push_back(Output::Connect(token));
-        self.link = Link::Connecting { until: now + CONNECT_TIMEOUT };
+        self.connection_state = ConnectionState::Connecting { until: now + CONNECT_TIMEOUT };
     }
 
     fn connected(&mut self, now: Moment) {
-        if !matches!(self.link, Link::Connecting { .. }) {
+        if !matches!(self.connection_state, ConnectionState::Connecting { .. }) {
             return;
         }
         self.liveness = Liveness::new(now, &Intervals::default());
-        self.link = Link::Greeting { until: now + ACK_TIMEOUT };
+        self.connection_state = ConnectionState::Handshaking { until: now + ACK_TIMEOUT };
         self.outputs.push_back(Output::Hello);
     }
 
     fn hello(&mut self, mut hello: Hello) {
-        if !matches!(self.link, Link::Greeting { .. }) {
+        if !matches!(self.connection_state, ConnectionState::Handshaking { .. }) {
             return;
         }
         hello.protocol = ProtocolVersion::CURRENT;
         hello.identity.session_secret_prev = self.secret.clone();
-        hello.epoch = self.position.as_ref().map(|position| position.mark.epoch.clone());
-        hello.generation = self.position.as_ref().map_or(0, |position| position.mark.generation);
+        hello.epoch = self.position.as_ref().map(|position| position.version.epoch.clone());
+        hello.generation = self.position.as_ref().map_or(0, |position| position.version.generation);
         self.outbox.push(Frame::notification(ToServer::Hello(Box::new(hello))));
     }
 
     fn push(&mut self, frame: Frame<ToServer>) {
         if self.is_online()
-            || matches!(self.link, Link::Greeting { .. }) && is_allowed_before_ack(&frame.body)
+            || matches!(self.connection_state, ConnectionState::Handshaking { .. })
+                && is_allowed_before_ack(&frame.body)
         {
             self.outbox.push(frame);
         }
     }
 
     fn flush(&mut self, now: Moment) {
-        if !matches!(self.link, Link::Greeting { .. } | Link::Open { .. }) {
+        if !matches!(
+            self.connection_state,
+            ConnectionState::Handshaking { .. } | ConnectionState::Open { .. }
+        ) {
             return;
         }
         if let Some(text) = self.outbox.next(now) {
@@ -226,13 +232,19 @@ impl Session {
         self.outputs.push_back(Output::Close { code, reason: code.reason().to_owned() });
         self.close_reason = Some(reason);
         self.reset_connection(now);
-        self.link = Link::Closing { until: now + CLOSE_TIMEOUT };
+        self.connection_state = ConnectionState::Closing { until: now + CLOSE_TIMEOUT };
     }
 
     fn handle_failure(&mut self, now: Moment, failure: &Failure) {
-        match self.link {
-            Link::Off | Link::Waiting { .. } | Link::Removed | Link::Stopped => return,
-            Link::Connecting { .. } | Link::Greeting { .. } | Link::Open { .. } | Link::Closing { .. } => {}
+        match self.connection_state {
+            ConnectionState::Off
+            | ConnectionState::Waiting { .. }
+            | ConnectionState::Removed
+            | ConnectionState::Stopped => return,
+            ConnectionState::Connecting { .. }
+            | ConnectionState::Handshaking { .. }
+            | ConnectionState::Open { .. }
+            | ConnectionState::Closing { .. } => {}
         }
         self.reset_connection(now);
         if self.stopping {
@@ -254,14 +266,14 @@ impl Session {
                 self.previous_tried &= cause == OfflineCause::Unauthorized;
                 let event = Event::Offline { reason, cause, retry_in: Some(delay) };
                 self.outputs.push_back(Output::Event(event));
-                self.link = Link::Waiting { until: now + delay };
+                self.connection_state = ConnectionState::Waiting { until: now + delay };
             }
         }
     }
 
     /// Resets the per-connection state.
     fn reset_connection(&mut self, now: Moment) {
-        if let Link::Open { since } = self.link
+        if let ConnectionState::Open { since } = self.connection_state
             && now.since(since) >= STABLE_AFTER
         {
             self.backoff.reset();
@@ -272,13 +284,14 @@ impl Session {
     }
 
     pub(super) fn handle_removed(&mut self, reason: String) {
-        if matches!(self.link, Link::Greeting { .. } | Link::Open { .. }) {
+        if matches!(self.connection_state, ConnectionState::Handshaking { .. } | ConnectionState::Open { .. })
+        {
             let code = CloseCode::Normal;
             self.outputs.push_back(Output::Close { code, reason: code.reason().to_owned() });
         }
         self.fresh = false;
         self.outbox.clear();
-        self.link = Link::Removed;
+        self.connection_state = ConnectionState::Removed;
         let cause = OfflineCause::Removed;
         self.outputs.push_back(Output::Event(Event::Offline {
             reason: reason.clone(),
@@ -289,20 +302,22 @@ impl Session {
     }
 
     fn handle_timer(&mut self, now: Moment) {
-        match self.link {
-            Link::Waiting { until } if now >= until => {
+        match self.connection_state {
+            ConnectionState::Waiting { until } if now >= until => {
                 // After a delay, start again with the current token.
                 self.previous_tried = false;
                 self.attempt(now, TokenChoice::Current);
             }
-            Link::Connecting { until } | Link::Greeting { until } | Link::Closing { until }
+            ConnectionState::Connecting { until }
+            | ConnectionState::Handshaking { until }
+            | ConnectionState::Closing { until }
                 if now >= until =>
             {
                 self.outputs.push_back(Output::Abort);
                 let text = "timed out waiting for the server".to_owned();
                 self.handle_failure(now, &Failure::Broken(text));
             }
-            Link::Open { .. } => self.check_liveness(now),
+            ConnectionState::Open { .. } => self.check_liveness(now),
             _ => {}
         }
     }
@@ -330,28 +345,31 @@ impl Session {
     }
 
     fn stop(&mut self, now: Moment, reason: String) {
-        if self.stopping || self.link == Link::Stopped {
+        if self.stopping || self.connection_state == ConnectionState::Stopped {
             return;
         }
         self.stopping = true;
-        match self.link {
-            Link::Off | Link::Waiting { .. } | Link::Removed | Link::Stopped => self.end(),
-            Link::Connecting { .. } | Link::Greeting { .. } => {
+        match self.connection_state {
+            ConnectionState::Off
+            | ConnectionState::Waiting { .. }
+            | ConnectionState::Removed
+            | ConnectionState::Stopped => self.end(),
+            ConnectionState::Connecting { .. } | ConnectionState::Handshaking { .. } => {
                 self.outputs.push_back(Output::Abort);
                 self.reset_connection(now);
                 self.end();
             }
-            Link::Open { .. } => {
+            ConnectionState::Open { .. } => {
                 let goodbye = Goodbye { reason, reconnect_after_ms: None };
                 self.send_final(&Frame::notification(ToServer::Goodbye(goodbye)));
                 self.close(now, CloseCode::Normal, "the agent was stopped".to_owned());
             }
-            Link::Closing { .. } => {}
+            ConnectionState::Closing { .. } => {}
         }
     }
 
     fn end(&mut self) {
-        self.link = Link::Stopped;
+        self.connection_state = ConnectionState::Stopped;
         let reason = "the agent was stopped".to_owned();
         let cause = OfflineCause::Stopped;
         self.outputs.push_back(Output::Event(Event::Offline { reason, cause, retry_in: None }));

@@ -1,15 +1,15 @@
-//! Container options that go to the Engine API unchanged, and which of them need host access.
-//! The server and the agent apply the same rule: a field that is not known to stay inside the container needs it.
+//! Container options that are passed to the Engine API unchanged, and which of them need host access. The server and
+//! the agent apply the same rule: a field needs host access unless it is known to affect only the container.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Fields of the create request that stay inside the container.
+/// Fields of the create request that affect only the container.
 const CONFINED_CONFIG: &[&str] =
     &["Domainname", "ExposedPorts", "Healthcheck", "OpenStdin", "Tty", "Volumes"];
-/// Fields of `HostConfig` that stay inside the container, whatever their value.
+/// Fields of `HostConfig` that affect only the container, whatever their value.
 const CONFINED_HOST_CONFIG: &[&str] = &[
     "BlkioDeviceReadBps",
     "BlkioDeviceReadIOps",
@@ -94,8 +94,9 @@ impl EngineOverrides {
             .filter_map(|field| self.host_config.get(*field)?.as_str()?.strip_prefix("service:"))
     }
 
-    /// Whether the container reaches the host by joining a namespace of `service`, which has host access and the
-    /// overrides `target`. A process namespace exposes all that the target has; the others, only themselves.
+    /// Whether the container gains host access by joining a namespace of `service`, which has host access and the
+    /// overrides `target`. A PID namespace exposes all of the target's access; other namespaces do so only if they are
+    /// not private to the target.
     pub fn inherits_host_access(&self, service: &str, target: &Self) -> bool {
         NAMESPACE_MODES.iter().any(|field| {
             let joined = self.host_config.get(*field).and_then(|it| it.as_str()?.strip_prefix("service:"));
@@ -162,8 +163,8 @@ pub fn host_capabilities<'a>(added: impl IntoIterator<Item = &'a String>) -> Vec
     added.into_iter().filter(reaches_host).map(|name| format!("cap_add: {name}")).collect()
 }
 
-/// Whether a bind mount only shows the host's time zone, which needs no permission.
-pub fn is_time_zone(path: &str, read_only: bool) -> bool {
+/// Whether a bind mount is a read-only mount of the host's time zone file, which needs no permission.
+pub fn is_time_zone_mount(path: &str, read_only: bool) -> bool {
     read_only && matches!(path, "/etc/localtime" | "/etc/timezone")
 }
 
@@ -173,14 +174,14 @@ mod tests {
 
     use super::*;
 
-    fn needs(overrides: Value) -> Vec<String> {
+    fn host_access_needs(overrides: Value) -> Vec<String> {
         serde_json::from_value::<EngineOverrides>(overrides).unwrap().host_access()
     }
 
     #[test]
     fn confined_options_need_no_host_access() {
         let host = json!({"CpuShares": 2, "NetworkMode": "service:vpn", "LogConfig": {"Type": "none"}});
-        assert_eq!(needs(json!({"config": {"Tty": true}, "host_config": host})), [""; 0]);
+        assert_eq!(host_access_needs(json!({"config": {"Tty": true}, "host_config": host})), [""; 0]);
     }
 
     #[test]
@@ -188,7 +189,7 @@ mod tests {
         let host =
             json!({"Binds": ["/:/x"], "NetworkMode": "private", "PidMode": "host", "Privileged": true});
         assert_eq!(
-            needs(json!({"config": {"HostConfig": {}}, "host_config": host})),
+            host_access_needs(json!({"config": {"HostConfig": {}}, "host_config": host})),
             ["host_config", "binds", "network_mode: private", "pid: host", "privileged"]
         );
     }

@@ -92,8 +92,8 @@ pub struct ReplicaSpec {
     /// Anonymous volumes of its predecessors, by mount point. Reused where it would get a new one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inherited_volumes: BTreeMap<String, String>,
-    /// Mount points whose data no other container may be writing when this one starts, each with the services that are
-    /// excepted.
+    /// Mount points that no other container may be writing to when this one starts, each with the services that are
+    /// exempt.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sole_writer: BTreeMap<String, BTreeSet<ServiceId>>,
     /// After a boot, it starts only once a fresh state lists it.

@@ -41,8 +41,8 @@ pub struct ForwardAuth {
     pub sign_in: Option<String>,
 }
 
-/// The backends of a route with rules travel inside `guarded`. An older agent or netd sees a route without backends, and
-/// answers 503.
+/// Wire format of `HttpRoute`. If a route has access rules, its backends are serialized inside `guarded`, so an older
+/// agent or netd sees no backends and responds with 503.
 #[derive(Serialize, Deserialize)]
 pub(super) struct WireRoute {
     domain: Domain,
@@ -51,7 +51,7 @@ pub(super) struct WireRoute {
     upstreams: Vec<Upstream>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     guarded: Option<Guarded>,
-    /// Every reader that knows this also knows `guarded`.
+    /// Every version that supports `canary` also supports `guarded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     canary: Option<Split>,
 }

@@ -11,15 +11,14 @@ pub struct Takeover {
     /// `true`: stop them and disable their restart policies. `false`: restore them.
     pub stop: bool,
     /// The containers as they were before.
-    pub containers: Vec<Original>,
+    pub containers: Vec<OriginalContainer>,
 }
 
 /// A container before the adoption.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Original {
+pub struct OriginalContainer {
     /// The engine's id.
     pub id: String,
-    /// Its name.
     pub name: String,
     /// Whether it was running.
     pub running: bool,

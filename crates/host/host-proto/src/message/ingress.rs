@@ -14,7 +14,7 @@ const MAX_BACKENDS: usize = 100_000;
 /// Maximum number of canary stages in an `IngressStatus`.
 const MAX_CANARIES: usize = 1_000;
 /// Maximum length of a failure message, in characters.
-const MAX_REASON: usize = 1_000;
+const MAX_REASON_CHARS: usize = 1_000;
 
 /// An order succeeded. The server reads names and validity from the certificate itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ pub enum CertFailure {
 pub struct IngressStatus {
     /// Replicas that the proxy routes to or still has requests in flight to.
     pub backends: BTreeSet<ReplicaId>,
-    /// Whether both the agent and the running netd know access rules.
+    /// Whether both the agent and the running netd support access rules.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub access_rules: bool,
     /// The requests of each running canary stage, by its ID. Absent if the agent or netd cannot split traffic.
@@ -86,7 +86,7 @@ pub struct ServiceTraffic {
 
 impl Trim for CertFailed {
     fn trim(&mut self) {
-        sanitize_line(&mut self.message, MAX_REASON);
+        sanitize_line(&mut self.message, MAX_REASON_CHARS);
     }
 }
 

@@ -44,7 +44,7 @@ pub struct Claimant {
 
 /// The admission decision for a `hello`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AdmissionDecision {
     /// Call `Ratchet::advance`, then send `Input::Admit` to the new session and `Input::Replaced` to the old one, if
     /// any.
     Admit {
@@ -122,7 +122,7 @@ impl Admission {
         enrolled: &EnrolledIdentity,
         ratchet: &Ratchet,
         claimant: &Claimant,
-    ) -> Verdict {
+    ) -> AdmissionDecision {
         let identity = &claimant.identity;
         let same_machine = identity.machine_id == enrolled.machine_id
             && identity.instance_id == enrolled.instance_id
@@ -131,23 +131,34 @@ impl Admission {
             let connected = self.live().map(|machine| machine.address.clone());
             let alert = Alert::OtherMachine { connected, claimant: claimant.address.clone() };
             let text = "this token belongs to another machine; join this one with its own token";
-            return Verdict::Refuse(duplicate(text, REJECTED_RETRY_DELAY, Some(alert)));
+            return AdmissionDecision::Refuse(duplicate_host_refusal(
+                text,
+                REJECTED_RETRY_DELAY,
+                Some(alert),
+            ));
         }
         if let Some(remaining) = self.lockout_remaining(now, &identity.boot_id) {
             let text = "two machines alternated as this host; shut down the clone or rejoin it";
-            return Verdict::Refuse(duplicate(text, remaining, None));
+            return AdmissionDecision::Refuse(duplicate_host_refusal(text, remaining, None));
         }
         let secret_status = ratchet.verify(identity.session_secret_prev.as_ref());
         match self.live() {
             Some(live) if live.boot_id != identity.boot_id || secret_status == SecretStatus::Stale => {
-                Verdict::Probe
+                AdmissionDecision::Probe
             }
             _ => self.admit(now, claimant, secret_status),
         }
     }
 
-    /// Decides after probing the old session. `claimant` must be the one for which `Verdict::Probe` was returned.
-    pub fn probed(&mut self, now: Moment, alive: bool, ratchet: &Ratchet, claimant: &Claimant) -> Verdict {
+    /// Decides after probing the old session. `claimant` must be the one for which `AdmissionDecision::Probe` was
+    /// returned.
+    pub fn probed(
+        &mut self,
+        now: Moment,
+        alive: bool,
+        ratchet: &Ratchet,
+        claimant: &Claimant,
+    ) -> AdmissionDecision {
         let secret_status = ratchet.verify(claimant.identity.session_secret_prev.as_ref());
         match self.live() {
             Some(live) if alive => {
@@ -156,7 +167,7 @@ impl Admission {
                     claimant: claimant.address.clone(),
                 };
                 let text = "this host is already connected; a clone must join with its own token";
-                Verdict::Refuse(duplicate(text, REJECTED_RETRY_DELAY, Some(alert)))
+                AdmissionDecision::Refuse(duplicate_host_refusal(text, REJECTED_RETRY_DELAY, Some(alert)))
             }
             _ => self.admit(now, claimant, secret_status),
         }
@@ -181,7 +192,7 @@ impl Admission {
         (locked_boot_id == boot_id && now < *until).then(|| until.since(now))
     }
 
-    fn admit(&mut self, now: Moment, claimant: &Claimant, secret_status: SecretStatus) -> Verdict {
+    fn admit(&mut self, now: Moment, claimant: &Claimant, secret_status: SecretStatus) -> AdmissionDecision {
         let boot_id = &claimant.identity.boot_id;
         if let Some(last) = self.last.as_ref().filter(|last| last.boot_id != *boot_id) {
             self.boot_changes.retain(|(changed_at, _)| now.since(*changed_at) < FLAP_WINDOW);
@@ -195,23 +206,33 @@ impl Admission {
                 self.lockout = Some((boot_id.clone(), now + LOCKOUT_DURATION));
                 self.boot_changes.clear();
                 let text = "two machines alternate as this host; shut down the clone or rejoin it";
-                return Verdict::Refuse(duplicate(text, LOCKOUT_DURATION, Some(alert)));
+                return AdmissionDecision::Refuse(duplicate_host_refusal(
+                    text,
+                    LOCKOUT_DURATION,
+                    Some(alert),
+                ));
             }
         }
         self.last = Some(AdmittedMachine { boot_id: boot_id.clone(), address: claimant.address.clone() });
         self.connected = true;
-        Verdict::Admit { alert: (secret_status == SecretStatus::Stale).then_some(Alert::RolledBack) }
+        AdmissionDecision::Admit {
+            alert: (secret_status == SecretStatus::Stale).then_some(Alert::RolledBack),
+        }
     }
 }
 
 impl Refusal {
     /// Rejects a connection while another claimant for the same host is being checked.
     pub fn busy() -> Self {
-        duplicate("another connection from this host is being checked", Duration::from_secs(10), None)
+        duplicate_host_refusal(
+            "another connection from this host is being checked",
+            Duration::from_secs(10),
+            None,
+        )
     }
 }
 
-fn duplicate(text: &str, retry_after: Duration, alert: Option<Alert>) -> Refusal {
+fn duplicate_host_refusal(text: &str, retry_after: Duration, alert: Option<Alert>) -> Refusal {
     let retry_after_ms = Some(u64::try_from(retry_after.as_millis()).unwrap_or(u64::MAX));
     let error = ErrorMessage {
         code: ErrorCode::DuplicateHost,

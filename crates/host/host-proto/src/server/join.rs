@@ -30,7 +30,7 @@ pub struct Machine {
 
 /// The decision for a join request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum JoinVerdict {
+pub enum JoinDecision {
     /// Create a host and consume the token.
     Create,
     /// A retry after a lost response: return the same host with a fresh token (JOIN-8).
@@ -68,15 +68,15 @@ impl JoinCandidate<'_> {
 }
 
 /// Decides a join request. `others` are the hosts with the same machine id or key as `candidate`.
-pub fn decide(token: &TokenRecord, candidate: JoinCandidate<'_>, others: &[Machine]) -> JoinVerdict {
+pub fn decide(token: &TokenRecord, candidate: JoinCandidate<'_>, others: &[Machine]) -> JoinDecision {
     let refuse =
-        |error, existing: Option<&HostId>| JoinVerdict::Refuse { error, existing: existing.cloned() };
-    if let Some(user) = &token.used_by {
-        return match (candidate.matches(user), token.revoked, token.expired) {
+        |error, existing: Option<&HostId>| JoinDecision::Refuse { error, existing: existing.cloned() };
+    if let Some(used_by) = &token.used_by {
+        return match (candidate.matches(used_by), token.revoked, token.expired) {
             (_, true, _) => refuse(JoinError::JoinTokenInvalid, None),
-            (false, ..) => refuse(JoinError::DuplicateHost, Some(&user.host)),
-            (true, false, true) => refuse(JoinError::JoinTokenExpired, Some(&user.host)),
-            (true, false, false) => JoinVerdict::Repeat(user.host.clone()),
+            (false, ..) => refuse(JoinError::DuplicateHost, Some(&used_by.host)),
+            (true, false, true) => refuse(JoinError::JoinTokenExpired, Some(&used_by.host)),
+            (true, false, false) => JoinDecision::Repeat(used_by.host.clone()),
         };
     }
     if token.revoked {
@@ -87,7 +87,7 @@ pub fn decide(token: &TokenRecord, candidate: JoinCandidate<'_>, others: &[Machi
     }
     match others.iter().find(|other| Some(&other.host) != token.for_host.as_ref()) {
         Some(other) => refuse(JoinError::DuplicateHost, Some(&other.host)),
-        None => token.for_host.clone().map_or(JoinVerdict::Create, JoinVerdict::Rejoin),
+        None => token.for_host.clone().map_or(JoinDecision::Create, JoinDecision::Rejoin),
     }
 }
 
@@ -95,20 +95,25 @@ pub fn decide(token: &TokenRecord, candidate: JoinCandidate<'_>, others: &[Machi
 mod tests {
     use super::*;
 
-    fn host(last: &str) -> HostId {
-        format!("hst_{last}").parse().unwrap()
+    fn host(suffix: &str) -> HostId {
+        format!("hst_{suffix}").parse().unwrap()
     }
 
-    fn machine(last: &str, key: &str) -> Machine {
+    fn machine(suffix: &str, key: &str) -> Machine {
         Machine {
-            host: host(last),
-            machine_id: format!("m{last}"),
+            host: host(suffix),
+            machine_id: format!("m{suffix}"),
             wg_public_key: key.to_owned(),
             instance_id: "i".to_owned(),
         }
     }
 
-    fn decide(token: &TokenRecord, machine_id: &str, wg_public_key: &str, others: &[Machine]) -> JoinVerdict {
+    fn decide(
+        token: &TokenRecord,
+        machine_id: &str,
+        wg_public_key: &str,
+        others: &[Machine],
+    ) -> JoinDecision {
         super::decide(token, JoinCandidate { machine_id, wg_public_key, instance_id: "i" }, others)
     }
 
@@ -118,18 +123,18 @@ mod tests {
 
     #[test]
     fn join_3_and_join_8_token_creates_one_host_and_retry_is_idempotent() {
-        assert_eq!(decide(&token(None), "m1", "k1", &[]), JoinVerdict::Create);
+        assert_eq!(decide(&token(None), "m1", "k1", &[]), JoinDecision::Create);
         let used = token(Some(machine("1", "k1")));
-        assert_eq!(decide(&used, "m1", "k1", &[machine("1", "k1")]), JoinVerdict::Repeat(host("1")));
+        assert_eq!(decide(&used, "m1", "k1", &[machine("1", "k1")]), JoinDecision::Repeat(host("1")));
         let expired_case = TokenRecord { expired: true, ..used };
-        let refused = JoinVerdict::Refuse { error: JoinError::JoinTokenExpired, existing: Some(host("1")) };
+        let refused = JoinDecision::Refuse { error: JoinError::JoinTokenExpired, existing: Some(host("1")) };
         assert_eq!(decide(&expired_case, "m1", "k1", &[]), refused);
     }
 
     #[test]
     fn join_7_token_used_by_another_machine_or_key_is_a_duplicate_host() {
         let used = token(Some(machine("1", "k1")));
-        let duplicate = JoinVerdict::Refuse { error: JoinError::DuplicateHost, existing: Some(host("1")) };
+        let duplicate = JoinDecision::Refuse { error: JoinError::DuplicateHost, existing: Some(host("1")) };
         assert_eq!(decide(&used, "m2", "k1", &[]), duplicate);
         assert_eq!(decide(&used, "m1", "k2", &[]), duplicate);
         let other_agent = JoinCandidate { machine_id: "m1", wg_public_key: "k1", instance_id: "other" };
@@ -141,18 +146,18 @@ mod tests {
     #[test]
     fn a_token_for_a_host_replaces_its_machine() {
         let record = TokenRecord { for_host: Some(host("1")), ..token(None) };
-        assert_eq!(decide(&record, "m1", "k2", &[machine("1", "k1")]), JoinVerdict::Rejoin(host("1")));
-        let other = JoinVerdict::Refuse { error: JoinError::DuplicateHost, existing: Some(host("2")) };
+        assert_eq!(decide(&record, "m1", "k2", &[machine("1", "k1")]), JoinDecision::Rejoin(host("1")));
+        let other = JoinDecision::Refuse { error: JoinError::DuplicateHost, existing: Some(host("2")) };
         assert_eq!(decide(&record, "m2", "k3", &[machine("2", "k2")]), other);
     }
 
     #[test]
     fn distinguishes_revoked_and_expired_tokens() {
         let revoked = TokenRecord { revoked: true, ..token(Some(machine("1", "k1"))) };
-        let invalid = JoinVerdict::Refuse { error: JoinError::JoinTokenInvalid, existing: None };
+        let invalid = JoinDecision::Refuse { error: JoinError::JoinTokenInvalid, existing: None };
         assert_eq!(decide(&revoked, "m1", "k1", &[]), invalid);
         let expired = TokenRecord { expired: true, ..token(None) };
-        let expired_case = JoinVerdict::Refuse { error: JoinError::JoinTokenExpired, existing: None };
+        let expired_case = JoinDecision::Refuse { error: JoinError::JoinTokenExpired, existing: None };
         assert_eq!(decide(&expired, "m1", "k1", &[]), expired_case);
     }
 }

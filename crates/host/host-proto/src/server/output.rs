@@ -48,7 +48,7 @@ pub enum Output {
         alive: bool,
     },
     /// The host disconnected gracefully.
-    Left {
+    Disconnected {
         /// The reason that the host gave.
         reason: String,
     },

@@ -11,7 +11,8 @@ use crate::moment::Moment;
 
 /// Changes within this interval of the last plan are coalesced into the next one.
 const COALESCE_INTERVAL: Duration = Duration::from_millis(200);
-/// The interval after a plan that sent nothing, which cost the host nothing and the server little.
+/// Coalescing interval after a plan that sent nothing. It is shorter, because such a plan is cheap for the server and
+/// free for the host.
 const NOOP_COALESCE_INTERVAL: Duration = Duration::from_millis(20);
 /// Retry delay if the first state could not be computed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -35,7 +35,7 @@ impl Rotation {
     }
 
     /// Returns `true` once when rotation is due, and schedules a retry in case the caller supplies no token.
-    pub(super) fn is_due(&mut self, now: Moment) -> bool {
+    pub(super) fn poll_due(&mut self, now: Moment) -> bool {
         let due = self.due.is_some_and(|due| now >= due);
         if due {
             self.due = Some(now + RETRY_AFTER);
@@ -49,7 +49,7 @@ impl Rotation {
     }
 
     /// Returns `true` once if the response timed out.
-    pub(super) fn is_unanswered(&mut self, now: Moment) -> bool {
+    pub(super) fn poll_timed_out(&mut self, now: Moment) -> bool {
         let expired = self.until.is_some_and(|until| now >= until);
         if expired {
             self.until = None;

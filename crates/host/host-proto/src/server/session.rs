@@ -1,8 +1,8 @@
 //! The server's state machine for one host connection, from the WebSocket upgrade until it closes.
 //!
 //! ```text
-//! Greeting ─ hello ─▶ Deciding ─ Admit ─▶ Open ─▶ Closed
-//!     └─ 5 s, bad frame ─┴─ Refuse, timeout ──────▲
+//! Handshaking ─ hello ─▶ Deciding ─ Admit ─▶ Open ─▶ Closed
+//!     └─ 5 s, bad frame ────┴─ Refuse, timeout ──────▲
 //! ```
 //!
 //! Contract: call [`Session::handle`] for every event, execute the outputs of [`Session::poll_output`] in order, and
@@ -50,7 +50,7 @@ impl Default for Settings {
 
 #[derive(Debug)]
 enum Phase {
-    Greeting { until: Moment },
+    Handshaking { until: Moment },
     Deciding(Box<NegotiatedHello>),
     Open(Box<Pacer>),
     Closed,
@@ -85,7 +85,7 @@ impl Session {
         Self {
             liveness: Liveness::new(now, &settings.intervals),
             settings,
-            phase: Phase::Greeting { until: now + HELLO_TIMEOUT },
+            phase: Phase::Handshaking { until: now + HELLO_TIMEOUT },
             strikes: Strikes::default(),
             outbox: Outbox::default(),
             rotation: Rotation::default(),
@@ -137,7 +137,7 @@ impl Session {
     /// When [`Input::Timer`] is due. `None` once the session is closed.
     pub fn poll_timeout(&self) -> Option<Moment> {
         let phase = match &self.phase {
-            Phase::Greeting { until } => Some(*until),
+            Phase::Handshaking { until } => Some(*until),
             Phase::Deciding(_) => None,
             Phase::Open(pacer) => pacer.deadline(),
             Phase::Closed => return None,
@@ -188,11 +188,11 @@ impl Session {
     /// Returns why a well-formed message is invalid in the current phase.
     fn protocol_violation(&self, frame: &Frame<ToServer>) -> Option<&'static str> {
         match (&self.phase, &frame.body) {
-            (Phase::Greeting { .. }, ToServer::Hello(hello)) if hello.replicas.len() > MAX_REPLICAS => {
+            (Phase::Handshaking { .. }, ToServer::Hello(hello)) if hello.replicas.len() > MAX_REPLICAS => {
                 Some("too many replicas for one host")
             }
-            (Phase::Greeting { .. }, ToServer::Hello(_) | ToServer::Goodbye(_)) => None,
-            (Phase::Greeting { .. }, _) => Some("the first message must be hello"),
+            (Phase::Handshaking { .. }, ToServer::Hello(_) | ToServer::Goodbye(_)) => None,
+            (Phase::Handshaking { .. }, _) => Some("the first message must be hello"),
             (_, ToServer::Hello(_)) => Some("duplicate hello"),
             (Phase::Deciding(_), ToServer::Ping(_) | ToServer::Pong(_) | ToServer::Goodbye(_)) => None,
             (Phase::Deciding(_), _) => Some("message received before the hello response"),
@@ -209,7 +209,7 @@ impl Session {
             }
             ToServer::Pong(_) => self.handle_pong(),
             ToServer::Goodbye(goodbye) => {
-                self.outputs.push_back(Output::Left { reason: goodbye.reason });
+                self.outputs.push_back(Output::Disconnected { reason: goodbye.reason });
                 self.close(CloseCode::Normal, None);
             }
             ToServer::TokenRotated(rotated) => self.handle_token_rotated(now, frame.re.as_deref(), rotated),
@@ -225,10 +225,10 @@ impl Session {
 
     fn handle_hello(&mut self, hello: Hello) {
         let Some(protocol) = negotiate(self.settings.protocol, hello.protocol) else {
-            let (own, theirs) = (self.settings.protocol, hello.protocol);
+            let (server_version, agent_version) = (self.settings.protocol, hello.protocol);
             let text = format!(
                 "protocol version mismatch: server {}.{}, agent {}.{}; reinstall the agent from this server",
-                own.major, own.minor, theirs.major, theirs.minor
+                server_version.major, server_version.minor, agent_version.major, agent_version.minor
             );
             let error = fatal(ErrorCode::UnsupportedProtocol, text);
             return self.close(CloseCode::UnsupportedProtocol, Some(error));
@@ -322,7 +322,7 @@ impl Session {
     }
 
     fn handle_timer(&mut self, now: Moment) {
-        if let Phase::Greeting { until } = self.phase
+        if let Phase::Handshaking { until } = self.phase
             && now >= until
         {
             let error = fatal(ErrorCode::BadMessage, "no hello within five seconds");
@@ -345,11 +345,11 @@ impl Session {
         if self.outbox.is_stuck(now) {
             return self.close(CloseCode::SlowConsumer, None);
         }
-        if self.rotation.is_unanswered(now) {
+        if self.rotation.poll_timed_out(now) {
             let error = "the host did not respond".to_owned();
             self.outputs.push_back(Output::TokenNotRotated { error });
         }
-        if self.rotation.is_due(now) {
+        if self.rotation.poll_due(now) {
             self.outputs.push_back(Output::RotateToken);
         }
     }

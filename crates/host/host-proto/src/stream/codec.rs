@@ -1,6 +1,6 @@
 //! The binary frame `[kind: u8][stream id: u32][payload]`. Integers are big-endian.
 
-use super::{HEADER, MAX_DATA, TerminalSize};
+use super::{HEADER_LEN, MAX_DATA, TerminalSize};
 use crate::limits::MAX_TEXT_CHARS;
 
 /// Where data comes from.
@@ -62,7 +62,7 @@ pub enum ResetCode {
 }
 
 impl Reset {
-    /// A reset. The reason is cut to one printable line that fits a frame.
+    /// Creates a reset. The reason is truncated to one printable line that fits in a frame.
     pub fn new(code: ResetCode, reason: impl Into<String>) -> Self {
         let mut reason = reason.into();
         crate::trim::sanitize_line(&mut reason, MAX_TEXT_CHARS);
@@ -102,7 +102,7 @@ impl Payload {
     /// If the kind is unknown or the payload is invalid for it.
     pub fn decode(frame: &[u8]) -> Result<(u32, Self), MalformedFrame> {
         let (&[kind, a, b, c, d], body) =
-            frame.split_first_chunk::<HEADER>().ok_or(MalformedFrame { stream_id: None })?;
+            frame.split_first_chunk::<HEADER_LEN>().ok_or(MalformedFrame { stream_id: None })?;
         let id = u32::from_be_bytes([a, b, c, d]);
         let payload = Self::decode_body(kind, body).ok_or(MalformedFrame { stream_id: Some(id) })?;
         Ok((id, payload))

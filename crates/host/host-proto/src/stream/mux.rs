@@ -13,8 +13,8 @@ use super::{Channel, MAX_DATA, MAX_STREAMS, Payload, Reset, ResetCode, WINDOW};
 const ACK_STEP: u64 = WINDOW / 4;
 /// Received data is merged into chunks of up to this size, for fewer writes. Buffers on the data path keep to a few sizes
 /// of at most 80 KiB: the allocator gives each larger size class megabytes of its own.
-const CHUNK: usize = 64 << 10;
-/// Above this many queued chunks, the interleaving of stdout and stderr is given up to bound memory.
+const MAX_CHUNK_BYTES: usize = 64 << 10;
+/// Above this many queued chunks, the order between stdout and stderr is no longer preserved, to bound memory.
 const MAX_CHUNKS: usize = 1024;
 /// Maximum number of queued resizes and signals. The oldest is dropped.
 const MAX_CONTROLS: usize = 16;
@@ -44,18 +44,18 @@ struct State {
     side: Side,
     last_id: u32,
     closed: bool,
-    streams: BTreeMap<u32, Entry>,
+    streams: BTreeMap<u32, StreamState>,
     outbound: Outbound,
     /// How many bytes may still be in flight for streams that were dropped.
     late_data_budget: u64,
 }
 
 #[derive(Debug, Default)]
-struct Entry {
+struct StreamState {
     sent: u64,
     acked: u64,
     received: u64,
-    /// Bytes handed to the reader. They count as consumed when it asks for more.
+    /// Bytes returned to the reader. They count as consumed on its next `recv`.
     delivered: u64,
     /// The last acknowledgement that was sent.
     granted: u64,
@@ -73,7 +73,7 @@ struct Entry {
 struct Outbound {
     /// Sent before any data.
     urgent: VecDeque<(u32, Payload)>,
-    /// No queue is empty. A queue outlives its [`Stream`].
+    /// Per-stream queues, never empty. A queue outlives its `Stream`.
     queues: BTreeMap<u32, VecDeque<Payload>>,
     served_last: u32,
     waker: Option<Waker>,
@@ -158,7 +158,7 @@ impl Mux {
     }
 }
 
-/// The methods that wait can run concurrently, within one task.
+/// The async methods may run concurrently, but only within one task.
 impl Stream {
     pub const fn id(&self) -> u32 {
         self.id
@@ -174,12 +174,12 @@ impl Stream {
                 return Some(Err(reset.clone()));
             }
             let credit = usize::try_from(WINDOW - (entry.sent - entry.acked)).unwrap_or(0);
-            let (now, later) = data.split_at(data.len().min(credit));
-            for chunk in now.chunks(MAX_DATA) {
+            let (sendable, rest) = data.split_at(data.len().min(credit));
+            for chunk in sendable.chunks(MAX_DATA) {
                 outbound.push(self.id, Payload::Data(channel, chunk.to_vec()));
             }
-            entry.sent += now.len() as u64;
-            data = later;
+            entry.sent += sendable.len() as u64;
+            data = rest;
             data.is_empty().then_some(Ok(()))
         })
         .await
@@ -229,7 +229,7 @@ impl Stream {
         self.mux.lock().reset(self.id, reset);
     }
 
-    async fn wait<T>(&self, mut check: impl FnMut(&mut Entry, &mut Outbound) -> Option<T>) -> T {
+    async fn wait<T>(&self, mut check: impl FnMut(&mut StreamState, &mut Outbound) -> Option<T>) -> T {
         poll_fn(|cx| {
             let state = &mut *self.mux.lock();
             // Only `drop` removes the entry.
@@ -247,7 +247,7 @@ impl Stream {
 impl Drop for Stream {
     fn drop(&mut self) {
         let mut state = self.mux.lock();
-        let ended = |entry: &Entry| entry.exited || (entry.eof_sent && entry.eof_received);
+        let ended = |entry: &StreamState| entry.exited || (entry.eof_sent && entry.eof_received);
         if !state.streams.get(&self.id).is_some_and(ended) {
             state.reset(self.id, Reset::new(ResetCode::Aborted, "connection reset by peer"));
         }
@@ -271,7 +271,7 @@ impl State {
             return Err(Reset::new(ResetCode::Busy, reason));
         }
         self.last_id = id;
-        self.streams.insert(id, Entry::default());
+        self.streams.insert(id, StreamState::default());
         Ok(())
     }
 
@@ -297,7 +297,7 @@ impl State {
     }
 }
 
-impl Entry {
+impl StreamState {
     fn receive(&mut self, side: Side, payload: Payload) -> Result<(), &'static str> {
         let from_server = side == Side::Agent;
         match &payload {
@@ -328,7 +328,7 @@ impl Entry {
             }
             _ => return Err("unexpected frame"),
         }
-        append(&mut self.inbound, payload, CHUNK);
+        append(&mut self.inbound, payload, MAX_CHUNK_BYTES);
         Ok(())
     }
 }

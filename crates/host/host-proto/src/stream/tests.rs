@@ -1,4 +1,4 @@
-//! Two multiplexers, back to back.
+//! Tests a server and an agent multiplexer connected back to back.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -17,12 +17,12 @@ fn frames(mux: &Mux) -> Vec<Vec<u8>> {
     std::iter::from_fn(|| poll_once(std::future::poll_fn(|cx| mux.poll_transmit(cx)))).collect()
 }
 
-struct Link {
+struct MuxPair {
     server: Mux,
     agent: Mux,
 }
 
-impl Link {
+impl MuxPair {
     fn new() -> Self {
         Self { server: Mux::new(Side::Server), agent: Mux::new(Side::Agent) }
     }
@@ -74,22 +74,22 @@ fn req_4_frames_are_kind_stream_id_and_payload() {
 
 #[test]
 fn req_4_a_stalled_stream_holds_one_window_and_stalls_no_other() {
-    let link = Link::new();
-    let ((stalled, flood), (reader, writer)) = (link.open(), link.open());
+    let pair = MuxPair::new();
+    let ((stalled, flood), (reader, writer)) = (pair.open(), pair.open());
     let data: Vec<u8> = (0..3 * WINDOW).map(|it| (it % 251) as u8).collect();
     let mut flooding = pin!(flood.send(Channel::Out, &data));
     for _ in 0..3 {
         assert_eq!(poll_once(flooding.as_mut()), None);
         assert_eq!(poll_once(writer.send(Channel::Out, b"echo")), Some(Ok(())));
-        link.deliver();
+        pair.deliver();
         assert_eq!(drain(&reader), b"echo");
     }
     let mut received = drain(&stalled);
     assert_eq!(received.len() as u64, WINDOW);
     for done in [None, Some(Ok(()))] {
-        link.deliver();
+        pair.deliver();
         assert_eq!(poll_once(flooding.as_mut()), done);
-        link.deliver();
+        pair.deliver();
         received.extend(drain(&stalled));
     }
     assert!(received == data);
@@ -97,11 +97,11 @@ fn req_4_a_stalled_stream_holds_one_window_and_stalls_no_other() {
 
 #[test]
 fn h25_a_keystroke_does_not_wait_for_queued_bulk_data() {
-    let link = Link::new();
-    let ((bulk, _far), (terminal, _other)) = (link.open(), link.open());
+    let pair = MuxPair::new();
+    let ((bulk, _far), (terminal, _other)) = (pair.open(), pair.open());
     poll_once(bulk.send(Channel::In, &vec![0; 1 << 20])).unwrap().unwrap();
     poll_once(terminal.send(Channel::In, b"x")).unwrap().unwrap();
-    let position = frames(&link.server).iter().position(|frame| frame.ends_with(b"x"));
+    let position = frames(&pair.server).iter().position(|frame| frame.ends_with(b"x"));
     assert!(position.is_some_and(|it| it <= 1), "{position:?}");
 }
 
@@ -111,11 +111,11 @@ fn a_protocol_violation_resets_only_its_stream() {
     let late = vec![Payload::Eof, Payload::Data(Channel::Out, vec![0])];
     let misdirected = vec![Payload::Data(Channel::In, vec![0])];
     for payloads in [over, late, misdirected, vec![Payload::Ack(1)], vec![Payload::Opened]] {
-        let link = Link::new();
-        let ((bad, agent_end), (good, _other)) = (link.open(), link.open());
-        let expected = payloads.iter().filter(|it| link.server.receive(&it.encode(bad.id()))).count();
+        let pair = MuxPair::new();
+        let ((bad, agent_end), (good, _other)) = (pair.open(), pair.open());
+        let expected = payloads.iter().filter(|it| pair.server.receive(&it.encode(bad.id()))).count();
         assert_eq!(expected, payloads.len() - 1);
-        link.deliver();
+        pair.deliver();
         assert_eq!(poll_once(agent_end.control()).unwrap().unwrap_err().code, ResetCode::Protocol);
         assert_eq!(poll_once(good.send(Channel::In, b"a")), Some(Ok(())));
     }
@@ -123,33 +123,33 @@ fn a_protocol_violation_resets_only_its_stream() {
 
 #[test]
 fn data_in_flight_to_a_dropped_stream_does_not_count_against_the_host() {
-    let link = Link::new();
-    let (server_end, agent_end) = link.open();
+    let pair = MuxPair::new();
+    let (server_end, agent_end) = pair.open();
     poll_once(agent_end.send(Channel::Out, &vec![0; 1 << 20])).unwrap().unwrap();
     drop(server_end);
-    link.deliver();
+    pair.deliver();
     assert_eq!(poll_once(agent_end.control()).unwrap().unwrap_err().code, ResetCode::Aborted);
-    assert!(!link.server.receive(&Payload::Data(Channel::Out, vec![0]).encode(agent_end.id())));
+    assert!(!pair.server.receive(&Payload::Data(Channel::Out, vec![0]).encode(agent_end.id())));
 }
 
 #[test]
 fn a_stream_that_is_cancelled_before_the_host_knows_it_is_reset_when_it_opens() {
-    let link = Link::new();
-    let id = link.server.open().unwrap().id();
-    frames(&link.server).iter().for_each(|frame| assert!(!link.agent.receive(frame)));
-    let agent_end = link.agent.accept(id).unwrap();
+    let pair = MuxPair::new();
+    let id = pair.server.open().unwrap().id();
+    frames(&pair.server).iter().for_each(|frame| assert!(!pair.agent.receive(frame)));
+    let agent_end = pair.agent.accept(id).unwrap();
     agent_end.notify(Payload::Opened);
-    frames(&link.agent).iter().for_each(|frame| assert!(!link.server.receive(frame)));
-    link.deliver();
+    frames(&pair.agent).iter().for_each(|frame| assert!(!pair.server.receive(frame)));
+    pair.deliver();
     assert!(poll_once(agent_end.control()).unwrap().is_err());
 }
 
 #[test]
 fn h26_alternating_tiny_writes_are_merged() {
-    let link = Link::new();
-    let (server_end, agent_end) = link.open();
+    let pair = MuxPair::new();
+    let (server_end, agent_end) = pair.open();
     for channel in [Channel::Out, Channel::Err].repeat(20_000) {
-        assert!(link.server.receive(&Payload::Data(channel, vec![7]).encode(agent_end.id())));
+        assert!(pair.server.receive(&Payload::Data(channel, vec![7]).encode(agent_end.id())));
     }
     let chunks: Vec<_> = std::iter::from_fn(|| poll_once(server_end.recv())).collect();
     let size = |it: &Result<Payload, Reset>| if let Ok(Payload::Data(_, data)) = it { data.len() } else { 0 };
@@ -159,12 +159,12 @@ fn h26_alternating_tiny_writes_are_merged() {
 
 #[test]
 fn req_13_streams_are_limited_and_end_with_the_connection() {
-    let link = Link::new();
-    let streams: Vec<_> = (0..MAX_STREAMS).map(|_| link.open()).collect();
-    assert_eq!(link.server.open().unwrap_err().code, ResetCode::Busy);
-    link.server.close();
+    let pair = MuxPair::new();
+    let streams: Vec<_> = (0..MAX_STREAMS).map(|_| pair.open()).collect();
+    assert_eq!(pair.server.open().unwrap_err().code, ResetCode::Busy);
+    pair.server.close();
     for (server_end, _) in &streams {
         assert_eq!(poll_once(server_end.recv()).unwrap().unwrap_err().code, ResetCode::Disconnected);
     }
-    assert_eq!(link.server.open().unwrap_err().code, ResetCode::Disconnected);
+    assert_eq!(pair.server.open().unwrap_err().code, ResetCode::Disconnected);
 }

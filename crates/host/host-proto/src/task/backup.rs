@@ -10,7 +10,7 @@ use crate::secret::Secret;
 pub const BACKUPS_PATH: &str = "/api/agent/v1/backups";
 /// The header with the position in the stream at which a part or a resumed download starts.
 pub const OFFSET_HEADER: &str = "muster-offset";
-/// The header that marks the last part. Its response comes when the backup is on the server's disk.
+/// The header that marks the last part. The server responds once the backup is on its disk.
 pub const LAST_HEADER: &str = "muster-last";
 /// Maximum part size in bytes.
 pub const MAX_PART: usize = 8 << 20;
@@ -22,7 +22,7 @@ pub const XATTRS: &str = "xattrs";
 pub struct Backup {
     pub backup_id: String,
     /// What to read.
-    pub source: Data,
+    pub source: BackupLocation,
     /// Stop the volume's containers during the backup.
     #[serde(default)]
     pub stop: bool,
@@ -35,13 +35,13 @@ pub struct RestoreItem {
     /// `sha256:…` of the zstd stream.
     pub digest: String,
     /// Where to write. Without it, the backup is only verified.
-    pub into: Option<Data>,
+    pub into: Option<BackupLocation>,
 }
 
 /// Where the data of a backup is on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Data {
+pub enum BackupLocation {
     /// The files of the volume with this name in the engine, as a tar archive.
     Volume(String),
     /// The standard output or input of a shell command.

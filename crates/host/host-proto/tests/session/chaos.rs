@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use crate::world::World;
+use crate::world::Simulation;
 
 #[derive(Debug, Clone)]
 enum Fault {
@@ -44,39 +44,39 @@ fn fault() -> impl Strategy<Value = Fault> {
     ]
 }
 
-fn inject_faults(world: &mut World, faults: &[Fault]) {
-    let mut backup = world.control.store.clone();
+fn inject_faults(sim: &mut Simulation, faults: &[Fault]) {
+    let mut backup = sim.control.store.clone();
     for fault in faults {
-        let now = world.now;
+        let now = sim.now;
         match fault {
-            Fault::Wait(millis) => world.run_for(Duration::from_millis(u64::from(*millis))),
-            Fault::Change => world.control.change(now),
-            Fault::Disconnect => world.reset_connection(0),
-            Fault::Blackhole => world.blackhole(0),
-            Fault::RestartHost { silent } => world.restart_host(0, *silent),
+            Fault::Wait(millis) => sim.run_for(Duration::from_millis(u64::from(*millis))),
+            Fault::Change => sim.control.change_desired_state(now),
+            Fault::Disconnect => sim.reset_connection(0),
+            Fault::Blackhole => sim.blackhole(0),
+            Fault::RestartHost { silent } => sim.restart_host(0, *silent),
             Fault::Reboot => {
                 // Space reboots realistically: three within five minutes suggest a clone (R13).
-                world.run_for(Duration::from_secs(200));
-                world.host().boot_id.push('x');
-                world.restart_host(0, true);
+                sim.run_for(Duration::from_secs(200));
+                sim.host().boot_id.push('x');
+                sim.restart_host(0, true);
             }
-            Fault::RestartServer => world.restart_server(),
-            Fault::Backup => backup = world.control.store.clone(),
+            Fault::RestartServer => sim.restart_server(),
+            Fault::Backup => backup = sim.control.store.clone(),
             Fault::RestoreStore => {
                 // Only the version is rolled back; tokens and ratchet stay current. Epochs are never reused.
-                world.control.store.version = backup.version.clone();
-                world.restart_server();
+                sim.control.store.version = backup.version.clone();
+                sim.restart_server();
             }
-            Fault::Unreachable(unreachable) => world.unreachable = *unreachable,
-            Fault::Refuse(refuse) => world.refuse = refuse.then_some((503, None)),
-            Fault::DiskFull(full) => world.host().disk.full = *full,
-            Fault::InvalidMessage { to_server } => world.inject(0, *to_server, r#"{"type":"pong","data":7}"#),
+            Fault::Unreachable(unreachable) => sim.unreachable = *unreachable,
+            Fault::Refuse(refuse) => sim.reject_with = refuse.then_some((503, None)),
+            Fault::DiskFull(full) => sim.host().disk.full = *full,
+            Fault::InvalidMessage { to_server } => sim.inject(0, *to_server, r#"{"type":"pong","data":7}"#),
             Fault::ReplayState => {
-                let epoch = world.control.store.version.epoch.clone();
+                let epoch = sim.control.store.version.epoch.clone();
                 let state = Box::new(host_proto::DesiredState::empty(epoch, 1));
                 let frame =
                     host_proto::Frame::notification(host_proto::message::ToAgent::DesiredState(state));
-                world.inject(0, false, &frame.encode().unwrap());
+                sim.inject(0, false, &frame.encode().unwrap());
             }
         }
     }
@@ -89,10 +89,10 @@ proptest! {
     fn host_converges_after_any_fault_sequence(
         faults in prop::collection::vec(fault(), 0..60)
     ) {
-        let mut world = World::new();
+        let mut world = Simulation::new();
         inject_faults(&mut world, &faults);
         world.unreachable = false;
-        world.refuse = None;
+        world.reject_with = None;
         world.host().disk.full = false;
         // The longest delays follow a rejection, which a restored store may have caused.
         world.run_for(Duration::from_secs(20 * 60));

@@ -7,8 +7,8 @@ use std::time::Duration;
 use host_proto::desired::DesiredState;
 use host_proto::message::{Hello, ToServer};
 use host_proto::server::{
-    Admission, Alert, Claimant, EnrolledIdentity, Input, Output, Plan, Ratchet, Session, SessionParams,
-    Settings, Verdict,
+    Admission, AdmissionDecision, Alert, Claimant, EnrolledIdentity, Input, Output, Plan, Ratchet, Session,
+    SessionParams, Settings,
 };
 use host_proto::{Moment, Secret, StateVersion};
 
@@ -34,7 +34,7 @@ struct Connection {
     probed_for: Option<u32>,
 }
 
-pub(crate) struct Control {
+pub(crate) struct SimulatedServer {
     pub(crate) store: Store,
     pub(crate) desired: u32,
     pub(crate) alerts: Vec<Alert>,
@@ -53,7 +53,7 @@ pub(crate) struct Control {
     id_counter: u64,
 }
 
-impl Control {
+impl SimulatedServer {
     pub(crate) fn new() -> Self {
         let token = "token-1".to_owned();
         let store = Store {
@@ -89,16 +89,16 @@ impl Control {
     }
 
     /// Changes the desired state.
-    pub(crate) fn change(&mut self, now: Moment) {
+    pub(crate) fn change_desired_state(&mut self, now: Moment) {
         self.desired += 1;
         self.notify_changed(now);
     }
 
     pub(crate) fn notify_changed(&mut self, now: Moment) {
-        self.with_current(now, Input::Changed);
+        self.send_to_current(now, Input::Changed);
     }
 
-    pub(crate) fn with_current(&mut self, now: Moment, input: Input) {
+    pub(crate) fn send_to_current(&mut self, now: Moment, input: Input) {
         if let Some(connection) = self.current.and_then(|pipe| self.connections.get_mut(&pipe)) {
             connection.session.handle(now, input);
         }
@@ -109,7 +109,10 @@ impl Control {
     }
 
     pub(crate) fn accepts_token(&self, now: Moment, token: &str) -> bool {
-        self.store.tokens.get(token).is_some_and(|until| until.is_none_or(|until| now < until))
+        self.store
+            .tokens
+            .get(token)
+            .is_some_and(|expires_at| expires_at.is_none_or(|expires_at| now < expires_at))
     }
 
     pub(crate) fn upgraded(&mut self, now: Moment, pipe: u32, token: &str) {
@@ -191,7 +194,7 @@ impl Control {
                 self.store.pending = Some(token.clone());
                 self.input(now, pipe, Input::Rotate(Secret::new(token)));
             }
-            Output::TokenRotated => self.confirm(now),
+            Output::TokenRotated => self.confirm_rotation(now),
             Output::Probed { alive } => {
                 let claimant = self.connections.get_mut(&pipe).and_then(|old| old.probed_for.take());
                 if let Some(claimant) = claimant {
@@ -203,17 +206,17 @@ impl Control {
                 self.messages += 1;
                 assert!(!matches!(frame.body, ToServer::Hello(_) | ToServer::Ping(_)));
             }
-            Output::TokenNotRotated { .. } | Output::Degraded(_) | Output::Left { .. } => {}
+            Output::TokenNotRotated { .. } | Output::Degraded(_) | Output::Disconnected { .. } => {}
         }
         self.outputs.push(output);
     }
 
     /// Confirms the new token. The old ones stay valid for ten more minutes.
-    fn confirm(&mut self, now: Moment) {
+    fn confirm_rotation(&mut self, now: Moment) {
         let Some(pending) = self.store.pending.take() else { return };
-        for (token, until) in &mut self.store.tokens {
-            if *token != pending && until.is_none() {
-                *until = Some(now + Duration::from_secs(600));
+        for (token, expires_at) in &mut self.store.tokens {
+            if *token != pending && expires_at.is_none() {
+                *expires_at = Some(now + Duration::from_secs(600));
             }
         }
         self.store.token = pending;
@@ -246,19 +249,19 @@ impl Control {
         self.apply_verdict(now, pipe, verdict);
     }
 
-    fn apply_verdict(&mut self, now: Moment, pipe: u32, verdict: Verdict) {
+    fn apply_verdict(&mut self, now: Moment, pipe: u32, verdict: AdmissionDecision) {
         match verdict {
-            Verdict::Admit { alert } => {
+            AdmissionDecision::Admit { alert } => {
                 self.alerts.extend(alert);
                 self.admit(now, pipe);
             }
-            Verdict::Probe => {
+            AdmissionDecision::Probe => {
                 let current = self.current.expect("somebody is connected");
                 let old = self.connections.get_mut(&current).expect("the current one");
                 old.probed_for = Some(pipe);
                 old.session.handle(now, Input::Probe);
             }
-            Verdict::Refuse(refusal) => {
+            AdmissionDecision::Refuse(refusal) => {
                 self.alerts.extend(refusal.alert);
                 self.input(now, pipe, Input::Refuse { code: refusal.code, error: refusal.error });
             }
@@ -273,7 +276,7 @@ impl Control {
         let presented = connection.claimant.as_ref().and_then(|new| new.identity.session_secret_prev.clone());
         // Presenting the token of an unconfirmed rotation proves that the host persisted it.
         if self.store.pending.as_ref() == Some(&connection.token) {
-            self.confirm(now);
+            self.confirm_rotation(now);
         }
         self.id_counter += 1;
         let secret = Secret::new(format!("secret-{}", self.id_counter));

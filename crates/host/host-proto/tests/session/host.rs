@@ -124,9 +124,9 @@ impl Host {
         let mut actions = Vec::new();
         while let Some(output) = self.session.poll_output() {
             match output {
-                Output::Connect(which) => {
-                    self.presented_token = which;
-                    let token = match which {
+                Output::Connect(choice) => {
+                    self.presented_token = choice;
+                    let token = match choice {
                         TokenChoice::Current => self.disk.token.clone(),
                         TokenChoice::Previous => self.disk.previous.clone().expect("there is one"),
                     };
@@ -150,11 +150,11 @@ impl Host {
                 }
                 Output::PersistToken(token) => self.persist_token(now, &token),
                 Output::Apply { state, adopt } => self.apply(now, &state, adopt),
-                Output::Probe(ping) if self.responsive => {
+                Output::ForwardPing(ping) if self.responsive => {
                     let pong = Pong { seq: ping.seq, t_us: ping.t_us, reconcile_lag_ms: Some(0) };
-                    self.session.handle(now, Input::Alive(pong));
+                    self.session.handle(now, Input::Pong(pong));
                 }
-                Output::Probe(_) | Output::Stopped => {}
+                Output::ForwardPing(_) | Output::Stopped => {}
                 Output::Request(_) => self.requests += 1,
                 Output::Event(event) => self.events.push(event),
             }
@@ -183,7 +183,7 @@ impl Host {
         self.disk.position = self.session.position().cloned();
         let marker = state.gc.keep_releases;
         self.applied.push((state.epoch.clone(), state.generation, marker, adopt));
-        let done = StateApplied {
+        let report = StateApplied {
             epoch: state.epoch.clone(),
             generation: state.generation,
             result: Outcome::Applied,
@@ -198,7 +198,7 @@ impl Host {
             inventory: None,
             duration_ms: 1,
         };
-        let frame = Frame::notification(ToServer::StateApplied(Box::new(done)));
+        let frame = Frame::notification(ToServer::StateApplied(Box::new(report)));
         self.session.handle(now, Input::Send(Box::new(frame)));
     }
 

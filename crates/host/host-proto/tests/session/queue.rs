@@ -9,7 +9,7 @@ use host_proto::message::{CloseCode, LogLine, LogLines, LogStream, LogsQuery, Me
 use host_proto::server;
 use host_proto::{DesiredState, Moment, ToAgent};
 
-use crate::world::World;
+use crate::world::Simulation;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -33,9 +33,9 @@ fn metrics(seq: u64) -> Input {
 }
 
 /// Completes the current write and returns the next message.
-fn next(world: &mut World) -> Option<ToServer> {
-    let now = world.now;
-    let session = &mut world.hosts[0].session;
+fn next(sim: &mut Simulation) -> Option<ToServer> {
+    let now = sim.now;
+    let session = &mut sim.hosts[0].session;
     session.handle(now, Input::Sent);
     let mut sent = None;
     while let Some(output) = session.poll_output() {
@@ -48,10 +48,10 @@ fn next(world: &mut World) -> Option<ToServer> {
 
 #[test]
 fn control_messages_overtake_logs_and_metrics_and_drops_are_counted() {
-    let mut world = World::connected();
-    world.run_for(SECOND);
-    let now = world.now;
-    let session = &mut world.hosts[0].session;
+    let mut sim = Simulation::connected();
+    sim.run_for(SECOND);
+    let now = sim.now;
+    let session = &mut sim.hosts[0].session;
     // The socket accepts the first message and then blocks.
     session.handle(now, batch(1, 1));
     assert!(matches!(session.poll_output(), Some(Output::Send(_))));
@@ -63,10 +63,10 @@ fn control_messages_overtake_logs_and_metrics_and_drops_are_counted() {
     }
     session.handle(now, Input::Send(Box::new(Frame::notification(ToServer::Ping(Ping::default())))));
     assert_eq!(session.poll_output(), None);
-    assert!(matches!(next(&mut world), Some(ToServer::Ping(_))));
+    assert!(matches!(next(&mut sim), Some(ToServer::Ping(_))));
     let (mut lines, mut dropped) = (0, 0);
     let last = loop {
-        match next(&mut world) {
+        match next(&mut sim) {
             Some(ToServer::LogLines(batch)) => {
                 lines += batch.lines.len() as u64;
                 dropped += batch.dropped;
@@ -83,7 +83,7 @@ fn control_messages_overtake_logs_and_metrics_and_drops_are_counted() {
 fn newest_state_replaces_a_queued_one() {
     let start = Moment(0);
     let mut session = server::Session::new(start, server::Settings::default());
-    let hello = World::new().hosts[0].encoded_hello();
+    let hello = Simulation::new().hosts[0].encoded_hello();
     session.handle(start, server::Input::Text(hello));
     let mut texts = Vec::new();
     let mut drain = |session: &mut server::Session, now: Moment| {
@@ -102,11 +102,11 @@ fn newest_state_replaces_a_queued_one() {
     };
     // The write of `hello_ack` stays in flight.
     let mut plans = drain(&mut session, start);
-    for turn in 1..=3u64 {
-        let now = start + SECOND * u32::try_from(turn).unwrap();
+    for round in 1..=3u64 {
+        let now = start + SECOND * u32::try_from(round).unwrap();
         let above = plans.pop().unwrap().above;
         let mut state = DesiredState::empty("epoch-1", above + 1);
-        state.gc.keep_releases = 10 + u32::try_from(turn).unwrap();
+        state.gc.keep_releases = 10 + u32::try_from(round).unwrap();
         session.handle(now, server::Input::Desired(Box::new(state)));
         session.handle(now, server::Input::Changed);
         plans = drain(&mut session, now);
@@ -124,38 +124,38 @@ fn newest_state_replaces_a_queued_one() {
 fn req_11_oversized_message_closes_with_1009_on_both_sides() {
     let long = format!("{{\"type\":\"ping\",\"data\":\"{}\"}}", "x".repeat(MAX_MESSAGE));
     for to_server in [true, false] {
-        let mut world = World::connected();
-        world.inject(0, to_server, &long);
-        world.run_for(SECOND / 10);
+        let mut sim = Simulation::connected();
+        sim.inject(0, to_server, &long);
+        sim.run_for(SECOND / 10);
         let closed = |output: &server::Output| {
             matches!(output, server::Output::Close { code: CloseCode::TooLarge, .. })
         };
-        assert_eq!(world.control.outputs.iter().any(closed), to_server);
-        assert!(!world.hosts[0].session.is_online());
-        world.settle();
+        assert_eq!(sim.control.outputs.iter().any(closed), to_server);
+        assert!(!sim.hosts[0].session.is_online());
+        sim.settle();
     }
 }
 
 #[test]
 fn req_11_oversized_state_is_not_sent() {
-    let mut world = World::connected();
-    let now = world.now;
-    world.run_for(SECOND);
-    world.control.with_current(now, server::Input::Changed);
+    let mut sim = Simulation::connected();
+    let now = sim.now;
+    sim.run_for(SECOND);
+    sim.control.send_to_current(now, server::Input::Changed);
     let mut state = DesiredState::empty("epoch-1", 90);
     state.dns.domain = "x".repeat(MAX_MESSAGE);
-    world.control.expects_refusal = true;
-    world.control.with_current(now, server::Input::Desired(Box::new(state)));
-    world.run_for(SECOND);
+    sim.control.expects_refusal = true;
+    sim.control.send_to_current(now, server::Input::Desired(Box::new(state)));
+    sim.run_for(SECOND);
     let refused = |output: &server::Output| matches!(output, server::Output::NotSent { .. });
-    assert!(world.control.outputs.iter().any(refused));
-    assert!(world.hosts[0].session.is_online());
+    assert!(sim.control.outputs.iter().any(refused));
+    assert!(sim.hosts[0].session.is_online());
 }
 
 #[test]
 fn slow_consumer_is_disconnected() {
-    let mut world = World::connected();
-    world.run_for(SECOND);
+    let mut sim = Simulation::connected();
+    sim.run_for(SECOND);
     let query = LogsQuery {
         query_id: "qry_1".parse().unwrap(),
         replica_ids: Vec::new(),
@@ -167,17 +167,17 @@ fn slow_consumer_is_disconnected() {
         streams: Vec::new(),
     };
     let frame = Frame::notification(ToAgent::LogsQuery(query));
-    world.control.holds_writes = true;
+    sim.control.holds_writes = true;
     for _ in 0..2 {
-        let now = world.now;
-        world.control.with_current(now, server::Input::Send(Box::new(frame.clone())));
-        world.run_for(SECOND);
+        let now = sim.now;
+        sim.control.send_to_current(now, server::Input::Send(Box::new(frame.clone())));
+        sim.run_for(SECOND);
     }
-    world.control.holds_writes = false;
-    world.run_for(SECOND * 200);
+    sim.control.holds_writes = false;
+    sim.run_for(SECOND * 200);
     let slow = |output: &server::Output| {
         matches!(output, server::Output::Close { code: CloseCode::SlowConsumer, .. })
     };
-    assert!(world.control.outputs.iter().any(slow));
-    world.settle();
+    assert!(sim.control.outputs.iter().any(slow));
+    sim.settle();
 }

@@ -8,7 +8,7 @@ use host_proto::Moment;
 use host_proto::agent::Failure;
 use host_proto::message::CloseCode;
 
-use crate::control::Control;
+use crate::control::SimulatedServer;
 use crate::host::Host;
 
 const LATENCY: Duration = Duration::from_millis(10);
@@ -31,48 +31,48 @@ enum Arrival {
 #[derive(Debug)]
 pub(crate) struct Pipe {
     pub(crate) agent: usize,
-    silent: bool,
+    blackholed: bool,
 }
 
-pub(crate) struct World {
+pub(crate) struct Simulation {
     pub(crate) now: Moment,
-    pub(crate) control: Control,
+    pub(crate) control: SimulatedServer,
     pub(crate) hosts: Vec<Host>,
     pub(crate) pipes: BTreeMap<u32, Pipe>,
     /// Rejects upgrades with this status and `Retry-After`.
-    pub(crate) refuse: Option<(u16, Option<Duration>)>,
+    pub(crate) reject_with: Option<(u16, Option<Duration>)>,
     /// Whether connection attempts fail.
     pub(crate) unreachable: bool,
     pub(crate) attempts: u32,
     arrivals: BTreeMap<(Moment, u64), Arrival>,
-    order: u64,
+    next_seq: u64,
     next_pipe: u32,
 }
 
-impl World {
+impl Simulation {
     pub(crate) fn new() -> Self {
-        let mut world = Self {
+        let mut sim = Self {
             // Late enough for tokens that are months old.
             now: Moment(10_000_000_000),
-            control: Control::new(),
+            control: SimulatedServer::new(),
             hosts: vec![Host::new("boot-1", 7)],
             pipes: BTreeMap::new(),
-            refuse: None,
+            reject_with: None,
             unreachable: false,
             attempts: 0,
             arrivals: BTreeMap::new(),
-            order: 0,
+            next_seq: 0,
             next_pipe: 1,
         };
-        world.start(0);
-        world
+        sim.start(0);
+        sim
     }
 
     /// Returns a simulation whose only host is connected and has applied its first state.
     pub(crate) fn connected() -> Self {
-        let mut world = Self::new();
-        world.settle();
-        world
+        let mut sim = Self::new();
+        sim.settle();
+        sim
     }
 
     pub(crate) fn host(&mut self) -> &mut Host {
@@ -98,19 +98,19 @@ impl World {
         );
     }
 
-    pub(crate) fn run_for(&mut self, time: Duration) {
-        self.run_until(time, |_| false);
+    pub(crate) fn run_for(&mut self, duration: Duration) {
+        self.run_until(duration, |_| false);
     }
 
     /// Runs until `done` holds. Returns `false` on timeout.
-    pub(crate) fn run_until(&mut self, time: Duration, done: impl Fn(&Self) -> bool) -> bool {
-        let end = self.now + time;
+    pub(crate) fn run_until(&mut self, duration: Duration, done: impl Fn(&Self) -> bool) -> bool {
+        let end = self.now + duration;
         self.drain();
         loop {
             if done(self) {
                 return true;
             }
-            let Some(next) = self.next_moment().filter(|next| *next <= end) else {
+            let Some(next) = self.next_deadline().filter(|next| *next <= end) else {
                 self.now = end;
                 return false;
             };
@@ -119,7 +119,7 @@ impl World {
         }
     }
 
-    fn next_moment(&self) -> Option<Moment> {
+    fn next_deadline(&self) -> Option<Moment> {
         let arrival = self.arrivals.keys().next().map(|(at, _)| *at);
         let hosts = self.hosts.iter().filter_map(Host::deadline);
         hosts.chain(arrival).chain(self.control.deadline()).min()
@@ -128,8 +128,8 @@ impl World {
     fn step(&mut self) {
         let due = self.arrivals.first_key_value().filter(|((at, _), _)| *at <= self.now).map(|(key, _)| *key);
         match due.and_then(|key| self.arrivals.remove(&key)) {
-            Some(Arrival::AtServer(pipe, wire)) => self.at_server(pipe, wire),
-            Some(Arrival::AtAgent(pipe, wire)) => self.at_agent(pipe, wire),
+            Some(Arrival::AtServer(pipe, frame)) => self.deliver_to_server(pipe, frame),
+            Some(Arrival::AtAgent(pipe, frame)) => self.deliver_to_agent(pipe, frame),
             None => {
                 self.control.tick(self.now);
                 for host in &mut self.hosts {
@@ -140,38 +140,38 @@ impl World {
         self.drain();
     }
 
-    fn at_server(&mut self, pipe: u32, wire: WireFrame) {
-        match wire {
+    fn deliver_to_server(&mut self, pipe: u32, frame: WireFrame) {
+        match frame {
             WireFrame::Close(_) => {
                 self.control.disconnect(self.now, pipe);
-                self.hang_up(pipe, Failure::Closed { code: Some(1000), reason: String::new() });
+                self.close_pipe(pipe, Failure::Closed { code: Some(1000), reason: String::new() });
             }
-            wire => {
-                if wire == WireFrame::Ping {
+            frame => {
+                if frame == WireFrame::Ping {
                     self.send(pipe, false, WireFrame::Pong);
                 }
-                self.control.receive(self.now, pipe, wire);
+                self.control.receive(self.now, pipe, frame);
             }
         }
     }
 
-    fn at_agent(&mut self, pipe: u32, wire: WireFrame) {
+    fn deliver_to_agent(&mut self, pipe: u32, frame: WireFrame) {
         let Some(agent) = self.pipes.get(&pipe).map(|pipe| pipe.agent) else { return };
-        match wire {
+        match frame {
             WireFrame::Close(code) => {
                 let failure = Failure::Closed { code: Some(code.number()), reason: code.reason().to_owned() };
-                self.hang_up(pipe, failure);
+                self.close_pipe(pipe, failure);
             }
-            wire => {
-                if wire == WireFrame::Ping {
+            frame => {
+                if frame == WireFrame::Ping {
                     self.send(pipe, true, WireFrame::Pong);
                 }
-                self.hosts[agent].receive(self.now, wire);
+                self.hosts[agent].receive(self.now, frame);
             }
         }
     }
 
-    fn hang_up(&mut self, pipe: u32, failure: Failure) {
+    fn close_pipe(&mut self, pipe: u32, failure: Failure) {
         if let Some(pipe) = self.pipes.remove(&pipe) {
             self.hosts[pipe.agent].failed(self.now, failure);
         }
@@ -187,9 +187,9 @@ impl World {
                     self.handle_host_action(agent, action);
                 }
             }
-            for (pipe, wire) in self.control.drain(self.now) {
+            for (pipe, frame) in self.control.drain(self.now) {
                 idle = false;
-                self.send(pipe, false, wire);
+                self.send(pipe, false, frame);
             }
             if idle {
                 return;
@@ -201,9 +201,9 @@ impl World {
         use crate::host::NetworkAction;
         match action {
             NetworkAction::Connect(token) => self.connect(agent, &token),
-            NetworkAction::Send(wire) => {
+            NetworkAction::Send(frame) => {
                 if let Some(pipe) = self.pipe_of(agent) {
-                    self.send(pipe, true, wire);
+                    self.send(pipe, true, frame);
                 }
             }
             NetworkAction::Abort => {
@@ -220,27 +220,28 @@ impl World {
         if self.unreachable {
             return self.hosts[agent].failed(self.now, Failure::Broken("no route".to_owned()));
         }
-        let refused =
-            self.refuse.or_else(|| (!self.control.accepts_token(self.now, token)).then_some((401, None)));
+        let refused = self
+            .reject_with
+            .or_else(|| (!self.control.accepts_token(self.now, token)).then_some((401, None)));
         if let Some((code, retry_after)) = refused {
             let failure = Failure::Status { code, retry_after, text: "no".to_owned() };
             return self.hosts[agent].failed(self.now, failure);
         }
         let pipe = self.next_pipe;
         self.next_pipe += 1;
-        self.pipes.insert(pipe, Pipe { agent, silent: false });
+        self.pipes.insert(pipe, Pipe { agent, blackholed: false });
         self.control.upgraded(self.now, pipe, token);
         self.hosts[agent].connected(self.now);
     }
 
-    fn send(&mut self, pipe: u32, to_server: bool, wire: WireFrame) {
+    fn send(&mut self, pipe: u32, to_server: bool, frame: WireFrame) {
         let Some(state) = self.pipes.get(&pipe) else { return };
-        if state.silent {
+        if state.blackholed {
             return;
         }
-        self.order += 1;
-        let arrival = if to_server { Arrival::AtServer(pipe, wire) } else { Arrival::AtAgent(pipe, wire) };
-        self.arrivals.insert((self.now + LATENCY, self.order), arrival);
+        self.next_seq += 1;
+        let arrival = if to_server { Arrival::AtServer(pipe, frame) } else { Arrival::AtAgent(pipe, frame) };
+        self.arrivals.insert((self.now + LATENCY, self.next_seq), arrival);
     }
 
     pub(crate) fn pipe_of(&self, agent: usize) -> Option<u32> {
@@ -250,11 +251,11 @@ impl World {
     /// Silently drops all of the agent's traffic.
     pub(crate) fn blackhole(&mut self, agent: usize) {
         for pipe in self.pipes.values_mut().filter(|pipe| pipe.agent == agent) {
-            pipe.silent = true;
+            pipe.blackholed = true;
         }
         self.arrivals.retain(|_, arrival| {
             let (Arrival::AtServer(pipe, _) | Arrival::AtAgent(pipe, _)) = arrival;
-            self.pipes.get(pipe).is_some_and(|pipe| !pipe.silent)
+            self.pipes.get(pipe).is_some_and(|pipe| !pipe.blackholed)
         });
     }
 
@@ -262,7 +263,7 @@ impl World {
     pub(crate) fn reset_connection(&mut self, agent: usize) {
         while let Some(pipe) = self.pipe_of(agent) {
             self.control.disconnect(self.now, pipe);
-            self.hang_up(pipe, Failure::Broken("reset".to_owned()));
+            self.close_pipe(pipe, Failure::Broken("reset".to_owned()));
         }
         self.drain();
     }
@@ -284,7 +285,7 @@ impl World {
         self.control.restart();
         let pipes: Vec<u32> = self.pipes.keys().copied().collect();
         for pipe in pipes {
-            self.hang_up(pipe, Failure::Broken("reset".to_owned()));
+            self.close_pipe(pipe, Failure::Broken("reset".to_owned()));
         }
         self.drain();
     }

@@ -52,7 +52,7 @@ pub fn record_name(domain: &str) -> String {
 }
 
 /// Parses a name server's `HOST[:PORT]`.
-pub fn name_server(text: &str) -> Option<(String, u16)> {
+pub fn parse_name_server(text: &str) -> Option<(String, u16)> {
     let authority: http::uri::Authority = text.parse().ok()?;
     let port = match text.strip_prefix(authority.host()).filter(|_| !authority.host().is_empty())? {
         "" => 53,
@@ -76,7 +76,7 @@ impl Provider {
     /// Removes a value, if it exists.
     ///
     /// # Errors
-    /// The cause, for operators.
+    /// Returns a message for operators.
     pub async fn remove(&self, txt: TxtRecord<'_>) -> Result<(), String> {
         self.change(Change::Remove, txt)
             .await
@@ -98,7 +98,7 @@ impl Provider {
 }
 
 /// An order that waits for its TXT record.
-pub struct Pending<'a> {
+pub struct PendingOrder<'a> {
     acme: &'a Acme,
     request: &'a AcmeOrder,
     transport: Transport,
@@ -107,11 +107,11 @@ pub struct Pending<'a> {
     pub value: Option<String>,
 }
 
-impl<'a> Pending<'a> {
+impl<'a> PendingOrder<'a> {
     /// Places the order.
     ///
     /// # Errors
-    /// The failure at the CA.
+    /// Fails if the CA is unreachable or rejects the order.
     pub async fn begin(acme: &'a Acme, request: &'a AcmeOrder) -> Result<Self, CertFailed> {
         let transport = transport(acme, request)?;
         let (order, value) =
@@ -119,15 +119,15 @@ impl<'a> Pending<'a> {
         Ok(Self { acme, request, transport, order, value })
     }
 
-    /// The failure of an order whose record could not be published. It does not count against the CA's limits.
+    /// Returns the failure for an order whose record could not be published. It does not count against the CA's limits.
     pub fn abandon(self, reason: String) -> CertFailed {
         failure(self.request, CertFailure::DnsMismatch, reason)
     }
 
-    /// Has the CA validate the record, and fetches the certificate.
+    /// Asks the CA to validate the record, then fetches the certificate.
     ///
     /// # Errors
-    /// The failure at the CA.
+    /// Fails if validation or issuance fails.
     pub async fn finish(self) -> Result<CertIssued, CertFailed> {
         let issued = complete(self.order, self.request, ChallengeType::Dns01);
         with_ca_timeout(self.acme, self.request, &self.transport, issued).await

@@ -44,7 +44,7 @@ pub(super) async fn run(
     ingress_ips: &[IpAddr],
 ) -> Result<(), (CertFailure, String)> {
     let name = &order.name;
-    let fix = format!("point it to an ingress host ({})", list(ingress_ips));
+    let fix = format!("point it to an ingress host ({})", format_addresses(ingress_ips));
     let resolved = outbound::dns::addresses(name).await;
     let mut addresses =
         resolved.map_err(|_| (DnsMismatch, format!("DNS has no address for {name}; {fix}")))?;
@@ -74,9 +74,12 @@ pub(super) async fn run(
         None if results.contains(&ProbeResult::Correct) => Ok(()),
         None if addresses.iter().any(|ip| ingress_ips.contains(ip)) => Err((
             Unreachable,
-            format!("{name} ({}) does not answer on port {port}; check the firewall", list(&addresses)),
+            format!(
+                "{name} ({}) does not answer on port {port}; check the firewall",
+                format_addresses(&addresses)
+            ),
         )),
-        None => Err(mismatch(format!("{}, where port {port} does not answer", list(&addresses)))),
+        None => Err(mismatch(format!("{}, where port {port} does not answer", format_addresses(&addresses)))),
     }
 }
 
@@ -154,6 +157,6 @@ impl TrustPolicy for AnyCertificate {
     }
 }
 
-fn list(addresses: &[IpAddr]) -> String {
+fn format_addresses(addresses: &[IpAddr]) -> String {
     addresses.iter().take(8).map(IpAddr::to_string).collect::<Vec<_>>().join(", ")
 }

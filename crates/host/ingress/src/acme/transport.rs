@@ -92,7 +92,7 @@ fn retry_after(response: &Response<Bytes>) -> Option<Duration> {
     value.parse().ok().map(Duration::from_secs).or_else(date)
 }
 
-/// One HTTP/1.1 request on a new connection.
+/// Sends one HTTP/1.1 request on a new connection.
 pub(super) async fn exchange<S, B>(stream: S, request: Request<B>) -> Result<Response<Bytes>, BoxError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

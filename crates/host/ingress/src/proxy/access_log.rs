@@ -16,9 +16,9 @@ use time::format_description::well_known::Rfc3339;
 use crate::lock;
 
 /// The file is rotated at this size, and one old file is kept.
-const MAX_FILE: u64 = 64 << 20;
+const MAX_FILE_BYTES: u64 = 64 << 20;
 /// Lines are dropped while a worker's buffer holds this many bytes.
-const MAX_BUFFER: usize = 16 << 20;
+const MAX_BUFFER_BYTES: usize = 16 << 20;
 
 pub(super) struct AccessLog {
     path: Option<PathBuf>,
@@ -44,7 +44,7 @@ impl AccessLog {
 }
 
 fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
-    if path.metadata().is_ok_and(|file| file.len() >= MAX_FILE) {
+    if path.metadata().is_ok_and(|file| file.len() >= MAX_FILE_BYTES) {
         std::fs::rename(path, path.with_added_extension("1"))?;
     }
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)?.write_all(lines)
@@ -112,7 +112,7 @@ impl Entry {
             error: self.error,
         };
         let mut buffer = lock(&self.log.buffers[worker]);
-        if buffer.len() < MAX_BUFFER && serde_json::to_writer(&mut *buffer, &line).is_ok() {
+        if buffer.len() < MAX_BUFFER_BYTES && serde_json::to_writer(&mut *buffer, &line).is_ok() {
             buffer.push(b'\n');
         }
     }

@@ -1,4 +1,4 @@
-//! One replica as the proxy sees it: connection pools per worker, requests in flight and passive health.
+//! A backend replica: per-worker connection pools, requests in flight and passive health checks.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -26,7 +26,7 @@ const MAX_STREAMS: usize = 100;
 
 /// The pool that a request takes its connection from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum PoolKind {
     /// HTTP/1.1 requests that can be sent again.
     Replayable,
     /// Other HTTP/1.1 requests.
@@ -35,7 +35,7 @@ pub(super) enum Kind {
     Multiplexed,
 }
 
-impl Kind {
+impl PoolKind {
     /// A request that cannot be replayed must not race with the application's keep-alive timeout.
     fn max_idle(self) -> Duration {
         Duration::from_secs(if self == Self::Once { 1 } else { 30 })
@@ -64,11 +64,11 @@ impl Sender {
     }
 }
 
-/// One worker's share, on its own cache lines.
+/// Per-worker state, aligned to avoid false sharing.
 #[derive(Default)]
 #[repr(align(128))]
 struct Shard {
-    /// By [`Kind`], each with the time at which it expires.
+    /// Idle connections with their expiry times, indexed by `PoolKind`.
     pools: Mutex<[Vec<(Sender, Instant)>; 3]>,
     in_flight: AtomicUsize,
 }
@@ -138,7 +138,7 @@ impl Backend {
     }
 
     /// Opens a connection, and ejects or readmits the backend by the result.
-    async fn connect(&self, kind: Kind) -> Option<Sender> {
+    async fn connect(&self, kind: PoolKind) -> Option<Sender> {
         let opened = tokio::time::timeout(CONNECT_TIMEOUT, open(self.address, kind)).await;
         let sender = opened
             .unwrap_or_else(|_| Err("connect timed out".into()))
@@ -149,12 +149,12 @@ impl Backend {
     }
 }
 
-async fn open(address: SocketAddr, kind: Kind) -> Result<Sender, BoxError> {
+async fn open(address: SocketAddr, kind: PoolKind) -> Result<Sender, BoxError> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let socket = SockRef::from(&stream);
     let keepalive = TcpKeepalive::new().with_interval(DEAD_AFTER / 4);
-    if kind == Kind::Once {
+    if kind == PoolKind::Once {
         // TCP_USER_TIMEOUT would also end an upload that the application is slow to read.
         socket.set_tcp_keepalive(&keepalive.with_time(Duration::from_secs(15)))?;
     } else {
@@ -162,7 +162,7 @@ async fn open(address: SocketAddr, kind: Kind) -> Result<Sender, BoxError> {
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(DEAD_AFTER))?;
     }
-    if kind == Kind::Multiplexed {
+    if kind == PoolKind::Multiplexed {
         let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
         tokio::spawn(connection);
         return Ok(Sender::Http2(Arc::new(sender)));
@@ -176,12 +176,12 @@ async fn open(address: SocketAddr, kind: Kind) -> Result<Sender, BoxError> {
 pub(super) struct Lease {
     backend: Arc<Backend>,
     worker: usize,
-    kind: Kind,
+    kind: PoolKind,
     pub(super) sender: Option<Sender>,
 }
 
 impl Lease {
-    pub(super) fn new(backend: &Arc<Backend>, worker: usize, kind: Kind) -> Self {
+    pub(super) fn new(backend: &Arc<Backend>, worker: usize, kind: PoolKind) -> Self {
         backend.shards[worker].in_flight.fetch_add(1, Relaxed);
         Self { backend: backend.clone(), worker, kind, sender: None }
     }

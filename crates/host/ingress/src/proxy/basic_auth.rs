@@ -46,7 +46,7 @@ pub(super) async fn check(
 ) -> Result<(), Failure> {
     let (user, password) = header.as_ref().and_then(credentials).ok_or(UNAUTHORIZED)?;
     let verifier = users.get(&user).ok_or(UNAUTHORIZED)?.clone();
-    let (digest, source) = (verifier.digest(&password), source(ip));
+    let (digest, source) = (verifier.digest(&password), throttle_key(ip));
     if let Some(verdict) = verifier.fast_check(digest, source) {
         return verdict;
     }
@@ -78,8 +78,8 @@ fn credentials(header: &HeaderValue) -> Option<(String, Vec<u8>)> {
     Some((String::from_utf8(user).ok()?, password))
 }
 
-/// An IPv6 client usually has a whole /64.
-fn source(ip: IpAddr) -> IpAddr {
+/// Returns the rate-limit key for an address. An IPv6 client usually has a whole /64.
+fn throttle_key(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(_) => ip,
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),

@@ -9,8 +9,8 @@ use host_proto::canary::{Comparison, Split};
 
 use crate::lock;
 
-/// 2^64 divided by the golden ratio. Its multiples are spread evenly and, unlike every nth request, follow no period
-/// that the traffic could have too.
+/// 2^64 divided by the golden ratio. Its multiples are evenly distributed and, unlike picking every nth request, cannot
+/// align with periodic traffic.
 const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// One stage of a canary release.
@@ -33,8 +33,9 @@ impl Stage {
         Arc::new(Self { percent: split.percent.into(), sticky: split.sticky, workers })
     }
 
-    /// Chooses a request's release. A sticky client that has the new one keeps it in later stages and on every host.
-    pub(super) fn assign(&self, worker: usize, client: IpAddr) -> Probe<'_> {
+    /// Chooses a request's release. A sticky client assigned to the canary stays there in later stages and on every
+    /// host.
+    pub(super) fn assign(&self, worker: usize, client: IpAddr) -> RequestSample<'_> {
         let shard = &self.workers[worker];
         let key = match client.to_canonical() {
             _ if !self.sticky => shard.sequence.fetch_add(1, Relaxed) + 1,
@@ -43,7 +44,7 @@ impl Stage {
             IpAddr::V6(ip) => u64::try_from(ip.to_bits() >> 64).unwrap_or(0),
         };
         let is_canary = key.wrapping_mul(GOLDEN_RATIO) / (u64::MAX / 100 + 1) < self.percent;
-        Probe { shard, is_canary, failed: false, started: Instant::now() }
+        RequestSample { shard, is_canary, failed: false, started: Instant::now() }
     }
 
     pub(super) fn total(&self) -> Comparison {
@@ -54,14 +55,14 @@ impl Stage {
 }
 
 /// Tracks one request and records it on drop, so an abandoned request counts with the time its client waited.
-pub(super) struct Probe<'a> {
+pub(super) struct RequestSample<'a> {
     shard: &'a Shard,
     started: Instant,
     pub(super) is_canary: bool,
     pub(super) failed: bool,
 }
 
-impl Drop for Probe<'_> {
+impl Drop for RequestSample<'_> {
     fn drop(&mut self) {
         let duration_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let Comparison { baseline, canary } = &mut *lock(&self.shard.counts);

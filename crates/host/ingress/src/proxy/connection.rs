@@ -72,10 +72,10 @@ async fn serve_http(
 
 /// Returns when no request has been in flight for `limit`.
 async fn idle(client: &Client, limit: Duration) {
-    let mut quiet = 0;
-    while quiet < IDLE_SAMPLES {
+    let mut idle_samples = 0;
+    while idle_samples < IDLE_SAMPLES {
         let finished = client.finished.load(Relaxed);
         sleep(limit / IDLE_SAMPLES).await;
-        quiet = if client.started.load(Relaxed) == finished { quiet + 1 } else { 0 };
+        idle_samples = if client.started.load(Relaxed) == finished { idle_samples + 1 } else { 0 };
     }
 }

@@ -13,9 +13,9 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout_at;
 
-use super::backend::{Kind, Lease, Sender};
+use super::backend::{Lease, PoolKind, Sender};
 use super::body::{RequestBody, Upload};
-use super::canary::Probe;
+use super::canary::RequestSample;
 use super::client::Client;
 use super::headers;
 use super::record::Record;
@@ -50,9 +50,10 @@ pub(super) async fn send(
     let upload = request.body().upload();
     let limit = Duration::from_millis(route.domain.timeout_ms);
     let mut deadline = record.started + limit;
-    let mut probe = route.stage.as_ref().map(|it| it.assign(record.client.worker, record.origin));
+    let mut sample = route.stage.as_ref().map(|it| it.assign(record.client.worker, record.origin));
     let result = {
-        let mut attempts = pin!(attempts(route, request, record, upgrade.is_some(), probe.as_mut()));
+        let mut attempts =
+            pin!(send_with_retries(route, request, record, upgrade.is_some(), sample.as_mut()));
         loop {
             let result = timeout_at(deadline.into(), &mut attempts).await;
             match (result, upload.as_deref().map(|upload| *lock(upload))) {
@@ -67,8 +68,8 @@ pub(super) async fn send(
             }
         }
     };
-    if let Some(mut probe) = probe {
-        probe.failed |= result.as_ref().map_or(true, |it| it.status().is_server_error());
+    if let Some(mut sample) = sample {
+        sample.failed |= result.as_ref().map_or(true, |it| it.status().is_server_error());
     }
     let mut response = result?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
@@ -84,26 +85,26 @@ pub(super) async fn send(
     Ok(response)
 }
 
-async fn attempts(
+async fn send_with_retries(
     route: &Route,
     mut request: Request<RequestBody>,
     record: &mut Record,
     upgrade: bool,
-    mut probe: Option<&mut Probe<'_>>,
+    mut sample: Option<&mut RequestSample<'_>>,
 ) -> Result<Response<Incoming>, Failure> {
     let replayable = request.method().is_safe() && request.body().is_end_stream();
     let kind = match route.domain.h2c {
-        true => Kind::Multiplexed,
-        false if replayable && !upgrade => Kind::Replayable,
-        false => Kind::Once,
+        true => PoolKind::Multiplexed,
+        false if replayable && !upgrade => PoolKind::Replayable,
+        false => PoolKind::Once,
     };
     let (mut failed, mut failure, mut replays) = (Vec::new(), NO_BACKEND, 0);
-    let canary = probe.as_ref().is_some_and(|it| it.is_canary);
+    let canary = sample.as_ref().is_some_and(|it| it.is_canary);
     for attempt in 0..MAX_ATTEMPTS {
         let Some((index, backend)) = route.pick(&failed, canary) else { break };
-        if let Some(probe) = &mut probe {
+        if let Some(sample) = &mut sample {
             // A retry hides the failure from the client, but must not hide it from the gate.
-            probe.failed |= !failed.is_empty() || route.is_canary(index) != canary;
+            sample.failed |= !failed.is_empty() || route.is_canary(index) != canary;
         }
         if let Some(entry) = &mut record.log {
             entry.backend = Some(backend.address);

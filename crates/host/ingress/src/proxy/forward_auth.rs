@@ -13,7 +13,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::body::RequestBody;
 use super::forward::{self, Failure};
-use super::headers::{self, Origin};
+use super::headers::{self, ForwardedClient};
 use super::record::Record;
 use super::table::{Route, Table};
 
@@ -23,7 +23,7 @@ const PROTECTED: Failure =
     Failure(StatusCode::SERVICE_UNAVAILABLE, "the forward auth address itself requires authentication");
 const NO_RESPONSE: &str = "the forward auth service did not answer";
 /// The body of an approval is read within these limits, so that its connection can be reused.
-const DRAIN: (usize, Duration) = (64 * 1024, Duration::from_secs(1));
+const DRAIN_LIMITS: (usize, Duration) = (64 * 1024, Duration::from_secs(1));
 
 /// The request to the authentication service.
 pub(super) struct AuthRequest {
@@ -34,18 +34,18 @@ pub(super) struct AuthRequest {
 }
 
 pub(super) enum Verdict {
-    /// With the cookies that the service sets.
+    /// Carries the cookies that the auth service sets.
     Approved(Vec<HeaderValue>),
     SignIn(HeaderValue),
     Denied(Response<Incoming>),
 }
 
 impl AuthRequest {
-    /// `original` has its forwarded headers, and still the target that the client sent.
+    /// Builds the request. `original` must have its forwarded headers set and its target not yet rewritten.
     pub(super) fn new(
         table: &Table,
         auth: &ForwardAuth,
-        origin: Origin,
+        origin: ForwardedClient,
         host: &HeaderValue,
         original: &Request<Incoming>,
     ) -> Result<Self, Failure> {
@@ -87,7 +87,8 @@ impl AuthRequest {
         })
     }
 
-    /// After an approval, `fields` has the copied headers of the response and none of the client's of those names.
+    /// Sends the request. On approval, the configured headers of the response replace the client's headers of those
+    /// names in `fields`.
     pub(super) async fn send(self, fields: &mut HeaderMap, record: &mut Record) -> Result<Verdict, Failure> {
         let sent = forward::send(&self.route, self.request, record).await;
         let response = sent.map_err(|Failure(status, _)| Failure(status, NO_RESPONSE))?;
@@ -104,7 +105,7 @@ impl AuthRequest {
                 fields.append(name, value.clone());
             }
         }
-        let _ = tokio::time::timeout(DRAIN.1, Limited::new(body, DRAIN.0).collect()).await;
+        let _ = tokio::time::timeout(DRAIN_LIMITS.1, Limited::new(body, DRAIN_LIMITS.0).collect()).await;
         record.lease = None;
         Ok(Verdict::Approved(head.headers.get_all(SET_COOKIE).iter().cloned().collect()))
     }

@@ -11,14 +11,14 @@ use ipnet::IpNet;
 
 use super::basic_auth::Verifier;
 use super::forward::Failure;
-use super::headers::Origin;
+use super::headers::ForwardedClient;
 use super::path::Prefixes;
 
 const AMBIGUOUS: Failure =
     Failure(StatusCode::BAD_REQUEST, "the spelling of the path does not tell which access rules apply");
 const FORBIDDEN: Failure = Failure(StatusCode::FORBIDDEN, "this address is not allowed");
 /// Headers that make some frameworks serve a different path than the requested one.
-const REWRITES: [&str; 3] = ["x-original-url", "x-original-uri", "x-rewrite-url"];
+const REWRITE_HEADERS: [&str; 3] = ["x-original-url", "x-original-uri", "x-rewrite-url"];
 
 /// All access rules for a route's domain name.
 pub(super) struct Guards {
@@ -53,7 +53,7 @@ impl Guards {
         };
         // The authentication service needs the client's `Authorization`, even if it replaces it.
         let copied = rules.iter().flat_map(|it| &it.forward_auth).flat_map(|it| &it.copy_headers);
-        let reserved = copied.map(String::as_str).filter(|it| *it != "authorization").chain(REWRITES);
+        let reserved = copied.map(String::as_str).filter(|it| *it != "authorization").chain(REWRITE_HEADERS);
         Self {
             prefixes: Prefixes::new(rules.iter().map(|it| it.path.as_str())),
             reserved: reserved.map(str::to_owned).collect(),
@@ -83,7 +83,7 @@ impl Guards {
 }
 
 impl Guard {
-    pub(super) fn admit(&self, origin: Origin) -> Result<(), Failure> {
+    pub(super) fn admit(&self, origin: ForwardedClient) -> Result<(), Failure> {
         let is_allowed =
             |ranges: &Vec<IpNet>| origin.known && ranges.iter().any(|it| it.contains(&origin.ip));
         self.allow.as_ref().is_none_or(is_allowed).then_some(()).ok_or(FORBIDDEN)

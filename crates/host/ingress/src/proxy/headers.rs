@@ -13,16 +13,16 @@ static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto"
 static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
-/// Origin of a request: the peer, or the client reported by trusted proxies.
+/// The client of a request: the peer, or the address reported by trusted proxies.
 #[derive(Clone, Copy)]
-pub(super) struct Origin {
+pub(super) struct ForwardedClient {
     pub(super) ip: IpAddr,
     /// False if a trusted proxy's client address cannot be parsed. `ip` is then the proxy's.
     pub(super) known: bool,
     pub(super) secure: bool,
 }
 
-impl Origin {
+impl ForwardedClient {
     pub(super) fn resolve(table: &Table, client: &Client, headers: &HeaderMap) -> Self {
         let mut origin = Self { ip: client.ip, known: true, secure: client.tls };
         if !table.trusts(client.ip) {
@@ -33,7 +33,7 @@ impl Origin {
         }
         // Entries to the left of the first untrusted address are the client's own claims.
         for entry in tokens(headers, &FORWARDED_FOR).rev() {
-            let Some(ip) = address(entry) else { return Self { known: false, ..origin } };
+            let Some(ip) = parse_address(entry) else { return Self { known: false, ..origin } };
             origin.ip = ip;
             if !table.trusts(ip) {
                 break;
@@ -43,8 +43,8 @@ impl Origin {
     }
 }
 
-/// Some load balancers add the port, and dual-stack ones map IPv4 addresses to IPv6.
-fn address(entry: &[u8]) -> Option<IpAddr> {
+/// Parses an `X-Forwarded-For` entry. Some load balancers add the port, and dual-stack ones map IPv4 addresses to IPv6.
+fn parse_address(entry: &[u8]) -> Option<IpAddr> {
     let text = str::from_utf8(entry).ok()?;
     Some(text.parse().or_else(|_| text.parse().map(|it: SocketAddr| it.ip())).ok()?.to_canonical())
 }
@@ -62,7 +62,7 @@ fn has_token(headers: &HeaderMap, name: &HeaderName, token: &[u8]) -> bool {
 }
 
 /// The protocol that a request asks to switch to. Never h2c: requests inside that tunnel would bypass the proxy's checks.
-pub(super) fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
+pub(super) fn upgrade_protocol(headers: &HeaderMap) -> Option<HeaderValue> {
     let protocol = headers.get(UPGRADE)?;
     (has_token(headers, &CONNECTION, b"upgrade") && !has_token(headers, &UPGRADE, b"h2c"))
         .then(|| protocol.clone())
@@ -103,15 +103,20 @@ fn is_reserved(name: &str) -> bool {
 }
 
 /// Replaces client-supplied forwarding headers with the proxy's own values.
-pub(super) fn forward(headers: &mut HeaderMap, client: &Client, origin: Origin, host: &HeaderValue) {
+pub(super) fn set_forwarded(
+    headers: &mut HeaderMap,
+    client: &Client,
+    origin: ForwardedClient,
+    host: &HeaderValue,
+) {
     let trailers = has_token(headers, &TE, b"trailers");
     strip(headers, is_reserved);
     headers.reserve(5);
     if trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
-    let named = (origin.ip != client.ip).then(|| HeaderValue::try_from(origin.ip.to_string()).ok());
-    let ip = named.flatten().unwrap_or_else(|| client.ip_header.clone());
+    let forwarded_ip = (origin.ip != client.ip).then(|| HeaderValue::try_from(origin.ip.to_string()).ok());
+    let ip = forwarded_ip.flatten().unwrap_or_else(|| client.ip_header.clone());
     headers.insert(&FORWARDED_FOR, ip.clone());
     headers.insert(&REAL_IP, ip);
     headers.insert(&FORWARDED_PROTO, HeaderValue::from_static(if origin.secure { "https" } else { "http" }));

@@ -68,7 +68,7 @@ impl Drop for Listener {
     }
 }
 
-/// Accepted sockets inherit the options.
+/// Binds a listening socket. Accepted sockets inherit its options.
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_nonblocking(true)?;

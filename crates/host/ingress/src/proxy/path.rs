@@ -5,7 +5,7 @@ use percent_encoding::percent_decode;
 /// Layers of percent-encoding that are removed. A path with more is ambiguous.
 const MAX_DECODINGS: usize = 3;
 
-/// A backend could read the path as one under another prefix.
+/// Error for a path that a backend could resolve to a different prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ambiguous;
 
@@ -56,11 +56,11 @@ fn normalize(path: &str) -> Option<String> {
     }
     // Upper-casing first also folds letters such as the dotless i.
     let text = String::from_utf8_lossy(&bytes).to_uppercase().to_lowercase();
-    let is_blank = |it: char| it.is_whitespace() || it.is_control() || it == char::REPLACEMENT_CHARACTER;
+    let is_ignored = |it: char| it.is_whitespace() || it.is_control() || it == char::REPLACEMENT_CHARACTER;
     let mut normalized = String::new();
     for segment in text.split(['/', '\\']) {
         let segment = segment.split([';', '?', '#', '\0']).next().unwrap_or_default();
-        match segment.trim_start_matches(is_blank).trim_end_matches(|it| is_blank(it) || it == '.') {
+        match segment.trim_start_matches(is_ignored).trim_end_matches(|it| is_ignored(it) || it == '.') {
             "" if segment.matches('.').count() > 1 => return None,
             "" => {}
             name => normalized.extend(["/", name]),

@@ -82,7 +82,7 @@ impl Record {
         }
     }
 
-    pub(super) fn count_for(&mut self, service: &Arc<str>, counters: &Counters) {
+    pub(super) fn set_service(&mut self, service: &Arc<str>, counters: &Counters) {
         self.counters = counters.0.get(self.client.worker).cloned();
         if let Some(entry) = &mut self.log {
             entry.service = Some(service.clone());

@@ -20,7 +20,7 @@ use super::client::Client;
 use super::forward::{self, Failure, TOO_LARGE};
 use super::forward_auth::{AuthRequest, Verdict};
 use super::guard::Guard;
-use super::headers::{self, Origin};
+use super::headers::{self, ForwardedClient};
 use super::record::{Record, ResponseBody};
 use super::table::{Route, Table};
 use crate::CHALLENGE_PATH;
@@ -42,7 +42,7 @@ enum Action {
 
 struct Checks {
     guard: Arc<Guard>,
-    origin: Origin,
+    origin: ForwardedClient,
     /// The basic authentication header, which is not forwarded.
     authorization: Option<HeaderValue>,
     auth_request: Option<AuthRequest>,
@@ -54,7 +54,7 @@ pub(super) fn handle(
     client: &Arc<Client>,
     mut request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
-    let origin = Origin::resolve(table, client, request.headers());
+    let origin = ForwardedClient::resolve(table, client, request.headers());
     let mut record =
         Record::new(client, origin.ip, table.access_log.then(|| Entry::new(log, origin.ip, &request)));
     let mut guard = None;
@@ -138,7 +138,7 @@ fn text(status: StatusCode, body: String) -> Reply {
 /// Sets `guard` to the applicable rules, even if the request fails.
 fn decide(
     table: &Table,
-    origin: Origin,
+    origin: ForwardedClient,
     request: &mut Request<Incoming>,
     record: &mut Record,
     guard: &mut Option<Arc<Guard>>,
@@ -158,7 +158,7 @@ fn decide(
         return Ok(Action::Challenge(format!("{token}.{}", table.thumbprint)));
     }
     let route = routes.iter().find(|route| route.matches(path)).ok_or(NO_ROUTE)?;
-    record.count_for(&route.service, &route.counters);
+    record.set_service(&route.service, &route.counters);
     if routes.iter().any(|route| !route.domain.path.is_empty()) && has_parent_segment(path) {
         return Err(BAD_PATH);
     }
@@ -179,8 +179,8 @@ fn decide(
         let port = if explicit { format!(":{}", table.https_port) } else { String::new() };
         return redirect(&format!("https://{name}{port}"));
     }
-    let upgrade = headers::upgrade(request.headers()).filter(|_| !route.domain.h2c);
-    headers::forward(request.headers_mut(), &record.client, origin, &host);
+    let upgrade = headers::upgrade_protocol(request.headers()).filter(|_| !route.domain.h2c);
+    headers::set_forwarded(request.headers_mut(), &record.client, origin, &host);
     if let Some(protocol) = upgrade {
         request.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
         request.headers_mut().insert(UPGRADE, protocol);

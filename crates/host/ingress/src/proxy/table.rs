@@ -24,7 +24,7 @@ use super::guard::Guards;
 use super::record::Counters;
 use super::{Config, headers, path};
 
-/// Maps by name store `*.example.com` as `.example.com`, so that a lookup needs no allocation.
+/// The routing table. Maps keyed by name store `*.example.com` as `.example.com`, so that a lookup needs no allocation.
 #[derive(Default)]
 pub(super) struct Table {
     /// Longest path first.

@@ -16,8 +16,8 @@ const NAME: &str = "127.0.0.1";
 
 /// Serves these responses over TLS, one per connection, with `URL` replaced by its own. Returns that URL, its
 /// certificate, and a task that yields the requests.
-fn https(responses: Vec<(u16, String)>) -> (String, String, tokio::task::JoinHandle<Vec<String>>) {
-    let ((listener, ca), certificate) = (scripted(), self_signed("crt_ca", NAME));
+fn serve_https(responses: Vec<(u16, String)>) -> (String, String, tokio::task::JoinHandle<Vec<String>>) {
+    let ((listener, ca), certificate) = (scripted_backend(), self_signed("crt_ca", NAME));
     let chain = vec![CertificateDer::from_pem_slice(certificate.chain_pem.as_bytes()).unwrap()];
     let config =
         rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
@@ -57,9 +57,9 @@ fn problem(status: u16, kind: &str) -> (u16, String) {
 }
 
 /// An account at a CA that answers every request with a rate limit error.
-fn rate_limited(check_port: u16) -> (Acme, AcmeOrder) {
+fn rate_limited_ca(check_port: u16) -> (Acme, AcmeOrder) {
     let (url, ca_pem, _) =
-        https(vec![(200, DIRECTORY.into()), (200, String::new()), problem(429, "rateLimited")]);
+        serve_https(vec![(200, DIRECTORY.into()), (200, String::new()), problem(429, "rateLimited")]);
     let acme = Acme {
         directory_url: url,
         ca_pem,
@@ -73,7 +73,7 @@ fn rate_limited(check_port: u16) -> (Acme, AcmeOrder) {
 
 #[tokio::test]
 async fn a_name_that_points_elsewhere_fails_before_the_ca_is_contacted() {
-    let (acme, order) = rate_limited(echo("stranger").port);
+    let (acme, order) = rate_limited_ca(echo("stranger").port);
     let failure = obtain(&acme, &order).await.unwrap_err();
     assert_eq!(failure.code, CertFailure::DnsMismatch);
     assert_contains(&failure.message, "DNS points to another address");
@@ -82,18 +82,18 @@ async fn a_name_that_points_elsewhere_fails_before_the_ca_is_contacted() {
 
 #[tokio::test]
 async fn a_rate_limit_is_reported_with_its_retry_after() {
-    let mut fixture = Fixture::start(vec![route(secure(NAME), &[])]).await;
-    let (acme, order) = rate_limited(fixture.http.port());
+    let mut fixture = Fixture::start(vec![route(https_domain(NAME), &[])]).await;
+    let (acme, order) = rate_limited_ca(fixture.http.port());
     fixture
-        .change(|config| config.ingress.acme_thumbprint = thumbprint(&acme.account_key_pem).unwrap())
+        .reconfigure(|config| config.ingress.acme_thumbprint = thumbprint(&acme.account_key_pem).unwrap())
         .await;
     let failure = obtain(&acme, &order).await.unwrap_err();
     assert_eq!((failure.code, failure.retry_after_ms), (CertFailure::RateLimited, 7_200_000), "{failure:?}");
 }
 
-/// A port that redirects every request, as a CDN does.
-fn redirecting(location: String) -> u16 {
-    let (listener, upstream) = scripted();
+/// Starts a server that redirects every request, as a CDN does. Returns its port.
+fn serve_redirect(location: String) -> u16 {
+    let (listener, upstream) = scripted_backend();
     tokio::spawn(async move {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
@@ -110,16 +110,17 @@ fn redirecting(location: String) -> u16 {
 
 #[tokio::test]
 async fn precheck_follows_redirect_to_https_with_any_certificate() {
-    let (mut acme, order) = rate_limited(0);
-    let (origin, ..) = https(vec![(200, format!("crt_1.{}", thumbprint(&acme.account_key_pem).unwrap()))]);
-    acme.check_port = Some(redirecting(origin));
+    let (mut acme, order) = rate_limited_ca(0);
+    let (origin, ..) =
+        serve_https(vec![(200, format!("crt_1.{}", thumbprint(&acme.account_key_pem).unwrap()))]);
+    acme.check_port = Some(serve_redirect(origin));
     assert_eq!(obtain(&acme, &order).await.unwrap_err().code, CertFailure::RateLimited);
 }
 
 #[tokio::test]
 async fn redirect_that_the_ca_would_not_follow_is_reported() {
     let assert_reported = async |location: &str, reason| {
-        let (acme, order) = rate_limited(redirecting(location.to_owned()));
+        let (acme, order) = rate_limited_ca(serve_redirect(location.to_owned()));
         let failure = obtain(&acme, &order).await.unwrap_err();
         assert_contains(&failure.message, "redirects the challenge");
         assert_contains(&failure.message, reason);
@@ -133,7 +134,8 @@ async fn redirect_that_the_ca_would_not_follow_is_reported() {
 #[tokio::test]
 async fn the_renewal_window_is_fetched_by_the_certificates_identifier() {
     let info = r#"{"suggestedWindow": {"start": "1970-01-01T00:01:00Z", "end": "1970-01-01T00:02:00.5Z"}}"#;
-    let (url, ca, requests) = https(vec![(200, DIRECTORY.into()), (200, info.into()), (200, "{}".into())]);
+    let (url, ca, requests) =
+        serve_https(vec![(200, DIRECTORY.into()), (200, info.into()), (200, "{}".into())]);
     let window = renewal::window(&url, &ca, "a.b").await.unwrap().unwrap();
     assert_eq!((window.start, window.end, window.retry_after.as_secs()), (60, 120, 7200));
     assert_eq!(renewal::window(&url, &ca, "a.b").await.unwrap(), None);
@@ -143,9 +145,9 @@ async fn the_renewal_window_is_fetched_by_the_certificates_identifier() {
 #[tokio::test]
 async fn renewal_names_old_certificate_unless_the_ca_rejects_it() {
     let nonce = || (200, String::new());
-    let opening = [(200, DIRECTORY.into()), nonce(), (200, "{}".into())];
+    let registration = [(200, DIRECTORY.into()), nonce(), (200, "{}".into())];
     let orders = [nonce(), problem(409, "alreadyReplaced"), nonce(), problem(429, "rateLimited")];
-    let (directory_url, ca_pem, requests) = https([&opening[..], &orders].concat());
+    let (directory_url, ca_pem, requests) = serve_https([&registration[..], &orders].concat());
     let acme =
         Acme { directory_url, ca_pem, account_key_pem: generate_account_key().unwrap(), ..Acme::default() };
     let order =

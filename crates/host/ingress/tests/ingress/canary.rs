@@ -4,12 +4,13 @@ use host_proto::canary::{Comparison, Split};
 use host_proto::desired::{HttpRoute, Upstream};
 
 use crate::support::{
-    Fixture, accept, assert_contains, echo, plain, read_all, refusing, route, scripted, send,
+    Fixture, accept, assert_contains, echo, http_domain, read_all, refusing_backend, route, scripted_backend,
+    send,
 };
 
 async fn start(new: Upstream, percent: u8, sticky: bool) -> Fixture {
     let canary = Some(Split { id: "one".to_owned(), percent, sticky, upstreams: vec![new] });
-    Fixture::start(vec![HttpRoute { canary, ..route(plain("a.test", ""), &[&echo("old")]) }]).await
+    Fixture::start(vec![HttpRoute { canary, ..route(http_domain("a.test", ""), &[&echo("old")]) }]).await
 }
 
 fn counts(fixture: &Fixture) -> [(u64, u64); 2] {
@@ -17,7 +18,7 @@ fn counts(fixture: &Fixture) -> [(u64, u64); 2] {
     [baseline, canary].map(|it| (it.requests(), it.errors))
 }
 
-/// Which of 100 clients get the new release.
+/// Returns which of 100 clients get the new release.
 async fn canary_clients(fixture: &Fixture) -> Vec<u8> {
     let mut clients = Vec::new();
     for client in 0..100 {
@@ -33,16 +34,16 @@ async fn the_new_release_gets_its_share_and_counters_last_for_one_stage() {
     let mut fixture = start(echo("new"), 20, false).await;
     let new = canary_clients(&fixture).await.len() as u64;
     assert!((19..=21).contains(&new), "{new}");
-    fixture.change(|_| ()).await;
+    fixture.reconfigure(|_| ()).await;
     assert_eq!(counts(&fixture), [(100 - new, 0), (new, 0)]);
-    fixture.change(|it| it.ingress.routes[0].canary.as_mut().unwrap().id.push('2')).await;
+    fixture.reconfigure(|it| it.ingress.routes[0].canary.as_mut().unwrap().id.push('2')).await;
     assert_eq!(counts(&fixture), [(0, 0); 2]);
 }
 
 #[tokio::test]
 async fn a_sticky_client_keeps_its_release() {
     let mut fixture = start(echo("new"), 20, true).await;
-    fixture.change(|it| it.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()]).await;
+    fixture.reconfigure(|it| it.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()]).await;
     let first = canary_clients(&fixture).await;
     assert!((18..=22).contains(&first.len()), "{first:?}");
     assert_eq!(canary_clients(&fixture).await, first);
@@ -50,7 +51,7 @@ async fn a_sticky_client_keeps_its_release() {
 
 #[tokio::test]
 async fn canary_refusing_connections_fails_the_gate_without_client_errors() {
-    let (_port, dead) = refusing();
+    let (_port, dead) = refusing_backend();
     let fixture = start(dead, 50, false).await;
     assert!(canary_clients(&fixture).await.is_empty());
     let [(_, old_errors), (requests, errors)] = counts(&fixture);
@@ -59,7 +60,7 @@ async fn canary_refusing_connections_fails_the_gate_without_client_errors() {
 
 #[tokio::test]
 async fn only_a_5xx_status_is_an_error() {
-    let (listener, upstream) = scripted();
+    let (listener, upstream) = scripted_backend();
     let fixture = start(upstream, 100, false).await;
     for status in ["404", "500", "200"] {
         let client = fixture.open("GET / HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n").await;

@@ -31,15 +31,15 @@ fn bad_certificates_are_rejected_with_the_reason() {
 async fn certificates_are_chosen_by_name_and_a_broken_one_displaces_nothing() {
     let (exact, wildcard) = (self_signed("crt_1", "a.shop.test"), self_signed("crt_2", "*.shop.test"));
     let mut fixture = Fixture::start(Vec::new()).await;
-    assert!(tls(fixture.https, "a.shop.test", &exact.chain_pem).await.is_err());
-    fixture.change(|config| config.certificates = vec![wildcard.clone(), exact.clone()]).await;
-    tls(fixture.https, "a.shop.test", &exact.chain_pem).await.unwrap();
-    tls(fixture.https, "b.shop.test", &wildcard.chain_pem).await.unwrap();
+    assert!(connect_tls(fixture.https, "a.shop.test", &exact.chain_pem).await.is_err());
+    fixture.reconfigure(|config| config.certificates = vec![wildcard.clone(), exact.clone()]).await;
+    connect_tls(fixture.https, "a.shop.test", &exact.chain_pem).await.unwrap();
+    connect_tls(fixture.https, "b.shop.test", &wildcard.chain_pem).await.unwrap();
     let (renewed, mut broken) = (self_signed("crt_3", "a.shop.test"), self_signed("crt_4", "a.shop.test"));
     broken.key_pem = exact.key_pem;
     for next in [renewed.clone(), broken] {
-        fixture.change(|config| config.certificates = vec![next]).await;
-        tls(fixture.https, "a.shop.test", &renewed.chain_pem).await.unwrap();
+        fixture.reconfigure(|config| config.certificates = vec![next]).await;
+        connect_tls(fixture.https, "a.shop.test", &renewed.chain_pem).await.unwrap();
     }
     assert_contains(&fixture.proxy.rejected_certificates()[0].1, "does not match");
 }

@@ -15,8 +15,8 @@ const RECORD: TxtRecord<'static> =
     TxtRecord { zone: "a.test", name: "_acme-challenge.a.test", value: "ours" };
 
 /// Serves these responses, one per connection. Returns its URL and a task that yields the requests.
-fn api(responses: Vec<(u16, Value)>) -> (String, JoinHandle<Vec<String>>) {
-    let (listener, upstream) = scripted();
+fn serve_api(responses: Vec<(u16, Value)>) -> (String, JoinHandle<Vec<String>>) {
+    let (listener, upstream) = scripted_backend();
     let requests = tokio::spawn(async move {
         let mut requests = Vec::new();
         for (status, body) in responses {
@@ -39,7 +39,7 @@ fn api(responses: Vec<(u16, Value)>) -> (String, JoinHandle<Vec<String>>) {
 
 /// Answers one message per value, with that TXT value and no signature. Returns its address and the messages.
 fn name_server(values: &'static [&'static str]) -> (String, JoinHandle<Vec<Message>>) {
-    let (listener, upstream) = scripted();
+    let (listener, upstream) = scripted_backend();
     let messages = tokio::spawn(async move {
         let mut messages = Vec::new();
         for value in values {
@@ -68,7 +68,7 @@ fn success(result: Value) -> (u16, Value) {
 async fn cloudflare_gets_a_quoted_value_and_only_that_record_is_deleted() {
     let zones = || success(json!([{"id": "z1", "name": "a.test"}]));
     let record = |id, content| json!({"id": id, "type": "TXT", "name": RECORD.name, "content": content});
-    let (url, requests) = api(vec![
+    let (url, requests) = serve_api(vec![
         zones(),
         success(json!([record("r0", "\"yours\"")])),
         success(record("r1", "\"ours\"")),
@@ -94,7 +94,7 @@ async fn cloudflare_gets_a_quoted_value_and_only_that_record_is_deleted() {
 
 #[tokio::test]
 async fn a_hook_is_called_and_its_record_is_awaited() {
-    let (url, requests) = api(vec![(200, json!({})), (500, json!("private"))]);
+    let (url, requests) = serve_api(vec![(200, json!({})), (500, json!("private"))]);
     let (provider, (server, queries)) =
         (Provider::Hook(url, "u".to_owned(), Secret::new("p")), name_server(&["yours", "ours"]));
     provider.publish(RECORD, &[server]).await.unwrap();

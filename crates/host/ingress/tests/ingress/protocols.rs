@@ -14,9 +14,10 @@ use crate::support::*;
 
 #[tokio::test]
 async fn http2_clients_reach_http1_backends() {
-    let mut fixture = Fixture::start(vec![route(secure("a.test"), &[&echo("web")])]).await;
-    fixture.change(|config| config.certificates.push(self_signed("crt_1", "a.test"))).await;
-    let stream = tls(fixture.https, "a.test", &fixture.config.certificates[0].chain_pem).await.unwrap();
+    let mut fixture = Fixture::start(vec![route(https_domain("a.test"), &[&echo("web")])]).await;
+    fixture.reconfigure(|config| config.certificates.push(self_signed("crt_1", "a.test"))).await;
+    let stream =
+        connect_tls(fixture.https, "a.test", &fixture.config.certificates[0].chain_pem).await.unwrap();
     assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     let (mut sender, connection) = handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
@@ -35,7 +36,7 @@ async fn http2_clients_reach_http1_backends() {
 #[tokio::test]
 async fn h2c_backends_stream_both_ways_with_trailers() {
     let fixture =
-        Fixture::start(vec![route(Domain { h2c: true, ..plain("a.test", "") }, &[&echo("rpc")])]).await;
+        Fixture::start(vec![route(Domain { h2c: true, ..http_domain("a.test", "") }, &[&echo("rpc")])]).await;
     assert_contains(&fixture.get("a.test", "/", "TE: trailers\r\n").await, r#""te": "trailers""#);
     let (mut sender, connection) =
         handshake(TokioExecutor::new(), TokioIo::new(fixture.open("").await)).await.unwrap();
@@ -55,7 +56,7 @@ async fn h2c_backends_stream_both_ways_with_trailers() {
 
 #[tokio::test]
 async fn http1_bodies_stream_both_ways() {
-    let fixture = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
+    let fixture = Fixture::start(vec![route(http_domain("a.test", ""), &[&echo("web")])]).await;
     let mut client =
         fixture.open("POST /stream HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n").await;
     for chunk in ["3\r\none\r\n", "3\r\ntwo\r\n", "0\r\n\r\n"] {
@@ -66,7 +67,7 @@ async fn http1_bodies_stream_both_ways() {
 
 #[tokio::test]
 async fn a_request_with_two_framings_is_forwarded_with_one() {
-    let fixture = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
+    let fixture = Fixture::start(vec![route(http_domain("a.test", ""), &[&echo("web")])]).await;
     let received = fixture
         .get("a.test", "/", "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n")
         .await;
@@ -75,14 +76,16 @@ async fn a_request_with_two_framings_is_forwarded_with_one() {
 
 #[tokio::test]
 async fn websockets_are_tunnelled_and_outlive_their_route() {
-    let (listener, upstream) = scripted();
-    let mut fixture = Fixture::start(vec![route(plain("a.test", ""), &[&upstream])]).await;
+    let (listener, upstream) = scripted_backend();
+    let mut fixture = Fixture::start(vec![route(http_domain("a.test", ""), &[&upstream])]).await;
     let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
     let mut client = fixture.open(&format!("GET / HTTP/1.1\r\nHost: a.test\r\n{upgrade}")).await;
     let mut backend = accept(&listener).await;
     send(&mut backend, &format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}hello")).await;
     assert_contains(&read_until(&mut client, "hello").await, "upgrade: websocket");
-    fixture.change(|config| config.ingress.routes = vec![route(plain("a.test", ""), &[&echo("web")])]).await;
+    fixture
+        .reconfigure(|config| config.ingress.routes = vec![route(http_domain("a.test", ""), &[&echo("web")])])
+        .await;
     send(&mut client, "bye").await;
     drop(client);
     assert_eq!(read_all(backend).await, "bye");

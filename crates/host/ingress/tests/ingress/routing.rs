@@ -8,10 +8,10 @@ use crate::support::*;
 #[tokio::test]
 async fn routes_by_host_and_longest_path_prefix() {
     let fixture = Fixture::start(vec![
-        route(plain("a.test", ""), &[&echo("web")]),
-        route(plain("a.test", "/api"), &[&echo("api")]),
-        route(Domain { strip_path: true, ..plain("a.test", "/api/v2") }, &[&echo("v2")]),
-        route(plain("*.test", ""), &[&echo("any")]),
+        route(http_domain("a.test", ""), &[&echo("web")]),
+        route(http_domain("a.test", "/api"), &[&echo("api")]),
+        route(Domain { strip_path: true, ..http_domain("a.test", "/api/v2") }, &[&echo("v2")]),
+        route(http_domain("*.test", ""), &[&echo("any")]),
     ])
     .await;
     for (host, path, expected) in [
@@ -33,8 +33,8 @@ async fn routes_by_host_and_longest_path_prefix() {
 
 #[tokio::test]
 async fn http_redirects_to_https_except_for_challenges() {
-    let mut fixture = Fixture::start(vec![route(secure("a.test"), &[])]).await;
-    fixture.change(|config| config.ingress.acme_thumbprint = "print".to_owned()).await;
+    let mut fixture = Fixture::start(vec![route(https_domain("a.test"), &[])]).await;
+    fixture.reconfigure(|config| config.ingress.acme_thumbprint = "print".to_owned()).await;
     assert_contains(
         &fixture.get("a.test", "/x?y", "X-Forwarded-Proto: https\r\n").await,
         "location: https://a.test/x?y\r\n",
@@ -46,7 +46,7 @@ async fn http_redirects_to_https_except_for_challenges() {
 
 #[tokio::test]
 async fn forwarded_headers_come_only_from_the_proxy_and_trusted_proxies() {
-    let mut fixture = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
+    let mut fixture = Fixture::start(vec![route(http_domain("a.test", ""), &[&echo("web")])]).await;
     let names = [
         "X-Forwarded-For",
         "X_Forwarded_For",
@@ -67,7 +67,7 @@ async fn forwarded_headers_come_only_from_the_proxy_and_trusted_proxies() {
     {
         assert_contains(&received, header);
     }
-    fixture.change(|config| config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()]).await;
+    fixture.reconfigure(|config| config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()]).await;
     let received = fixture
         .get(
             "a.test",
@@ -84,12 +84,13 @@ async fn requests_are_counted_and_logged_across_reloads() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("access.log");
     let options = Options { access_log: Some(file.clone()), ..Options::default() };
-    let mut fixture = Fixture::with(options, vec![route(plain("a.test", ""), &[&echo("web")])]).await;
+    let mut fixture =
+        Fixture::with_options(options, vec![route(http_domain("a.test", ""), &[&echo("web")])]).await;
     fixture.get("a.test", "/x?token=secret", "User-Agent: a\"b\r\n").await;
-    fixture.change(|config| config.ingress.routes[0].upstreams.clear()).await;
+    fixture.reconfigure(|config| config.ingress.routes[0].upstreams.clear()).await;
     assert_contains(&fixture.get("a.test", "/", "").await, "503 Service Unavailable");
     let log = || std::fs::read_to_string(&file).unwrap_or_default();
-    until(|| log().matches('\n').count() == 2).await;
+    wait_until(|| log().matches('\n').count() == 2).await;
     assert_contains(
         &log(),
         r#""client":"127.0.0.1","method":"GET","host":"a.test","path":"/x","status":200"#,

@@ -16,7 +16,7 @@ fn allow(path: &str, range: &str) -> AccessRules {
     AccessRules { allow: vec![range.to_owned()], ..rules_at(path) }
 }
 
-fn guarded(domain: Domain, upstream: &Upstream, rules: &[AccessRules]) -> HttpRoute {
+fn guarded_route(domain: Domain, upstream: &Upstream, rules: &[AccessRules]) -> HttpRoute {
     HttpRoute { rules: rules.to_vec(), ..route(domain, &[upstream]) }
 }
 
@@ -32,12 +32,12 @@ fn basic(credentials: &str) -> String {
 async fn no_path_encoding_bypasses_a_protected_prefix() {
     let web = echo("web");
     let fixture = Fixture::start(vec![
-        guarded(
-            plain("a.test", ""),
+        guarded_route(
+            http_domain("a.test", ""),
             &web,
             &[allow("/admin", OTHER_NETWORK), allow("/x/Secret", OTHER_NETWORK)],
         ),
-        guarded(plain("b.test", ""), &web, &[allow("", OTHER_NETWORK), rules_at("/public")]),
+        guarded_route(http_domain("b.test", ""), &web, &[allow("", OTHER_NETWORK), rules_at("/public")]),
     ])
     .await;
     let forbidden =
@@ -72,11 +72,11 @@ async fn no_path_encoding_bypasses_a_protected_prefix() {
 async fn no_host_or_header_variant_bypasses_an_ip_allowlist() {
     let (web, closed) = (echo("web"), [allow("", OTHER_NETWORK)]);
     let fixture = Fixture::start(vec![
-        guarded(plain("a.test", ""), &web, &closed),
-        guarded(plain("*.b.test", ""), &web, &closed),
-        guarded(plain("broken.test", ""), &web, &[allow("", "office")]),
-        guarded(plain("near.test", ""), &web, &[allow("", "127.0.0.1/32")]),
-        route(plain("*.test", ""), &[&echo("any")]),
+        guarded_route(http_domain("a.test", ""), &web, &closed),
+        guarded_route(http_domain("*.b.test", ""), &web, &closed),
+        guarded_route(http_domain("broken.test", ""), &web, &[allow("", "office")]),
+        guarded_route(http_domain("near.test", ""), &web, &[allow("", "127.0.0.1/32")]),
+        route(http_domain("*.test", ""), &[&echo("any")]),
     ])
     .await;
     let claims = "X-Forwarded-For: 192.0.2.1\r\nX-Real-IP: 192.0.2.1\r\nForwarded: for=192.0.2.1\r\n";
@@ -113,8 +113,9 @@ async fn allowlist_applies_to_forwarded_client_behind_trusted_proxy() {
         allow: vec![OTHER_NETWORK.into(), "2001:db8::/32".into(), "127.0.0.0/8".into()],
         ..rules_at("")
     };
-    let mut fixture = Fixture::start(vec![guarded(plain("a.test", ""), &echo("web"), &[rules])]).await;
-    fixture.change(|config| config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()]).await;
+    let mut fixture =
+        Fixture::start(vec![guarded_route(http_domain("a.test", ""), &echo("web"), &[rules])]).await;
+    fixture.reconfigure(|config| config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()]).await;
     for (chain, expected) in [
         ("192.0.2.1", "200"),
         ("::ffff:192.0.2.1", "200"),
@@ -138,39 +139,41 @@ async fn allowlist_applies_to_forwarded_client_behind_trusted_proxy() {
 async fn basic_auth_admits_only_its_users_and_limits_guessing() {
     let user = |password| [("ann".to_owned(), ingress::password::hash(password).unwrap())].into();
     let rules = [AccessRules { users: user("open: sesame"), ..rules_at("") }];
-    let (web, right) = (echo("web"), basic("ann:open: sesame"));
+    let (web, valid_auth) = (echo("web"), basic("ann:open: sesame"));
     let mut fixture = Fixture::start(vec![
-        guarded(plain("a.test", ""), &web, &rules),
-        guarded(secure("s.test"), &web, &rules),
+        guarded_route(http_domain("a.test", ""), &web, &rules),
+        guarded_route(https_domain("s.test"), &web, &rules),
     ])
     .await;
     assert_contains(&fixture.get("a.test", "/", "").await, "www-authenticate: Basic realm=");
     assert_eq!(status(&fixture.get("s.test", "/", "").await), "308", "no prompt before HTTPS");
-    let received = fixture.get("a.test", "/", &right).await;
+    let received = fixture.get("a.test", "/", &valid_auth).await;
     assert!(received.contains("<web GET />") && !received.contains("authorization"), "{received}");
-    for wrong in [basic("ann:"), basic("ann"), basic("bob:open: sesame"), right.replace("Basic", "Bearer")] {
+    for wrong in
+        [basic("ann:"), basic("ann"), basic("bob:open: sesame"), valid_auth.replace("Basic", "Bearer")]
+    {
         assert_eq!(status(&fixture.get("a.test", "/", &wrong).await), "401", "{wrong}");
     }
 
     fixture
-        .change(|config| {
+        .reconfigure(|config| {
             config.ingress.routes[0].rules[0].users = user("another one");
             config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()];
         })
         .await;
-    assert_eq!(status(&fixture.get("a.test", "/", &right).await), "401", "the old password");
-    let from = async |ip: &str, credentials| {
+    assert_eq!(status(&fixture.get("a.test", "/", &valid_auth).await), "401", "the old password");
+    let status_from = async |ip: &str, credentials| {
         status(&fixture.get("a.test", "/", &format!("X-Forwarded-For: {ip}\r\n{}", basic(credentials))).await)
             .to_owned()
     };
-    assert_eq!(from("192.0.2.1", "ann:another one").await, "200");
+    assert_eq!(status_from("192.0.2.1", "ann:another one").await, "200");
     let mut guesses = 0;
-    while from(&format!("2001:db8::{guesses}"), "ann:guess").await == "401" {
+    while status_from(&format!("2001:db8::{guesses}"), "ann:guess").await == "401" {
         guesses += 1;
         assert!(guesses <= 20, "the limit is 10, and one window can end meanwhile");
     }
     assert!(guesses >= 10);
-    assert_eq!(from("192.0.2.1", "ann:another one").await, "200");
+    assert_eq!(status_from("192.0.2.1", "ann:another one").await, "200");
 }
 
 fn forward_auth(name: &str) -> AccessRules {
@@ -185,10 +188,10 @@ fn forward_auth(name: &str) -> AccessRules {
 
 #[tokio::test]
 async fn forward_auth_decides_access_and_identity_headers_cannot_be_forged() {
-    let ((listener, auth), web) = (scripted(), echo("web"));
+    let ((listener, auth), web) = (scripted_backend(), echo("web"));
     let fixture = Fixture::start(vec![
-        guarded(plain("a.test", ""), &web, &[forward_auth("auth.test"), rules_at("/public")]),
-        route(plain("auth.test", ""), &[&auth]),
+        guarded_route(http_domain("a.test", ""), &web, &[forward_auth("auth.test"), rules_at("/public")]),
+        route(http_domain("auth.test", ""), &[&auth]),
     ])
     .await;
     let forged =
@@ -246,16 +249,18 @@ async fn forward_auth_decides_access_and_identity_headers_cannot_be_forged() {
 
 #[tokio::test]
 async fn unreachable_forward_auth_denies_all_requests() {
-    let ((_port, dead), web) = (refusing(), echo("web"));
+    let ((_port, dead), web) = (refusing_backend(), echo("web"));
     let mut routes = vec![
-        route(plain("dead.test", ""), &[&dead]),
-        guarded(plain("closed.test", ""), &web, &[allow("", OTHER_NETWORK)]),
-        guarded(plain("circle.test", ""), &web, &[forward_auth("circle.test")]),
+        route(http_domain("dead.test", ""), &[&dead]),
+        guarded_route(http_domain("closed.test", ""), &web, &[allow("", OTHER_NETWORK)]),
+        guarded_route(http_domain("circle.test", ""), &web, &[forward_auth("circle.test")]),
     ];
     let cases =
         [("dead.test", "502"), ("missing.test", "503"), ("closed.test", "403"), ("circle.test", "503")];
     routes.extend(
-        cases.map(|(name, _)| guarded(plain(&format!("by-{name}"), ""), &web, &[forward_auth(name)])),
+        cases.map(|(name, _)| {
+            guarded_route(http_domain(&format!("by-{name}"), ""), &web, &[forward_auth(name)])
+        }),
     );
     let fixture = Fixture::start(routes).await;
     for (name, expected) in cases {
@@ -269,9 +274,9 @@ async fn redirects_keep_the_path_and_headers_are_set_on_every_response() {
         [("x-frame-options".to_owned(), "DENY".to_owned()), ("content-type".to_owned(), String::new())];
     let moved = AccessRules { redirect: Some("https://a.test".to_owned()), ..rules_at("") };
     let mut fixture = Fixture::start(vec![
-        guarded(secure("www.a.test"), &echo("web"), &[moved]),
-        guarded(
-            plain("a.test", ""),
+        guarded_route(https_domain("www.a.test"), &echo("web"), &[moved]),
+        guarded_route(
+            http_domain("a.test", ""),
             &echo("web"),
             &[AccessRules { headers: headers.into(), ..rules_at("") }],
         ),
@@ -283,14 +288,14 @@ async fn redirects_keep_the_path_and_headers_are_set_on_every_response() {
     );
     assert_contains(&fixture.get("www.a.test", "/.well-known/acme-challenge/t", "").await, "\r\n\r\nt.");
     assert_contains(&fixture.get("a.test", "/", "").await, "x-frame-options: DENY");
-    fixture.change(|config| config.ingress.routes[1].upstreams.clear()).await;
+    fixture.reconfigure(|config| config.ingress.routes[1].upstreams.clear()).await;
     let failed = fixture.get("a.test", "/", "").await;
     assert!(failed.contains("x-frame-options: DENY") && !failed.contains("content-type"), "{failed}");
 }
 
 #[tokio::test]
 async fn older_proxy_without_rule_support_does_not_serve_the_route() {
-    let route = guarded(plain("a.test", ""), &echo("web"), &[allow("/admin", OTHER_NETWORK)]);
+    let route = guarded_route(http_domain("a.test", ""), &echo("web"), &[allow("/admin", OTHER_NETWORK)]);
     let mut sent = json!(route);
     assert_eq!(serde_json::from_value::<HttpRoute>(sent.clone()).unwrap(), route);
     sent.as_object_mut()
@@ -298,7 +303,7 @@ async fn older_proxy_without_rule_support_does_not_serve_the_route() {
         .retain(|key, _| ["domain", "service_id", "service", "upstreams"].contains(&key.as_str()));
     let routes = vec![
         serde_json::from_value(sent).unwrap(),
-        crate::support::route(plain("*.test", ""), &[&echo("any")]),
+        crate::support::route(http_domain("*.test", ""), &[&echo("any")]),
     ];
     let fixture = Fixture::start(routes).await;
     for path in ["/admin", "/%61dmin", "/"] {

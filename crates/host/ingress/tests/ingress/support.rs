@@ -27,10 +27,10 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     pub(crate) async fn start(routes: Vec<HttpRoute>) -> Self {
-        Self::with(Options::default(), routes).await
+        Self::with_options(Options::default(), routes).await
     }
 
-    pub(crate) async fn with(options: Options, routes: Vec<HttpRoute>) -> Self {
+    pub(crate) async fn with_options(options: Options, routes: Vec<HttpRoute>) -> Self {
         let mut config = Config::default();
         config.ingress.routes = routes;
         config.ingress.access_log = options.access_log.is_some();
@@ -41,7 +41,7 @@ impl Fixture {
         Self { proxy, config, http, https }
     }
 
-    pub(crate) async fn change(&mut self, change: impl FnOnce(&mut Config)) {
+    pub(crate) async fn reconfigure(&mut self, change: impl FnOnce(&mut Config)) {
         change(&mut self.config);
         assert_eq!(self.proxy.apply(&self.config).await.map(Result::unwrap), [self.http, self.https]);
     }
@@ -62,12 +62,12 @@ impl Fixture {
     }
 }
 
-pub(crate) fn plain(name: &str, path: &str) -> Domain {
+pub(crate) fn http_domain(name: &str, path: &str) -> Domain {
     Domain { name: name.to_owned(), path: path.to_owned(), https: false, ..Domain::default() }
 }
 
-pub(crate) fn secure(name: &str) -> Domain {
-    Domain { https: true, ..plain(name, "") }
+pub(crate) fn https_domain(name: &str) -> Domain {
+    Domain { https: true, ..http_domain(name, "") }
 }
 
 pub(crate) fn route(domain: Domain, upstreams: &[&Upstream]) -> HttpRoute {
@@ -83,7 +83,7 @@ pub(crate) fn route(domain: Domain, upstreams: &[&Upstream]) -> HttpRoute {
 }
 
 /// A reserved port that refuses connections.
-pub(crate) fn refusing() -> (TcpSocket, Upstream) {
+pub(crate) fn refusing_backend() -> (TcpSocket, Upstream) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let address = socket.local_addr().unwrap();
@@ -98,8 +98,8 @@ pub(crate) fn refusing() -> (TcpSocket, Upstream) {
 }
 
 /// A backend whose responses the test writes itself.
-pub(crate) fn scripted() -> (TcpListener, Upstream) {
-    let (socket, upstream) = refusing();
+pub(crate) fn scripted_backend() -> (TcpListener, Upstream) {
+    let (socket, upstream) = refusing_backend();
     (socket.listen(128).unwrap(), upstream)
 }
 
@@ -112,7 +112,7 @@ pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
 
 /// A backend that answers with its name and the request, or on `/stream` with the request body as it arrives.
 pub(crate) fn echo(name: &'static str) -> Upstream {
-    let (listener, upstream) = scripted();
+    let (listener, upstream) = scripted_backend();
     let handler = move |request: Request<Incoming>| async move {
         let (head, body) = request.into_parts();
         if head.uri.path() == "/stream" {
@@ -147,14 +147,14 @@ pub(crate) async fn read_until(stream: &mut (impl AsyncRead + Unpin), end: &str)
     text
 }
 
-/// Everything until the peer closes or resets the connection.
+/// Reads until the peer closes or resets the connection.
 pub(crate) async fn read_all(mut stream: impl AsyncRead + Unpin) -> String {
     let mut bytes = Vec::new();
     let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes)).await.unwrap();
     String::from_utf8(bytes).unwrap()
 }
 
-pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
+pub(crate) async fn wait_until(mut condition: impl FnMut() -> bool) {
     let started = std::time::Instant::now();
     while !condition() {
         assert!(started.elapsed() < TIMEOUT, "timed out");
@@ -178,7 +178,7 @@ pub(crate) fn self_signed(id: &str, name: &str) -> Certificate {
     }
 }
 
-pub(crate) async fn tls(
+pub(crate) async fn connect_tls(
     address: SocketAddr,
     name: &str,
     roots: &str,

@@ -23,7 +23,7 @@ pub(super) fn create(
     pull(planner, spec);
     let prepared = check_replaceable(planner, spec, old)
         .and_then(|()| prerequisites(planner, spec, grouped))
-        .and_then(|waits| planner.needs(waits));
+        .and_then(|required_items| planner.needs(required_items));
     let needs = match prepared {
         Ok(needs) => needs,
         Err(reason) => return planner.hold(item, title(spec), reason),
@@ -70,14 +70,14 @@ fn prerequisites(
         network_name(planner, &attachment.network_id)?;
     }
     check_mounts_listed(planner, spec)?;
-    let mut waits = dependencies(spec);
-    waits.push(Item::Image(pull_name(&spec.image)));
-    waits.extend(conflicting_removals(planner, spec, grouped)?);
+    let mut required_items = dependencies(spec);
+    required_items.push(Item::Image(pull_name(&spec.image)));
+    required_items.extend(conflicting_removals(planner, spec, grouped)?);
     // A job is started as soon as its container exists.
     if spec.desired != DesiredRun::Stopped {
-        waits.extend(writers::check(planner, spec, grouped)?);
+        required_items.extend(writers::check(planner, spec, grouped)?);
     }
-    Ok(waits)
+    Ok(required_items)
 }
 
 /// Checks that a replica may start: it is not fenced (R85) and, on its first start, its dependencies are ready. The
@@ -86,7 +86,7 @@ pub(super) fn may_start(
     planner: &Planner<'_>,
     spec: &ReplicaSpec,
     grouped: &Grouped<'_>,
-    first: bool,
+    is_first_start: bool,
 ) -> Result<(), HoldReason> {
     if planner.desired.fenced_replica_ids.contains(&spec.replica_id) {
         return Err(HoldReason::Fenced);
@@ -97,7 +97,7 @@ pub(super) fn may_start(
             "the server to confirm that it still belongs here".to_owned(),
         ]));
     }
-    if !first || spec.depends_on.is_empty() {
+    if !is_first_start || spec.depends_on.is_empty() {
         return Ok(());
     }
     let unready: Vec<String> = planner
@@ -123,7 +123,7 @@ pub(super) fn conflicting_removals(
 ) -> Result<Vec<Item>, HoldReason> {
     let removals = planned_removals(planner);
     let is_singleton = spec.kind == Kind::Singleton && spec.desired == DesiredRun::Running;
-    let mut waits = Vec::new();
+    let mut required_items = Vec::new();
     for other in grouped.primary.values().filter(|other| other.replica_id != spec.replica_id) {
         let unclaimed = planner.allowed.unclaimed.contains(&other.replica_id);
         let singleton_conflict =
@@ -134,7 +134,7 @@ pub(super) fn conflicting_removals(
             .find(|attachment| other.networks.values().any(|ip| *ip == Some(attachment.ip)));
         let volume = storage_conflict(planner, spec, other);
         if removals.contains(&other.id) && (singleton_conflict || address.is_some() || volume.is_some()) {
-            waits.push(Item::Replica(other.replica_id.clone()));
+            required_items.push(Item::Replica(other.replica_id.clone()));
         } else if let Some(reason) = volume {
             return Err(reason);
         } else if singleton_conflict {
@@ -143,10 +143,10 @@ pub(super) fn conflicting_removals(
                 other.name
             )]));
         } else if let (Some(address), true) = (address, unclaimed) {
-            return Err(in_use(planner, format!("address {}", address.ip), other));
+            return Err(in_use_reason(planner, format!("address {}", address.ip), other));
         }
     }
-    Ok(waits)
+    Ok(required_items)
 }
 
 /// Like `conflicting_removals`, for a container that ran before: only volumes are checked.
@@ -156,15 +156,17 @@ pub(super) fn volume_conflict_removals(
     grouped: &Grouped<'_>,
 ) -> Result<Vec<Item>, HoldReason> {
     let removals = planned_removals(planner);
-    let mut waits = Vec::new();
+    let mut required_items = Vec::new();
     for other in grouped.primary.values().filter(|other| other.replica_id != spec.replica_id) {
         match storage_conflict(planner, spec, other) {
             None => {}
-            Some(_) if removals.contains(&other.id) => waits.push(Item::Replica(other.replica_id.clone())),
+            Some(_) if removals.contains(&other.id) => {
+                required_items.push(Item::Replica(other.replica_id.clone()))
+            }
             Some(reason) => return Err(reason),
         }
     }
-    Ok(waits)
+    Ok(required_items)
 }
 
 /// Returns why a replica must not run while `other` mounts a volume that it writes to. The control plane orders the
@@ -195,16 +197,16 @@ fn storage_conflict(planner: &Planner<'_>, spec: &ReplicaSpec, other: &Container
     let written = spec.mounts.iter().filter(|mount| !mount.read_only).filter_map(name);
     let shared_volume = written.into_iter().find(|name| other.volumes.contains(*name));
     match (shared_volume, listed) {
-        (Some(name), _) => Some(in_use(planner, format!("volume `{name}`"), other)),
+        (Some(name), _) => Some(in_use_reason(planner, format!("volume `{name}`"), other)),
         (None, Some(_)) if spec.kind != Kind::Singleton => {
-            Some(in_use(planner, "its writable storage".to_owned(), other))
+            Some(in_use_reason(planner, "its writable storage".to_owned(), other))
         }
         (None, _) => None,
     }
 }
 
-fn in_use(planner: &Planner<'_>, what: String, by: &Container) -> HoldReason {
-    HoldReason::InUse { resource: what, by: by.name.clone(), adopting: planner.allowed.adopt }
+fn in_use_reason(planner: &Planner<'_>, resource: String, by: &Container) -> HoldReason {
+    HoldReason::InUse { resource, by: by.name.clone(), adopting: planner.allowed.adopt }
 }
 
 /// Returns the networks, volumes and files that a replica depends on.

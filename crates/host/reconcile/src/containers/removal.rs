@@ -20,7 +20,7 @@ pub(super) fn plan(
 ) {
     let unlisted = grouped.primary.keys().filter(|id| !specs.contains_key(*id)).count();
     let count = u32::try_from(unlisted).unwrap_or(u32::MAX);
-    let lock = planner.removal_lock();
+    let lock = planner.removal_hold();
     let over_budget = count > planner.allowed.removals.replicas;
     if lock.is_none() && over_budget {
         planner.plan.refused.replicas = count;
@@ -68,11 +68,11 @@ fn remove(
 pub(super) fn removal_actions(container: &Container, grace_ms: Option<u64>, failures: u32) -> Vec<Action> {
     let id = || container.id.clone();
     let remove = |force| Action::RemoveContainer { container: id(), force };
-    let runs = container.is_active() || container.state == ContainerState::Unknown;
+    let is_running = container.is_active() || container.state == ContainerState::Unknown;
     match (container.state, failures) {
         (ContainerState::Dead, _) | (_, 2..) => vec![remove(true)],
-        (_, 0) if runs => vec![Action::Stop { container: id(), grace_ms }, remove(false)],
-        (_, 1) if runs => vec![Action::Kill { container: id() }, remove(false)],
+        (_, 0) if is_running => vec![Action::Stop { container: id(), grace_ms }, remove(false)],
+        (_, 1) if is_running => vec![Action::Kill { container: id() }, remove(false)],
         _ => vec![remove(false)],
     }
 }

@@ -14,15 +14,18 @@ use crate::item::Item;
 use crate::plan::{HoldReason, Planner};
 
 /// A mount that no other container may write.
-struct Exclusive<'a> {
+struct ExclusiveMount<'a> {
     storage: Storage,
     target: &'a str,
     except: &'a BTreeSet<ServiceId>,
 }
 
-fn exclusive<'a>(desired: &'a DesiredState, spec: &'a ReplicaSpec) -> impl Iterator<Item = Exclusive<'a>> {
+fn exclusive_mounts<'a>(
+    desired: &'a DesiredState,
+    spec: &'a ReplicaSpec,
+) -> impl Iterator<Item = ExclusiveMount<'a>> {
     spec.sole_writer.iter().flat_map(|(target, except)| {
-        storage(desired, spec, target).into_iter().flatten().map(move |storage| Exclusive {
+        storage(desired, spec, target).into_iter().flatten().map(move |storage| ExclusiveMount {
             storage,
             target,
             except,
@@ -49,25 +52,25 @@ fn storage(desired: &DesiredState, spec: &ReplicaSpec, target: &str) -> Option<V
     }
 }
 
-/// The removals that must finish before a replica starts, or why it cannot start now.
+/// Returns the removals that must finish before a replica starts, or the reason why it cannot start.
 pub(super) fn check(
     planner: &Planner<'_>,
     spec: &ReplicaSpec,
     grouped: &Grouped<'_>,
 ) -> Result<Vec<Item>, HoldReason> {
     let mut needs = Vec::new();
-    for claim in exclusive(planner.desired, spec) {
-        let waits = |name: &str| {
+    for claim in exclusive_mounts(planner.desired, spec) {
+        let wait_for = |name: &str| {
             HoldReason::WaitingFor(vec![format!("{name} to stop, because it writes to {}", claim.storage)])
         };
         if let Some(name) = foreign_writer(planner.actual, spec, &claim.storage) {
-            return Err(waits(name));
+            return Err(wait_for(name));
         }
         let mut others = planner.desired.replicas.iter().filter(|it| it.replica_id != spec.replica_id);
         if let Some(other) =
             others.find(|it| may_run(planner, it, grouped) && competes(planner, spec, &claim, it))
         {
-            return Err(waits(&other.name));
+            return Err(wait_for(&other.name));
         }
         for (item, other) in unlisted(planner, grouped) {
             let may_run = other.is_active() || planner.retries.is_busy(&item);
@@ -75,7 +78,7 @@ pub(super) fn check(
                 continue;
             }
             if !planned_removals(planner).contains(&other.id) {
-                return Err(waits(&other.name));
+                return Err(wait_for(&other.name));
             }
             needs.push(item);
         }
@@ -85,7 +88,7 @@ pub(super) fn check(
 
 /// Returns a warning if a foreign container writes to a running replica's storage.
 pub(crate) fn warning(desired: &DesiredState, actual: &Actual, spec: &ReplicaSpec) -> Option<String> {
-    exclusive(desired, spec).find_map(|claim| {
+    exclusive_mounts(desired, spec).find_map(|claim| {
         let name = foreign_writer(actual, spec, &claim.storage)?;
         Some(format!(
             "container {name} also writes to {}; stop it to avoid corrupting the data",
@@ -107,25 +110,31 @@ fn may_run(planner: &Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) -> 
             && (planner.is_planned(&item) || planner.retries.is_busy(&item)))
 }
 
-/// A project's jobs are meant to run beside its replicas, and so is a replica that does not claim the storage.
-fn competes(planner: &Planner<'_>, spec: &ReplicaSpec, claim: &Exclusive<'_>, other: &ReplicaSpec) -> bool {
+/// Whether `other` competes for the claimed storage. Jobs of the same project may run alongside its replicas, as may a
+/// replica that does not claim the storage.
+fn competes(
+    planner: &Planner<'_>,
+    spec: &ReplicaSpec,
+    claim: &ExclusiveMount<'_>,
+    other: &ReplicaSpec,
+) -> bool {
     let same_project = spec.project == other.project;
     let job = same_project && [spec.desired, other.desired].contains(&DesiredRun::Job);
     let related = same_project || same_image(&spec.image.reference, &other.image.reference);
     !job && !claim.except.contains(&other.service_id)
-        && exclusive(planner.desired, other)
+        && exclusive_mounts(planner.desired, other)
             .any(|other_claim| claim.storage.conflicts(&other_claim.storage, related))
 }
 
 /// Returns the managed containers that the state does not list.
 fn unlisted<'a>(planner: &Planner<'_>, grouped: &Grouped<'a>) -> Vec<(Item, &'a Container)> {
     let listed: BTreeSet<_> = planner.desired.replicas.iter().map(|it| &it.replica_id).collect();
-    let main = grouped.primary.iter().filter(|(id, _)| !listed.contains(*id));
-    let main = main.map(|(id, it)| (Item::Replica((*id).clone()), *it));
-    main.chain(grouped.duplicates.iter().map(|it| (Item::Container(it.id.clone()), *it))).collect()
+    let primary = grouped.primary.iter().filter(|(id, _)| !listed.contains(*id));
+    let primary = primary.map(|(id, it)| (Item::Replica((*id).clone()), *it));
+    primary.chain(grouped.duplicates.iter().map(|it| (Item::Container(it.id.clone()), *it))).collect()
 }
 
-fn writes(other: &Container, spec: &ReplicaSpec, claim: &Exclusive<'_>) -> bool {
+fn writes(other: &Container, spec: &ReplicaSpec, claim: &ExclusiveMount<'_>) -> bool {
     let related = other.title.split('/').next() == Some(&spec.project);
     let is_subpath = claim.storage.volume.is_some() && !claim.storage.path.is_empty();
     other.mounts.iter().filter(|it| !it.read_only).any(|it| {

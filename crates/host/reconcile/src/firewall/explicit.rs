@@ -31,12 +31,12 @@ pub(super) fn add(rule: &FirewallRule, zones: &[Zone], chains: &mut Chains) -> R
     let mut line = String::new();
     src.write(Side::Source, &mut line);
     dst.write(if host { Side::HostAddress } else { Side::Destination }, &mut line);
-    line.push_str(&ports(rule.proto, &rule.ports)?);
+    line.push_str(&port_match(rule.proto, &rule.ports)?);
     line.push_str(match rule.action {
         Action::Accept => "accept",
         Action::Reject | Action::Unknown => REJECT,
     });
-    let comment = comment(&format!("{} {}", rule.id, rule.comment));
+    let comment = sanitize_comment(&format!("{} {}", rule.id, rule.comment));
     let _ = write!(line, " comment \"{comment}\"");
     chain.push(line);
     Ok(())
@@ -96,7 +96,7 @@ impl<'a> Endpoint<'a> {
     }
 }
 
-fn ports(proto: Option<Protocol>, ports: &[PortRange]) -> Result<String, String> {
+fn port_match(proto: Option<Protocol>, ports: &[PortRange]) -> Result<String, String> {
     let protocol = proto.map(|proto| match proto {
         Protocol::Tcp => "tcp",
         Protocol::Udp => "udp",
@@ -107,19 +107,23 @@ fn ports(proto: Option<Protocol>, ports: &[PortRange]) -> Result<String, String>
     if let Some(bad) = ports.iter().find(|range| range.first > range.last) {
         return Err(format!("invalid port range {}-{}", bad.first, bad.last));
     }
-    let set = merged(ports).iter().map(|(first, last)| span(*first, *last)).collect::<Vec<_>>().join(", ");
+    let set = merge_ranges(ports)
+        .iter()
+        .map(|(first, last)| format_range(*first, *last))
+        .collect::<Vec<_>>()
+        .join(", ");
     Ok(match protocol {
         Some(protocol) => format!("{protocol} dport {{ {set} }} "),
         None => format!("meta l4proto {{ tcp, udp }} th dport {{ {set} }} "),
     })
 }
 
-fn span(first: u16, last: u16) -> String {
+fn format_range(first: u16, last: u16) -> String {
     if first == last { first.to_string() } else { format!("{first}-{last}") }
 }
 
 /// Merges adjacent and overlapping ranges, because nft rejects a set with overlaps.
-fn merged(ports: &[PortRange]) -> Vec<(u16, u16)> {
+fn merge_ranges(ports: &[PortRange]) -> Vec<(u16, u16)> {
     let mut ranges: Vec<_> = ports.iter().map(|range| (range.first, range.last)).collect();
     ranges.sort_unstable();
     let mut merged: Vec<(u16, u16)> = Vec::new();
@@ -132,7 +136,7 @@ fn merged(ports: &[PortRange]) -> Vec<(u16, u16)> {
     merged
 }
 
-fn comment(text: &str) -> String {
+fn sanitize_comment(text: &str) -> String {
     let is_safe = |c: char| c.is_ascii_alphanumeric() || " -_.,:;/()+=@#".contains(c);
     text.trim().chars().map(|c| if is_safe(c) { c } else { '_' }).take(MAX_COMMENT).collect()
 }

@@ -76,8 +76,8 @@ fn translated_sources(mesh: &Mesh, replicas: &[&ReplicaSpec], zone: &Zone) -> BT
     let mut sources = BTreeMap::new();
     for replica in replicas {
         let Some(member) = replica.networks.iter().find(|it| it.network_id == zone.id) else { continue };
-        let known_as = mesh.aliases.get(&member.ip).copied().unwrap_or(member.ip);
-        sources.extend(replica.networks.iter().filter(|it| it.ip != known_as).map(|it| (it.ip, known_as)));
+        let mesh_ip = mesh.aliases.get(&member.ip).copied().unwrap_or(member.ip);
+        sources.extend(replica.networks.iter().filter(|it| it.ip != mesh_ip).map(|it| (it.ip, mesh_ip)));
     }
     sources
 }

@@ -21,7 +21,7 @@ pub struct PublishedPort {
     pub backends: Vec<SocketAddrV4>,
 }
 
-/// What the agent has observed about ports and their backends.
+/// Observed state of ports and their backends.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PortFacts {
     /// Ids of the routes that netd has bound. A rule for any other would divert another program's traffic.
@@ -83,10 +83,10 @@ pub(super) fn chains(ports: &[PublishedPort]) -> [(&'static str, Vec<String>); 4
         let numbers: Vec<String> = ports.keys().map(u16::to_string).collect();
         let matches = format!("{address}{protocol} dport {{ {} }}", numbers.join(", "));
         for (index, backend) in backends.iter().enumerate() {
-            // Each rule takes an equal share of what the rules before it left.
+            // Each rule takes an equal share of the connections that earlier rules did not match.
             let share = match backends.len() - index {
                 1 => String::new(),
-                left => format!("numgen inc mod {left} 0 "),
+                remaining => format!("numgen inc mod {remaining} 0 "),
             };
             let pair = |port: &&PublishedPort| format!("{} : {}", port.port, port.backends[index].port());
             let map = ports.values().map(pair).collect::<Vec<_>>().join(", ");

@@ -62,32 +62,32 @@ impl Ruleset {
     pub(super) fn new(zones: &[Zone], chains: &Chains, range: Subnet, published: &[PublishedPort]) -> Self {
         let mut text = format!("table {TABLE} {{\n");
         for (name, lines) in hooks(zones) {
-            chain(&mut text, &name, &lines);
+            write_chain(&mut text, &name, &lines);
         }
         let has_mesh = !chains.mesh.is_empty();
         for (name, lines) in chains.mesh.iter().chain(&chains.services) {
-            chain(&mut text, name, lines);
+            write_chain(&mut text, name, lines);
         }
-        chain(&mut text, "leaving", &dispatch(zones, "from", has_mesh));
+        write_chain(&mut text, "leaving", &dispatch(zones, "from", has_mesh));
         let mut entering = vec!["jump net_in".to_owned(), "drop".to_owned()];
         if !published.is_empty() {
             entering.insert(1, "ct status dnat accept".to_owned());
             for (name, lines) in ports::chains(published) {
-                chain(&mut text, name, &lines);
+                write_chain(&mut text, name, &lines);
             }
         }
-        chain(&mut text, "entering", &entering);
-        chain(&mut text, "to_host", &dispatch(zones, "host", has_mesh));
-        chain(&mut text, "net_out", &chains.net_out);
-        chain(&mut text, "net_in", &chains.net_in);
-        chain(&mut text, "host_in", &chains.host_in);
+        write_chain(&mut text, "entering", &entering);
+        write_chain(&mut text, "to_host", &dispatch(zones, "host", has_mesh));
+        write_chain(&mut text, "net_out", &chains.net_out);
+        write_chain(&mut text, "net_in", &chains.net_in);
+        write_chain(&mut text, "host_in", &chains.host_in);
         for zone in zones {
-            chain(&mut text, &format!("from_{}", zone.bridge), &egress_rules(zone, range, has_mesh));
+            write_chain(&mut text, &format!("from_{}", zone.bridge), &egress_rules(zone, range, has_mesh));
             let mut to_host = host_rules(zone);
             if zone.allows_egress && !published.is_empty() {
                 to_host.push("meta nfproto ipv4 jump published_in".to_owned());
             }
-            chain(&mut text, &format!("host_{}", zone.bridge), &to_host);
+            write_chain(&mut text, &format!("host_{}", zone.bridge), &to_host);
         }
         text.push_str("}\n");
         Self { text }
@@ -115,7 +115,7 @@ impl fmt::Display for Ruleset {
     }
 }
 
-fn chain(text: &mut String, name: &str, lines: &[String]) {
+fn write_chain(text: &mut String, name: &str, lines: &[String]) {
     let _ = writeln!(text, "\tchain {name} {{");
     for line in lines {
         let _ = writeln!(text, "\t\t{line}");

@@ -157,9 +157,9 @@ fn network_without_internal_dns_has_no_dns_rule() {
 
 #[test]
 fn unknown_egress_is_denied() {
-    let of = |egress| compile(&state(vec![network(1, egress)], vec![]), range()).ruleset;
-    assert_eq!(of(Egress::Unknown), of(Egress::Deny));
-    assert_ne!(of(Egress::Allow).hash(), of(Egress::Deny).hash());
+    let ruleset_for = |egress| compile(&state(vec![network(1, egress)], vec![]), range()).ruleset;
+    assert_eq!(ruleset_for(Egress::Unknown), ruleset_for(Egress::Deny));
+    assert_ne!(ruleset_for(Egress::Allow).hash(), ruleset_for(Egress::Deny).hash());
 }
 
 #[test]

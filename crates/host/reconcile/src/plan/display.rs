@@ -63,8 +63,8 @@ impl fmt::Display for HoldReason {
             Self::Adopt => f.write_str("not removed while the host is adopting"),
             Self::Budget => f.write_str("not removed: the desired state announced fewer removals"),
             Self::Fenced => f.write_str("not allowed to start on this host"),
-            Self::InUse { resource: what, by, adopting } => {
-                write!(f, "{what} is in use by {by}, which is unknown to this server")?;
+            Self::InUse { resource, by, adopting } => {
+                write!(f, "{resource} is in use by {by}, which is unknown to this server")?;
                 match adopting {
                     true => f.write_str(
                         "; `muster hosts set HOST --adopting=false` lets this host remove it and \

@@ -12,14 +12,14 @@ use host_proto::inventory::{Storage, StorageMount};
 use host_proto::report::HealthState;
 use host_proto::{DesiredState, Moment, Secret};
 use reconcile::{
-    Action, Actual, Allowed, Container, ContainerState, EngineObjects, FileStatus, Item, Observed, Phase,
-    Plan, RetryState, Run, Step, StepError, StepErrorKind, plan,
+    Action, Actual, AllowedActions, Container, ContainerState, EngineObjects, FileStatus, Item, Observed,
+    Phase, Plan, RetryState, Run, Step, StepError, StepErrorKind, plan,
 };
 use serde_json::json;
 
 /// A simulated host and its desired state.
 #[derive(Debug)]
-pub(crate) struct World {
+pub(crate) struct Simulation {
     pub(crate) desired: DesiredState,
     pub(crate) actual: Actual,
     pub(crate) retries: RetryState,
@@ -32,7 +32,7 @@ pub(crate) struct World {
     next_id: u32,
 }
 
-impl World {
+impl Simulation {
     pub(crate) fn new(desired: DesiredState) -> Self {
         Self {
             desired,
@@ -48,14 +48,14 @@ impl World {
 
     /// Returns a host that has converged to `desired`.
     pub(crate) fn settled(desired: DesiredState) -> Self {
-        let mut world = Self::new(desired);
-        world.settle();
-        world
+        let mut sim = Self::new(desired);
+        sim.settle();
+        sim
     }
 
     pub(crate) fn plan(&self) -> Plan {
         let unclaimed = self.unclaimed.clone();
-        let allowed = Allowed { unclaimed, ..Allowed::for_state(&self.desired, self.fresh) };
+        let allowed = AllowedActions { unclaimed, ..AllowedActions::for_state(&self.desired, self.fresh) };
         plan(&self.desired, &self.actual, &allowed, &self.retries, self.now)
     }
 
@@ -102,8 +102,8 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn wait(&mut self, time: Duration) {
-        self.now = self.now + time;
+    pub(crate) fn wait(&mut self, duration: Duration) {
+        self.now = self.now + duration;
     }
 
     pub(crate) fn containers(&mut self) -> &mut Vec<Container> {
@@ -230,14 +230,18 @@ impl World {
         }
         self.next_id += 1;
         let mut container = container(&spec, &format!("c{}", self.next_id));
-        for at in &spec.networks {
-            let network =
-                self.desired.networks.iter().find(|entry| entry.id == at.network_id).ok_or("no network")?;
+        for attachment in &spec.networks {
+            let network = self
+                .desired
+                .networks
+                .iter()
+                .find(|entry| entry.id == attachment.network_id)
+                .ok_or("no network")?;
             let name = network.name.clone();
             if !self.networks().managed.values().any(|entry| *entry == name) {
                 return Err(format!("network {name} not found"));
             }
-            container.networks.insert(name, Some(at.ip));
+            container.networks.insert(name, Some(attachment.ip));
         }
         for mount in &spec.mounts {
             let storage = match &mount.source {
@@ -338,14 +342,14 @@ pub(crate) fn state(replicas: u32) -> DesiredState {
 
 /// Replicas that should run.
 pub(crate) fn running(state: &DesiredState) -> BTreeSet<Item> {
-    let wanted = state.replicas.iter().filter(|spec| spec.desired == DesiredRun::Running);
-    wanted.map(|spec| Item::Replica(spec.replica_id.clone())).collect()
+    let desired_replicas = state.replicas.iter().filter(|spec| spec.desired == DesiredRun::Running);
+    desired_replicas.map(|spec| Item::Replica(spec.replica_id.clone())).collect()
 }
 
 /// Asserts that the printed plan equals `expected`, ignoring indentation.
-pub(crate) fn check(world: &World, expected: &str) {
-    let rendered = world.plan().to_string();
+pub(crate) fn assert_plan(sim: &Simulation, expected: &str) {
+    let rendered = sim.plan().to_string();
     let rendered: Vec<&str> = rendered.lines().map(str::trim).collect();
     let expected: Vec<&str> = expected.trim().lines().map(str::trim).collect();
-    assert_eq!(rendered, expected, "\n{}", world.plan());
+    assert_eq!(rendered, expected, "\n{}", sim.plan());
 }

@@ -17,7 +17,7 @@ secrets:
     let last = "services:\n  web:\n    build: {args: {A: 2}, cache_from: ['type=registry,ref=r.example/c', 'type=local,src=/etc']}\n";
     let project = Fixture::env(&[("FROM_ENV", "x")]).parse(&[base, over, last]).unwrap();
     assert_eq!(project.secrets, [], "a build secret is not stored with the project");
-    let service = one(project);
+    let service = only_service(project);
     let build = service.build.unwrap();
     assert_eq!((build.context.as_str(), build.recipe.target.as_deref()), ("./app", Some("prod")));
     assert_eq!(
@@ -32,7 +32,8 @@ secrets:
 #[test]
 fn registry_images_are_pulled_unless_build_is_requested() {
     let built = |keys: &str| {
-        let build = one(project(&[&format!("services: {{web: {{build: ., {keys}}}}}")])).build.unwrap();
+        let build =
+            only_service(project(&[&format!("services: {{web: {{build: ., {keys}}}}}")])).build.unwrap();
         [(false, false), (true, false), (false, true)]
             .map(|(always, never)| build.should_build(always, never))
     };

@@ -17,7 +17,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         [NetworkSpec { name: "default".to_owned(), internal: false, ..NetworkSpec::default() }]
     );
     assert_eq!(project.warnings, []);
-    let service = one(project);
+    let service = only_service(project);
     let mut container = ContainerSpec::new("nginx".parse().unwrap());
     container.restart = Restart::UnlessCompleted;
     container.networks.push(Attachment {
@@ -91,9 +91,9 @@ fn environments_are_lists_or_maps() {
 fn bare_name_passes_variable_through() {
     let fixture = Fixture::env(&[("A", "outer"), ("B", "")]);
     for lines in ["environment: [A, B, C]", "environment:\n  A:\n  B:\n  C:"] {
-        let project = fixture.parse(&[&web(lines)]).unwrap();
+        let project = fixture.parse(&[&web_file(lines)]).unwrap();
         assert_eq!(project.warnings, [], "Docker Compose is silent too");
-        assert_eq!(one(project).spec.container.env, map(&[("A", "outer"), ("B", "")]));
+        assert_eq!(only_service(project).spec.container.env, map(&[("A", "outer"), ("B", "")]));
     }
 }
 
@@ -101,7 +101,9 @@ fn bare_name_passes_variable_through() {
 fn environment_overrides_env_files() {
     let mut fixture = Fixture::env(&[("HOST", "h")]);
     fixture.env_files = map(&[("a.env", "A=1\nB=$HOST\nC=3\n"), ("b.env", "B=2\n"), ("raw.env", "R='x'\n")]);
-    let read = |lines: &str| fixture.parse(&[&web(lines)]).map(|project| one(project).spec.container.env);
+    let read = |lines: &str| {
+        fixture.parse(&[&web_file(lines)]).map(|project| only_service(project).spec.container.env)
+    };
     assert_eq!(read("env_file: a.env").unwrap(), map(&[("A", "1"), ("B", "h"), ("C", "3")]));
     let both = "env_file: [a.env, b.env]\nenvironment:\n  C: own";
     assert_eq!(read(both).unwrap(), map(&[("A", "1"), ("B", "2"), ("C", "own")]));
@@ -112,7 +114,7 @@ fn environment_overrides_env_files() {
         "compose.yaml:4:5: error: services.web.env_file: the file \"gone.env\" was not given or does not exist; check the path\n"
     );
     fixture.env_files = map(&[("bad.env", "A=1\n?\n")]);
-    let problems = fixture.parse(&[&web("env_file: bad.env")]).unwrap_err();
+    let problems = fixture.parse(&[&web_file("env_file: bad.env")]).unwrap_err();
     assert_eq!(
         problems[0].text,
         "\"bad.env\", line 2: invalid variable name; write NAME=value, or start a comment with #"
@@ -430,7 +432,7 @@ fn profiles_choose_services() {
     assert_eq!(enabled(&["more", "all"]), ["debug", "more", "web"]);
     assert_eq!(enabled(&["*"]), ["debug", "more", "web"]);
     assert_eq!(
-        refused(&["services:\n  a: {image: a, profiles: [x]}\n"]),
+        diagnostics(&["services:\n  a: {image: a, profiles: [x]}\n"]),
         "compose.yaml:1:1: error: services: every service has a profile; enable one with --profile: \"x\"\n"
     );
 }

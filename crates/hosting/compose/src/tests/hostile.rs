@@ -166,13 +166,13 @@ proptest! {
 
     #[test]
     fn arbitrary_values_never_panic(key in proptest::sample::select(service_keys()), value in "[ -~]{0,24}") {
-        let text = web(&format!("{key}: {value}"));
+        let text = web_file(&format!("{key}: {value}"));
         let _ = Fixture::default().parse(&[&text]);
-        let quoted = web(&format!("{key}: ['{}']", value.replace('\'', "")));
+        let quoted = web_file(&format!("{key}: ['{}']", value.replace('\'', "")));
         let _ = Fixture::default().parse(&[&quoted]);
     }
 }
 
 fn service_keys() -> Vec<&'static str> {
-    keys::SERVICE.iter().map(|(key, _)| *key).chain(keys::KNOWN).chain(engine::keys()).collect()
+    keys::SERVICE.iter().map(|(key, _)| *key).chain(keys::KNOWN_SERVICE_KEYS).chain(engine::keys()).collect()
 }

@@ -24,14 +24,14 @@ fn yaml_that_go_yaml_accepts_is_accepted_with_its_line_numbers() {
         "\"a \\'-\\'\"",
     ] {
         let text = format!("services:\n  web:\n    image:\tapp\n    command: {form}\n");
-        assert_eq!(one(project(&[&text])).spec.container.command.unwrap(), ["a", "-"], "{form}");
+        assert_eq!(only_service(project(&[&text])).spec.container.command.unwrap(), ["a", "-"], "{form}");
         assert_eq!(project(&[&text.replace('\n', "\r")]), project(&[&text]));
-        let message = refused(&[&format!("{text}    typo: 1\n")]);
+        let message = diagnostics(&[&format!("{text}    typo: 1\n")]);
         assert!(message.starts_with(&format!("compose.yaml:{}:5: ", text.lines().count() + 1)), "{message}");
     }
-    assert!(refused(&["services:\n  web:\n\timage: a\n"]).contains("indent line 3 with spaces"));
+    assert!(diagnostics(&["services:\n  web:\n\timage: a\n"]).contains("indent line 3 with spaces"));
     assert!(
-        refused(&["services:\n  web:\n    image:\u{a0}a\n    user: b\n"])
+        diagnostics(&["services:\n  web:\n    image:\u{a0}a\n    user: b\n"])
             .contains("no-break space in line 3")
     );
 }
@@ -39,16 +39,16 @@ fn yaml_that_go_yaml_accepts_is_accepted_with_its_line_numbers() {
 #[test]
 fn documents_of_a_file_merge_like_files() {
     let text = "---\nservices: {a: {image: a, user: one}}\n---\nservices: {a: {user: two}}\n";
-    let service = one(project(&[text]));
+    let service = only_service(project(&[text]));
     assert_eq!((service.spec.container.user.as_deref(), service.line), (Some("two"), 4));
 }
 
 #[test]
 fn env_files_keep_a_leading_hash_and_see_the_services_environment() {
     let fixture = with_files(&[("a.env", "PASS=#abc123\nU=pg://${H}/x\n")]);
-    let project = fixture.parse(&[&web("env_file: a.env\nenvironment: {H: db, PRICE: '5$'}")]).unwrap();
+    let project = fixture.parse(&[&web_file("env_file: a.env\nenvironment: {H: db, PRICE: '5$'}")]).unwrap();
     assert_eq!(
-        one(project).spec.container.env,
+        only_service(project).spec.container.env,
         map(&[("H", "db"), ("PASS", "#abc123"), ("PRICE", "5$"), ("U", "pg://db/x")])
     );
 }
@@ -67,7 +67,7 @@ fn included_and_extended_files_keep_their_own_directories_and_variables() {
         ),
         ("lib/labels", "team=data"),
     ]);
-    let db = one(fixture.parse(&["include: [db/compose.yaml]"]).unwrap());
+    let db = only_service(fixture.parse(&["include: [db/compose.yaml]"]).unwrap());
     assert_eq!(binds(&db), ["./lib/conf", "./db/data"]);
     assert_eq!(db.spec.container.user.as_deref(), Some("postgres"));
     assert_eq!(db.spec.container.labels, map(&[("team", "data")]));
@@ -99,7 +99,7 @@ fn paths_from_the_project_directory_or_pwd_are_relative_bind_mounts() {
 volumes: {bound: {driver_opts: {type: none, o: bind, device: ./c}}}";
     let project = Fixture::env(&[("PWD", "/shop")]).parse(&[text]).unwrap();
     assert_eq!(project.volumes.iter().map(|it| &it.name).collect::<Vec<_>>(), [bind::DATA_VOLUME]);
-    assert_eq!(binds(&one(project)), ["./a", "./b", "./c", "../d"]);
+    assert_eq!(binds(&only_service(project)), ["./a", "./b", "./c", "../d"]);
     assert_eq!(origin::relative("/shop/b", "/shop", "deploy/compose.yaml"), "./../b");
 }
 

@@ -30,41 +30,45 @@ fn with_override(text: &str) -> ServiceSpec {
     project.services.into_iter().find(|service| service.name == "web").unwrap().spec
 }
 
-fn web_lines(lines: &str) -> ServiceSpec {
+fn with_web_override(lines: &str) -> ServiceSpec {
     let body: String = lines.lines().map(|line| format!("    {line}\n")).collect();
     with_override(&format!("services:\n  web:\n{body}"))
 }
 
 #[test]
 fn single_values_and_commands_are_replaced() {
-    let spec = web_lines("image: app:2\ncommand: run now\nhealthcheck: {test: b}");
+    let spec = with_web_override("image: app:2\ncommand: run now\nhealthcheck: {test: b}");
     assert_eq!(spec.container.image.tag(), Some("2"));
     assert_eq!(spec.container.command.unwrap(), ["run", "now"]);
     let Health { check, interval_ms, .. } = spec.container.health.unwrap();
     let command = ["/bin/sh", "-c", "b"].map(str::to_owned).into();
     assert_eq!((check, interval_ms), (Check::Exec { command }, 10_000));
-    assert_eq!(web_lines("image:").container.image.tag(), Some("1"));
+    assert_eq!(with_web_override("image:").container.image.tag(), Some("1"));
 }
 
 #[test]
 fn environments_merge_in_either_syntax() {
     for lines in ["environment: [B=3, C=4]", "environment: {B: 3, C: 4}"] {
-        assert_eq!(web_lines(lines).container.env, map(&[("A", "1"), ("B", "3"), ("C", "4")]), "{lines}");
+        assert_eq!(
+            with_web_override(lines).container.env,
+            map(&[("A", "1"), ("B", "3"), ("C", "4")]),
+            "{lines}"
+        );
     }
-    assert_eq!(web_lines("labels: {y: 2}").container.labels, map(&[("x", "1"), ("y", "2")]));
+    assert_eq!(with_web_override("labels: {y: 2}").container.labels, map(&[("x", "1"), ("y", "2")]));
 }
 
 #[test]
 fn lists_are_appended_and_unique_items_replaced() {
     let ports = |lines: &str| {
-        let ports = web_lines(lines).ports.into_iter();
+        let ports = with_web_override(lines).ports.into_iter();
         ports.map(|port| (port.host, port.container)).collect::<Vec<_>>()
     };
     assert_eq!(ports("ports: [\"8080:80\"]"), [(80, 80), (443, 443), (8080, 80)]);
     assert_eq!(ports("ports: [\"80:80/tcp\"]"), [(80, 80), (443, 443)]);
     assert_eq!(ports("ports:\n  - {target: 80, published: 80, host_ip: 0.0.0.0}"), [(80, 80), (443, 443)]);
     let sources = |lines: &str| {
-        let mounts = web_lines(lines).container.mounts.into_iter();
+        let mounts = with_web_override(lines).container.mounts.into_iter();
         let source = |mount: Mount| match mount.source {
             MountSource::Volume { volume, .. } => format!("{volume}:{}", mount.target),
             other => format!("{other:?}"),
@@ -74,25 +78,25 @@ fn lists_are_appended_and_unique_items_replaced() {
     assert_eq!(sources("volumes: [\"other:/data\"]"), ["other:/data", "logs:/logs"]);
     let more = "volumes:\n  - {type: volume, source: other, target: /new}";
     assert_eq!(sources(more), ["data:/data", "logs:/logs", "other:/new"]);
-    let caps = web_lines("cap_add: [NET_ADMIN, SYS_NICE]").container.security.cap_add;
+    let caps = with_web_override("cap_add: [NET_ADMIN, SYS_NICE]").container.security.cap_add;
     assert_eq!(caps.into_iter().collect::<Vec<_>>(), ["NET_ADMIN", "SYS_NICE"]);
 }
 
 #[test]
 fn networks_and_dependencies_merge_in_either_syntax() {
     let networks = |lines: &str| {
-        let networks = web_lines(lines).container.networks.into_iter();
+        let networks = with_web_override(lines).container.networks.into_iter();
         networks.map(|one| format!("{}{:?}", one.network, one.aliases)).collect::<Vec<_>>()
     };
     assert_eq!(networks("networks: {back: {aliases: [b]}}"), ["back[\"b\"]", "front[]"]);
     assert_eq!(networks("networks: {front: {aliases: [f]}}"), ["front[\"f\"]"]);
-    let dependencies = web_lines("depends_on: {db: {condition: service_healthy}}").depends_on;
+    let dependencies = with_web_override("depends_on: {db: {condition: service_healthy}}").depends_on;
     assert_eq!(dependencies, [Dependency { service: "db".to_owned(), condition: Condition::Healthy }]);
 }
 
 #[test]
 fn logging_options_merge_for_same_driver() {
-    let logging = |lines: &str| web_lines(lines).container.logging;
+    let logging = |lines: &str| with_web_override(lines).container.logging;
     let both = Logging { max_size_bytes: Some(1 << 20), max_files: Some(2) };
     assert_eq!(logging("logging: {options: {max-file: 2}}"), both);
     assert_eq!(logging("logging: {driver: local, options: {max-file: 2}}"), both);
@@ -102,14 +106,14 @@ fn logging_options_merge_for_same_driver() {
 
 #[test]
 fn reset_removes_and_override_replaces() {
-    let spec = web_lines(
+    let spec = with_web_override(
         "ports: !reset []\nenvironment: !override {C: 3}\ncommand: !reset null\ndepends_on: !reset\nlabels: !reset {}",
     );
     assert_eq!(spec.ports, []);
     assert_eq!(spec.container.env, map(&[("C", "3")]));
     assert_eq!((spec.container.command, spec.depends_on), (None, Vec::new()));
     assert_eq!(spec.container.labels, map(&[]));
-    let one = web_lines("environment:\n  A: !reset null");
+    let one = with_web_override("environment:\n  A: !reset null");
     assert_eq!(one.container.env, map(&[("B", "2")]));
     let removed = project(&[BASE, "services:\n  web:\n    depends_on: !reset []\n  db: !reset null\n"]);
     assert_eq!(removed.services.len(), 1);
@@ -119,7 +123,7 @@ fn reset_removes_and_override_replaces() {
 #[test]
 fn rejects_merge_of_different_types() {
     assert_eq!(
-        refused(&[BASE, "services:\n  web:\n    ports: {a: 1}\n"]),
+        diagnostics(&[BASE, "services:\n  web:\n    ports: {a: 1}\n"]),
         "override.yaml:3:12: error: services.web.ports: cannot be merged with an earlier value of another type; \
          use the same form, or !override\n"
     );
@@ -206,7 +210,7 @@ fn invalid_extends_is_reported_with_location() {
   e: {image: x, extends: {service: f, deep: true}}
   f: {image: x}
 ";
-    let message = refused(&[text]);
+    let message = diagnostics(&[text]);
     let expected = [
         "compose.yaml:3:7: error: services.b.extends: extends cycle: a -> b -> a; remove one of the extends",
         "compose.yaml:4:7: error: services.c.extends: service \"gone\" not found in this file; check the name, or set extends.file",
@@ -241,7 +245,7 @@ services:
     assert_eq!(message.lines().collect::<Vec<_>>(), expected);
     let project = read(&text.replace("    $TAG: 1\n", "")).unwrap();
     assert_eq!(project.name, "shop-2");
-    let spec = one(project).spec;
+    let spec = only_service(project).spec;
     assert_eq!(spec.container.image.to_string(), "docker.io/library/app:2");
     assert!(spec.container.security.read_only_root);
     assert_eq!((spec.scale.count(), spec.ports[0].host, spec.ports[0].container), (3, 8080, 80));
@@ -251,7 +255,7 @@ services:
 #[test]
 fn missing_required_variable_is_reported_with_location() {
     let text = "services:\n  web:\n    image: ${IMAGE:?set it in .env}\n    command: a ${ b\n";
-    let message = refused(&[text]);
+    let message = diagnostics(&[text]);
     let expected = [
         "compose.yaml:3:12: error: services.web.image: the variable IMAGE must be set: set it in .env",
         "compose.yaml:4:14: error: services.web.command: \"${ b\" has no closing brace",

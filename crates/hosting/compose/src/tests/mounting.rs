@@ -50,8 +50,8 @@ fn absolute_bind_mounts_need_host_access() {
     assert_eq!(container(long).mounts, mount(false, false));
     let socket = "volumes: [\"/var/run/docker.sock:/s\"]\nx-muster: {allow_host_paths: true}";
     assert!(warnings(socket).iter().any(|text| text.contains("gives the container full access to the host")));
-    let top = format!("{}x-muster: {{allow_host_paths: yes}}\n", web("volumes: [\"/srv:/srv\"]"));
-    assert!(one(project(&[&top])).allow_host_paths);
+    let top = format!("{}x-muster: {{allow_host_paths: yes}}\n", web_file("volumes: [\"/srv:/srv\"]"));
+    assert!(only_service(project(&[&top])).allow_host_paths);
 }
 
 #[test]
@@ -95,5 +95,5 @@ fn networks_are_lists_or_maps_with_aliases() {
         own.networks,
         [NetworkSpec { name: "default".to_owned(), internal: true, ..NetworkSpec::default() }]
     );
-    assert_eq!(one(own.clone()).spec.shared.networks, own.networks);
+    assert_eq!(only_service(own.clone()).spec.shared.networks, own.networks);
 }

@@ -46,11 +46,11 @@ fn container_options_become_engine_api_fields() {
 #[test]
 fn a_seccomp_profile_is_sent_as_its_content() {
     let fixture = Fixture { env_files: map(&[("p.json", "{ \"a\": 1 }")]), ..Fixture::default() };
-    let spec = one(fixture.parse(&[&web("security_opt: [seccomp=p.json]")]).unwrap()).spec;
+    let spec = only_service(fixture.parse(&[&web_file("security_opt: [seccomp=p.json]")]).unwrap()).spec;
     assert_eq!(spec.container.engine.host_config["SecurityOpt"], json!(["seccomp={\"a\":1}"]));
 }
 
-fn pair(first: &str, second: &str) -> [ServiceSpec; 2] {
+fn service_pair(first: &str, second: &str) -> [ServiceSpec; 2] {
     let project =
         project(&[&format!("services:\n  a: {{image: a, {first}}}\n  b: {{image: b, {second}}}\n")]);
     [0, 1].map(|index| project.services[index].spec.clone())
@@ -59,7 +59,7 @@ fn pair(first: &str, second: &str) -> [ServiceSpec; 2] {
 #[test]
 fn joining_a_network_namespace_depends_on_its_owner() {
     for mode in ["service:b", "container:vpn"] {
-        let [a, b] = pair(&format!("network_mode: '{mode}'"), "container_name: vpn");
+        let [a, b] = service_pair(&format!("network_mode: '{mode}'"), "container_name: vpn");
         assert_eq!((a.container.engine.network_mode(), a.container.networks.len()), (Some("service:b"), 0));
         assert_eq!((a.depends_on[0].service.as_str(), b.update.order), ("b", Order::StopFirst));
     }
@@ -69,19 +69,19 @@ fn joining_a_network_namespace_depends_on_its_owner() {
 
 #[test]
 fn container_names_hostnames_and_link_aliases_resolve() {
-    let [_, b] = pair("links: ['b:sql']", "container_name: Shop-DB, hostname: db.local");
+    let [_, b] = service_pair("links: ['b:sql']", "container_name: Shop-DB, hostname: db.local");
     assert_eq!(b.container.networks[0].aliases, ["db.local", "shop-db", "sql"]);
 }
 
 #[test]
 fn a_service_whose_completion_is_awaited_is_a_one_shot() {
-    let [a, b] = pair("depends_on: {b: {condition: service_completed_successfully}}", "");
+    let [a, b] = service_pair("depends_on: {b: {condition: service_completed_successfully}}", "");
     assert_eq!((a.one_shot, b.one_shot, b.container.restart), (false, true, Restart::Never));
 }
 
 #[test]
 fn volumes_from_shares_mounts_including_anonymous_ones() {
-    let [a, b] = pair("volumes_from: ['b:ro']", "volumes: [./a:/a, /var/www]");
+    let [a, b] = service_pair("volumes_from: ['b:ro']", "volumes: [./a:/a, /var/www]");
     assert_eq!(a.volumes(), [bind::DATA_VOLUME, "shared.b.var.www"].into());
     assert_eq!(a.shared.volumes, b.shared.volumes);
     assert!(a.container.mounts.iter().all(|mount| mount.read_only));
@@ -107,19 +107,19 @@ volumes: {old: {external: {name: legacy}}}";
     assert_eq!(volumes[0].engine_name, Some((VolumeOrigin::External, "legacy".to_owned())));
     assert_eq!(services[0].spec.container.networks[0].ipv4_address, Some([172, 20, 0, 5].into()));
     for address in ["172.20.1.5", "172.20.0.1", "172.20.0.255"] {
-        assert!(refused(&[&text.replace("172.20.0.5", address)]).contains("is not available"));
+        assert!(diagnostics(&[&text.replace("172.20.0.5", address)]).contains("is not available"));
     }
 }
 
 #[test]
 fn a_service_that_must_become_healthy_cannot_complete() {
-    let [a, b] = pair("depends_on: {b: {condition: service_healthy}}", "");
+    let [a, b] = service_pair("depends_on: {b: {condition: service_healthy}}", "");
     assert_eq!((a.can_complete(), b.can_complete()), (true, false));
 }
 
 #[test]
 fn a_container_of_the_project_is_joined_by_the_name_that_compose_gives_it() {
-    let [a, _] = pair("network_mode: 'container:demo-b-1'", "");
+    let [a, _] = service_pair("network_mode: 'container:demo-b-1'", "");
     assert_eq!(a.container.engine.network_mode(), Some("service:b"));
 }
 

@@ -40,17 +40,19 @@ extra: 1
          172.20.0.0/24, from /8 to /30",
         "compose.yaml:12:1: error: extra: unknown key \"extra\"",
     ];
-    assert_eq!(refused(&[text]).lines().collect::<Vec<_>>(), expected);
+    assert_eq!(diagnostics(&[text]).lines().collect::<Vec<_>>(), expected);
 }
 
 #[test]
 fn ignored_keys_are_warnings() {
-    let text = web("tty: true
+    let text = web_file(
+        "tty: true
 container_name: shop-web
 deploy:
   update_config: {parallelism: 2, delay: 10s}
   labels: {a: b}
-networks: {back: {priority: 10}}");
+networks: {back: {priority: 10}}",
+    );
     let messages = lines(&project(&[&text]).warnings);
     let expected = [
         "compose.yaml:7:23: warning: services.web.deploy.update_config.parallelism: replicas are updated one at a time",
@@ -113,7 +115,7 @@ fn rejects_values_of_wrong_type() {
 #[test]
 fn rejects_missing_and_invalid_images() {
     assert_eq!(
-        refused(&["services:\n  a: {}\n  b: {image: }\n  c: {image: A}\n  d: {image: ''}\n"])
+        diagnostics(&["services:\n  a: {}\n  b: {image: }\n  c: {image: A}\n  d: {image: ''}\n"])
             .lines()
             .collect::<Vec<_>>(),
         [
@@ -133,7 +135,7 @@ fn names_follow_compose_rules() {
         "services:\n  initContainer: {image: a}\n  _a.b-: {image: a}\nvolumes: {Data: }\nnetworks: {a.b: }\n";
     assert_eq!(project(&[text]).services.len(), 2);
     let messages =
-        refused(&["services:\n  a b: {image: a}\n  ..: {image: a}\nvolumes: {a/b: }\nnetworks: {é: }\n"]);
+        diagnostics(&["services:\n  a b: {image: a}\n  ..: {image: a}\nvolumes: {a/b: }\nnetworks: {é: }\n"]);
     assert_eq!(messages.matches("invalid name").count(), 4, "{messages}");
     let files = [SourceFile { name: "c", text: "services:\n  a: {image: a}\n" }];
     let (env, none) = (map(&[]), map(&[]));

@@ -5,7 +5,7 @@ use hosting_model::service::Port;
 use super::*;
 
 fn error_lines(text: &str) -> Vec<String> {
-    refused(&[text]).lines().map(str::to_owned).collect()
+    diagnostics(&[text]).lines().map(str::to_owned).collect()
 }
 
 #[test]
@@ -19,8 +19,8 @@ fn dependency_cycle_is_listed_in_order() {
 ";
     let expected = "compose.yaml:3:17: error: services.b.depends_on: dependency cycle: b, c, d, b";
     assert_eq!(error_lines(text), [expected]);
-    let own = "services:\n  a: {image: x, depends_on: [a]}\n";
-    assert!(error_lines(own)[0].ends_with("cycle: a, a"));
+    let self_dependency = "services:\n  a: {image: x, depends_on: [a]}\n";
+    assert!(error_lines(self_dependency)[0].ends_with("cycle: a, a"));
 }
 
 #[test]
@@ -124,6 +124,6 @@ fn volume_options_with_host_paths_need_host_access() {
         "{type: overlay, device: overlay, o: 'lowerdir=/etc:/usr'}",
         "{type: none, o: bind, device: /srv/../etc}",
     ] {
-        assert_eq!(one(project(&[&text(options)])).spec.needed_host_access().len(), 1, "{options}");
+        assert_eq!(only_service(project(&[&text(options)])).spec.needed_host_access().len(), 1, "{options}");
     }
 }

@@ -1,7 +1,7 @@
 //! Client methods for failover, drain and placement.
 
 use api_base::ClientError;
-use api_base::client::path_part;
+use api_base::client::percent_encode;
 use reqwest::Method;
 
 use super::Client;
@@ -42,10 +42,11 @@ impl Client {
 
     /// `GET /services/{project}/{service}/placement`.
     pub async fn placement(&self, project: &str, service: &str) -> Result<ServicePlacement, ClientError> {
-        self.get(&format!("/services/{}/{}/placement", path_part(project), path_part(service))).await
+        self.get(&format!("/services/{}/{}/placement", percent_encode(project), percent_encode(service)))
+            .await
     }
 }
 
 fn host_path(host: &str, action: &str) -> String {
-    format!("/hosts/{}/{action}", path_part(host))
+    format!("/hosts/{}/{action}", percent_encode(host))
 }

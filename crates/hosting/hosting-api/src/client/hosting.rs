@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use api_base::blobs::BlobList;
-use api_base::client::{path_part, with_query};
+use api_base::client::{percent_encode, with_query};
 use api_base::secrets::SetSecret;
-use api_base::{Answer, ClientError};
+use api_base::{ClientError, TaggedResponse};
 use reqwest::Method;
 use serde::Deserialize;
 
@@ -26,7 +26,7 @@ use crate::services::{
 /// Idle timeout for log streams: more than three of the server's 15-second keep-alive intervals.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 /// Maximum line length in bytes. The server never sends a longer line, so one ends the stream.
-const MAX_LINE: usize = 4 << 20;
+const MAX_LINE_BYTES: usize = 4 << 20;
 
 /// Filters for a service's logs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl LogStream {
             }
             let chunk = tokio::time::timeout(IDLE_TIMEOUT, self.response.chunk()).await.ok()?.ok()??;
             self.push_chunk(&chunk);
-            if self.buffer.len() > MAX_LINE {
+            if self.buffer.len() > MAX_LINE_BYTES {
                 return None;
             }
         }
@@ -89,19 +89,19 @@ impl LogStream {
 }
 
 fn host_path(host: &str) -> String {
-    format!("/hosts/{}", path_part(host))
+    format!("/hosts/{}", percent_encode(host))
 }
 
 fn project_path(project: &str) -> String {
-    format!("/projects/{}", path_part(project))
+    format!("/projects/{}", percent_encode(project))
 }
 
 fn service_path(project: &str, service: &str) -> String {
-    format!("/services/{}/{}", path_part(project), path_part(service))
+    format!("/services/{}/{}", percent_encode(project), percent_encode(service))
 }
 
 fn secret_path(project: &str, name: &str) -> String {
-    format!("{}/secrets/{}", project_path(project), path_part(name))
+    format!("{}/secrets/{}", project_path(project), percent_encode(name))
 }
 
 /// Result of a call that starts a deployment; `None` if there is nothing to do.
@@ -114,7 +114,7 @@ impl Client {
     }
 
     /// `GET /hosts/{host}`.
-    pub async fn host(&self, host: &str) -> Result<Answer<Host>, ClientError> {
+    pub async fn host(&self, host: &str) -> Result<TaggedResponse<Host>, ClientError> {
         self.exchange((Method::GET, &host_path(host)), None, None::<&()>).await
     }
 
@@ -153,7 +153,7 @@ impl Client {
 
     /// `DELETE /join-tokens/{id}`.
     pub async fn revoke_join_token(&self, id: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/join-tokens/{}", path_part(id))).await
+        self.delete(&format!("/join-tokens/{}", percent_encode(id))).await
     }
 
     /// `GET /projects`.
@@ -218,7 +218,7 @@ impl Client {
 
     /// `PUT /blobs/{sha256}`.
     pub async fn put_blob(&self, sha256: &str, content: Vec<u8>) -> Result<(), ClientError> {
-        let path = format!("/blobs/{}", path_part(sha256));
+        let path = format!("/blobs/{}", percent_encode(sha256));
         let request = self.request(Method::PUT, &path).header("content-type", "application/octet-stream");
         self.execute(&path, request.timeout(Duration::from_secs(90)).body(content)).await.map(drop)
     }
@@ -241,17 +241,17 @@ impl Client {
 
     /// `GET /deployments/{id}`.
     pub async fn deployment(&self, id: &str) -> Result<Deployment, ClientError> {
-        self.get(&format!("/deployments/{}", path_part(id))).await
+        self.get(&format!("/deployments/{}", percent_encode(id))).await
     }
 
     /// `POST /deployments/{id}/abort`.
     pub async fn abort_deployment(&self, id: &str) -> Result<Deployment, ClientError> {
-        self.send(Method::POST, &format!("/deployments/{}/abort", path_part(id)), None::<&()>).await
+        self.send(Method::POST, &format!("/deployments/{}/abort", percent_encode(id)), None::<&()>).await
     }
 
     /// `POST /deployments/{id}/approve`.
     pub async fn approve_deployment(&self, id: &str) -> Result<Deployment, ClientError> {
-        self.send(Method::POST, &format!("/deployments/{}/approve", path_part(id)), None::<&()>).await
+        self.send(Method::POST, &format!("/deployments/{}/approve", percent_encode(id)), None::<&()>).await
     }
 
     /// `GET /deployments/{id}/canary`.
@@ -259,7 +259,7 @@ impl Client {
         &self,
         id: &str,
     ) -> Result<crate::services::canary::CanaryStageList, ClientError> {
-        self.get(&format!("/deployments/{}/canary", path_part(id))).await
+        self.get(&format!("/deployments/{}/canary", percent_encode(id))).await
     }
 
     /// `POST /projects/{project}/image-updates/check`.
@@ -299,8 +299,8 @@ impl Client {
     }
 
     /// `POST /services/{project}/{service}/rollback`. Returns `None` if the service already runs that release.
-    pub async fn roll_back(&self, project: &str, service: &str, to: &Rollback) -> DeploymentResult {
-        self.request_deployment((Method::POST, &(service_path(project, service) + "/rollback")), Some(to))
+    pub async fn roll_back(&self, project: &str, service: &str, target: &Rollback) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/rollback")), Some(target))
             .await
     }
 
@@ -328,8 +328,9 @@ impl Client {
     }
 
     /// `POST /services/{project}/{service}/scale`. Returns `None` if the replica count is unchanged.
-    pub async fn scale(&self, project: &str, service: &str, to: Scale) -> DeploymentResult {
-        self.request_deployment((Method::POST, &(service_path(project, service) + "/scale")), Some(&to)).await
+    pub async fn scale(&self, project: &str, service: &str, target: Scale) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/scale")), Some(&target))
+            .await
     }
 
     /// `GET /services/{project}/{service}/logs`.
@@ -380,7 +381,7 @@ impl Client {
 
     /// `DELETE /registries/{registry}`.
     pub async fn remove_registry(&self, registry: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/registries/{}", path_part(registry))).await
+        self.delete(&format!("/registries/{}", percent_encode(registry))).await
     }
 
     async fn request_deployment<B: serde::Serialize>(

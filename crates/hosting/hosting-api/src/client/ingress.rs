@@ -1,7 +1,7 @@
 //! Client methods for domains, ingress settings and certificates.
 
 use api_base::ClientError;
-use api_base::client::path::{path_part, with_query};
+use api_base::client::path::{percent_encode, with_query};
 use reqwest::Method;
 
 use super::Client;
@@ -24,13 +24,16 @@ impl Client {
 
     /// `DELETE /domains/{name}`.
     pub async fn remove_domain(&self, name: &str, path: &str) -> Result<(), ClientError> {
-        self.delete(&with_query(&format!("/domains/{}", path_part(name)), &[("path", Some(path.to_owned()))]))
-            .await
+        self.delete(&with_query(
+            &format!("/domains/{}", percent_encode(name)),
+            &[("path", Some(path.to_owned()))],
+        ))
+        .await
     }
 
     /// `POST /domains/{name}/retry`.
     pub async fn retry_domain(&self, name: &str) -> Result<(), ClientError> {
-        let path = format!("/domains/{}/retry", path_part(name));
+        let path = format!("/domains/{}/retry", percent_encode(name));
         self.exchange((Method::POST, &path), None, None::<&()>).await.map(|response| response.value)
     }
 
@@ -104,10 +107,10 @@ impl Client {
 
     /// `DELETE /ingress/certificates/{id}`.
     pub async fn remove_domain_certificate(&self, id: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/ingress/certificates/{}", path_part(id))).await
+        self.delete(&format!("/ingress/certificates/{}", percent_encode(id))).await
     }
 }
 
 fn rules_path(name: &str, path: &str) -> String {
-    with_query(&format!("/domain-rules/{}", path_part(name)), &[("path", Some(path.to_owned()))])
+    with_query(&format!("/domain-rules/{}", percent_encode(name)), &[("path", Some(path.to_owned()))])
 }

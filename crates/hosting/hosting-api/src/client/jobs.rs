@@ -1,7 +1,7 @@
 //! Client methods for jobs and for the tasks that run builds and jobs.
 
 use api_base::ClientError;
-use api_base::client::{path_part, with_query};
+use api_base::client::{percent_encode, with_query};
 use reqwest::Method;
 
 use super::Client;
@@ -16,7 +16,7 @@ impl Client {
 
     /// `POST /projects/{project}/services/{service}/runs`.
     pub async fn run_job(&self, project: &str, service: &str, run: &RunJob) -> Result<Task, ClientError> {
-        let path = format!("/projects/{}/services/{}/runs", path_part(project), path_part(service));
+        let path = format!("/projects/{}/services/{}/runs", percent_encode(project), percent_encode(service));
         self.send(Method::POST, &path, Some(run)).await
     }
 
@@ -31,16 +31,16 @@ impl Client {
 
     /// `GET /tasks/{id}`.
     pub async fn task(&self, id: &str) -> Result<Task, ClientError> {
-        self.get(&format!("/tasks/{}", path_part(id))).await
+        self.get(&format!("/tasks/{}", percent_encode(id))).await
     }
 
     /// `GET /tasks/{id}/log`.
     pub async fn task_log(&self, id: &str, offset: u64) -> Result<TaskLog, ClientError> {
-        self.get(&format!("/tasks/{}/log?offset={offset}", path_part(id))).await
+        self.get(&format!("/tasks/{}/log?offset={offset}", percent_encode(id))).await
     }
 
     /// `POST /tasks/{id}/cancel`.
     pub async fn cancel_task(&self, id: &str) -> Result<Task, ClientError> {
-        self.send(Method::POST, &format!("/tasks/{}/cancel", path_part(id)), None::<&()>).await
+        self.send(Method::POST, &format!("/tasks/{}/cancel", percent_encode(id)), None::<&()>).await
     }
 }

@@ -1,7 +1,7 @@
 //! Client methods for the mesh.
 
 use api_base::ClientError;
-use api_base::client::path_part;
+use api_base::client::percent_encode;
 use reqwest::Method;
 
 use super::Client;
@@ -19,6 +19,6 @@ impl Client {
         host: &str,
         settings: &MeshSettings,
     ) -> Result<MeshSettings, ClientError> {
-        self.send(Method::PUT, &format!("/mesh/hosts/{}", path_part(host)), Some(settings)).await
+        self.send(Method::PUT, &format!("/mesh/hosts/{}", percent_encode(host)), Some(settings)).await
     }
 }

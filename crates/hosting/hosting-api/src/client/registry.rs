@@ -1,7 +1,7 @@
 //! Client methods for the images in the built-in registry.
 
 use api_base::ClientError;
-use api_base::client::{path_part, with_query};
+use api_base::client::{percent_encode, with_query};
 use reqwest::Method;
 
 use super::Client;
@@ -31,7 +31,8 @@ impl Client {
         registry: &str,
         change: &RegistryGrantChange,
     ) -> Result<RegistryGrant, ClientError> {
-        self.send(Method::PATCH, &format!("/registry-grants/{}", path_part(registry)), Some(change)).await
+        self.send(Method::PATCH, &format!("/registry-grants/{}", percent_encode(registry)), Some(change))
+            .await
     }
 
     /// `POST /images/prune`.

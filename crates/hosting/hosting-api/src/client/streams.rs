@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api_base::ClientError;
-use api_base::client::{path_part, unreachable};
+use api_base::client::{percent_encode, unreachable};
 use api_base::problem::Problem;
 use bytes::Bytes;
 use futures_util::stream::{SplitSink, SplitStream};
@@ -32,7 +32,7 @@ pub struct OpenStream {
     pub output: StreamOutput,
 }
 
-/// The sending half of a stream. A failure to send is reported by [`StreamOutput::next`], which knows the cause.
+/// The sending half of a stream. `StreamOutput::next` reports the cause of a failed send.
 pub struct StreamInput(SplitSink<WebSocket<Upgraded>, Frame>);
 
 /// The receiving half of a stream.
@@ -60,7 +60,7 @@ impl Client {
         service: &str,
         request: &StreamRequest,
     ) -> Result<OpenStream, ClientError> {
-        let path = format!("/services/{}/{}/stream", path_part(project), path_part(service));
+        let path = format!("/services/{}/{}/stream", percent_encode(project), percent_encode(service));
         let handshake = || {
             self.request(Method::GET, &path)
                 .header("connection", "upgrade")
@@ -94,19 +94,19 @@ impl Client {
 }
 
 impl StreamInput {
-    /// Sends at most [`MAX_MESSAGE`] bytes of input. Returns whether the connection took them.
+    /// Sends at most `MAX_MESSAGE` bytes of input. Returns whether the send succeeded.
     pub async fn data(&mut self, data: Bytes) -> bool {
         self.0.send(Frame::binary(data)).await.is_ok()
     }
 
-    /// Sends a text message. Returns whether the connection took it.
+    /// Sends a text message. Returns whether the send succeeded.
     pub async fn request(&mut self, request: &StreamRequest) -> bool {
         self.0.send(Frame::text(serde_json::to_string(request).unwrap_or_default())).await.is_ok()
     }
 }
 
 impl StreamOutput {
-    /// The next output or event. The server's `error` and a lost connection are errors.
+    /// Returns the next output or event. An `error` event from the server and a lost connection are errors.
     pub async fn next(&mut self) -> Result<Received, ClientError> {
         loop {
             let frame = tokio::time::timeout(IDLE_TIMEOUT, self.frames.next()).await.ok().flatten();

@@ -1,7 +1,7 @@
 //! Client methods for host agent upgrades.
 
 use api_base::ClientError;
-use api_base::client::path_part;
+use api_base::client::percent_encode;
 use reqwest::Method;
 
 use super::Client;
@@ -10,7 +10,7 @@ use crate::upgrades::{HostUpgrade, HostUpgradeList, NewHostUpgrade};
 impl Client {
     /// `PUT /agent-binaries/{sha256}`. The file is streamed from its current position.
     pub async fn upload_agent_binary(&self, sha256: &str, file: tokio::fs::File) -> Result<(), ClientError> {
-        let path = format!("/agent-binaries/{}", path_part(sha256));
+        let path = format!("/agent-binaries/{}", percent_encode(sha256));
         let body = reqwest::Body::wrap_stream(tokio_util::io::ReaderStream::with_capacity(file, 256 << 10));
         let request = self.request(Method::PUT, &path).header("content-type", "application/octet-stream");
         self.execute(&path, request.body(body)).await.map(drop)

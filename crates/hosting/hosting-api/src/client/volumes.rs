@@ -1,7 +1,7 @@
 //! Client methods for volumes, backups and restores.
 
 use api_base::ClientError;
-use api_base::client::{path_part, with_query};
+use api_base::client::{percent_encode, with_query};
 use reqwest::Method;
 
 use super::Client;
@@ -10,19 +10,19 @@ use crate::volumes::{
     Restore, SetBackupSchedule, SetBackupTarget, VolumeList,
 };
 
-fn filtered(path: &str, project: Option<&str>, volume: Option<&str>) -> String {
+fn path_with_filters(path: &str, project: Option<&str>, volume: Option<&str>) -> String {
     with_query(path, &[("project", project.map(str::to_owned)), ("volume", volume.map(str::to_owned))])
 }
 
 impl Client {
     /// `GET /volumes`.
     pub async fn volumes(&self, project: Option<&str>) -> Result<VolumeList, ClientError> {
-        self.get(&filtered("/volumes", project, None)).await
+        self.get(&path_with_filters("/volumes", project, None)).await
     }
 
     /// `DELETE /volumes/{id}`.
     pub async fn delete_volume(&self, id: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/volumes/{}", path_part(id))).await
+        self.delete(&format!("/volumes/{}", percent_encode(id))).await
     }
 
     /// `GET /backups`.
@@ -31,12 +31,12 @@ impl Client {
         project: Option<&str>,
         volume: Option<&str>,
     ) -> Result<BackupList, ClientError> {
-        self.get(&filtered("/backups", project, volume)).await
+        self.get(&path_with_filters("/backups", project, volume)).await
     }
 
     /// `GET /backups/{id}`.
     pub async fn backup(&self, id: &str) -> Result<Backup, ClientError> {
-        self.get(&format!("/backups/{}", path_part(id))).await
+        self.get(&format!("/backups/{}", percent_encode(id))).await
     }
 
     /// `POST /backups`.
@@ -46,7 +46,7 @@ impl Client {
 
     /// `DELETE /backups/{id}`.
     pub async fn delete_backup(&self, id: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/backups/{}", path_part(id))).await
+        self.delete(&format!("/backups/{}", percent_encode(id))).await
     }
 
     /// `POST /restores`.
@@ -56,7 +56,7 @@ impl Client {
 
     /// `GET /restores/{id}`.
     pub async fn restore(&self, id: &str) -> Result<Restore, ClientError> {
-        self.get(&format!("/restores/{}", path_part(id))).await
+        self.get(&format!("/restores/{}", percent_encode(id))).await
     }
 
     /// `PUT /backup-schedules`.
@@ -66,7 +66,7 @@ impl Client {
 
     /// `DELETE /backup-schedules`.
     pub async fn delete_backup_schedule(&self, project: &str, volume: &str) -> Result<(), ClientError> {
-        self.delete(&filtered("/backup-schedules", Some(project), Some(volume))).await
+        self.delete(&path_with_filters("/backup-schedules", Some(project), Some(volume))).await
     }
 
     /// `GET /backup-targets`.
@@ -80,17 +80,17 @@ impl Client {
         name: &str,
         target: &SetBackupTarget,
     ) -> Result<BackupTarget, ClientError> {
-        self.send(Method::PUT, &format!("/backup-targets/{}", path_part(name)), Some(target)).await
+        self.send(Method::PUT, &format!("/backup-targets/{}", percent_encode(name)), Some(target)).await
     }
 
     /// `DELETE /backup-targets/{name}`.
     pub async fn delete_backup_target(&self, name: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/backup-targets/{}", path_part(name))).await
+        self.delete(&format!("/backup-targets/{}", percent_encode(name))).await
     }
 
     /// `POST /backup-targets/{name}/scan`.
     pub async fn scan_backup_target(&self, name: &str) -> Result<BackupList, ClientError> {
-        self.send(Method::POST, &format!("/backup-targets/{}/scan", path_part(name)), None::<&()>).await
+        self.send(Method::POST, &format!("/backup-targets/{}/scan", percent_encode(name)), None::<&()>).await
     }
 
     /// `POST /backup-key/export`.

@@ -11,7 +11,7 @@ pub struct AppTelemetry {
     /// The backend's OTLP/HTTP URL; `null` until it is set.
     #[schema(required)]
     pub endpoint: Option<String>,
-    /// The names of the headers that the backend gets.
+    /// Names of the headers that are sent to the backend.
     pub headers: Vec<String>,
     /// The Collector's image.
     pub image: String,

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// Flags that select, load and build a Compose project.
 #[derive(Debug, Clone, Args)]
@@ -15,7 +15,7 @@ pub(crate) struct ComposeArgs {
     #[arg(long = "file", short = 'f', value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     /// Project name [default: from the Compose files, or else their directory name]
-    #[arg(long, short = 'p', value_name = "NAME", add = names(Noun::Project))]
+    #[arg(long, short = 'p', value_name = "NAME", add = names(ResourceKind::Project))]
     pub(crate) project: Option<String>,
     /// Environment file to use instead of the .env next to the Compose file (repeatable)
     #[arg(long, value_name = "FILE")]
@@ -69,7 +69,7 @@ pub struct DeployArgs {
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -82,7 +82,7 @@ pub struct DeployArgs {
 #[derive(Debug, Clone, Args)]
 pub struct AdoptArgs {
     /// Host that runs the project
-    #[arg(add = names(Noun::Host))]
+    #[arg(add = names(ResourceKind::Host))]
     pub(crate) host: String,
     /// Project name under Docker Compose, as listed by muster hosts show; also its name in Muster unless --project is set
     #[arg(value_name = "PROJECT")]
@@ -129,7 +129,7 @@ pub(crate) enum DeploymentsVerb {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeploymentsList {
     /// Filter by project
-    #[arg(long, short = 'p', value_name = "NAME", add = names(Noun::Project))]
+    #[arg(long, short = 'p', value_name = "NAME", add = names(ResourceKind::Project))]
     pub(crate) project: Option<String>,
     /// Maximum number of deployments to list
     #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=500))]
@@ -147,7 +147,7 @@ pub(crate) struct DeploymentsList {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeploymentsShow {
     /// Deployment number
-    #[arg(add = names(Noun::Deployment))]
+    #[arg(add = names(ResourceKind::Deployment))]
     pub(crate) id: String,
     /// Wait for the deployment to finish; exit code 1 on rollback, 6 on timeout
     #[arg(long)]
@@ -165,10 +165,10 @@ pub(crate) struct DeploymentsShow {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeploymentsAbort {
     /// Deployment number
-    #[arg(add = names(Noun::Deployment))]
+    #[arg(add = names(ResourceKind::Deployment))]
     pub(crate) id: String,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -215,7 +215,7 @@ pub(crate) struct ProjectsList {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsShow {
     /// Project name
-    #[arg(add = names(Noun::Project))]
+    #[arg(add = names(ResourceKind::Project))]
     pub(crate) project: String,
     #[command(flatten)]
     pub(crate) output: Output,
@@ -227,12 +227,12 @@ pub(crate) struct ProjectsShow {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsExport {
     /// Project name
-    #[arg(add = names(Noun::Project))]
+    #[arg(add = names(ResourceKind::Project))]
     pub(crate) project: String,
     /// New or empty directory to write to [default: print the Compose files, or everything with --output json]
     pub(crate) directory: Option<PathBuf>,
     /// Deployment to export [default: the latest that was not rolled back]
-    #[arg(long, value_name = "NUMBER", add = names(Noun::Deployment))]
+    #[arg(long, value_name = "NUMBER", add = names(ResourceKind::Deployment))]
     pub(crate) deployment: Option<String>,
     #[command(flatten)]
     pub(crate) output: Output,
@@ -255,7 +255,7 @@ pub(crate) struct VariableArgs {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsVariables {
     /// Project name; variables can be set before it is deployed
-    #[arg(add = names(Noun::Project))]
+    #[arg(add = names(ResourceKind::Project))]
     pub(crate) project: String,
     #[command(flatten)]
     pub(crate) changes: VariableArgs,
@@ -272,12 +272,12 @@ pub(crate) struct ProjectsVariables {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsRedeploy {
     /// Project name
-    #[arg(add = names(Noun::Project))]
+    #[arg(add = names(ResourceKind::Project))]
     pub(crate) project: String,
     #[command(flatten)]
     pub(crate) changes: VariableArgs,
     /// Deployment whose files to use [default: the latest that was not rolled back]
-    #[arg(long, value_name = "NUMBER", add = names(Noun::Deployment))]
+    #[arg(long, value_name = "NUMBER", add = names(ResourceKind::Deployment))]
     pub(crate) deployment: Option<String>,
     /// Recreate replicas even if they are unchanged
     #[arg(long)]
@@ -289,7 +289,7 @@ pub(crate) struct ProjectsRedeploy {
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -302,13 +302,13 @@ pub(crate) struct ProjectsRedeploy {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsRm {
     /// Project name
-    #[arg(add = names(Noun::Project))]
+    #[arg(add = names(ResourceKind::Project))]
     pub(crate) project: String,
     /// Also delete the project's volumes and their data; this cannot be undone
     #[arg(long)]
     pub(crate) volumes: bool,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]

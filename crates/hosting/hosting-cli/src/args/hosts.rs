@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{ArgAction, ArgGroup, Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// `muster hosts`.
 #[derive(Debug, Args)]
@@ -60,7 +60,7 @@ pub(crate) struct HostsAdd {
     #[arg(long, value_name = "DURATION", default_value = "1h")]
     pub(crate) expires: String,
     /// Replace an existing host whose machine was lost or reinstalled
-    #[arg(long, value_name = "HOST", conflicts_with_all = ["name", "name_flag"], add = names(Noun::Host))]
+    #[arg(long, value_name = "HOST", conflicts_with_all = ["name", "name_flag"], add = names(ResourceKind::Host))]
     pub(crate) replace: Option<String>,
     /// Let the host accept agent upgrades signed with this minisign public key, given as text or a file (repeatable)
     #[arg(long, value_name = "KEY", env = "MUSTER_UPGRADE_KEY", value_parser = public_key)]
@@ -94,7 +94,7 @@ pub(crate) struct HostsList {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsShow {
     /// Host name or ID
-    #[arg(add = names(Noun::Host))]
+    #[arg(add = names(ResourceKind::Host))]
     pub(crate) host: String,
     #[command(flatten)]
     pub(crate) output: Output,
@@ -108,7 +108,7 @@ pub(crate) struct HostsShow {
     .args(["name", "labels", "cordon", "uncordon", "allow_path", "forbid_path", "adopting"])))]
 pub(crate) struct HostsSet {
     /// Host name or ID
-    #[arg(add = names(Noun::Host))]
+    #[arg(add = names(ResourceKind::Host))]
     pub(crate) host: String,
     /// Rename the host
     #[arg(long, value_name = "NAME")]
@@ -132,7 +132,7 @@ pub(crate) struct HostsSet {
     #[arg(long, value_name = "BOOL", action = ArgAction::Set)]
     pub(crate) adopting: Option<bool>,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -143,13 +143,13 @@ pub(crate) struct HostsSet {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsRm {
     /// Host name or ID
-    #[arg(add = names(Noun::Host))]
+    #[arg(add = names(ResourceKind::Host))]
     pub(crate) host: String,
     /// Remove a permanently lost host even if services or volumes are placed on it
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -158,7 +158,7 @@ pub(crate) struct HostsRm {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsLog {
     /// Host name or ID
-    #[arg(add = names(Noun::Host))]
+    #[arg(add = names(ResourceKind::Host))]
     pub(crate) host: String,
     /// Number of most recent lines to show
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=500))]
@@ -198,7 +198,7 @@ pub(crate) struct HostTokensList {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostTokensRevoke {
     /// Token ID, as shown by the list command
-    #[arg(add = names(Noun::JoinToken))]
+    #[arg(add = names(ResourceKind::JoinToken))]
     pub(crate) id: String,
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -222,14 +222,14 @@ pub(crate) struct HostsDrain {
     #[arg(long, value_name = "DURATION", default_value = "15m")]
     pub(crate) timeout: String,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
 }
 
 /// `muster hosts failover`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsFailover {
     /// Offline hosts whose stateless replicas should start elsewhere now
-    #[arg(value_name = "HOST", add = names(Noun::Host))]
+    #[arg(value_name = "HOST", add = names(ResourceKind::Host))]
     pub(crate) hosts: Vec<String>,
     #[command(flatten)]
     pub(crate) output: Output,
@@ -241,16 +241,16 @@ pub(crate) struct HostsFailover {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsFence {
     /// Host name or ID
-    #[arg(add = names(Noun::Host))]
+    #[arg(add = names(ResourceKind::Host))]
     pub(crate) host: String,
     /// Only move this project's replicas
-    #[arg(long, short, add = names(Noun::Project))]
+    #[arg(long, short, add = names(ResourceKind::Project))]
     pub(crate) project: Option<String>,
     /// Also move services that have data, onto new, empty volumes; the old data stays on the host
     #[arg(long)]
     pub(crate) empty_volumes: bool,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -259,7 +259,7 @@ pub(crate) struct HostsFence {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsUpgrade {
     /// Hosts to upgrade, in order [default: all]
-    #[arg(value_name = "HOST", add = names(Noun::Host))]
+    #[arg(value_name = "HOST", add = names(ResourceKind::Host))]
     pub(crate) hosts: Vec<String>,
     /// The muster binary to install, with its signature in FILE.minisig (repeatable: one per architecture)
     #[arg(long, short, value_name = "FILE", required = true)]
@@ -277,7 +277,7 @@ pub(crate) struct HostsUpgrade {
     #[arg(long)]
     pub(crate) no_wait: bool,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

@@ -1,10 +1,10 @@
 //! Arguments of `muster images`.
 
 use clap::{Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
 use super::deploy::DeployWaitArgs;
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// `muster images`.
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub(crate) enum ImagesVerb {
     /// Check whether the image tags of a project have moved
     Check {
         /// Project name
-        #[arg(add = names(Noun::Project))]
+        #[arg(add = names(ResourceKind::Project))]
         project: String,
         #[command(flatten)]
         output: Output,
@@ -42,7 +42,7 @@ pub(crate) enum ImagesVerb {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST
         image: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -55,7 +55,7 @@ pub(crate) enum ImagesVerb {
         #[arg(long, value_name = "N")]
         keep_releases: Option<u32>,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -65,10 +65,10 @@ pub(crate) enum ImagesVerb {
 #[derive(Debug, Args)]
 pub(crate) struct ImagesUpdate {
     /// A project, or one of its services
-    #[arg(value_name = "PROJECT[/SERVICE]", add = names(Noun::Project))]
+    #[arg(value_name = "PROJECT[/SERVICE]", add = names(ResourceKind::Project))]
     pub(crate) target: String,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]

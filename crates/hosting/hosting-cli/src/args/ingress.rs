@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 #[derive(Debug, Args)]
 pub struct DomainsArgs {
@@ -25,7 +25,7 @@ pub(crate) enum DomainsVerb {
         /// NAME or NAME/PATH
         domain: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -59,7 +59,7 @@ pub(crate) enum RulesVerb {
         /// NAME or NAME/PATH
         domain: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -112,7 +112,7 @@ pub(crate) struct DomainsAdd {
     /// NAME or NAME/PATH, such as shop.example.com/api
     pub(crate) domain: String,
     /// PROJECT/SERVICE
-    #[arg(add = names(Noun::Service))]
+    #[arg(add = names(ResourceKind::Service))]
     pub(crate) service: String,
     /// Container port; defaults to the service's only declared port, or 80
     #[arg(long)]
@@ -219,7 +219,7 @@ pub(crate) enum CertificatesVerb {
         /// Certificate ID, as shown by the list command
         id: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use cli_base::args::{Connection, Output};
 
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// `muster jobs`.
 #[derive(Debug, Args)]
@@ -33,7 +33,7 @@ pub(crate) enum JobsVerb {
 #[derive(Debug, Args)]
 pub(crate) struct JobsList {
     /// Filter by project
-    #[arg(value_name = "PROJECT", add = names(Noun::Project))]
+    #[arg(value_name = "PROJECT", add = names(ResourceKind::Project))]
     pub(crate) project: Option<String>,
     #[command(flatten)]
     pub(crate) output: Output,
@@ -48,7 +48,7 @@ pub(crate) struct JobsList {
 )]
 pub(crate) struct JobsRun {
     /// The service, and one of its jobs
-    #[arg(value_name = "PROJECT/SERVICE[/JOB]", add = names(Noun::Service))]
+    #[arg(value_name = "PROJECT/SERVICE[/JOB]", add = names(ResourceKind::Service))]
     pub(crate) target: String,
     /// Command to run instead of the job's or the service's
     #[arg(last = true, value_name = "COMMAND")]
@@ -69,7 +69,7 @@ pub(crate) struct JobsRun {
 #[derive(Debug, Args)]
 pub(crate) struct TaskList {
     /// Filter by project, service and job
-    #[arg(value_name = "PROJECT[/SERVICE[/JOB]]", add = names(Noun::Project))]
+    #[arg(value_name = "PROJECT[/SERVICE[/JOB]]", add = names(ResourceKind::Project))]
     pub(crate) filter: Option<String>,
     /// Maximum number of results
     #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=500))]

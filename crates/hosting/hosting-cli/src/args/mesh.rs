@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args, Subcommand};
 use cli_base::args::{Connection, Output};
 
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// `muster mesh`.
 #[derive(Debug, Args)]
@@ -25,7 +25,7 @@ pub(crate) enum MeshVerb {
 #[derive(Debug, Args)]
 pub(crate) struct MeshStatus {
     /// Show the tunnels and networks of this host
-    #[arg(value_name = "HOST", add = names(Noun::Host))]
+    #[arg(value_name = "HOST", add = names(ResourceKind::Host))]
     pub(crate) host: Option<String>,
     /// Watch for changes
     #[arg(long, short)]
@@ -41,7 +41,7 @@ pub(crate) struct MeshStatus {
 #[command(group(ArgGroup::new("change").required(true).multiple(true)))]
 pub(crate) struct MeshSet {
     /// Host name or ID
-    #[arg(value_name = "HOST", add = names(Noun::Host))]
+    #[arg(value_name = "HOST", add = names(ResourceKind::Host))]
     pub(crate) host: String,
     /// Address that other hosts try first, such as a port forwarded to UDP 5050
     #[arg(long, value_name = "IP[:PORT]", group = "change")]

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
 use super::deploy::DeployWaitArgs;
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// `muster services`.
 #[derive(Debug, Args)]
@@ -44,10 +44,10 @@ pub(crate) enum ServicesVerb {
 #[derive(Debug, Clone, Args)]
 pub struct ServicesList {
     /// Filter by project
-    #[arg(value_name = "PROJECT", add = names(Noun::Project))]
+    #[arg(value_name = "PROJECT", add = names(ResourceKind::Project))]
     pub(crate) project: Option<String>,
     /// Same as the PROJECT argument
-    #[arg(long = "project", short = 'p', value_name = "NAME", conflicts_with = "project", add = names(Noun::Project))]
+    #[arg(long = "project", short = 'p', value_name = "NAME", conflicts_with = "project", add = names(ResourceKind::Project))]
     pub(crate) project_flag: Option<String>,
     /// Watch for changes
     #[arg(long, short)]
@@ -69,7 +69,7 @@ impl ServicesList {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesShow {
     /// Service name
-    #[arg(value_name = "PROJECT/SERVICE", add = names(Noun::Service))]
+    #[arg(value_name = "PROJECT/SERVICE", add = names(ResourceKind::Service))]
     pub(crate) service: String,
     #[command(flatten)]
     pub(crate) output: Output,
@@ -81,10 +81,10 @@ pub(crate) struct ServicesShow {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesScale {
     /// Services and their replica counts
-    #[arg(value_name = "PROJECT/SERVICE=COUNT", required = true, add = names(Noun::ServiceCount))]
+    #[arg(value_name = "PROJECT/SERVICE=COUNT", required = true, add = names(ResourceKind::ServiceCount))]
     pub(crate) counts: Vec<String>,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -97,7 +97,7 @@ pub(crate) struct ServicesScale {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesRollback {
     /// Service name
-    #[arg(value_name = "PROJECT/SERVICE", add = names(Noun::Service))]
+    #[arg(value_name = "PROJECT/SERVICE", add = names(ResourceKind::Service))]
     pub(crate) service: String,
     /// Target release [default: the latest earlier release that ran successfully]
     #[arg(long, value_name = "NUMBER")]
@@ -106,7 +106,7 @@ pub(crate) struct ServicesRollback {
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -119,10 +119,10 @@ pub(crate) struct ServicesRollback {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesRm {
     /// Service name
-    #[arg(value_name = "PROJECT/SERVICE", add = names(Noun::Service))]
+    #[arg(value_name = "PROJECT/SERVICE", add = names(ResourceKind::Service))]
     pub(crate) service: String,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -135,7 +135,7 @@ pub(crate) struct ServicesRm {
 #[derive(Debug, Clone, Args)]
 pub struct LogsArgs {
     /// Service name, or a project name for all its services
-    #[arg(value_name = "PROJECT[/SERVICE]", add = names(Noun::ProjectOrService))]
+    #[arg(value_name = "PROJECT[/SERVICE]", add = names(ResourceKind::ProjectOrService))]
     pub(crate) what: String,
     /// Follow log output, including replicas started later
     #[arg(long, short)]
@@ -183,10 +183,10 @@ pub(crate) enum SecretsVerb {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SecretsList {
     /// Project name
-    #[arg(value_name = "PROJECT", add = names(Noun::Project))]
+    #[arg(value_name = "PROJECT", add = names(ResourceKind::Project))]
     pub(crate) project: Option<String>,
     /// Same as the PROJECT argument
-    #[arg(long = "project", short = 'p', value_name = "NAME", conflicts_with = "project", add = names(Noun::Project))]
+    #[arg(long = "project", short = 'p', value_name = "NAME", conflicts_with = "project", add = names(ResourceKind::Project))]
     pub(crate) project_flag: Option<String>,
     #[command(flatten)]
     pub(crate) output: Output,
@@ -198,7 +198,7 @@ pub(crate) struct SecretsList {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SecretsSet {
     /// Secret name; can be set before the project is deployed
-    #[arg(value_name = "PROJECT/NAME", add = names(Noun::Secret))]
+    #[arg(value_name = "PROJECT/NAME", add = names(ResourceKind::Secret))]
     pub(crate) secret: String,
     /// Read the value verbatim from this file instead of standard input or a prompt
     #[arg(long, value_name = "FILE")]
@@ -211,10 +211,10 @@ pub(crate) struct SecretsSet {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SecretsRm {
     /// Secret name
-    #[arg(value_name = "PROJECT/NAME", add = names(Noun::Secret))]
+    #[arg(value_name = "PROJECT/NAME", add = names(ResourceKind::Secret))]
     pub(crate) secret: String,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -267,7 +267,7 @@ pub(crate) struct RegistriesSet {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RegistriesGrant {
     /// Registry host and port, as shown by the list command
-    #[arg(add = names(Noun::Registry))]
+    #[arg(add = names(ResourceKind::Registry))]
     pub(crate) registry: String,
     /// Replace the hosts: names, @admin (hosts that an admin added) or @all, separated by commas
     #[arg(long, value_delimiter = ',', required_unless_present = "projects")]
@@ -283,10 +283,10 @@ pub(crate) struct RegistriesGrant {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RegistriesRm {
     /// Registry host and port, as shown by the list command
-    #[arg(add = names(Noun::Registry))]
+    #[arg(add = names(ResourceKind::Registry))]
     pub(crate) registry: String,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
 use super::deploy::DeployWaitArgs;
 
@@ -43,7 +43,7 @@ pub(crate) enum SourcesVerb {
         #[arg(long, value_name = "ID")]
         commit: Option<String>,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         wait_args: DeployWaitArgs,
     },
@@ -52,7 +52,7 @@ pub(crate) enum SourcesVerb {
         /// Source name
         name: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use clap::Args;
 use cli_base::args::Connection;
 
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// Arguments that select the target replica.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
     /// Service name
-    #[arg(value_name = "PROJECT/SERVICE", add = names(Noun::Service))]
+    #[arg(value_name = "PROJECT/SERVICE", add = names(ResourceKind::Service))]
     pub(crate) service: String,
     /// Replica number [default: the lowest that is running]
     #[arg(long, value_name = "NUMBER")]
@@ -60,14 +60,14 @@ pub struct PortForwardArgs {
     #[command(flatten)]
     pub(crate) target: Target,
     /// TCP ports to forward: 5432, 15432:5432, or :5432 for any free local port
-    #[arg(value_name = "[LOCAL:]REMOTE", required = true, value_parser = ports)]
+    #[arg(value_name = "[LOCAL:]REMOTE", required = true, value_parser = parse_port_mapping)]
     pub(crate) ports: Vec<(u16, u16)>,
     /// Local address to listen on
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub(crate) address: IpAddr,
 }
 
-fn ports(text: &str) -> Result<(u16, u16), &'static str> {
+fn parse_port_mapping(text: &str) -> Result<(u16, u16), &'static str> {
     let (local, remote) = text.split_once(':').unwrap_or((text, text));
     let local = if local.is_empty() { Ok(0) } else { local.parse() };
     match (local, remote.parse()) {

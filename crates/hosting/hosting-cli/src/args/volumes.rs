@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cli_base::args::{Connection, Consent, Output};
+use cli_base::args::{ConfirmFlags, Connection, Output};
 
-use crate::complete::{Noun, names};
+use crate::complete::{ResourceKind, names};
 
 /// `muster volumes`.
 #[derive(Debug, Args)]
@@ -20,7 +20,7 @@ pub(crate) enum VolumesVerb {
     /// List volumes with their schedule and last backup
     List {
         /// Only this project
-        #[arg(add = names(Noun::Project))]
+        #[arg(add = names(ResourceKind::Project))]
         project: Option<String>,
         #[command(flatten)]
         output: Output,
@@ -43,7 +43,7 @@ pub(crate) enum VolumesVerb {
     /// List backups
     Backups {
         /// PROJECT or PROJECT/VOLUME
-        #[arg(add = names(Noun::Project))]
+        #[arg(add = names(ResourceKind::Project))]
         of: Option<String>,
         #[command(flatten)]
         output: Output,
@@ -66,7 +66,7 @@ pub(crate) enum VolumesVerb {
         /// A backup ID (bak_...) or a volume ID (vol_...)
         id: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -120,10 +120,10 @@ pub(crate) struct VolumesRestore {
     #[arg(required = true, value_name = "BACKUP")]
     pub(crate) backups: Vec<String>,
     /// Host to restore on [default: the volume's host if it is online, else any eligible host]
-    #[arg(long, value_name = "NAME", add = names(Noun::Host))]
+    #[arg(long, value_name = "NAME", add = names(ResourceKind::Host))]
     pub(crate) host: Option<String>,
     /// Project to restore into [default: the one that was backed up]
-    #[arg(long, value_name = "NAME", add = names(Noun::Project))]
+    #[arg(long, value_name = "NAME", add = names(ResourceKind::Project))]
     pub(crate) project: Option<String>,
     /// If a service moves to another host, start it with empty copies of its other volumes
     #[arg(long)]
@@ -134,7 +134,7 @@ pub(crate) struct VolumesRestore {
     #[command(flatten)]
     pub(crate) wait: Wait,
     #[command(flatten)]
-    pub(crate) consent: Consent,
+    pub(crate) consent: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -195,7 +195,7 @@ pub(crate) enum TargetsVerb {
         /// Target name
         name: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },

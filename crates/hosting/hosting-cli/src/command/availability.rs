@@ -24,37 +24,40 @@ pub(super) async fn drain(args: &HostsDrain, global: &Global) -> Result<(), Fail
     let (client, format) = (client(&args.target.connection, global)?, args.target.output.format);
     let preview = client.drain_status(&args.target.host).await?;
     let (host, name) = (&preview.host, sanitize(&preview.host));
-    let rest = if args.stop { "are stopped afterwards" } else { "keep running (--stop stops them)" };
-    let plan = format!("Drain host {name}. Replicas that stay {rest}.{}", replicas(&preview));
+    let remaining_action =
+        if args.stop { "are stopped afterwards" } else { "keep running (--stop stops them)" };
+    let plan =
+        format!("Drain host {name}. Replicas that stay {remaining_action}.{}", replica_table(&preview));
     if !confirm_changes_as(args.consent, format, &preview, &plan)? {
         return Ok(());
     }
     let deadline = Instant::now() + timeout;
     let mut status = client.drain_host(host, &DrainRequest { stop: false }).await?;
     if !args.no_wait {
-        status = wait(&client, status, deadline).await?;
+        status = wait_for_drain(&client, status, deadline).await?;
     }
     if args.stop {
         status =
-            wait(&client, client.drain_host(host, &DrainRequest { stop: true }).await?, deadline).await?;
+            wait_for_drain(&client, client.drain_host(host, &DrainRequest { stop: true }).await?, deadline)
+                .await?;
     }
     let state = if status.drained { "drained" } else { "draining" };
     output::value(
         format,
         &status,
-        || format!("host/{name} {state}{}", replicas(&status)),
+        || format!("host/{name} {state}{}", replica_table(&status)),
         || vec![host.clone()],
     )
 }
 
-async fn wait(client: &Client, mut status: Drain, deadline: Instant) -> Result<Drain, Failure> {
+async fn wait_for_drain(client: &Client, mut status: Drain, deadline: Instant) -> Result<Drain, Failure> {
     let (name, mut shown) = (sanitize(&status.host), String::new());
     while !status.drained {
         if !matches!(status.mode.as_str(), "draining" | "maintenance") {
             return Err(Failure::new(Kind::Conflict, format!("the drain of {name} was cancelled")));
         }
         if Instant::now() >= deadline {
-            output::note(replicas(&status).trim_start());
+            output::note(replica_table(&status).trim_start());
             let hint = format!("The drain continues. Cancel it with muster hosts undrain {name}.");
             return Err(Failure::new(Kind::TimedOut, format!("timed out draining {name}")).hint(hint));
         }
@@ -75,7 +78,7 @@ fn label(item: &DrainItem) -> String {
     sanitize(&format!("{}/{}-{}", item.project, item.service, item.number))
 }
 
-fn replicas(drain: &Drain) -> String {
+fn replica_table(drain: &Drain) -> String {
     if drain.items.is_empty() {
         return String::new();
     }

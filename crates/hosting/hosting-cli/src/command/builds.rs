@@ -42,13 +42,13 @@ pub(super) async fn build_images(
         output::note(&format!("building {service} on {host} ({})", build.id));
         let prefix = format!("{service} | ");
         let followed = tasks::follow_with_prefix(client, &build.id, &prefix);
-        let ended =
+        let finished =
             tokio::time::timeout(timeout.unwrap_or(Duration::MAX), followed).await.map_err(|_| {
                 Failure::new(Kind::TimedOut, format!("the build of {service} has not finished")).hint(
                     format!("Nothing was deployed. The build continues: muster builds show {}", build.id),
                 )
             })??;
-        tasks::require_success(&ended).map_err(|it| it.hint(hint))
+        tasks::require_success(&finished).map_err(|it| it.hint(hint))
     });
     futures_util::future::try_join_all(followed).await?;
     request.build.get_or_insert_default().ids = builds.into_iter().map(|it| it.id).collect();

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use api_base::ClientError;
 use bundle::Blobs;
-use cli_base::args::{Consent, Format, Global};
+use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::consent::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
@@ -14,7 +14,7 @@ use hosting_api::Client;
 use hosting_api::adoption::Adopt;
 use hosting_api::services::{Deploy, Plan};
 
-use super::{builds, deployments, limit, timeout, uploads};
+use super::{builds, deployments, timeout, uploads, wait_limit};
 use crate::args::deploy::{AdoptArgs, ComposeArgs, DeployArgs, DeployWaitArgs, DiffArgs};
 use crate::client;
 
@@ -39,7 +39,7 @@ pub fn diff(args: DiffArgs, global: &Global) -> Result<(), Failure> {
 async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -> Result<(), Failure> {
     timeout(&args.wait_args)?;
     let client = client(&args.connection, global)?;
-    let (project, mut deploy, blobs) = request(&client, &args.compose, adopt).await?;
+    let (project, mut deploy, blobs) = build_request(&client, &args.compose, adopt).await?;
     deploy.message = args.message.unwrap_or_default();
     plan_and_deploy(&client, &project, (deploy, blobs), args.consent, &args.wait_args, args.output.format)
         .await
@@ -50,22 +50,22 @@ pub(super) async fn plan_and_deploy(
     client: &Client,
     project: &str,
     (mut deploy, blobs): (Deploy, Blobs),
-    consent: Consent,
+    consent: ConfirmFlags,
     wait_args: &DeployWaitArgs,
     format: Format,
 ) -> Result<(), Failure> {
-    let (mut limit, timeout) = (limit(wait_args)?, timeout(wait_args)?);
+    let (mut limit, timeout) = (wait_limit(wait_args)?, timeout(wait_args)?);
     let plan = fetch_plan(client, project, &deploy).await?;
     if !plan.refusals.is_empty() {
         if consent.dry_run {
-            show(format, &plan)?;
+            print_plan(format, &plan)?;
         }
         return Err(refusal_failure(&plan));
     }
     if plan.services.iter().all(|service| service.change == "unchanged") && !consent.dry_run {
-        require_working(client, project).await?;
+        ensure_services_up(client, project).await?;
     }
-    if !confirm_changes_as(consent, format, &plan, &text(&plan))? {
+    if !confirm_changes_as(consent, format, &plan, &plan_text(&plan))? {
         return Ok(());
     }
     if consent.yes {
@@ -93,14 +93,14 @@ pub(super) async fn plan_and_deploy(
 
 async fn plan_files(args: &DiffArgs, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let (project, deploy, _) = request(&client, &args.compose, None).await?;
+    let (project, deploy, _) = build_request(&client, &args.compose, None).await?;
     let plan = fetch_plan(&client, &project, &deploy).await?;
-    show(args.output.format, &plan)?;
+    print_plan(args.output.format, &plan)?;
     if plan.refusals.is_empty() { Ok(()) } else { Err(refusal_failure(&plan)) }
 }
 
-/// The project's name, the request, and the blobs that it refers to.
-async fn request(
+/// Returns the project's name, the deploy request, and the blobs that it references.
+async fn build_request(
     client: &Client,
     args: &ComposeArgs,
     adopt: Option<Adopt>,
@@ -109,7 +109,8 @@ async fn request(
     let options = bundle::Options { files, project, env_file, profile, no_upload, build, no_build };
     let origin = bundle::Origin::Local(|text| output::warning(&sanitize(text)));
     let opened = bundle::Project::open(&origin, Path::new("."), &options).map_err(bundle_failure)?;
-    // A new project and an older server have none. Any other error recurs with the plan, after those in the files.
+    // A new project or an older server has no stored variables. Any other error recurs when planning, after errors in
+    // the files are reported.
     let stored = match opened.name() {
         Some(name) => client.project_variables(&name).await.unwrap_or_default().items,
         None => Vec::new(),
@@ -175,7 +176,7 @@ fn compose_failure(count: usize) -> Failure {
 }
 
 /// Fails if a service is down, so that deploying unchanged files does not report success.
-async fn require_working(client: &Client, project: &str) -> Result<(), Failure> {
+async fn ensure_services_up(client: &Client, project: &str) -> Result<(), Failure> {
     let services = client.project(project).await?.services;
     let down = services.iter().filter(|it| matches!(it.state.as_str(), "failed" | "stranded"));
     let down: Vec<String> = down.map(|it| format!("{} is {}", it.name, it.state)).collect();
@@ -202,16 +203,16 @@ async fn fetch_plan(client: &Client, project: &str, deploy: &Deploy) -> Result<P
     Ok(plan)
 }
 
-fn show(format: Format, plan: &Plan) -> Result<(), Failure> {
+fn print_plan(format: Format, plan: &Plan) -> Result<(), Failure> {
     // A request that is rejected outright has no plan to show.
     if format == Format::Table && plan.text.is_empty() && !plan.refusals.is_empty() {
         return Ok(());
     }
     let changed = plan.services.iter().filter(|service| service.change != "unchanged");
-    output::value(format, plan, || text(plan), || changed.map(|service| service.name.clone()).collect())
+    output::value(format, plan, || plan_text(plan), || changed.map(|service| service.name.clone()).collect())
 }
 
-fn text(plan: &Plan) -> String {
+fn plan_text(plan: &Plan) -> String {
     let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
     if is_unchanged && plan.refusals.is_empty() {
         return format!("project/{} is up to date: nothing to do", sanitize(&plan.project));
@@ -237,8 +238,8 @@ fn refusal_failure(plan: &Plan) -> Failure {
 fn server_failure(error: ClientError) -> Failure {
     match &error {
         ClientError::Problem(problem) if !problem.problems.is_empty() => {
-            problem.problems.iter().for_each(|one| output::note(&output::problem(one)));
-            compose_failure(problem.problems.iter().filter(|one| one.severity == "error").count())
+            problem.problems.iter().for_each(|item| output::note(&output::problem(item)));
+            compose_failure(problem.problems.iter().filter(|item| item.severity == "error").count())
         }
         _ => error.into(),
     }

@@ -42,59 +42,65 @@ async fn list(args: &DeploymentsList, global: &Global) -> Result<(), Failure> {
             if list.items.is_empty() {
                 return "No deployments yet. Start one: muster deploy --file compose.yaml".to_owned();
             }
-            let head = ["id", "project", "state", "services", "by", "begun", "message"];
-            output::table(&head, list.items.iter().map(row))
+            let header = ["id", "project", "state", "services", "by", "begun", "message"];
+            output::table(&header, list.items.iter().map(row))
         };
-        let names = || list.items.iter().map(|one| one.id.clone()).collect();
+        let names = || list.items.iter().map(|deployment| deployment.id.clone()).collect();
         output::value(args.output.format, &list, table, names)
     })
     .await
 }
 
-fn row(one: &Deployment) -> Vec<String> {
-    let services: Vec<_> = one.services.iter().map(|service| sanitize(&service.name)).collect();
+fn row(deployment: &Deployment) -> Vec<String> {
+    let services: Vec<_> = deployment.services.iter().map(|service| sanitize(&service.name)).collect();
     vec![
-        one.id.clone(),
-        sanitize(&one.project),
-        one.state.clone(),
+        deployment.id.clone(),
+        sanitize(&deployment.project),
+        deployment.state.clone(),
         services.join(", "),
-        sanitize(&one.created_by),
-        one.created_at.clone(),
-        sanitize(&one.message),
+        sanitize(&deployment.created_by),
+        deployment.created_at.clone(),
+        sanitize(&deployment.message),
     ]
 }
 
 async fn show(args: &DeploymentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let limit = duration("timeout", &args.timeout)?;
-    let one = client.deployment(&args.id).await?;
-    let (one, result) = match args.wait {
-        true => wait_for_deployment(&client, one, Instant::now() + limit).await?,
-        false => (one, Ok(())),
+    let deployment = client.deployment(&args.id).await?;
+    let (deployment, result) = match args.wait {
+        true => wait_for_deployment(&client, deployment, Instant::now() + limit).await?,
+        false => (deployment, Ok(())),
     };
     // An older server has no such route.
-    let stages = client.canary_stages(&one.id).await.unwrap_or_default().items;
-    output::value(args.output.format, &one, || details(&one) + &canary(&stages), || vec![one.id.clone()])?;
+    let stages = client.canary_stages(&deployment.id).await.unwrap_or_default().items;
+    output::value(
+        args.output.format,
+        &deployment,
+        || details(&deployment) + &canary_table(&stages),
+        || vec![deployment.id.clone()],
+    )?;
     result
 }
 
-fn details(one: &Deployment) -> String {
+fn details(deployment: &Deployment) -> String {
     let mut lines = vec![
-        ("deployment", one.id.clone()),
-        ("project", sanitize(&one.project)),
-        ("state", one.state.clone()),
-        ("by", sanitize(&one.created_by)),
-        ("message", sanitize(&one.message)),
-        ("begun", one.created_at.clone()),
-        ("finished", or_dash(one.finished_at.as_deref())),
+        ("deployment", deployment.id.clone()),
+        ("project", sanitize(&deployment.project)),
+        ("state", deployment.state.clone()),
+        ("by", sanitize(&deployment.created_by)),
+        ("message", sanitize(&deployment.message)),
+        ("begun", deployment.created_at.clone()),
+        ("finished", or_dash(deployment.finished_at.as_deref())),
     ];
-    let reason = one.reason.as_deref().map(indented);
+    let reason = deployment.reason.as_deref().map(sanitize_lines);
     lines.extend(reason.map(|reason| ("reason", reason)));
-    let services = one.services.iter().map(|service| format!("\n  {}", service_line(service, &one.state)));
+    let services =
+        deployment.services.iter().map(|service| format!("\n  {}", service_line(service, &deployment.state)));
     key_value_lines(&lines) + "\n\nservices" + &services.collect::<String>()
 }
 
-fn canary(stages: &[CanaryStage]) -> String {
+fn canary_table(stages: &[CanaryStage]) -> String {
     if stages.is_empty() {
         return String::new();
     }
@@ -117,7 +123,7 @@ fn canary(stages: &[CanaryStage]) -> String {
 
 async fn approve(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let stages = canary(&client.canary_stages(&args.id).await?.items);
+    let stages = canary_table(&client.canary_stages(&args.id).await?.items);
     let plan = format!(
         "Approve deployment {}: each waiting canary gets its next share of requests.{stages}",
         sanitize(&args.id)
@@ -125,28 +131,40 @@ async fn approve(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure
     if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
-    let one = client.approve_deployment(&args.id).await?;
-    output::value(args.output.format, &one, || status_line(&one), || vec![one.id.clone()])
+    let deployment = client.approve_deployment(&args.id).await?;
+    output::value(
+        args.output.format,
+        &deployment,
+        || status_line(&deployment),
+        || vec![deployment.id.clone()],
+    )
 }
 
 async fn abort(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let one = client.deployment(&args.id).await?;
-    if one.state != "running" {
-        let text =
-            format!("deployment {} is {}; only a running deployment can be aborted", one.id, one.state);
+    let deployment = client.deployment(&args.id).await?;
+    if deployment.state != "running" {
+        let text = format!(
+            "deployment {} is {}; only a running deployment can be aborted",
+            deployment.id, deployment.state
+        );
         return Err(Failure::new(Kind::Conflict, text));
     }
     let plan = format!(
         "Abort deployment {}: the services of {} roll back to their previous releases.",
-        one.id,
-        sanitize(&one.project)
+        deployment.id,
+        sanitize(&deployment.project)
     );
     if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
-    let one = client.abort_deployment(&one.id).await?;
-    output::value(args.output.format, &one, || status_line(&one), || vec![one.id.clone()])
+    let deployment = client.abort_deployment(&deployment.id).await?;
+    output::value(
+        args.output.format,
+        &deployment,
+        || status_line(&deployment),
+        || vec![deployment.id.clone()],
+    )
 }
 
 /// Finishes a command that may have started a deployment: waits for it if requested, then prints its state. The exit
@@ -158,31 +176,31 @@ pub(super) async fn finish(
     unchanged_message: &str,
     limit: Option<Duration>,
 ) -> Result<(), Failure> {
-    let Some(one) = started else {
+    let Some(deployment) = started else {
         return output::value(format, &None::<Deployment>, || unchanged_message.to_owned(), Vec::new);
     };
-    let (one, result) = match limit {
-        Some(limit) => wait_for_deployment(client, one, Instant::now() + limit).await?,
-        None => (one, Ok(())),
+    let (deployment, result) = match limit {
+        Some(limit) => wait_for_deployment(client, deployment, Instant::now() + limit).await?,
+        None => (deployment, Ok(())),
     };
-    output::value(format, &one, || status_line(&one), || vec![one.id.clone()])?;
+    output::value(format, &deployment, || status_line(&deployment), || vec![deployment.id.clone()])?;
     result
 }
 
 /// Polls until the deployment finishes or the deadline passes. Returns its last state and the command's result.
 pub(super) async fn wait_for_deployment(
     client: &Client,
-    mut one: Deployment,
+    mut deployment: Deployment,
     deadline: Instant,
 ) -> Result<(Deployment, Result<(), Failure>), Failure> {
-    let mut shown = ProgressDisplay::default();
-    shown.show_all(&progress(&one));
+    let mut display = ProgressDisplay::default();
+    display.show_all(&progress(&deployment));
     loop {
-        if let Some(result) = final_result(&one) {
-            return Ok((one, result));
+        if let Some(result) = final_result(&deployment) {
+            return Ok((deployment, result));
         }
         if Instant::now() >= deadline {
-            let waits: Vec<_> = one
+            let pending_reasons: Vec<_> = deployment
                 .services
                 .iter()
                 .filter_map(|service| {
@@ -191,45 +209,56 @@ pub(super) async fn wait_for_deployment(
                     })
                 })
                 .collect();
-            let detail = if waits.is_empty() { one.state.clone() } else { waits.join("; ") };
-            let failure =
-                Failure::new(Kind::TimedOut, format!("deployment {} has not finished: {detail}", one.id));
-            let hint = format!("It continues in the background: muster deployments show {} --wait", one.id);
-            return Ok((one, Err(failure.hint(hint))));
+            let detail = if pending_reasons.is_empty() {
+                deployment.state.clone()
+            } else {
+                pending_reasons.join("; ")
+            };
+            let failure = Failure::new(
+                Kind::TimedOut,
+                format!("deployment {} has not finished: {detail}", deployment.id),
+            );
+            let hint =
+                format!("It continues in the background: muster deployments show {} --wait", deployment.id);
+            return Ok((deployment, Err(failure.hint(hint))));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        match client.deployment(&one.id).await {
+        match client.deployment(&deployment.id).await {
             Ok(latest) => {
-                one = latest;
-                shown.show_all(&progress(&one));
+                deployment = latest;
+                display.show_all(&progress(&deployment));
             }
             // The deployment resumes after a server restart, so keep polling.
-            Err(error) if error.is_outage() => shown.show_outage(&error.to_string()),
+            Err(error) if error.is_outage() => display.show_outage(&error.to_string()),
             Err(error) => return Err(error.into()),
         }
     }
 }
 
 /// The command's result for a finished deployment; `None` while it is running.
-fn final_result(one: &Deployment) -> Option<Result<(), Failure>> {
+fn final_result(deployment: &Deployment) -> Option<Result<(), Failure>> {
     let failed = |kind, text: String| Some(Err(Failure::new(kind, text)));
-    match one.state.as_str() {
+    match deployment.state.as_str() {
         "done" => Some(Ok(())),
         "rolled back" => {
-            let detail = one.reason.as_deref().map_or_else(|| "unknown reason".to_owned(), indented);
-            failed(Kind::Failed, format!("deployment {} was rolled back: {detail}", one.id))
+            let detail =
+                deployment.reason.as_deref().map_or_else(|| "unknown reason".to_owned(), sanitize_lines);
+            failed(Kind::Failed, format!("deployment {} was rolled back: {detail}", deployment.id))
         }
-        "superseded" => {
-            failed(Kind::Partial, format!("deployment {} was superseded by another deployment", one.id))
-        }
+        "superseded" => failed(
+            Kind::Partial,
+            format!("deployment {} was superseded by another deployment", deployment.id),
+        ),
         _ => None,
     }
 }
 
-fn progress(one: &Deployment) -> Vec<String> {
-    let head = format!("deployment/{} of {}: {}", one.id, sanitize(&one.project), one.state);
-    let lines = one.services.iter().map(|service| format!("  {}", service_line(service, &one.state)));
-    std::iter::once(head).chain(lines).collect()
+fn progress(deployment: &Deployment) -> Vec<String> {
+    let header =
+        format!("deployment/{} of {}: {}", deployment.id, sanitize(&deployment.project), deployment.state);
+    let lines =
+        deployment.services.iter().map(|service| format!("  {}", service_line(service, &deployment.state)));
+    std::iter::once(header).chain(lines).collect()
 }
 
 /// One line of progress for a service, given the deployment's state.
@@ -271,12 +300,12 @@ fn service_line(service: &DeployedService, deployment: &str) -> String {
     format!("{}: {state}, {releases}{counts}{detail}", sanitize(name))
 }
 
-fn status_line(one: &Deployment) -> String {
-    format!("deployment/{} of {} is {}", one.id, sanitize(&one.project), one.state)
+fn status_line(deployment: &Deployment) -> String {
+    format!("deployment/{} of {} is {}", deployment.id, sanitize(&deployment.project), deployment.state)
 }
 
 /// Sanitises a multi-line reason, which may end with the container's last log lines.
-fn indented(reason: &str) -> String {
+fn sanitize_lines(reason: &str) -> String {
     reason.lines().map(sanitize).collect::<Vec<_>>().join("\n")
 }
 

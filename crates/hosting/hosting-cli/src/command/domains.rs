@@ -2,7 +2,7 @@
 
 pub(super) mod rules;
 
-use cli_base::args::{Consent, Global};
+use cli_base::args::{ConfirmFlags, Global};
 use cli_base::consent::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
@@ -92,7 +92,7 @@ async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
         ingress => ingress?.hosts,
     };
     let addresses: Vec<_> = hosts.into_iter().flat_map(|it| it.addresses).collect();
-    let added = match rules::change(args.rules, &client, &domain).await? {
+    let added = match rules::build_change(args.rules, &client, &domain).await? {
         Some(rules) => client.add_domain_with_rules(&NewDomainWithRules { domain: new, rules }).await?,
         None => client.add_domain(&new).await?,
     };
@@ -108,7 +108,7 @@ async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
     output::value(args.listing.output.format, &added, text, || vec![added.id()])
 }
 
-async fn remove(client: &Client, text: &str, consent: Consent) -> Result<(), Failure> {
+async fn remove(client: &Client, text: &str, consent: ConfirmFlags) -> Result<(), Failure> {
     let id = hosting_model::service::domain::parse(text).map_err(Failure::usage)?.to_string();
     let found = client.domains().await?.items.into_iter().find(|it| it.id() == id);
     let domain = found.ok_or_else(|| {

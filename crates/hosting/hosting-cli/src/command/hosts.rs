@@ -88,9 +88,9 @@ fn row(host: &Host) -> Vec<String> {
 
 /// The host's state, mode and adoption flag, as the API and console name them.
 fn state(host: &Host) -> String {
-    let cordoned = (host.mode != "normal").then_some(host.mode.as_str());
+    let mode = (host.mode != "normal").then_some(host.mode.as_str());
     let adopting = host.adopting.then_some("adopting");
-    [Some(host.state.as_str()), cordoned, adopting].into_iter().flatten().collect::<Vec<_>>().join(", ")
+    [Some(host.state.as_str()), mode, adopting].into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 /// "now" for a connected host. Checks the address, because a host stays online briefly after it disconnects.
@@ -182,7 +182,7 @@ async fn set(args: HostsSet, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let response = client.host(&args.host).await?;
     let host = &response.value;
-    let change = change(&args, host)?;
+    let change = build_change(&args, host)?;
     let mut plan = format!("Change host {}.", sanitize(&host.name));
     if change.adopting == Some(false) {
         let detail = host.problems.iter().find(|problem| problem.contains("--adopting=false"));
@@ -193,22 +193,24 @@ async fn set(args: HostsSet, global: &Global) -> Result<(), Failure> {
         );
     }
     // Ask for confirmation only if the change removes something.
-    let consent =
-        cli_base::args::Consent { yes: args.consent.yes || change.adopting != Some(false), ..args.consent };
+    let consent = cli_base::args::ConfirmFlags {
+        yes: args.consent.yes || change.adopting != Some(false),
+        ..args.consent
+    };
     if !confirm_changes(consent, &plan)? {
         return Ok(());
     }
-    let host = client.change_host(&host.id, response.tag.as_deref(), &change).await?;
+    let host = client.change_host(&host.id, response.etag.as_deref(), &change).await?;
     let table = || format!("host/{} updated", sanitize(&host.name));
     output::value(args.output.format, &host, table, || vec![host.name.clone()])
 }
 
 /// Builds the change request from the flags and the host's current settings.
-fn change(args: &HostsSet, host: &Host) -> Result<ChangeHost, Failure> {
+fn build_change(args: &HostsSet, host: &Host) -> Result<ChangeHost, Failure> {
     let labels = match args.labels.is_empty() {
         true => None,
         false => {
-            let change = cli_base::labels::change(&args.labels)?;
+            let change = cli_base::labels::parse_label_edits(&args.labels)?;
             let mut labels = host.labels.clone();
             labels.extend(change.set);
             labels.retain(|key, _| !change.remove.contains(key));
@@ -243,7 +245,7 @@ async fn rm(args: &HostsRm, global: &Global) -> Result<(), Failure> {
              drain {name}. If {name} is permanently down: muster hosts rm {name} --force"
         )));
     }
-    let lost = match args.force {
+    let force_note = match args.force {
         true => format!(
             " Its {count} will be rescheduled where possible; its volumes are treated as lost and \
              recreated empty elsewhere."
@@ -251,7 +253,7 @@ async fn rm(args: &HostsRm, global: &Global) -> Result<(), Failure> {
         false => String::new(),
     };
     let plan = format!(
-        "Remove host {} ({}): its token is revoked, and its containers are left running.{lost}",
+        "Remove host {} ({}): its token is revoked, and its containers are left running.{force_note}",
         sanitize(&host.name),
         state(&host)
     );

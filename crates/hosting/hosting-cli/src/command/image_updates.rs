@@ -8,7 +8,7 @@ use cli_base::output::sanitize;
 use hosting_api::Client;
 use hosting_api::services::image_updates::{ImageUpdate, UpdateImages};
 
-use super::{deployments, limit, or_dash};
+use super::{deployments, or_dash, wait_limit};
 use crate::args::images::ImagesUpdate;
 
 pub(super) async fn check(client: &Client, project: &str, format: Format) -> Result<(), Failure> {
@@ -20,13 +20,13 @@ pub(super) async fn check(client: &Client, project: &str, format: Format) -> Res
         || table(&list.items),
         || outdated.map(|it| format!("{project}/{}", it.service)).collect(),
     )?;
-    require_checked(&list.items)
+    ensure_checks_succeeded(&list.items)
 }
 
 pub(super) async fn update(client: &Client, args: &ImagesUpdate) -> Result<(), Failure> {
     let (project, service) =
         args.target.split_once('/').map_or((args.target.as_str(), None), |(a, b)| (a, Some(b)));
-    let (limit, mut items) = (limit(&args.wait_args)?, client.check_images(project).await?.items);
+    let (limit, mut items) = (wait_limit(&args.wait_args)?, client.check_images(project).await?.items);
     items.retain(|it| service.is_none_or(|name| name == it.service));
     if items.is_empty() {
         return Err(Failure::new(
@@ -34,7 +34,7 @@ pub(super) async fn update(client: &Client, args: &ImagesUpdate) -> Result<(), F
             format!("{} is not running; see muster services list", sanitize(&args.target)),
         ));
     }
-    require_checked(&items)?;
+    ensure_checks_succeeded(&items)?;
     let mut update = UpdateImages::default();
     update.digests.extend(items.iter().filter_map(|it| Some((it.service.clone(), it.available.clone()?))));
     let count = output::pluralize(update.digests.len(), "service", "services");
@@ -47,7 +47,7 @@ pub(super) async fn update(client: &Client, args: &ImagesUpdate) -> Result<(), F
     deployments::finish(client, args.output.format, started, "no image update is available", limit).await
 }
 
-fn require_checked(items: &[ImageUpdate]) -> Result<(), Failure> {
+fn ensure_checks_succeeded(items: &[ImageUpdate]) -> Result<(), Failure> {
     let failed =
         items.iter().find_map(|it| Some(format!("cannot check {}: {}", it.image, it.error.as_ref()?)));
     failed.map_or(Ok(()), |text| Err(Failure::new(Kind::Failed, sanitize(&text))))

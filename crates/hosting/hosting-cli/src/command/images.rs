@@ -1,6 +1,6 @@
 //! `muster images`: the contents of the built-in registry.
 
-use cli_base::args::{Consent, Format, Global};
+use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::consent::confirm_changes;
 use cli_base::failure::Failure;
 use cli_base::input::duration;
@@ -73,7 +73,7 @@ fn row(image: &Image) -> Vec<String> {
     ]
 }
 
-async fn prune(client: &Client, request: PruneImages, consent: Consent) -> Result<(), Failure> {
+async fn prune(client: &Client, request: PruneImages, consent: ConfirmFlags) -> Result<(), Failure> {
     let plan = client.prune_images(&request).await?;
     if plan.manifests.is_empty() && plan.freed_bytes == 0 {
         return output::line("Nothing to prune.");

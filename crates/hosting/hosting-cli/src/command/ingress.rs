@@ -13,7 +13,7 @@ use hosting_api::ingress::{
     CertificateUpload, DnsProvider, DomainCertificate, Ingress, IngressChange, NewDnsProvider,
 };
 
-use super::domains::rules::secrets;
+use super::domains::rules::read_secrets;
 use super::{key_value_lines, or_dash};
 use crate::args::ingress::{CertificatesVerb, IngressArgs, IngressSet, IngressVerb, Listing};
 use crate::client;
@@ -71,13 +71,16 @@ fn dns_provider(args: &IngressSet) -> Result<Option<NewDnsProvider>, Failure> {
         ..DnsProvider::default()
     };
     provider.name_servers.clone_from(&args.dns_name_server);
-    Ok(Some(NewDnsProvider { provider, secret: secrets(vec!["DNS provider's secret".to_owned()])?.concat() }))
+    Ok(Some(NewDnsProvider {
+        provider,
+        secret: read_secrets(vec!["DNS provider's secret".to_owned()])?.concat(),
+    }))
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
     let name = path.display().to_string();
     cli_base::input::text(
-        std::fs::File::open(path).map_err(|error| cli_base::input::unreadable(&name, &error))?,
+        std::fs::File::open(path).map_err(|error| cli_base::input::read_failure(&name, &error))?,
         &name,
     )
 }

@@ -32,11 +32,11 @@ async fn list(args: &JobsList, global: &Global) -> Result<(), Failure> {
     let name = |job: &Job| sanitize(&format!("{}/{}/{}", job.project, job.service, job.name));
     let row = |job: &Job| {
         let schedule = job.schedule.iter().map(|it| sanitize(&format!("{it} ({})", job.timezone)));
-        let when: Vec<_> =
+        let triggers: Vec<_> =
             job.pre_deploy.then(|| "pre-deploy".to_owned()).into_iter().chain(schedule).collect();
-        let when = if when.is_empty() { "on demand".to_owned() } else { when.join(", ") };
+        let triggers = if triggers.is_empty() { "on demand".to_owned() } else { triggers.join(", ") };
         let last = job.last_run.as_ref().map(|it| format!("{} {}", it.state, it.created_at));
-        vec![name(job), when, or_dash(job.next_run_at.as_deref()), or_dash(last.as_deref())]
+        vec![name(job), triggers, or_dash(job.next_run_at.as_deref()), or_dash(last.as_deref())]
     };
     let table = || match list.items.is_empty() {
         true => "No jobs yet. Define them under x-muster.jobs of a service.".to_owned(),

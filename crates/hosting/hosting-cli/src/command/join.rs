@@ -68,17 +68,17 @@ enum JoinProgress {
 
 /// Waits until the host has joined and its container engine responds.
 async fn wait_for_host(client: &Client, id: &str, deadline: Instant) -> Result<Host, Failure> {
-    let mut shown = ProgressDisplay::default();
+    let mut display = ProgressDisplay::default();
     loop {
         match poll_join(client, id).await {
             Ok(JoinProgress::Joined(host)) => {
-                shown.show_all(&checklist(Some(&host)));
+                display.show_all(&checklist(Some(&host)));
                 if host.state == "online" && host.engine.is_some() {
                     return Ok(*host);
                 }
             }
-            Ok(JoinProgress::Waiting) => shown.show_all(&checklist(None)),
-            Err(PollError::Unreachable(error)) => shown.show_outage(&error),
+            Ok(JoinProgress::Waiting) => display.show_all(&checklist(None)),
+            Err(PollError::Unreachable(error)) => display.show_outage(&error),
             Err(PollError::Fatal(failure)) => return Err(failure),
         }
         if Instant::now() >= deadline {

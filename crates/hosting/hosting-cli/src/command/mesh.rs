@@ -76,14 +76,14 @@ fn overview(mesh: &Mesh) -> String {
 }
 
 fn details(host: &MeshHost) -> String {
-    let mut facts = vec![
+    let mut fields = vec![
         ("host", sanitize(&host.name)),
         ("state", sanitize(&host.state)),
         ("address", sanitize(&host.address)),
         ("public key", sanitize(&host.public_key)),
         ("wireguard", or_dash(host.backend.as_deref())),
     ];
-    facts.extend(overrides(&host.settings));
+    fields.extend(overrides(&host.settings));
     let links = host.links.iter().map(|it| {
         let rtt = or_dash(it.rtt_ms.map(|ms| format!("{ms:.1} ms")).as_deref());
         vec![
@@ -99,7 +99,7 @@ fn details(host: &MeshHost) -> String {
         .networks
         .iter()
         .map(|it| vec![sanitize(&it.name), sanitize(&it.subnet), or_dash(it.mesh_subnet.as_deref())]);
-    let mut parts = vec![key_value_lines(&facts)];
+    let mut parts = vec![key_value_lines(&fields)];
     if !host.links.is_empty() {
         parts.push(output::table(&["peer", "state", "endpoint", "rtt", "received", "sent"], links));
     }

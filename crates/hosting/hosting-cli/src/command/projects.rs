@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::deployments::wait_for_deployment;
 use super::services::service_row;
-use super::{key_value_lines, limit, pluralize, print_or_watch};
+use super::{key_value_lines, pluralize, print_or_watch, wait_limit};
 use crate::args::deploy::{ProjectsArgs, ProjectsList, ProjectsRm, ProjectsShow, ProjectsVerb};
 use crate::client;
 
@@ -95,7 +95,7 @@ fn details(project: &Project) -> String {
 
 async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let limit = limit(&args.wait_args)?;
+    let limit = wait_limit(&args.wait_args)?;
     let project = client.project(&args.project).await?;
     if !confirm_changes(args.consent, &plan(&project, args.volumes))? {
         return Ok(());
@@ -198,9 +198,9 @@ async fn offline_failure(client: &Client, remaining: &Project) -> Result<Option<
         sanitize(&remaining.name),
         names.join(", ")
     );
-    let forget: Vec<_> = names.iter().map(|name| format!("muster hosts rm {name}")).collect();
+    let remove_commands: Vec<_> = names.iter().map(|name| format!("muster hosts rm {name}")).collect();
     Ok(Some(Failure::new(Kind::TimedOut, text).hint(format!(
         "Cleanup resumes when they reconnect. If they are permanently down: {}; then run this again.",
-        forget.join(", ")
+        remove_commands.join(", ")
     ))))
 }

@@ -86,7 +86,7 @@ async fn grant(args: RegistriesGrant, global: &Global) -> Result<(), Failure> {
     ))
 }
 
-/// The hosts and the projects of a grant, as the flags take them.
+/// Formats a grant's hosts and projects in the syntax of the command-line flags.
 fn subjects(grant: &RegistryGrant) -> [String; 2] {
     [&grant.hosts, &grant.projects]
         .map(|it| if it.is_empty() { "(none)".to_owned() } else { sanitize(&it.join(",")) })

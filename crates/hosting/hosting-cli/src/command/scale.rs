@@ -10,12 +10,12 @@ use hosting_api::Client;
 use hosting_api::services::{Deployment, Release, Rollback, Scale, Service};
 
 use super::services::full_name;
-use super::{deployments, limit, pluralize, split_project_name};
+use super::{deployments, pluralize, split_project_name, wait_limit};
 use crate::args::services::{ServicesRm, ServicesRollback, ServicesScale};
 use crate::client;
 
 pub(super) async fn scale(args: &ServicesScale, global: &Global) -> Result<(), Failure> {
-    let limit = limit(&args.wait_args)?;
+    let limit = wait_limit(&args.wait_args)?;
     let targets = args.counts.iter().map(|text| parse_count(text)).collect::<Result<Vec<_>, _>>()?;
     if limit.is_none() && targets.len() > 1 {
         return Err(Failure::usage(
@@ -68,7 +68,7 @@ fn shared_volume_warning(service: &Service, count: u32) -> Option<String> {
 }
 
 pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<(), Failure> {
-    let limit = limit(&args.wait_args)?;
+    let limit = wait_limit(&args.wait_args)?;
     let (project, name) = split_project_name(&args.service, "service")?;
     let client = client(&args.connection, global)?;
     let releases = client.releases(project, name).await?.items;
@@ -97,8 +97,8 @@ pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<
     if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
-    let to = Rollback { to: Some(target.number), message: args.message.unwrap_or_default() };
-    let started = client.roll_back(project, name, &to).await?;
+    let request = Rollback { to: Some(target.number), message: args.message.unwrap_or_default() };
+    let started = client.roll_back(project, name, &request).await?;
     let unchanged_message = format!("{project}/{name} already runs {}", describe(target));
     deployments::finish(&client, args.output.format, started, &unchanged_message, limit).await
 }
@@ -168,17 +168,17 @@ async fn run_action(
     args: &ServicesRm,
     global: &Global,
     plan: impl FnOnce(String, String) -> String,
-    begin: impl AsyncFnOnce(&Client, &str, &str) -> Result<Option<Deployment>, ClientError>,
+    start_action: impl AsyncFnOnce(&Client, &str, &str) -> Result<Option<Deployment>, ClientError>,
     unchanged_message: &str,
 ) -> Result<(), Failure> {
-    let limit = limit(&args.wait_args)?;
+    let limit = wait_limit(&args.wait_args)?;
     let (project, name) = split_project_name(&args.service, "service")?;
     let client = client(&args.connection, global)?;
     let service = client.service(project, name).await?;
     if !confirm_changes(args.consent, &plan(full_name(&service), replicas(service.wanted)))? {
         return Ok(());
     }
-    let started = begin(&client, project, name).await?;
+    let started = start_action(&client, project, name).await?;
     deployments::finish(&client, args.output.format, started, unchanged_message, limit).await
 }
 

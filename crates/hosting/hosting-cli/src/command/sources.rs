@@ -14,7 +14,7 @@ use hosting_api::Client;
 use hosting_api::services::git::{ApproveCommit, SetSource, Source};
 use tokio::time::Instant;
 
-use super::{key_value_lines, limit, or_dash};
+use super::{key_value_lines, or_dash, wait_limit};
 use crate::args::sources::{NamedSource, SourcesArgs, SourcesSet, SourcesVerb};
 use crate::client;
 
@@ -42,7 +42,7 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
         }
         SourcesVerb::Set(args) => set(*args, global).await,
         SourcesVerb::Sync { source: NamedSource { name, output, connection }, wait_args } => {
-            let (limit, client) = (limit(&wait_args)?, client(&connection, global)?);
+            let (limit, client) = (wait_limit(&wait_args)?, client(&connection, global)?);
             follow(&client, client.sync_source(&name).await?, output.format, limit).await
         }
         SourcesVerb::Approve {
@@ -51,18 +51,24 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
             consent,
             wait_args,
         } => {
-            let (limit, client) = (limit(&wait_args)?, client(&connection, global)?);
+            let (limit, client) = (wait_limit(&wait_args)?, client(&connection, global)?);
             let (source, mut approval) = (client.source(&name).await?, ApproveCommit::default());
             approval.commit = source.commit.clone().unwrap_or_default();
             if source.state != "waiting"
                 || commit.is_some_and(|it| it.len() < 7 || !approval.commit.starts_with(&it))
             {
-                let text =
-                    format!("nothing was approved: source/{name} is {} at {}", source.state, tip(&source));
+                let text = format!(
+                    "nothing was approved: source/{name} is {} at {}",
+                    source.state,
+                    commit_summary(&source)
+                );
                 return Err(Failure::new(Kind::Conflict, sanitize(&text)));
             }
             let effects: Vec<_> = source.reasons.iter().map(|it| format!("  ! {}", sanitize(it))).collect();
-            if !confirm_changes(consent, &format!("Deploy {}:\n{}", tip(&source), effects.join("\n")))? {
+            if !confirm_changes(
+                consent,
+                &format!("Deploy {}:\n{}", commit_summary(&source), effects.join("\n")),
+            )? {
                 return Ok(());
             }
             follow(&client, client.approve_commit(&name, &approval).await?, output.format, limit).await
@@ -126,7 +132,7 @@ fn read(path: Option<PathBuf>) -> Result<Option<String>, Failure> {
     secret_text(file, &name).map(Some)
 }
 
-/// Waits for the outcome of a sync. With `limit` of `None`, prints the source without waiting.
+/// Waits for the outcome of a sync. If `limit` is `None`, prints the source without waiting.
 async fn follow(
     client: &Client,
     mut source: Source,
@@ -153,12 +159,16 @@ async fn follow(
     }
 }
 
-fn short(commit: Option<&str>) -> String {
+fn short_commit(commit: Option<&str>) -> String {
     or_dash(commit.map(|it| it.get(..12).unwrap_or(it)))
 }
 
-fn tip(source: &Source) -> String {
-    format!("{} {}", short(source.commit.as_deref()), sanitize(source.subject.as_deref().unwrap_or_default()))
+fn commit_summary(source: &Source) -> String {
+    format!(
+        "{} {}",
+        short_commit(source.commit.as_deref()),
+        sanitize(source.subject.as_deref().unwrap_or_default())
+    )
 }
 
 fn target(source: &Source) -> String {
@@ -175,7 +185,7 @@ fn row(source: &Source) -> Vec<String> {
         target(source),
         sanitize(&source.settings.branch),
         sanitize(&source.state),
-        tip(source),
+        commit_summary(source),
     ]
 }
 
@@ -188,8 +198,8 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
             ("path", or_dash(Some(&source.settings.path))),
             ("deploys", target(source)),
             ("state", sanitize(&source.state)),
-            ("commit", tip(source)),
-            ("last synced", short(source.synced_commit.as_deref())),
+            ("commit", commit_summary(source)),
+            ("last synced", short_commit(source.synced_commit.as_deref())),
             ("last checked", or_dash(source.checked_at.as_deref())),
             ("hook", sanitize(&source.hook_url)),
         ];

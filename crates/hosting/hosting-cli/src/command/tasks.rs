@@ -100,7 +100,8 @@ pub(super) async fn follow_with_prefix(client: &Client, id: &str, prefix: &str) 
     read_log(client, id, true, print).await
 }
 
-/// Prints a task's log line by line, without terminal control characters. When following, it outlasts server restarts.
+/// Prints a task's log line by line, without terminal control characters. When following, retries during a server
+/// outage once some of the log has been read.
 pub(super) async fn read_log(
     client: &Client,
     id: &str,
@@ -134,7 +135,7 @@ pub(super) async fn read_log(
     }
 }
 
-/// A line as a terminal would end up showing it, without colours and other escape sequences.
+/// Returns a line as a terminal would display it, without colours or other escape sequences.
 fn printable(line: &str) -> String {
     let mut parts = line.rsplit('\r').find(|it| !it.is_empty()).unwrap_or_default().split("\u{1b}[");
     let first = parts.next().unwrap_or_default();

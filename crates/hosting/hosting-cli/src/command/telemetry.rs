@@ -1,6 +1,6 @@
 //! `muster telemetry`: the backend and the Collector of projects with `x-muster.telemetry`.
 
-use api_base::client::path_part;
+use api_base::client::percent_encode;
 use cli_base::args::Global;
 use cli_base::failure::Failure;
 use cli_base::output;
@@ -10,12 +10,12 @@ use hosting_api::Client;
 use hosting_api::services::telemetry::{AppTelemetry, SetAppTelemetry};
 use serde_json::json;
 
-use super::domains::rules::secrets;
+use super::domains::rules::read_secrets;
 use super::{key_value_lines, or_dash};
 use crate::args::telemetry::{TelemetryArgs, TelemetrySet, TelemetryVerb};
 use crate::client;
 
-/// A replaced container is a new agent, so the old one is forgotten after this long.
+/// Expiry of disconnected agents. A replaced container enrols as a new agent and leaves the old one behind.
 const AGENT_EXPIRY_SECONDS: u64 = 3600;
 
 pub fn telemetry(args: TelemetryArgs, global: &Global) -> Result<(), Failure> {
@@ -44,7 +44,7 @@ async fn set(client: &Client, args: TelemetrySet) -> Result<AppTelemetry, Failur
             "--header takes only a name; its value is prompted for or read from standard input",
         ));
     }
-    let values = secrets(args.header.iter().map(|it| format!("value of {it}")).collect())?;
+    let values = read_secrets(args.header.iter().map(|it| format!("value of {it}")).collect())?;
     let mut change = SetAppTelemetry {
         headers: (args.no_headers || !values.is_empty())
             .then(|| args.header.into_iter().zip(values).collect()),
@@ -67,7 +67,7 @@ async fn set(client: &Client, args: TelemetrySet) -> Result<AppTelemetry, Failur
     let result = client.set_app_telemetry(&change).await;
     // After any other failure, the server may have stored the token.
     if matches!(&result, Err(api_base::ClientError::Problem(it)) if it.status < 500) {
-        let _ = client.delete(&format!("/tokens/{}", path_part(&token.id))).await;
+        let _ = client.delete(&format!("/tokens/{}", percent_encode(&token.id))).await;
     }
     Ok(result?)
 }

@@ -3,7 +3,7 @@
 mod targets;
 mod transfers;
 
-use cli_base::args::{Consent, Format, Global};
+use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::consent::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
@@ -77,8 +77,8 @@ fn options(mode_args: BackupModeArgs) -> BackupOptions {
     BackupOptions { target, mode, dump_command, restore_command, service }
 }
 
-/// A time without its fraction of a second.
-fn time(at: &str) -> String {
+/// Formats a timestamp without fractional seconds.
+fn format_time(at: &str) -> String {
     format!("{:.19}Z", sanitize(at))
 }
 
@@ -99,7 +99,7 @@ async fn list(client: &Client, project: Option<&str>, format: Format) -> Result<
             or_dash(it.schedule.as_ref().map(|it| it.cron.as_str())),
             format!(
                 "{}{}",
-                it.last_success_at.as_deref().map_or_else(|| "never".to_owned(), time),
+                it.last_success_at.as_deref().map_or_else(|| "never".to_owned(), format_time),
                 problem.unwrap_or_default()
             ),
         ]
@@ -122,7 +122,7 @@ async fn backups(client: &Client, filter: Option<&str>, format: Format) -> Resul
         vec![
             sanitize(&it.id),
             sanitize(&format!("{}/{}", it.project, it.volume)),
-            time(&it.created_at),
+            format_time(&it.created_at),
             it.mode.as_str().to_owned(),
             sanitize(&it.target),
             it.size_bytes.map_or_else(|| "-".to_owned(), bytes),
@@ -169,18 +169,18 @@ async fn schedule(client: &Client, args: VolumesSchedule) -> Result<(), Failure>
         sanitize(&args.volume),
         schedule.options.mode.unwrap_or_default().as_str(),
         or_dash(schedule.options.target.as_deref()),
-        schedule.next_at.as_deref().map(time).unwrap_or_default()
+        schedule.next_at.as_deref().map(format_time).unwrap_or_default()
     ))
 }
 
-async fn rm(client: &Client, id: &str, consent: Consent) -> Result<(), Failure> {
+async fn rm(client: &Client, id: &str, consent: ConfirmFlags) -> Result<(), Failure> {
     if id.starts_with("bak_") {
         let Backup { project, volume, created_at, target, .. } = client.backup(id).await?;
         if confirm_changes(
             consent,
             &sanitize(&format!(
                 "Delete the backup of {project}/{volume} of {} from {target}.",
-                time(&created_at)
+                format_time(&created_at)
             )),
         )? {
             client.delete_backup(id).await?;

@@ -13,12 +13,12 @@ impl Ingress {
     pub(crate) async fn advance_canaries(
         &self,
         step: &mut Step,
-        world: &ProjectSnapshot,
+        project: &ProjectSnapshot,
         now: UnixMillis,
     ) -> Result<(), StoreError> {
-        if world.deployment.iter().flat_map(|it| &it.items).any(|it| !it.canary.is_empty()) {
+        if project.deployment.iter().flat_map(|it| &it.items).any(|it| !it.canary.is_empty()) {
             let snapshot = self.snapshot().await?;
-            scheduler::canary::advance(step, world, now, |id| self.canary_traffic(&snapshot, id));
+            scheduler::canary::advance(step, project, now, |id| self.canary_traffic(&snapshot, id));
         }
         Ok(())
     }
@@ -27,8 +27,9 @@ impl Ingress {
     /// server.
     pub fn canary_traffic(&self, snapshot: &Snapshot, id: &str) -> (Comparison, bool) {
         let (reports, mut total) = (lock(&self.reports), Comparison::default());
-        let counted = snapshot.hosts.iter().filter_map(|it| reports.get(&it.id)?.canaries.as_ref()?.get(id));
-        counted.for_each(|it| total.add(it));
+        let host_traffic =
+            snapshot.hosts.iter().filter_map(|it| reports.get(&it.id)?.canaries.as_ref()?.get(id));
+        host_traffic.for_each(|it| total.add(it));
         (
             total,
             snapshot.hosts.iter().all(|it| reports.contains_key(&it.id) || !snapshot.is_reachable(&it.id)),

@@ -121,7 +121,7 @@ pub fn seal(
     Ok((certificate, key))
 }
 
-/// Stores a certificate in place of those from the same source that it supersedes.
+/// Returns the changes that store a certificate and remove those from the same source that it supersedes.
 pub fn replace(rows: &IngressRows, new: Certificate, key: SealedSecret, entry: &AuditEntry) -> Changes {
     let superseded = |old: &&Certificate| {
         old.acme_directory.is_some() == new.acme_directory.is_some()
@@ -177,12 +177,12 @@ fn accept(rows: &IngressRows, sealer: &Sealer, name: &str, issued: CertIssued) -
     if !certificate.covers(name) {
         return Err(format!("it is not valid for {name}"));
     }
-    // Further names must not displace the certificates of other domains.
+    // Additional names in the certificate must not displace the certificates of other domains.
     certificate.names = vec![name.to_owned()];
     certificate.acme_directory = Some(rows.settings.acme_directory.clone());
     tracing::info!(domain = name, "obtained a certificate for {name}");
     let entry =
-        AuditEntry::of_system(certificate.created_at, "ingress-certificate.issue", certificate.sealed_as());
+        AuditEntry::system(certificate.created_at, "ingress-certificate.issue", certificate.sealed_as());
     let (mut writes, entry) = replace(rows, certificate, key, &entry);
     writes.push(IngressWrite::RemoveOrder(name.to_owned()));
     Ok((writes, entry))

@@ -12,7 +12,7 @@ use host_proto::id::HostId;
 use host_proto::message::{CertFailed, CertFailure, CertIssued};
 use hosting_model::hosting::ingress::{DnsKind, DnsProvider, TxtRecord};
 use hosting_store::ingress::IngressWrite;
-use ingress::acme::dns::{self, Pending, Provider, record_name, rfc2136};
+use ingress::acme::dns::{self, PendingOrder, Provider, record_name, rfc2136};
 use model::UnixMillis;
 use server_base::{clock, error_chain};
 use store::StoreError;
@@ -103,7 +103,7 @@ impl Ingress {
         provider: &Provider,
         order: &AcmeOrder,
     ) -> Result<CertIssued, CertFailed> {
-        let pending = Pending::begin(acme, order).await?;
+        let pending = PendingOrder::begin(acme, order).await?;
         if let Some(value) = pending.value.clone() {
             let record = TxtRecord { name: record_name(&order.name), value, created_at: clock::now() };
             let txt = dns::TxtRecord {

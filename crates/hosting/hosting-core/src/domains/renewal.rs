@@ -25,7 +25,7 @@ impl Ingress {
             let stored = |id: &_| snapshot.rows.certificates.iter().any(|it| it.id == *id);
             if next.len() > snapshot.rows.certificates.len() {
                 next.retain(|id, _| stored(id));
-                lock(&self.suggested).retain(|id, _| stored(id));
+                lock(&self.suggested_renewals).retain(|id, _| stored(id));
             }
             let now = clock::now();
             let is_due =
@@ -39,9 +39,9 @@ impl Ingress {
             );
             if let Some(Window { start, end, .. }) = window {
                 // Spread renewals over the window, deterministically for each certificate.
-                let share = certificate.id.as_str().bytes().map(i64::from).sum::<i64>() % 100;
-                let at = UnixMillis((start + (end - start) * share / 100) * 1000);
-                if lock(&self.suggested).insert(certificate.id.clone(), at) != Some(at) {
+                let offset_percent = certificate.id.as_str().bytes().map(i64::from).sum::<i64>() % 100;
+                let at = UnixMillis((start + (end - start) * offset_percent / 100) * 1000);
+                if lock(&self.suggested_renewals).insert(certificate.id.clone(), at) != Some(at) {
                     self.invalidate();
                 }
             }

@@ -12,7 +12,7 @@ use hosting_model::hosting::{Host, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::IngressRows;
 use model::UnixMillis;
-use scheduler::certificates::{CertificateWorld, best, primary};
+use scheduler::certificates::{CertificateInputs, best, primary};
 use scheduler::mesh::Topology;
 use server_base::clock;
 use server_base::secrets::Sealer;
@@ -69,7 +69,7 @@ impl Snapshot {
             let names: BTreeSet<_> =
                 routes.iter().filter(|it| it.domain.https).map(|it| it.domain.name.as_str()).collect();
             let candidates: Vec<_> = hosts.iter().map(|it| it.id.clone()).filter(is_up).collect();
-            let world = CertificateWorld {
+            let inputs = CertificateInputs {
                 names: &names,
                 certificates: &rows.certificates,
                 orders: &rows.orders,
@@ -77,7 +77,7 @@ impl Snapshot {
                 dns: rows.settings.dns.as_ref(),
                 hosts: &candidates,
             };
-            let writes: Vec<_> = world.decide(now).into_iter().map(certificates::to_write).collect();
+            let writes: Vec<_> = inputs.decide(now).into_iter().map(certificates::to_write).collect();
             if !writes.is_empty() {
                 certificates::raise_failures(store, &rows, &writes).await?;
                 store.write_ingress(writes, None).await?;
@@ -90,7 +90,8 @@ impl Snapshot {
                 }
             }
             let account = if names.is_empty() { None } else { Account::load(store, sealer).await? };
-            let (deadline, primary) = (world.next_deadline(now), primary(&candidates, &rows.orders).cloned());
+            let (deadline, primary) =
+                (inputs.next_deadline(now), primary(&candidates, &rows.orders).cloned());
             return Ok(Self { rows, hosts, primary, routes, served, reachable, account, deadline });
         }
     }
@@ -131,7 +132,7 @@ impl Snapshot {
         topology: &Topology,
         state: &mut DesiredState,
     ) {
-        let Some(own) = self.hosts.iter().find(|it| it.id == *host) else { return };
+        let Some(ingress_host) = self.hosts.iter().find(|it| it.id == *host) else { return };
         let settings = &self.rows.settings;
         // A host that has just reconnected may still be offline in this snapshot.
         let is_up = |other: &HostId| other == host || self.is_reachable(other);
@@ -147,7 +148,7 @@ impl Snapshot {
                 routes.into_iter().map(|(_, route)| route).collect(),
                 &self.rows.rules,
             ),
-            exports: scheduler::telemetry::exports(&self.rows.domains.projects, Some(own), address),
+            exports: scheduler::telemetry::exports(&self.rows.domains.projects, Some(ingress_host), address),
             acme: self.acme(host, sealer),
         };
         state

@@ -13,13 +13,13 @@ const MIN_FREE_BYTES: u64 = 5 << 30;
 pub fn latest(facts: &Facts, metrics: Option<&Metrics>) -> Vec<DiskMetrics> {
     let measured = metrics.map(|it| it.host.disk.clone()).filter(|it| !it.is_empty());
     measured.unwrap_or_else(|| {
-        let described = facts.disk.iter().map(|it| DiskMetrics {
+        let from_facts = facts.disk.iter().map(|it| DiskMetrics {
             mount: it.mount.clone(),
             total_bytes: it.total_bytes,
             free_bytes: it.free_bytes,
             ..DiskMetrics::default()
         });
-        described.collect()
+        from_facts.collect()
     })
 }
 

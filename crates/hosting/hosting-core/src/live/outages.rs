@@ -20,14 +20,14 @@ impl LiveHosts {
         store.failed_over_hosts().await?.into_iter().for_each(|host| monitor.fail_over(host));
         let live = Self { timers, monitor: Mutex::new(monitor), ..Self::default() };
         for host in store.host_summaries().await?.iter().filter(|it| it.has_connected) {
-            live.with(&host.id, |entry| entry.awaited_since = Some(live.started));
+            live.with_entry(&host.id, |entry| entry.awaited_since = Some(live.started));
         }
         Ok(live)
     }
 
-    /// Disconnects and forgets a host's previous machine. The host is silent until the new one connects.
+    /// Disconnects and forgets a host's previous machine. The host counts as unresponsive until the new one connects.
     pub fn replace_machine(&self, id: &HostId) {
-        self.with(id, |entry| {
+        self.with_entry(id, |entry| {
             let old = std::mem::replace(entry, Entry::new(self.now()));
             entry.awaited_since =
                 old.link.is_some().then(Instant::now).or(old.disconnected_at).or(old.awaited_since);
@@ -69,7 +69,7 @@ impl LiveHosts {
                 // The host has never connected, or was removed.
                 (None, None) => continue,
             };
-            // A missed ping counts, so that hosts which were cut off together are seen together.
+            // One missed ping is enough, so that hosts that were partitioned together are detected together.
             if entry.link.is_none() || entry.features.is_none() || silence > self.timers.offline_after / 2 {
                 let silence = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
                 silent.insert(id.clone(), Moment(now.0.saturating_sub(silence)));

@@ -12,7 +12,7 @@ fn caches_reports_only_for_assigned_replicas() {
     let assigned = |names: &[&str]| -> AssignedReplicas {
         names.iter().map(|it| (report(it).replica_id, Phase::Serving)).collect()
     };
-    let cached = || live.with(&id, |entry| entry.state.reports.keys().cloned().collect::<Vec<_>>());
+    let cached = || live.with_entry(&id, |entry| entry.state.reports.keys().cloned().collect::<Vec<_>>());
     let reports = ["a", "b", "foreign"].map(report);
     live.cache_reports(&id, &assigned(&["a", "b"]), &reports);
     assert_eq!(cached(), ["a", "b"].map(|it| report(it).replica_id));
@@ -86,7 +86,7 @@ fn a_failed_over_host_returns_only_when_its_new_machine_connects() {
         &id,
         LinkStart { last_seen: LastSeen::new(server_base::clock::now()), ..link_start(2) },
     );
-    live.with(&id, |entry| entry.features = Some(Vec::new()));
+    live.with_entry(&id, |entry| entry.features = Some(Vec::new()));
     assert_eq!(live.tick().stage(&id), None);
 }
 

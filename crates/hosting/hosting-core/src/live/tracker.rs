@@ -37,16 +37,16 @@ pub struct HostTracker {
     /// Replicas that the host no longer routes traffic to.
     pub(crate) drained: Drained,
     pub(crate) foreign_ports: BTreeSet<u16>,
-    /// Subnets that others use on the host.
-    pub(crate) taken: Arc<[OccupiedSubnet]>,
+    /// Subnets that are already in use on the host.
+    pub(crate) occupied_subnets: Arc<[OccupiedSubnet]>,
     /// Muster volumes on the host that are not in its desired state; `None` until it reports them.
-    pub(crate) left_volumes: Option<Arc<[OrphanedVolume]>>,
+    pub(crate) orphaned_volumes: Option<Arc<[OrphanedVolume]>>,
     /// The inventory last stored on this connection.
     pub(crate) inventory: Option<Arc<Option<Inventory>>>,
     /// Subnets that the engine has refused since the host connected.
-    pub(crate) refused: Vec<Subnet>,
+    pub(crate) refused_subnets: Vec<Subnet>,
     /// Replicas that have a container on the host but are not assigned to it, with their addresses.
-    pub(crate) unknown: BTreeMap<ReplicaId, Vec<std::net::IpAddr>>,
+    pub(crate) unknown_replicas: BTreeMap<ReplicaId, Vec<std::net::IpAddr>>,
     pub(crate) metrics: Option<Metrics>,
     /// The container engine; `None` while it is unreachable.
     pub(crate) engine: Option<DockerFacts>,
@@ -61,7 +61,7 @@ pub struct HostTracker {
 /// The parts of a sent state that are needed to interpret the host's acknowledgement.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct SentState {
-    mark: Option<StateVersion>,
+    version: Option<StateVersion>,
     /// Volumes that the state deletes.
     deletes: Vec<VolumeId>,
     routes: Routes,
@@ -91,7 +91,7 @@ impl SentState {
     pub(crate) fn of(state: &DesiredState, departing: DepartingReplicas) -> Self {
         let is_deleted = |volume: &&Volume| volume.state == VolumeState::Delete;
         Self {
-            mark: Some(StateVersion::new(state.epoch.clone(), state.generation)),
+            version: Some(StateVersion::new(state.epoch.clone(), state.generation)),
             deletes: state.volumes.iter().filter(is_deleted).map(|volume| volume.id.clone()).collect(),
             routes: scheduler::desired::routes_of(state),
             isolated: scheduler::desired::internal_networks(state),
@@ -100,9 +100,10 @@ impl SentState {
     }
 
     fn is_acknowledged_by(&self, applied: &StateApplied) -> bool {
-        let matches_mark =
-            |mark: &StateVersion| (&mark.epoch, mark.generation) == (&applied.epoch, applied.generation);
-        self.mark.as_ref().is_some_and(matches_mark)
+        let matches_version = |version: &StateVersion| {
+            (&version.epoch, version.generation) == (&applied.epoch, applied.generation)
+        };
+        self.version.as_ref().is_some_and(matches_version)
     }
 }
 
@@ -123,7 +124,7 @@ impl HostTracker {
     pub(crate) fn on_connect(&mut self, hello: &Hello, assigned: &AssignedReplicas, skew_ms: Option<i64>) {
         *self = Self {
             foreign_ports: hello.foreign.ports.iter().copied().collect(),
-            taken: OccupiedSubnet::from_report(&hello.foreign.blocks),
+            occupied_subnets: OccupiedSubnet::from_report(&hello.foreign.blocks),
             applied: hello.applied(),
             skew_ms,
             engine: hello.facts.docker.clone(),
@@ -167,18 +168,18 @@ impl HostTracker {
             changed |= self.update_drained(now);
         }
         if let Some(taken) = applied.blocks.as_deref().map(OccupiedSubnet::from_report)
-            && self.taken != taken
+            && self.occupied_subnets != taken
         {
-            self.taken = taken;
+            self.occupied_subnets = taken;
             changed = true;
         }
         if let Some(leftover) = &applied.left_volumes
-            && self.left_volumes.as_deref() != Some(leftover)
+            && self.orphaned_volumes.as_deref() != Some(leftover)
         {
-            self.left_volumes = Some(leftover.as_slice().into());
+            self.orphaned_volumes = Some(leftover.as_slice().into());
             changed = true;
         }
-        self.unknown.retain(|it, _| !applied.removed.contains(it));
+        self.unknown_replicas.retain(|it, _| !applied.removed.contains(it));
         self.applied = Some(StateVersion::new(applied.epoch.clone(), applied.generation));
         self.outcome = Some(applied.result);
         changed
@@ -200,33 +201,33 @@ impl HostTracker {
     /// Returns removed replicas whose removal the host cannot confirm, because it never had them or lost them in a
     /// crash. They count as gone once the host has fully applied a state without them and has not reported a container
     /// for them on this connection. A replica with a reported container needs an explicit removal report.
-    pub(crate) fn lost(&self) -> Vec<ReplicaId> {
+    pub(crate) fn lost_replicas(&self) -> Vec<ReplicaId> {
         if !self.ack.is_some_and(|ack| ack.replicas_applied) {
             return Vec::new();
         }
         let has_container =
             |it: &ReplicaId| self.reports.get(it).is_some_and(|report| report.container_id.is_some());
-        let is_mentioned = |it: &ReplicaId| self.mentions(Section::Replicas, it.as_str());
+        let is_pending = |it: &ReplicaId| self.has_unapplied_item(Section::Replicas, it.as_str());
         self.sent
             .departing
             .removing
             .iter()
-            .filter(|it| !has_container(it) && !is_mentioned(it))
+            .filter(|it| !has_container(it) && !is_pending(it))
             .cloned()
             .collect()
     }
 
     /// Returns the volumes whose deletion is confirmed: the host applied the state and reported no item for them.
-    pub(crate) fn deleted(&self, applied: &StateApplied) -> Vec<VolumeId> {
+    pub(crate) fn deleted_volumes(&self, applied: &StateApplied) -> Vec<VolumeId> {
         let succeeded = applied.sections.get(&Section::Volumes).is_some_and(|it| it.error.is_none());
         if !(succeeded && self.sent.is_acknowledged_by(applied)) {
             return Vec::new();
         }
-        let is_pending = |it: &VolumeId| self.mentions(Section::Volumes, it.as_str());
+        let is_pending = |it: &VolumeId| self.has_unapplied_item(Section::Volumes, it.as_str());
         self.sent.deletes.iter().filter(|it| !is_pending(it)).cloned().collect()
     }
 
-    fn mentions(&self, section: Section, id: &str) -> bool {
+    fn has_unapplied_item(&self, section: Section, id: &str) -> bool {
         self.items.iter().any(|item| item.section == section && item.id == id)
     }
 
@@ -237,21 +238,21 @@ impl HostTracker {
         reports: impl Iterator<Item = &'a ReplicaReport>,
         assigned: &AssignedReplicas,
     ) -> bool {
-        let before = self.unknown.len();
+        let before = self.unknown_replicas.len();
         let mut changed = false;
-        self.unknown.retain(|it, _| !assigned.contains_key(it));
+        self.unknown_replicas.retain(|it, _| !assigned.contains_key(it));
         for report in reports.filter(|it| !assigned.contains_key(&it.replica_id)) {
             let exists = report.container_id.is_some() && report.state != ReplicaState::Removed;
             changed |= match exists {
-                true if self.unknown.len() >= MAX_REPLICAS => false,
+                true if self.unknown_replicas.len() >= MAX_REPLICAS => false,
                 true => {
                     let addresses = report.ip.iter().chain(&report.other_ips).copied().collect();
-                    self.unknown.insert(report.replica_id.clone(), addresses).is_none()
+                    self.unknown_replicas.insert(report.replica_id.clone(), addresses).is_none()
                 }
-                false => self.unknown.remove(&report.replica_id).is_some(),
+                false => self.unknown_replicas.remove(&report.replica_id).is_some(),
             };
         }
-        changed || self.unknown.len() != before
+        changed || self.unknown_replicas.len() != before
     }
 
     /// Whether the host has fully applied the last state sent.
@@ -261,8 +262,9 @@ impl HostTracker {
 
     /// Returns the applied generation in the current epoch, or 0.
     pub(crate) fn generation(&self) -> u64 {
-        let sent_mark = self.sent.mark.as_ref();
-        let same = |it: &&StateVersion| sent_mark.is_none_or(|sent_mark| sent_mark.epoch == it.epoch);
+        let sent_version = self.sent.version.as_ref();
+        let same =
+            |it: &&StateVersion| sent_version.is_none_or(|sent_version| sent_version.epoch == it.epoch);
         self.applied.as_ref().filter(same).map_or(0, |it| it.generation)
     }
 

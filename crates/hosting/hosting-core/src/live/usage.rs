@@ -11,7 +11,7 @@ use model::UnixMillis;
 use server_base::charts::{INTERVAL, TOTAL};
 
 /// Minimum interval between reports for a meaningful rate.
-const MIN_SPAN: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// CPU cores, memory in bytes, and requests and errors per second.
 pub(crate) type Values = (f32, u64, f32, f32);
@@ -39,8 +39,8 @@ impl Rates {
         now: UnixMillis,
     ) {
         let last = self.latest.entry(host.clone()).or_default();
-        let span = now.since(last.at);
-        if span < MIN_SPAN {
+        let elapsed = now.since(last.at);
+        if elapsed < MIN_INTERVAL {
             return;
         }
         let mut next = Report { at: now, ..Report::default() };
@@ -50,11 +50,12 @@ impl Rates {
             let increase =
                 last.counters.get(&key).map_or(0, |before| value.checked_sub(*before).unwrap_or(value));
             next.counters.insert(key, value);
-            increase as f32 / span.as_secs_f32()
+            increase as f32 / elapsed.as_secs_f32()
         };
-        let machine = next.rates.entry(host.to_string()).or_default();
-        machine.cpu = rate(host.as_str(), "cpu", metrics.host.cpu_busy_us) / 1e6;
-        machine.memory_bytes = metrics.host.mem_total_bytes.saturating_sub(metrics.host.mem_available_bytes);
+        let host_usage = next.rates.entry(host.to_string()).or_default();
+        host_usage.cpu = rate(host.as_str(), "cpu", metrics.host.cpu_busy_us) / 1e6;
+        host_usage.memory_bytes =
+            metrics.host.mem_total_bytes.saturating_sub(metrics.host.mem_available_bytes);
         for replica in &metrics.replicas {
             let Some(report) = assigned.get(&replica.replica_id) else { continue };
             let service = next.rates.entry(report.service_id.to_string()).or_default();

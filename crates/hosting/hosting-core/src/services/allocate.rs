@@ -23,12 +23,13 @@ use super::Services;
 
 /// In a stop-first update a replica keeps its addresses, for clients that resolved its name once.
 fn previous_addresses(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &ServiceId,
     number: u32,
     phase: Phase,
 ) -> Vec<Address> {
-    let previous = world.replicas_of(service).filter(|it| it.number == number && phase == Phase::Preparing);
+    let previous =
+        snapshot.replicas_of(service).filter(|it| it.number == number && phase == Phase::Preparing);
     previous.flat_map(|it| it.addresses.clone()).collect()
 }
 
@@ -45,38 +46,38 @@ impl Services {
     /// Allocates resources for `changes` and returns the resulting writes.
     pub(crate) async fn allocate(
         &self,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         hosts: &[HostView],
         changes: Vec<Change>,
         now: UnixMillis,
     ) -> Result<Vec<ProjectWrite>, StoreError> {
         let mut allocations = Allocations {
             networks: Vec::new(),
-            volumes: world.volumes.clone(),
+            volumes: snapshot.volumes.clone(),
             addresses: BTreeMap::new(),
             writes: Vec::new(),
         };
-        let deployment = world.deployment.as_ref().map(|it| it.id);
+        let deployment = snapshot.deployment.as_ref().map(|it| it.id);
         for change in changes {
             let write = match change {
                 Change::Add { service_id, release_id, number, host_id, phase } => {
-                    let Some(release) = world.releases.get(&release_id) else { continue };
+                    let Some(release) = snapshot.releases.get(&release_id) else { continue };
                     let Some(host) = hosts.iter().find(|view| view.host.id == host_id) else { continue };
                     // Never send a replica to a host without everything that its release references.
                     if let Some(missing) = undefined_reference(release) {
                         tracing::error!(host = %host_id, "cannot create a replica: {missing}");
                         continue;
                     }
-                    self.allocate_volumes(world, release, host, &mut allocations, now)?;
-                    let previous = previous_addresses(world, &service_id, number, phase);
+                    self.allocate_volumes(snapshot, release, host, &mut allocations, now)?;
+                    let previous = previous_addresses(snapshot, &service_id, number, phase);
                     let addresses =
-                        self.allocate_addresses(world, release, host, &previous, &mut allocations).await?;
+                        self.allocate_addresses(snapshot, release, host, &previous, &mut allocations).await?;
                     let Some(addresses) = addresses else {
                         tracing::error!(host = %host_id, "no free addresses for another network or replica");
                         continue;
                     };
                     ProjectWrite::AddReplica(Box::new(Replica {
-                        id: ReplicaId::generate(unsigned(now), random()?),
+                        id: ReplicaId::generate(unsigned_millis(now), random()?),
                         service_id,
                         release_id,
                         host_id,
@@ -95,13 +96,17 @@ impl Services {
                     ProjectWrite::PinImage(release_id, scope, digest)
                 }
                 Change::RecordVolume { host_id, spec } => {
-                    ProjectWrite::PutVolume(volume_place(world, host_id, spec, now)?)
+                    ProjectWrite::PutVolume(new_volume_placement(snapshot, host_id, spec, now)?)
                 }
-                Change::EndAdoption { succeeded } => end_adoption(world, succeeded, &mut allocations.writes),
+                Change::EndAdoption { succeeded } => {
+                    end_adoption(snapshot, succeeded, &mut allocations.writes)
+                }
                 Change::Forget(id) => ProjectWrite::DeleteReplica(id),
                 Change::ReleaseSubnet { network_id, .. } => {
-                    let Some(place) = world.networks.iter().find(|it| it.id == network_id) else { continue };
-                    self.live.record_refused_subnet(&place.host_id, place.subnet);
+                    let Some(placement) = snapshot.networks.iter().find(|it| it.id == network_id) else {
+                        continue;
+                    };
+                    self.live.record_refused_subnet(&placement.host_id, placement.subnet);
                     ProjectWrite::RemoveNetwork(network_id)
                 }
                 Change::Item { service_id, outcome } if let Some(id) = deployment => {
@@ -124,40 +129,40 @@ impl Services {
         Ok(allocations.writes)
     }
 
-    /// The networks whose stable addresses change once `writes` are stored. They are written together with a new
-    /// replica, so that no client resolves its own address first.
+    /// Returns the networks whose stable addresses change once `writes` are stored. They are written together with a
+    /// new replica, so that clients never resolve the replica's own address first.
     pub(super) async fn with_stable_addresses(
         &self,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         writes: &[ProjectWrite],
         now: UnixMillis,
     ) -> Result<Vec<NetworkPlacement>, StoreError> {
-        let mut world = std::borrow::Cow::Borrowed(world);
+        let mut snapshot = std::borrow::Cow::Borrowed(snapshot);
         for write in writes {
             match write {
-                ProjectWrite::AddReplica(replica) => world.to_mut().replicas.push((**replica).clone()),
-                ProjectWrite::PutNetwork(place) => world.to_mut().networks.push(place.clone()),
-                ProjectWrite::RemoveNetwork(id) => world.to_mut().networks.retain(|it| it.id != *id),
+                ProjectWrite::AddReplica(replica) => snapshot.to_mut().replicas.push((**replica).clone()),
+                ProjectWrite::PutNetwork(placement) => snapshot.to_mut().networks.push(placement.clone()),
+                ProjectWrite::RemoveNetwork(id) => snapshot.to_mut().networks.retain(|it| it.id != *id),
                 _ => {}
             }
         }
         let mut changed = Vec::new();
-        for place in &world.networks {
-            let host = &place.host_id;
-            let mut used: BTreeSet<Ipv4Addr> = taken_addresses(&world, host).collect();
+        for placement in &snapshot.networks {
+            let host = &placement.host_id;
+            let mut used: BTreeSet<Ipv4Addr> = used_addresses(&snapshot, host).collect();
             if self.live.has_feature(host, SERVICE_ADDRESSES) != Some(true)
-                || !stable::is_due(&world, place, &used)
+                || !stable::is_due(&snapshot, placement, &used)
             {
                 continue;
             }
             used.extend(self.live.unknown_addresses(host));
             let others = self.store.projects_on(host.clone()).await?;
-            for other in others.iter().filter(|it| it.project.id != world.project.id) {
-                used.extend(taken_addresses(other, host).chain(stable_addresses(other, host)));
+            for other in others.iter().filter(|it| it.project.id != snapshot.project.id) {
+                used.extend(used_addresses(other, host).chain(stable_addresses(other, host)));
             }
-            let mut next = place.clone();
-            next.spec.stable = stable::assign(&world, place, &used, now);
-            changed.extend((next != *place).then_some(next));
+            let mut next = placement.clone();
+            next.spec.stable = stable::assign(&snapshot, placement, &used, now);
+            changed.extend((next != *placement).then_some(next));
         }
         Ok(changed)
     }
@@ -166,7 +171,7 @@ impl Services {
     /// adopted with its ID.
     fn allocate_volumes(
         &self,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         release: &Release,
         view: &HostView,
         allocations: &mut Allocations,
@@ -180,26 +185,26 @@ impl Services {
             if allocations.volumes.iter().any(is_match) {
                 continue;
             }
-            let mut place = volume_place(world, host.clone(), spec.clone(), now)?;
-            if let Leftover::Found(_, it) = find_leftover(world, &spec.name, std::slice::from_ref(view)) {
-                tracing::warn!(%host, "{} adopts volume {}", world.project.name, it.name);
-                place.id = it.volume_id.clone();
-                place.spec.engine_name = None;
+            let mut placement = new_volume_placement(snapshot, host.clone(), spec.clone(), now)?;
+            if let Leftover::Found(_, it) = find_leftover(snapshot, &spec.name, std::slice::from_ref(view)) {
+                tracing::warn!(%host, "{} adopts volume {}", snapshot.project.name, it.name);
+                placement.id = it.volume_id.clone();
+                placement.spec.engine_name = None;
             }
-            allocations.volumes.push(place.clone());
-            allocations.writes.push(ProjectWrite::PutVolume(place));
+            allocations.volumes.push(placement.clone());
+            allocations.writes.push(ProjectWrite::PutVolume(placement));
         }
-        let Some(service) = world.services.iter().find(|it| it.id == release.service_id) else {
+        let Some(service) = snapshot.services.iter().find(|it| it.id == release.service_id) else {
             return Ok(());
         };
         for (volume, path) in release.spec.claims() {
-            if let Some(place) = allocations
+            if let Some(placement) = allocations
                 .volumes
                 .iter_mut()
                 .find(|it| it.spec.name == volume && it.host_id == *host && !it.pending_deletion)
-                && place.spec.claims.insert((service.name.clone(), path.to_owned()))
+                && placement.spec.claims.insert((service.name.clone(), path.to_owned()))
             {
-                allocations.writes.push(ProjectWrite::PutVolume(place.clone()));
+                allocations.writes.push(ProjectWrite::PutVolume(placement.clone()));
             }
         }
         Ok(())
@@ -208,7 +213,7 @@ impl Services {
     /// Allocates an address on each of a release's networks. Returns `None` if one is exhausted.
     async fn allocate_addresses(
         &self,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         release: &Release,
         view: &HostView,
         previous: &[Address],
@@ -216,9 +221,9 @@ impl Services {
     ) -> Result<Option<Vec<Address>>, StoreError> {
         let mut addresses = Vec::new();
         let is_shared = |spec: &NetworkSpec| {
-            let own = existing_network(world, &view.host.id, &spec.name).map(|it| it.subnet);
-            let name = spec.global_name(&world.project.name);
-            view.blocks.shared.iter().any(|(other, subnet)| *other == name || Some(*subnet) == own)
+            let own = existing_network(snapshot, &view.host.id, &spec.name).map(|it| it.subnet);
+            let name = spec.global_name(&snapshot.project.name);
+            view.subnets.shared.iter().any(|(other, subnet)| *other == name || Some(*subnet) == own)
         };
         let neighbours = match release.spec.shared.networks.iter().any(is_shared) {
             true => self.store.projects_on(view.host.id.clone()).await?,
@@ -227,35 +232,36 @@ impl Services {
         // After a restore, a host runs containers that got their addresses after the backup.
         let unknown = self.live.unknown_addresses(&view.host.id);
         for spec in &release.spec.shared.networks {
-            let Some(place) = Self::allocate_network(world, spec, view, &neighbours, allocations)? else {
+            let Some(placement) = Self::allocate_network(snapshot, spec, view, &neighbours, allocations)?
+            else {
                 return Ok(None);
             };
             let attachment = release.spec.container.networks.iter().find(|it| it.network == spec.name);
             let previous_ip = previous
                 .iter()
-                .find(|it| it.network_id == place.id && !unknown.contains(&it.ip))
+                .find(|it| it.network_id == placement.id && !unknown.contains(&it.ip))
                 .map(|it| it.ip);
             if let Some(ip) = attachment.and_then(|it| it.ipv4_address).or(previous_ip) {
-                addresses.push(Address { network_id: place.id, ip });
+                addresses.push(Address { network_id: placement.id, ip });
                 continue;
             }
-            let allocated = allocations.addresses.get(&place.id).map(Vec::as_slice).unwrap_or_default();
+            let allocated = allocations.addresses.get(&placement.id).map(Vec::as_slice).unwrap_or_default();
             let mut used: BTreeSet<Ipv4Addr> = allocated.iter().chain(&unknown).copied().collect();
-            used.extend(neighbours.iter().chain([world]).flat_map(|it| taken_addresses(it, &view.host.id)));
-            used.insert(place.gateway());
+            used.extend(neighbours.iter().chain([snapshot]).flat_map(|it| used_addresses(it, &view.host.id)));
+            used.insert(placement.gateway());
             let after = match allocated.last() {
                 Some(ip) => Some(*ip),
-                None => self.store.last_address(place.id.clone()).await?,
+                None => self.store.last_address(placement.id.clone()).await?,
             };
             // A stable address is reused only when the subnet is otherwise full.
             let reserved =
-                neighbours.iter().chain([world]).flat_map(|it| stable_addresses(it, &view.host.id));
-            let free = free_aliasable_ip(place.subnet, &reserved.chain(used.clone()).collect(), after);
-            let Some(ip) = free.or_else(|| free_aliasable_ip(place.subnet, &used, after)) else {
+                neighbours.iter().chain([snapshot]).flat_map(|it| stable_addresses(it, &view.host.id));
+            let free = free_aliasable_ip(placement.subnet, &reserved.chain(used.clone()).collect(), after);
+            let Some(ip) = free.or_else(|| free_aliasable_ip(placement.subnet, &used, after)) else {
                 return Ok(None);
             };
-            allocations.addresses.entry(place.id.clone()).or_default().push(ip);
-            addresses.push(Address { network_id: place.id, ip });
+            allocations.addresses.entry(placement.id.clone()).or_default().push(ip);
+            addresses.push(Address { network_id: placement.id, ip });
         }
         Ok(Some(addresses))
     }
@@ -263,33 +269,36 @@ impl Services {
     /// Returns a network's placement on a host. An existing one is kept, even if its spec changed, unless its subnet
     /// conflicts with another.
     fn allocate_network(
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         spec: &NetworkSpec,
         view: &HostView,
         neighbours: &[ProjectSnapshot],
         allocations: &mut Allocations,
     ) -> Result<Option<NetworkPlacement>, StoreError> {
         let host = &view.host.id;
-        if let Some(place) =
+        if let Some(placement) =
             allocations.networks.iter().find(|it| it.spec.name == spec.name && it.host_id == *host)
         {
-            return Ok(Some(place.clone()));
+            return Ok(Some(placement.clone()));
         }
-        if let Some(place) = existing_network(world, host, &spec.name) {
-            let Some(reason) = subnet_conflict(world, view, place) else { return Ok(Some(place.clone())) };
+        if let Some(placement) = existing_network(snapshot, host, &spec.name) {
+            let Some(reason) = subnet_conflict(snapshot, view, placement) else {
+                return Ok(Some(placement.clone()));
+            };
             let name = &spec.name;
             tracing::warn!(%host, "assigning a new subnet to network {name} of {}: {reason}",
-                world.project.name);
-            allocations.writes.push(ProjectWrite::RemoveNetwork(place.id.clone()));
+                snapshot.project.name);
+            allocations.writes.push(ProjectWrite::RemoveNetwork(placement.id.clone()));
         }
-        let mut blocks = view.blocks.clone();
+        let mut blocks = view.subnets.clone();
         blocks.managed.extend(allocations.networks.iter().map(|it| it.subnet));
-        blocks.local.extend(world.project.networks.iter().filter_map(NetworkSpec::fixed_subnet));
-        let shared = view.blocks.shared.get(&spec.global_name(&world.project.name)).copied();
+        blocks.local.extend(snapshot.project.networks.iter().filter_map(NetworkSpec::fixed_subnet));
+        let shared = view.subnets.shared.get(&spec.global_name(&snapshot.project.name)).copied();
         let Some(subnet) = shared.or(spec.fixed_subnet()).or_else(|| blocks.next()) else { return Ok(None) };
         let mut spec = spec.clone();
-        let mut others =
-            neighbours.iter().flat_map(|it| it.networks.iter().map(|place| (&it.project.name, place)));
+        let mut others = neighbours
+            .iter()
+            .flat_map(|it| it.networks.iter().map(|placement| (&it.project.name, placement)));
         if let Some((owner, other)) = others.find(|(_, it)| it.host_id == *host && Some(it.subnet) == shared)
         {
             spec.joined = Some(JoinedNetwork {
@@ -299,42 +308,42 @@ impl Services {
             spec.gateway = other.spec.gateway;
             spec.mtu = other.spec.mtu;
         }
-        let place = NetworkPlacement {
-            id: NetworkId::generate(unsigned(server_base::clock::now()), random()?),
-            project_id: world.project.id.clone(),
+        let placement = NetworkPlacement {
+            id: NetworkId::generate(unsigned_millis(server_base::clock::now()), random()?),
+            project_id: snapshot.project.id.clone(),
             host_id: host.clone(),
             spec,
             subnet,
         };
-        allocations.networks.push(place.clone());
-        allocations.writes.push(ProjectWrite::PutNetwork(place.clone()));
-        Ok(Some(place))
+        allocations.networks.push(placement.clone());
+        allocations.writes.push(ProjectWrite::PutNetwork(placement.clone()));
+        Ok(Some(placement))
     }
 }
 
 /// After a failure the volumes belong to Docker Compose again, so removing the project must not touch them.
-fn end_adoption(world: &ProjectSnapshot, succeeded: bool, writes: &mut Vec<ProjectWrite>) -> ProjectWrite {
-    let host = world.adoption.as_ref().map(|it| &it.host_id);
-    let returned = world
+fn end_adoption(snapshot: &ProjectSnapshot, succeeded: bool, writes: &mut Vec<ProjectWrite>) -> ProjectWrite {
+    let host = snapshot.adoption.as_ref().map(|it| &it.host_id);
+    let returned = snapshot
         .volumes
         .iter()
         .filter(|it| !succeeded && Some(&it.host_id) == host && it.spec.engine_name.is_some());
     writes.extend(returned.map(|it| ProjectWrite::AbandonVolume(it.id.clone())));
     ProjectWrite::Adoption(
-        world.adoption.clone().filter(|_| succeeded).map(|it| Adoption { pending: None, ..it }),
+        snapshot.adoption.clone().filter(|_| succeeded).map(|it| Adoption { pending: None, ..it }),
     )
 }
 
-pub(super) fn volume_place(
-    world: &ProjectSnapshot,
+pub(super) fn new_volume_placement(
+    snapshot: &ProjectSnapshot,
     host_id: HostId,
     spec: hosting_model::service::VolumeSpec,
     now: UnixMillis,
 ) -> Result<VolumePlacement, StoreError> {
-    let id = VolumeId::generate(unsigned(now), random()?);
+    let id = VolumeId::generate(unsigned_millis(now), random()?);
     Ok(VolumePlacement {
         id,
-        project_id: world.project.id.clone(),
+        project_id: snapshot.project.id.clone(),
         host_id,
         spec,
         pending_deletion: false,
@@ -343,15 +352,18 @@ pub(super) fn volume_place(
 }
 
 /// Returns the addresses that a project's replicas use on a host, and the fixed ones that its releases request.
-fn taken_addresses<'a>(world: &'a ProjectSnapshot, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
-    let local = world.containers().filter(move |it| it.host_id == *host).flat_map(|it| &it.addresses);
-    let fixed =
-        world.releases.values().flat_map(|it| &it.spec.container.networks).filter_map(|it| it.ipv4_address);
+fn used_addresses<'a>(snapshot: &'a ProjectSnapshot, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
+    let local = snapshot.containers().filter(move |it| it.host_id == *host).flat_map(|it| &it.addresses);
+    let fixed = snapshot
+        .releases
+        .values()
+        .flat_map(|it| &it.spec.container.networks)
+        .filter_map(|it| it.ipv4_address);
     local.map(|it| it.ip).chain(fixed)
 }
 
-fn stable_addresses<'a>(world: &'a ProjectSnapshot, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
-    world.networks.iter().filter(move |it| it.host_id == *host).flat_map(|it| it.spec.stable.ips())
+fn stable_addresses<'a>(snapshot: &'a ProjectSnapshot, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
+    snapshot.networks.iter().filter(move |it| it.host_id == *host).flat_map(|it| it.spec.stable.ips())
 }
 
 /// Random bytes, for identifiers and secrets that are stored.
@@ -363,6 +375,6 @@ pub fn random<const N: usize>() -> Result<[u8; N], StoreError> {
     })
 }
 
-pub fn unsigned(now: UnixMillis) -> u64 {
+pub fn unsigned_millis(now: UnixMillis) -> u64 {
     u64::try_from(now.0).unwrap_or(0)
 }

@@ -25,7 +25,7 @@ const MAX_STEPS: usize = 16;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Maximum interval between reconciles of a deployment in progress.
 const DEPLOYMENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause between two rebuilds of the topology, per connected host.
+/// Delay between topology rebuilds, per connected host.
 const REBUILD_PAUSE: Duration = Duration::from_micros(200);
 
 /// Runs until the server stops.
@@ -110,58 +110,60 @@ impl Services {
     }
 
     async fn step(&self, id: &ProjectId) -> Result<StepResult, StoreError> {
-        let Some(world) = self.store.project(id.as_str()).await? else { return Ok(StepResult::Wait(None)) };
-        self.refresh_topology(Some(&world)).await?;
-        let Some(jobs) = self.step_jobs(&world).await? else { return Ok(StepResult::Continue) };
+        let Some(snapshot) = self.store.project(id.as_str()).await? else {
+            return Ok(StepResult::Wait(None));
+        };
+        self.refresh_topology(Some(&snapshot)).await?;
+        let Some(jobs) = self.step_jobs(&snapshot).await? else { return Ok(StepResult::Continue) };
         let changes = self.host_changes();
-        let home = HostViewQuery::project_hosts(&world, has_ports(&world));
-        let mut hosts = self.host_views(&home).await?;
+        let host_query = HostViewQuery::project_hosts(&snapshot, has_ports(&snapshot));
+        let mut hosts = self.host_views(&host_query).await?;
         let mut now = clock::now();
-        let mut step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
+        let mut step = scheduler::jobs::gated_step(&snapshot, &hosts, &jobs, now);
         if step.needs_all_hosts {
-            hosts = self.host_views(&home.all_hosts()).await?;
+            hosts = self.host_views(&host_query.all_hosts()).await?;
             now = clock::now();
-            step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
+            step = scheduler::jobs::gated_step(&snapshot, &hosts, &jobs, now);
         }
-        self.ingress.advance_canaries(&mut step, &world, now).await?;
-        self.ingress.hold_stops(&mut step, &world, now).await?;
-        let mut writes = self.allocate(&world, &hosts, step.changes.clone(), now).await?;
+        self.ingress.advance_canaries(&mut step, &snapshot, now).await?;
+        self.ingress.hold_stops(&mut step, &snapshot, now).await?;
+        let mut writes = self.allocate(&snapshot, &hosts, step.changes.clone(), now).await?;
         if writes.is_empty() && !step.changes.is_empty() {
             // No address was free for the new replicas, and one becomes free only when something else is removed.
             for change in std::mem::take(&mut step.changes) {
                 if let Change::Add { service_id, .. } = change {
-                    step.waits.insert(service_id, "a free address on its networks".to_owned());
+                    step.pending_reasons.insert(service_id, "a free address on its networks".to_owned());
                 }
             }
-            // The next cron run is no reason to keep waiting.
+            // A pending cron run must not prevent stall detection.
             step.requeue_at.take_if(|at| Some(*at) == jobs.requeue_at);
-            step.end_if_stalled(&world, &hosts, now);
+            step.end_if_stalled(&snapshot, &hosts, now);
             step.requeue_at = [step.requeue_at, jobs.requeue_at, Some(now.after(DEPLOYMENT_POLL_INTERVAL))]
                 .into_iter()
                 .flatten()
                 .min();
-            writes = self.allocate(&world, &hosts, step.changes.clone(), now).await?;
+            writes = self.allocate(&snapshot, &hosts, step.changes.clone(), now).await?;
         }
-        let readdressed = self.with_stable_addresses(&world, &writes, now).await?;
+        let readdressed = self.with_stable_addresses(&snapshot, &writes, now).await?;
         writes.extend(readdressed.iter().cloned().map(hosting_store::ProjectWrite::PutNetwork));
-        let services: Vec<_> = world.services.iter().map(|service| service.id.clone()).collect();
-        self.remember_waits(&services, step.waits);
-        self.remember_unplaced(id, step.unplaced, changes);
+        let services: Vec<_> = snapshot.services.iter().map(|service| service.id.clone()).collect();
+        self.set_pending_reasons(&services, step.pending_reasons);
+        self.set_unplaced(id, step.unplaced, changes);
         if writes.is_empty() {
             let until = step.requeue_at.map(|at| until(now, at));
             // No event reports that a host has gone offline, so poll during a deployment.
-            let poll_interval = world.deployment.is_some().then_some(DEPLOYMENT_POLL_INTERVAL);
+            let poll_interval = snapshot.deployment.is_some().then_some(DEPLOYMENT_POLL_INTERVAL);
             return Ok(StepResult::Wait(until.into_iter().chain(poll_interval).min()));
         }
-        log_changes(&world, &step.changes);
-        let entries = audit_entries(&world, &step.changes, now);
-        let mut affected_hosts = hosts_affected_by(&world, &step.changes);
+        log_changes(&snapshot, &step.changes);
+        let entries = audit_entries(&snapshot, &step.changes, now);
+        let mut affected_hosts = hosts_affected_by(&snapshot, &step.changes);
         affected_hosts.extend(readdressed.into_iter().map(|it| it.host_id));
         let state = step.changes.iter().find_map(|change| match change {
             Change::Deployment { state, .. } => Some(*state),
             _ => None,
         });
-        let expected = Expected::OneOf(vec![world.project.version]);
+        let expected = Expected::OneOf(vec![snapshot.project.version]);
         match self.store.write_steps(id.clone(), expected, writes, entries, now).await {
             Ok(()) => {}
             Err(StoreError::Changed(_)) => return Ok(StepResult::Continue),
@@ -169,7 +171,7 @@ impl Services {
         }
         self.ingress.project_changed(id);
         state.into_iter().for_each(|state| self.outcomes.record(state));
-        self.hub.projects_changed([world.project.name.clone()]);
+        self.hub.projects_changed([snapshot.project.name.clone()]);
         let refreshed = self.refresh_topology(None).await;
         affected_hosts.iter().for_each(|host| self.live.state_changed(host));
         refreshed.map(|()| StepResult::Continue)
@@ -189,7 +191,7 @@ fn until(now: UnixMillis, at: UnixMillis) -> Duration {
 }
 
 /// Returns the hosts that the changes affect.
-fn hosts_affected_by(world: &ProjectSnapshot, changes: &[Change]) -> BTreeSet<HostId> {
+fn hosts_affected_by(snapshot: &ProjectSnapshot, changes: &[Change]) -> BTreeSet<HostId> {
     let mut hosts = BTreeSet::new();
     for change in changes {
         match change {
@@ -199,16 +201,16 @@ fn hosts_affected_by(world: &ProjectSnapshot, changes: &[Change]) -> BTreeSet<Ho
             Change::Phase { replica_id, .. }
             | Change::Adopt { replica_id, .. }
             | Change::Forget(replica_id) => {
-                hosts.extend(world.replica(replica_id).map(|replica| replica.host_id.clone()));
+                hosts.extend(snapshot.replica(replica_id).map(|replica| replica.host_id.clone()));
             }
             Change::ReleaseSubnet { network_id, .. } => {
-                let place = world.networks.iter().find(|place| place.id == *network_id);
-                hosts.extend(place.map(|place| place.host_id.clone()));
+                let placement = snapshot.networks.iter().find(|placement| placement.id == *network_id);
+                hosts.extend(placement.map(|placement| placement.host_id.clone()));
             }
             // Open ports are derived from the desired releases.
             Change::Item { .. } | Change::Canary { .. } => {}
             Change::PinImage { .. } | Change::Deployment { .. } | Change::EndAdoption { .. } => {
-                hosts.extend(world.hosts().into_iter().cloned())
+                hosts.extend(snapshot.hosts().into_iter().cloned())
             }
         }
     }
@@ -216,8 +218,8 @@ fn hosts_affected_by(world: &ProjectSnapshot, changes: &[Change]) -> BTreeSet<Ho
 }
 
 /// Returns audit entries for a deployment's automatic state changes.
-fn audit_entries(world: &ProjectSnapshot, changes: &[Change], now: UnixMillis) -> Vec<AuditEntry> {
-    let Some(deployment) = &world.deployment else { return Vec::new() };
+fn audit_entries(snapshot: &ProjectSnapshot, changes: &[Change], now: UnixMillis) -> Vec<AuditEntry> {
+    let Some(deployment) = &snapshot.deployment else { return Vec::new() };
     let entry = |change: &Change| {
         let Change::Deployment { state, reason } = change else { return None };
         let action = match state {
@@ -227,30 +229,30 @@ fn audit_entries(world: &ProjectSnapshot, changes: &[Change], now: UnixMillis) -
             DeploymentState::Running | DeploymentState::Superseded => return None,
         };
         let before = json!({"state": deployment.state.as_str()});
-        let mut after = json!({"state": state.as_str(), "project": world.project.name});
+        let mut after = json!({"state": state.as_str(), "project": snapshot.project.name});
         if let Some(reason) = reason {
             after["reason"] = first_line(reason).into();
         }
-        let entry = AuditEntry::of_system(now, action, format!("deployment/{}", deployment.id.0));
+        let entry = AuditEntry::system(now, action, format!("deployment/{}", deployment.id.0));
         Some(entry.with(Some(before), Some(after)))
     };
     changes.iter().filter_map(entry).collect()
 }
 
-/// Any further lines of a reason are container output.
+/// Returns the first line of a reason. Any further lines are container output.
 fn first_line(reason: &str) -> &str {
     reason.lines().next().unwrap_or_default()
 }
 
 /// Logs the changes that matter to operators.
-fn log_changes(world: &ProjectSnapshot, changes: &[Change]) {
-    let project = &world.project.name;
+fn log_changes(snapshot: &ProjectSnapshot, changes: &[Change]) {
+    let project = &snapshot.project.name;
     for change in changes {
         if let Change::ReleaseSubnet { reason, .. } = change {
             tracing::warn!(project, "assigning a new subnet to a network of {project}: {reason}");
         }
         if let Change::Deployment { state, reason } = change {
-            let number = world.deployment.as_ref().map_or(0, |it| it.id.0);
+            let number = snapshot.deployment.as_ref().map_or(0, |it| it.id.0);
             match state {
                 DeploymentState::RollingBack => {
                     // Log only the first line, so that a container cannot forge log lines.

@@ -41,8 +41,8 @@ use server_base::clock;
 use store::{AuditEntry, Expected, StoreError};
 
 use super::Services;
-use super::allocate::{random, unsigned};
-use super::files::{Content, FileError, MAX_FILE};
+use super::allocate::{random, unsigned_millis};
+use super::files::{Content, FileError, MAX_FILE_BYTES};
 
 /// Reasons why a deployment cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -139,8 +139,11 @@ impl ValidatedDeployment {
             };
             contents.push(SuppliedFile { kind: FileKind::Config, name: config.name.clone(), bytes });
         }
-        if let Some(oversized) = contents.iter().find(|it| it.bytes.len() > MAX_FILE) {
-            return Err(DeployError::Input(format!("{} is larger than {MAX_FILE} bytes", oversized.name)));
+        if let Some(oversized) = contents.iter().find(|it| it.bytes.len() > MAX_FILE_BYTES) {
+            return Err(DeployError::Input(format!(
+                "{} is larger than {MAX_FILE_BYTES} bytes",
+                oversized.name
+            )));
         }
         Ok(Self {
             compose,
@@ -183,10 +186,10 @@ impl Services {
         if let Some(refusal) = &validated.refusal {
             return Err(DeployError::Refused(vec![refusal.clone()]));
         }
-        let rows = self.store.project(project).await?;
+        let snapshot = self.store.project(project).await?;
         let has_files = !(validated.contents.is_empty() && validated.stored_secrets.is_empty());
-        let known = match rows.as_ref().filter(|_| has_files) {
-            Some(rows) => self.store.files_of(rows.project.id.clone()).await?,
+        let known = match snapshot.as_ref().filter(|_| has_files) {
+            Some(snapshot) => self.store.files_of(snapshot.project.id.clone()).await?,
             None => Vec::new(),
         };
         let mut files = Files::new();
@@ -198,12 +201,12 @@ impl Services {
             let id = match existing {
                 Some(version) => version.id.clone(),
                 // Any new ID works for a preview: it only has to differ from the stored ones.
-                None => FileId::generate(unsigned(clock::now()), random()?),
+                None => FileId::generate(unsigned_millis(clock::now()), random()?),
             };
             files.insert((supplied.kind, supplied.name.clone()), id);
         }
         add_stored_secrets(validated, &known, &mut files)?;
-        let mut plan = self.build_plan(rows, project, validated, &files).await?;
+        let mut plan = self.build_plan(snapshot, project, validated, &files).await?;
         plan.warnings.extend_from_slice(&validated.warnings);
         Ok(self.warn_about_credentials(plan).await?)
     }
@@ -254,7 +257,7 @@ impl Services {
         entry: &AuditEntry,
     ) -> Result<DeploymentPlan, DeployError> {
         let now = clock::now();
-        let new_id = ProjectId::generate(unsigned(now), random()?);
+        let new_id = ProjectId::generate(unsigned_millis(now), random()?);
         let id = self.store.reserve_project(new_id, project.to_owned(), now).await?;
         let mut files = Files::new();
         for supplied in &validated.contents {
@@ -268,8 +271,8 @@ impl Services {
         }
         let known = self.store.files_of(id).await?;
         add_stored_secrets(validated, &known, &mut files)?;
-        let rows = self.store.project(project).await?;
-        self.build_plan(rows, project, validated, &files).await
+        let snapshot = self.store.project(project).await?;
+        self.build_plan(snapshot, project, validated, &files).await
     }
 
     /// Persists a plan as a deployment and queues the project for reconciliation.
@@ -369,7 +372,7 @@ fn new_release(
 ) -> Result<Release, StoreError> {
     let hash = container_hash(&spec.container, &files).map_err(|_| StoreError::Corrupt("release"))?;
     Ok(Release {
-        id: ReleaseId::generate(unsigned(now), random()?),
+        id: ReleaseId::generate(unsigned_millis(now), random()?),
         service_id: service.clone(),
         number: 0,
         spec,
@@ -384,7 +387,7 @@ fn new_release(
 fn new_project(name: &str, now: UnixMillis) -> Result<ProjectSnapshot, StoreError> {
     Ok(ProjectSnapshot {
         project: Project {
-            id: ProjectId::generate(unsigned(now), random()?),
+            id: ProjectId::generate(unsigned_millis(now), random()?),
             name: name.to_owned(),
             networks: Vec::new(),
             volumes: Vec::new(),
@@ -404,7 +407,7 @@ fn new_project(name: &str, now: UnixMillis) -> Result<ProjectSnapshot, StoreErro
 
 fn new_service(project: &ProjectId, name: &str, now: UnixMillis) -> Result<Service, StoreError> {
     Ok(Service {
-        id: ServiceId::generate(unsigned(now), random()?),
+        id: ServiceId::generate(unsigned_millis(now), random()?),
         project_id: project.clone(),
         name: name.to_owned(),
         current: None,

@@ -8,10 +8,10 @@ use server_base::secrets::SealError;
 use store::{AuditEntry, StoreError};
 
 use super::Services;
-use super::allocate::{random, unsigned};
+use super::allocate::{random, unsigned_millis};
 
 /// Maximum file size in bytes.
-pub const MAX_FILE: usize = 512 * 1024;
+pub const MAX_FILE_BYTES: usize = 512 * 1024;
 
 /// Errors from storing a file.
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +54,7 @@ impl Services {
         entry: AuditEntry,
     ) -> Result<(FileVersion, bool), FileError> {
         let now = clock::now();
-        let id = FileId::generate(unsigned(now), random()?);
+        let id = FileId::generate(unsigned_millis(now), random()?);
         let new = NewFile {
             sealed: self.sealer.seal(&sealed_as(&id), content.bytes)?,
             id,

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use host_proto::id::TaskId;
 use host_proto::limits::{MAX_LAST_LINES, MAX_TEXT_CHARS};
-use host_proto::task::{JOBS, Job, Work};
+use host_proto::task::{JOBS, Job, JobKind};
 use hosting_model::hosting::{JobContainer, Phase, ProjectSnapshot, Task, TaskKind};
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::{TaskFilter, TaskWrite};
-use scheduler::jobs::{JobChange, JobStep, JobWorld};
+use scheduler::jobs::{JobChange, JobInputs, JobStep};
 use scheduler::{Change, HostView, Presence};
 use server_base::clock;
 use store::{Expected, StoreError};
@@ -19,33 +19,33 @@ use super::views::HostViewQuery;
 impl Services {
     /// Steps a project's jobs and stores the changes. Returns `None` if anything changed, so that the caller reconciles
     /// again.
-    pub(super) async fn step_jobs(&self, world: &ProjectSnapshot) -> Result<Option<JobStep>, StoreError> {
-        let project = &world.project;
+    pub(super) async fn step_jobs(&self, snapshot: &ProjectSnapshot) -> Result<Option<JobStep>, StoreError> {
+        let project = &snapshot.project;
         let filter = TaskFilter { project: Some(project.name.clone()), ..TaskFilter::default() };
         let unfinished = TaskFilter { kinds: TaskKind::JOBS.to_vec(), unfinished: true, ..filter.clone() };
         let mut runs = self.store.tasks(unfinished).await?;
-        let has_jobs = world.releases.values().any(|it| !it.spec.jobs.is_empty());
+        let has_jobs = snapshot.releases.values().any(|it| !it.spec.jobs.is_empty());
         let cursors = self.store.schedule_cursors(project.id.clone()).await?;
-        if runs.is_empty() && world.jobs.is_empty() && cursors.is_empty() && !has_jobs {
+        if runs.is_empty() && snapshot.jobs.is_empty() && cursors.is_empty() && !has_jobs {
             return Ok(Some(JobStep::default()));
         }
         let mut deployed = BTreeSet::new();
-        if let Some(deployment) = &world.deployment {
+        if let Some(deployment) = &snapshot.deployment {
             let pre_deploy =
                 self.store.tasks(TaskFilter { kinds: vec![TaskKind::PreDeploy], ..filter }).await?;
             runs.extend(pre_deploy.into_iter().filter(|it| it.outcome.is_some()));
             for item in &deployment.items {
-                deployed.extend(self.store.good_releases(item.service_id.clone()).await?);
+                deployed.extend(self.store.successful_releases(item.service_id.clone()).await?);
             }
         }
         let mut hosts = Vec::new();
         if runs.iter().any(|it| it.started_at.is_none() && it.outcome.is_none()) {
-            hosts = self.host_views(&HostViewQuery::project_hosts(world, false).all_hosts()).await?;
+            hosts = self.host_views(&HostViewQuery::project_hosts(snapshot, false).all_hosts()).await?;
             self.limit_to_job_hosts(&mut hosts);
         }
         let now = clock::now();
         let jobs =
-            JobWorld { world, runs: &runs, cursors: &cursors, deployed: &deployed, hosts: &hosts, now };
+            JobInputs { snapshot, runs: &runs, cursors: &cursors, deployed: &deployed, hosts: &hosts, now };
         let mut step = scheduler::jobs::step(&jobs);
         if step.changes.is_empty() {
             if let Some((_, run, reason)) = &mut step.failed {
@@ -62,7 +62,7 @@ impl Services {
             .filter_map(|write| match write {
                 ProjectWrite::AddJob(job) => Some(job.replica.host_id.clone()),
                 ProjectWrite::Phase(id, _) => {
-                    world.containers().find(|it| it.id == *id).map(|it| it.host_id.clone())
+                    snapshot.containers().find(|it| it.id == *id).map(|it| it.host_id.clone())
                 }
                 _ => None,
             })
@@ -93,7 +93,8 @@ impl Services {
     /// treated as awaited.
     fn limit_to_job_hosts(&self, hosts: &mut Vec<HostView>) {
         hosts.retain_mut(|view| {
-            let has_hello = self.live.with(&view.host.id, |it| it.link.is_some() && it.features.is_some());
+            let has_hello =
+                self.live.with_entry(&view.host.id, |it| it.link.is_some() && it.features.is_some());
             if !has_hello && view.presence == Presence::Online {
                 view.presence = Presence::Awaited;
             }
@@ -103,15 +104,15 @@ impl Services {
 
     async fn job_writes(
         &self,
-        jobs: &JobWorld<'_>,
+        jobs: &JobInputs<'_>,
         change: JobChange,
     ) -> Result<Vec<ProjectWrite>, StoreError> {
         let run = |id| jobs.runs.iter().find(|it| it.id == id).ok_or(StoreError::Missing("task"));
         let writes = match change {
             JobChange::Create { kind, service, name, details, outcome } => {
-                let author = jobs.world.deployment.as_ref().filter(|_| kind == TaskKind::PreDeploy);
+                let author = jobs.snapshot.deployment.as_ref().filter(|_| kind == TaskKind::PreDeploy);
                 let author = author.map_or("schedule", |it| &it.created_by);
-                let names = [jobs.world.project.name.as_str(), &service, &name];
+                let names = [jobs.snapshot.project.name.as_str(), &service, &name];
                 let task =
                     Task { details, ..Task::new(super::tasks::new_id()?, kind, names, author, jobs.now) };
                 let finish = outcome.map(|it| TaskWrite::Finish(task.id.clone(), it));
@@ -126,19 +127,19 @@ impl Services {
                     host_id,
                     phase: Phase::Preparing,
                 };
-                let mut world = jobs.world.clone();
-                world.releases.insert(release.id.clone(), *release);
+                let mut snapshot = jobs.snapshot.clone();
+                snapshot.releases.insert(release.id.clone(), *release);
                 return Ok(with_container(
                     run(id)?,
-                    self.allocate(&world, jobs.hosts, vec![add], jobs.now).await?,
+                    self.allocate(&snapshot, jobs.hosts, vec![add], jobs.now).await?,
                 ));
             }
             JobChange::Start(id, replica_id) => {
                 let run = run(id)?;
                 let work = match run.kind {
-                    TaskKind::PreDeploy => Work::PreDeploy { replica_id },
-                    TaskKind::Cron => Work::Cron { replica_id },
-                    _ => Work::OneOff { replica_id },
+                    TaskKind::PreDeploy => JobKind::PreDeploy { replica_id },
+                    TaskKind::Cron => JobKind::Cron { replica_id },
+                    _ => JobKind::OneOff { replica_id },
                 };
                 let job = Job { id: run.id.clone(), log_offset: 0, timeout_ms: run.details.timeout_ms, work };
                 vec![self.start_task(&run.id, &job)?]

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 
 use crate::live::{LinkCommand, LiveHosts};
 use crate::services::Services;
-use crate::services::allocate::{random, unsigned};
+use crate::services::allocate::{random, unsigned_millis};
 
 /// Timeout for a host to answer a query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -52,7 +52,7 @@ impl Services {
         let mut pending = Vec::new();
         let mut output = LogQueryResult::default();
         for (host, replicas) in &selection.replicas {
-            let query_id = QueryId::generate(unsigned(clock::now()), random()?);
+            let query_id = QueryId::generate(unsigned_millis(clock::now()), random()?);
             let query = LogsQuery {
                 query_id: query_id.clone(),
                 replica_ids: replicas.clone(),
@@ -131,7 +131,7 @@ impl LogSubscription {
         tail: u32,
         selection: &LogSelection,
     ) -> Result<Option<Self>, StoreError> {
-        let id = SubscriptionId::generate(unsigned(clock::now()), random()?);
+        let id = SubscriptionId::generate(unsigned_millis(clock::now()), random()?);
         let subscribe = LogsSubscribe {
             subscription_id: id.clone(),
             replica_ids: replicas,

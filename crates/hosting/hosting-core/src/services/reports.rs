@@ -22,7 +22,7 @@ impl Services {
     /// Handles a hello by comparing what the host runs with what is assigned to it.
     pub async fn handle_hello(&self, id: &HostId, hello: &Hello) -> Result<(), StoreError> {
         let assigned = self.assigned_replicas(id).await?;
-        self.live.with(id, |entry| entry.state.on_connect(hello, &assigned, skew(&hello.time_at)));
+        self.live.with_entry(id, |entry| entry.state.on_connect(hello, &assigned, skew(&hello.time_at)));
         if hello.replicas_known {
             let reported: BTreeSet<&ReplicaId> = hello.replicas.iter().map(|it| &it.replica_id).collect();
             self.forget_replicas(id, &assigned, assigned.keys().filter(|it| !reported.contains(it))).await?;
@@ -31,11 +31,12 @@ impl Services {
         if self.live.monitor().is_failed_over(id) {
             self.invalidate_unreported(id, hello).await?;
         }
-        self.live.with(id, |entry| entry.features = Some(hello.features.clone()));
+        self.live.with_entry(id, |entry| entry.features = Some(hello.features.clone()));
         Ok(())
     }
 
-    /// A report from before an outage must not outrank the replacement, as when the host returns without its engine.
+    /// Marks unreported replicas as unknown. A report from before an outage must not outrank the replacement replica,
+    /// for example when the host returns without its engine.
     async fn invalidate_unreported(&self, id: &HostId, hello: &Hello) -> Result<(), StoreError> {
         let replicas = self.store.projects_on(id.clone()).await?.into_iter().flat_map(|it| it.replicas);
         let stale: Vec<_> = replicas
@@ -63,10 +64,9 @@ impl Services {
             return Ok(());
         }
         let assigned = self.assigned_replicas(id).await?;
-        if self
-            .live
-            .with(id, |entry| entry.state.track_unknown_replicas(changed_reports.iter().copied(), &assigned))
-        {
+        if self.live.with_entry(id, |entry| {
+            entry.state.track_unknown_replicas(changed_reports.iter().copied(), &assigned)
+        }) {
             self.live.state_changed(id);
             self.retry_unplaced();
         }
@@ -91,17 +91,17 @@ impl Services {
     /// Handles the result of applying a desired state.
     pub async fn handle_state_applied(&self, id: &HostId, applied: &StateApplied) -> Result<(), StoreError> {
         let now = clock::now();
-        let stored = self.live.with(id, |entry| entry.state.inventory.clone());
+        let stored = self.live.with_entry(id, |entry| entry.state.inventory.clone());
         // An agent that lists volumes without an inventory predates it, and may have replaced one that sent it.
         let inventory_changed =
             applied.left_volumes.is_some() && stored.as_deref() != Some(&applied.inventory);
         if inventory_changed {
             self.store.put_inventory(id.clone(), applied.inventory.as_ref()).await?;
-            self.live.with(id, |entry| entry.state.inventory = Some(applied.inventory.clone().into()));
+            self.live.with_entry(id, |entry| entry.state.inventory = Some(applied.inventory.clone().into()));
         }
-        let (changed, deleted) = self.live.with(id, |entry| {
+        let (changed, deleted) = self.live.with_entry(id, |entry| {
             let tracker = &mut entry.state;
-            (tracker.record_applied(applied, now), tracker.deleted(applied))
+            (tracker.record_applied(applied, now), tracker.deleted_volumes(applied))
         });
         if !applied.removed.is_empty() {
             let assigned = self.assigned_replicas(id).await?;
@@ -128,7 +128,7 @@ impl Services {
         absent: impl Iterator<Item = &'a ReplicaId>,
     ) -> Result<(), StoreError> {
         let absent: BTreeSet<_> = absent.collect();
-        self.live.with(id, |entry| entry.state.reports.retain(|replica, _| !absent.contains(replica)));
+        self.live.with_entry(id, |entry| entry.state.reports.retain(|replica, _| !absent.contains(replica)));
         let removed = absent.into_iter().filter(|it| assigned.get(*it) == Some(&Phase::Removing));
         let removed: Vec<_> = removed.cloned().collect();
         if removed.is_empty() {
@@ -175,7 +175,7 @@ impl Services {
 
     /// Deletes replicas that are known to be gone because a state without them was applied.
     async fn forget_lost(&self, id: &HostId) -> Result<(), StoreError> {
-        let lost = self.live.with(id, |entry| entry.state.lost());
+        let lost = self.live.with_entry(id, |entry| entry.state.lost_replicas());
         if lost.is_empty() {
             return Ok(());
         }
@@ -184,8 +184,8 @@ impl Services {
     }
 
     pub async fn enqueue_projects_on(&self, id: &HostId) -> Result<(), StoreError> {
-        for rows in self.store.projects_on(id.clone()).await? {
-            self.enqueue_reconcile(rows.project.id);
+        for snapshot in self.store.projects_on(id.clone()).await? {
+            self.enqueue_reconcile(snapshot.project.id);
         }
         Ok(())
     }
@@ -196,7 +196,7 @@ impl Services {
             self.hub.hosts_changed([id.to_string()]);
         }
         let disk_problems = |metrics: &Metrics| crate::live::disks::problems(&metrics.host.disk);
-        if self.live.with(id, |entry| {
+        if self.live.with_entry(id, |entry| {
             entry.state.metrics.as_ref().map(disk_problems).unwrap_or_default() != disk_problems(&metrics)
         }) {
             self.hub.hosts_changed([id.to_string()]);
@@ -204,7 +204,7 @@ impl Services {
         let engine = metrics.engine.facts.clone().filter(|_| metrics.engine.up);
         // An agent that omits engine facts from its metrics sent them in its hello.
         let reports_engine = engine.is_some() || !metrics.engine.up;
-        let changed = self.live.with(id, |entry| {
+        let changed = self.live.with_entry(id, |entry| {
             server_base::lock(&self.live.usage).report(id, &metrics, &entry.state.reports, clock::now());
             entry.state.record_metrics(metrics);
             let changed = reports_engine && entry.state.engine != engine;
@@ -229,17 +229,17 @@ impl Services {
     pub async fn handle_host_log(&self, id: &HostId, tail: HostLogsTail) -> Result<(), StoreError> {
         let now = self.live.now();
         let count = tail.lines.len() as u64;
-        let allowed = self.live.with(id, |entry| match entry.log_limiter.available(now) {
+        let allowed = self.live.with_entry(id, |entry| match entry.log_limiter.available(now) {
             0 => {
                 entry.dropped_log_lines = entry.dropped_log_lines.saturating_add(count);
                 None
             }
-            most => Some((most, std::mem::take(&mut entry.dropped_log_lines))),
+            max_lines => Some((max_lines, std::mem::take(&mut entry.dropped_log_lines))),
         });
-        let Some((most, missed)) = allowed else { return Ok(()) };
+        let Some((max_lines, missed)) = allowed else { return Ok(()) };
         let written =
-            self.store.add_host_log(id.clone(), tail.lines, LogBudget { max_lines: most, missed }).await?;
-        self.live.with(id, |entry| {
+            self.store.add_host_log(id.clone(), tail.lines, LogBudget { max_lines, missed }).await?;
+        self.live.with_entry(id, |entry| {
             entry.log_limiter.take(now, written);
             if written == 0 {
                 entry.dropped_log_lines = entry.dropped_log_lines.saturating_add(missed);
@@ -251,7 +251,7 @@ impl Services {
     /// Records an operator-facing alert about a host.
     pub fn alert(&self, id: &HostId, text: String) {
         tracing::warn!(host = %id, "host {id}: {text}");
-        self.live.with(id, |entry| {
+        self.live.with_entry(id, |entry| {
             let alerts = &mut entry.state.alerts;
             alerts.retain(|it| *it != text);
             alerts.push(text);

@@ -10,7 +10,7 @@ use host_proto::{DesiredState, Secret};
 use hosting_model::hosting::{FileKind, Phase, ProjectSnapshot, RegistryCredential};
 use hosting_model::service::ServiceSpec;
 use hosting_store::HostRows;
-use scheduler::{FileContent, HostWorld, desired_state};
+use scheduler::{FileContent, HostInputs, desired_state};
 use sha2::{Digest, Sha256};
 use store::{SealedSecret, StoreError};
 
@@ -33,7 +33,7 @@ impl Services {
         let Some(HostRows { host, projects, registries }) = self.store.host_rows(id.clone()).await? else {
             return Ok(None);
         };
-        let files = self.contents(id, &projects).await?;
+        let files = self.decrypt_files(id, &projects).await?;
         let mut registries = self.credentials(registries);
         if !registries.is_empty() {
             let grants = self.store.registry_grants_for(id.clone()).await?;
@@ -52,14 +52,14 @@ impl Services {
                 Phase::Preparing | Phase::Starting | Phase::Serving => {}
             }
         }
-        let mut state = desired_state(&HostWorld {
+        let mut state = desired_state(&HostInputs {
             host: &host,
             epoch: self.epoch_of(&host),
             generation: host.generation,
             projects: &projects,
             files: &files,
             registries: &registries,
-            unknown: self.live.unknown(id),
+            unknown: self.live.unknown_replica_count(id),
         });
         self.ingress.snapshot().await?.add_to_desired_state(
             id,
@@ -72,24 +72,24 @@ impl Services {
     }
 
     /// Decrypts the files that the replicas on a host mount.
-    async fn contents(
+    async fn decrypt_files(
         &self,
         host: &HostId,
         projects: &[ProjectSnapshot],
     ) -> Result<BTreeMap<FileId, FileContent>, StoreError> {
-        let mut wanted = BTreeSet::new();
+        let mut file_ids = BTreeSet::new();
         for project in projects {
             for replica in project.containers().filter(|it| it.host_id == *host) {
-                wanted.extend(
+                file_ids.extend(
                     project.release_of(replica).into_iter().flat_map(|it| it.files.values().cloned()),
                 );
             }
         }
-        if wanted.is_empty() {
+        if file_ids.is_empty() {
             return Ok(BTreeMap::new());
         }
         let mut contents = BTreeMap::new();
-        for (id, kind, sealed) in self.store.file_contents(wanted).await? {
+        for (id, kind, sealed) in self.store.file_contents(file_ids).await? {
             match self.sealer.open(&files::sealed_as(&id), &sealed) {
                 Ok(bytes) => {
                     let content = FileContent {

@@ -1,5 +1,5 @@
-//! Delivers builds and jobs to hosts, and stores their logs and results. The database says what is running; a request
-//! is sent again on every new connection until its result is stored (REQ-1, REQ-2, REQ-12).
+//! Delivers builds and jobs to hosts, and stores their logs and results. The database is the source of truth for
+//! running tasks; a request is resent on every new connection until its result is stored (REQ-1, REQ-2, REQ-12).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::live::LinkCommand;
 use crate::services::Services;
-use crate::services::allocate::{random, unsigned};
+use crate::services::allocate::{random, unsigned_millis};
 
 /// How often running tasks are checked for a new connection of their host.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,13 +30,13 @@ const RETENTION: Duration = Duration::from_hours(90 * 24);
 /// Tracks the requests that this process has sent. Losing this state only causes resends.
 #[derive(Debug, Default)]
 pub struct Dispatcher {
-    sent: Mutex<BTreeMap<TaskId, Sent>>,
+    sent: Mutex<BTreeMap<TaskId, SentRequest>>,
     /// Signalled when a task starts, is cancelled or ends.
     pub changed: watch::Sender<()>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Sent {
+struct SentRequest {
     /// The connection, if the host was connected.
     connection: Option<u64>,
     cancelling: bool,
@@ -44,7 +44,7 @@ struct Sent {
 }
 
 pub fn new_id() -> Result<TaskId, StoreError> {
-    Ok(TaskId::generate(unsigned(clock::now()), random()?))
+    Ok(TaskId::generate(unsigned_millis(clock::now()), random()?))
 }
 
 pub fn sealed_as(id: &TaskId) -> String {
@@ -128,8 +128,11 @@ impl Services {
         running.retain(|it| it.started_at.is_some());
         lock(&self.tasks.sent).retain(|id, _| running.iter().any(|it| it.id == *id));
         for task in running.iter().rev() {
-            let current =
-                Sent { connection: self.connection(task), cancelling: task.cancelling, at: Instant::now() };
+            let current = SentRequest {
+                connection: self.connection(task),
+                cancelling: task.cancelling,
+                at: Instant::now(),
+            };
             let last = lock(&self.tasks.sent)
                 .get(&task.id)
                 .copied()
@@ -141,7 +144,7 @@ impl Services {
                     continue;
                 }
                 (Some(_), _) => self.send_task(task).await?,
-                (None, last) => self.abandoned(task, last.map(|it| it.at.elapsed())).await?,
+                (None, last) => self.abandon_outcome(task, last.map(|it| it.at.elapsed())).await?,
             };
             if let Some(outcome) = outcome {
                 self.write_tasks(
@@ -160,11 +163,15 @@ impl Services {
     /// Returns the connection number of a task's host.
     fn connection(&self, task: &Task) -> Option<u64> {
         let host = task.host_id.as_ref().filter(|it| self.live.supports(it, host_proto::task::JOBS))?;
-        self.live.with(host, |entry| entry.link.as_ref().map(|it| it.number))
+        self.live.with_entry(host, |entry| entry.link.as_ref().map(|it| it.number))
     }
 
     /// Returns the outcome for a disconnected host's task if it should be abandoned.
-    async fn abandoned(&self, task: &Task, offline: Option<Duration>) -> Result<Option<Outcome>, StoreError> {
+    async fn abandon_outcome(
+        &self,
+        task: &Task,
+        offline: Option<Duration>,
+    ) -> Result<Option<Outcome>, StoreError> {
         let host = task.host_id.as_ref().map(ToString::to_string).unwrap_or_default();
         Ok(match self.store.host(host).await? {
             None => Some(Outcome::new(Status::Lost, "its host was removed")),

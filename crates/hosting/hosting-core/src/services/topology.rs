@@ -54,7 +54,7 @@ impl Services {
         let mut foreign = Vec::new();
         for host in hosts.iter().map(|it| &it.host).filter(|it| it.facts.wg.is_some()) {
             foreign.extend(crate::live::local_subnets(&host.facts));
-            foreign.extend(self.live.scheduler_inputs(&host.id).taken.iter().map(|it| it.subnet));
+            foreign.extend(self.live.scheduler_inputs(&host.id).occupied_subnets.iter().map(|it| it.subnet));
         }
         foreign.retain(|it| it.prefix > self.networks.prefix && it.overlaps(self.networks));
         let (topology, aliases) = Topology::build(hosts, self.networks, self.mesh, foreign);
@@ -69,10 +69,10 @@ impl Services {
         &self,
         id: &HostId,
         facts: &Facts,
-        from: IpAddr,
+        observed_ip: IpAddr,
     ) -> Result<(), StoreError> {
         if facts.wg.is_some() || self.topology.get().is_member(id) {
-            self.store.set_observed_ip(id.clone(), from.to_canonical()).await?;
+            self.store.set_observed_ip(id.clone(), observed_ip.to_canonical()).await?;
             self.topology.invalidate();
         }
         Ok(())
@@ -87,7 +87,7 @@ impl Services {
             .for_each(|host| self.live.state_changed(host));
     }
 
-    /// Adds the mesh to the state of a host that has the projects `local`.
+    /// Adds the mesh to a host's desired state. `local` holds the projects on that host.
     pub(super) async fn add_mesh(
         &self,
         state: &mut DesiredState,

@@ -25,9 +25,9 @@ pub struct HostViewQuery<'a> {
 
 impl<'a> HostViewQuery<'a> {
     /// Selects the hosts that a project currently uses.
-    pub fn project_hosts(world: &'a ProjectSnapshot, ports: bool) -> Self {
-        let host_ids = Some(world.hosts().into_iter().cloned().collect());
-        Self { project: &world.project.id, hosts: host_ids, ports }
+    pub fn project_hosts(snapshot: &'a ProjectSnapshot, ports: bool) -> Self {
+        let host_ids = Some(snapshot.hosts().into_iter().cloned().collect());
+        Self { project: &snapshot.project.id, hosts: host_ids, ports }
     }
 
     /// Widens the selection to all hosts.
@@ -44,7 +44,7 @@ impl Services {
             return Ok(Vec::new());
         }
         let loads = self.store.host_loads(host_ids, query.ports).await?;
-        let leftover = self.left_volumes(loads.iter().map(|load| &load.host.id)).await?;
+        let leftover = self.orphaned_volumes(loads.iter().map(|load| &load.host.id)).await?;
         let views = loads.into_iter().map(|load| {
             let mut ports = BTreeMap::new();
             for other in load.ports.iter().filter(|it| it.project_id != *query.project) {
@@ -65,10 +65,10 @@ impl Services {
                 routes: live.routes,
                 isolated: live.isolated,
                 drained: live.drained,
-                unknown: live.unknown,
-                left_volumes: leftover.get(&load.host.id).cloned(),
+                unknown: live.unknown_replicas,
+                leftover_volumes: leftover.get(&load.host.id).cloned(),
                 inventory: load.inventory,
-                blocks: HostSubnets {
+                subnets: HostSubnets {
                     range: self.networks,
                     fleet: self.topology.get().subnets(),
                     managed: load.networks.iter().map(|(_, it)| it.subnet).collect(),
@@ -82,8 +82,8 @@ impl Services {
                         .collect(),
                     local: crate::live::local_subnets(&load.host.facts),
                     planned: BTreeMap::new(),
-                    taken: live.taken,
-                    refused: live.refused,
+                    taken: live.occupied_subnets,
+                    refused: live.refused_subnets,
                 },
                 host: load.host,
             }
@@ -93,11 +93,11 @@ impl Services {
 
     /// Returns the volumes that these hosts report and the server does not know. Reports of volumes that already belong
     /// to a project are ignored.
-    pub async fn left_volumes(
+    pub async fn orphaned_volumes(
         &self,
         hosts: impl Iterator<Item = &HostId>,
     ) -> Result<BTreeMap<HostId, Vec<OrphanedVolume>>, StoreError> {
-        let reported = hosts.filter_map(|id| Some((id.clone(), self.live.left_volumes(id)?)));
+        let reported = hosts.filter_map(|id| Some((id.clone(), self.live.orphaned_volumes(id)?)));
         let reported: Vec<(HostId, Arc<[OrphanedVolume]>)> = reported.collect();
         let ids: Vec<VolumeId> = reported
             .iter()
@@ -112,6 +112,6 @@ impl Services {
 }
 
 /// Whether any release of a project publishes ports.
-pub(crate) fn has_ports(world: &ProjectSnapshot) -> bool {
-    world.releases.values().any(|release| !release.spec.ports.is_empty())
+pub(crate) fn has_ports(snapshot: &ProjectSnapshot) -> bool {
+    snapshot.releases.values().any(|release| !release.spec.ports.is_empty())
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::service::bind;
 
-/// Where an adopted project came from.
+/// The origin of an adopted project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adoption {
     /// The host that ran it.

@@ -38,7 +38,6 @@ pub struct Settings {
 /// A DNS provider, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DnsProvider {
-    /// Its protocol.
     pub kind: DnsKind,
     /// Names in these zones use DNS-01.
     pub zones: Vec<String>,
@@ -74,7 +73,7 @@ impl DnsProvider {
     }
 }
 
-/// A TXT value that may be published.
+/// A TXT record that may have been published.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxtRecord {
     pub name: String,
@@ -88,7 +87,7 @@ pub struct TxtRecord {
 pub struct Rules {
     /// The DNS name or wildcard.
     pub name: String,
-    /// Whether the kinds of rule that are not set come from shorter paths and the wildcard.
+    /// Whether unset rule kinds are inherited from shorter paths and the wildcard.
     pub inherit: bool,
     /// The path and its rules.
     pub access: AccessRules,
@@ -96,19 +95,19 @@ pub struct Rules {
 
 impl Rules {
     /// The state of a name and path before any rule is set.
-    pub fn none(at: &Domain) -> Self {
-        let access = AccessRules { path: at.path.clone(), ..AccessRules::default() };
-        Self { name: at.name.clone(), inherit: true, access }
+    pub fn none(domain: &Domain) -> Self {
+        let access = AccessRules { path: domain.path.clone(), ..AccessRules::default() };
+        Self { name: domain.name.clone(), inherit: true, access }
     }
 
-    /// Whether they change nothing.
+    /// Whether the rules have no effect.
     pub fn is_empty(&self) -> bool {
         self.inherit
             && self.access == AccessRules { path: self.access.path.clone(), ..AccessRules::default() }
     }
 }
 
-/// Whether `pattern` is a name, or the wildcard that matches it.
+/// Whether `pattern` equals `name` or is a wildcard that matches it.
 pub fn name_covers(pattern: &str, name: &str) -> bool {
     pattern == name
         || name.split_once('.').is_some_and(|(_, parent)| pattern.strip_prefix("*.") == Some(parent))
@@ -225,7 +224,7 @@ pub struct Order {
     pub attempt: Option<(CertificateId, HostId)>,
     /// When the open attempt times out, or else when the next one starts.
     pub due_at: UnixMillis,
-    /// Before this, not even an operator can start an attempt.
+    /// End of the rate limit. No attempt starts before it, even at an operator's request.
     pub limited_until: UnixMillis,
     /// Failed attempts that involved the CA.
     pub ca_failures: u32,

@@ -12,13 +12,11 @@ pub struct MeshHost {
     pub host: Host,
     /// The address that it last connected to the server from.
     pub observed_ip: Option<IpAddr>,
-    /// An operator's overrides.
     pub settings: MeshSettings,
-    /// Its networks.
     pub segments: Vec<Segment>,
 }
 
-/// Overrides of what is otherwise detected.
+/// Operator overrides of auto-detected mesh settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MeshSettings {

@@ -87,7 +87,7 @@ pub struct FileVersion {
     pub name: String,
     /// Counts from 1 for this name.
     pub number: u32,
-    /// SHA-256 of the content.
+    /// Keyed hash of the content.
     pub sha256: [u8; 32],
     /// Length of the content in bytes.
     pub size_bytes: u64,
@@ -107,20 +107,20 @@ pub struct Subnet {
 /// Error from parsing an IPv4 CIDR.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid IPv4 CIDR {0:?}; use one like 10.208.0.0/12")]
-pub struct BadSubnet(String);
+pub struct InvalidSubnet(String);
 
 impl Subnet {
-    /// How many addresses it has.
+    /// Returns the number of addresses.
     pub const fn size(self) -> u64 {
         1 << (32 - if self.prefix > 32 { 32 } else { self.prefix })
     }
 
-    /// Its first address as a number.
+    /// Returns the first address as an integer.
     pub fn first(self) -> u32 {
         u32::from(self.base)
     }
 
-    /// Whether the two have an address in common.
+    /// Whether the subnets share an address.
     pub fn overlaps(self, other: Self) -> bool {
         let (a, b) = (u64::from(self.first()), u64::from(other.first()));
         a < b + other.size() && b < a + self.size()
@@ -147,10 +147,10 @@ impl Subnet {
 }
 
 impl std::str::FromStr for Subnet {
-    type Err = BadSubnet;
+    type Err = InvalidSubnet;
 
-    fn from_str(text: &str) -> Result<Self, BadSubnet> {
-        let bad = || BadSubnet(text.chars().take(64).collect());
+    fn from_str(text: &str) -> Result<Self, InvalidSubnet> {
+        let bad = || InvalidSubnet(text.chars().take(64).collect());
         let (base, prefix) = text.split_once('/').ok_or_else(bad)?;
         let (base, prefix) =
             (base.parse::<Ipv4Addr>().map_err(|_| bad())?, prefix.parse::<u8>().map_err(|_| bad())?);

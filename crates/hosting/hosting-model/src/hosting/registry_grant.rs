@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use host_proto::id::HostId;
 
-/// An admin's decision about one credential. A host gets it only for a project, and both must be listed.
+/// The hosts and projects that an admin has granted a credential to. A host receives it only on behalf of a project,
+/// and both must be listed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegistryGrant {
     /// Host IDs, [`Self::ADMIN`] or [`Self::ALL`]. Not names or labels, which operators can change.

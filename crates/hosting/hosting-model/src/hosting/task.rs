@@ -72,14 +72,14 @@ impl TaskKind {
 impl Task {
     /// Strips the quoted output of a job, build or backup command from an error message.
     pub fn without_output(error: &str) -> &str {
-        // Each message, and what separates it from the output.
-        const QUOTING: [(&str, &str); 4] = [
+        // Each message prefix, and the separator before the quoted output.
+        const OUTPUT_PREFIXES: [(&str, &str); 4] = [
             ("pre-deploy job ", "\n"),
             ("docker build failed", ": "),
             ("docker push failed", ": "),
             ("the command exited with ", ": "),
         ];
-        let ends = QUOTING.iter().filter_map(|(message, separator)| {
+        let ends = OUTPUT_PREFIXES.iter().filter_map(|(message, separator)| {
             let start = error.find(message)?;
             Some(start + error[start..].find(separator)?)
         });

@@ -15,9 +15,9 @@ pub const UPLOAD_VOLUME: &str = "project.uploads";
 pub struct Archive {
     /// SHA-256 of its blobs, in order.
     pub chunks: Vec<String>,
-    /// How many files and symbolic links it has; 0 for an empty directory.
+    /// Number of files and symbolic links; 0 for an empty directory.
     pub files: u64,
-    /// Their total size.
+    /// Total size of the files.
     pub size_bytes: u64,
     /// Whether it is a single text file. Such a file is treated as configuration, which two replicas can share during
     /// an update.

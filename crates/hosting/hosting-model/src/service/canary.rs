@@ -13,13 +13,13 @@ pub struct CanarySpec {
     pub stages: Vec<u8>,
     /// Minimum duration of a stage.
     pub soak_ms: u64,
-    /// After which stages an operator must approve.
+    /// The stages after which an operator must approve.
     pub approval: Approval,
     /// Minimum number of requests per release in a stage.
     pub min_requests: u64,
-    /// By how much the error rate may rise, in hundredths of a percentage point.
+    /// Maximum increase in the error rate, in hundredths of a percentage point.
     pub max_error_increase: u32,
-    /// By how much the p95 latency may rise, in hundredths of a percent.
+    /// Maximum increase in p95 latency, in hundredths of a percent.
     pub max_latency_increase: u32,
     /// Action after a soak with too few requests.
     pub on_low_traffic: LowTraffic,

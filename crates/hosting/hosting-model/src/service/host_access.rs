@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use host_proto::desired::{VolumeKind, host_capabilities, is_time_zone};
+use host_proto::desired::{VolumeKind, host_capabilities, is_time_zone_mount};
 
 use super::{MountSource, ServiceSpec};
 
@@ -30,7 +30,7 @@ impl ServiceSpec {
         let mut needs = Vec::new();
         for mount in &self.container.mounts {
             if let MountSource::HostPath { path, .. } = &mount.source
-                && !is_time_zone(path, mount.read_only)
+                && !is_time_zone_mount(path, mount.read_only)
             {
                 needs.push(HostAccess::Path(path.clone()));
             }

@@ -238,7 +238,7 @@ fn truncated(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn full(text: &str) -> String {
+    fn normalized(text: &str) -> String {
         text.parse::<ImageRef>().unwrap_or_else(|error| panic!("{text}: {error}")).to_string()
     }
 
@@ -258,10 +258,10 @@ mod tests {
             ("a.example/b/c_d/e__f/g--h.i", "a.example/b/c_d/e__f/g--h.i:latest"),
             ("UPPER/app", "UPPER/app:latest"),
         ] {
-            assert_eq!(full(text), name);
+            assert_eq!(normalized(text), name);
         }
-        assert_eq!(full(&format!("nginx@{digest}")), format!("docker.io/library/nginx@{digest}"));
-        assert_eq!(full(&format!("nginx:1@{digest}")), format!("docker.io/library/nginx:1@{digest}"));
+        assert_eq!(normalized(&format!("nginx@{digest}")), format!("docker.io/library/nginx@{digest}"));
+        assert_eq!(normalized(&format!("nginx:1@{digest}")), format!("docker.io/library/nginx:1@{digest}"));
     }
 
     #[test]

@@ -17,16 +17,17 @@ const RETRY_MS: u64 = 15 * 60_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImageUpdates {
-    /// What happens when the tag has moved.
+    /// Action when the tag points to a new digest.
     pub action: Action,
     /// The time between checks.
     pub interval_ms: Option<u64>,
-    /// Whether an update set the release's pin. It pulled by digest, so the hosts' own tag is older than the pin.
+    /// Whether an image update set the release's pin. The update pulled by digest, so the hosts' local tag is older
+    /// than the pin.
     pub applied: bool,
 }
 
 stored_states! {
-    /// What happens when a service's tag has moved.
+    /// Action when a service's tag points to a new digest.
     #[derive(Default)]
     pub enum Action {
         /// The tag is checked only on request.
@@ -42,7 +43,7 @@ stored_states! {
         Current = "up to date",
         Available = "update available",
         Failed = "check failed",
-        /// It is built, named by digest or in no registry.
+        /// The image is built by Muster, referenced by digest, or not in a registry.
         Untracked = "no registry tag",
     }
 }
@@ -78,7 +79,7 @@ impl<'a> Tracked<'a> {
         self.release.spec.image_pins.get(ANY_HOST).filter(|_| self.release.spec.container.pull != Pull::Never)
     }
 
-    /// The digest that the tag has moved to.
+    /// Returns the tag's new digest, if it differs from the running one.
     pub fn available(&self) -> Option<&'a String> {
         let (found, running) = (self.check?.result.as_ref().ok()?, self.running()?);
         (found != running).then_some(found)
@@ -105,7 +106,8 @@ impl<'a> Tracked<'a> {
     }
 }
 
-/// Keeps an updated image in the next release of the same tag, which would otherwise return to the host's older copy.
+/// Carries an applied image update over to the next release of the same tag, which would otherwise revert to the host's
+/// older copy.
 pub fn keep_update(current: &ServiceSpec, next: &mut ServiceSpec) {
     if current.image_updates.applied && current.container.image == next.container.image {
         next.image_updates.applied = true;

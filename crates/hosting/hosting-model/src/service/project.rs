@@ -34,10 +34,10 @@ pub struct NetworkSpec {
     /// MTU of its bridge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mtu: Option<u32>,
-    /// On a host only: the engine network that another project created under the shared name.
+    /// Set only in a placement on a host: the engine network that another project created under the shared name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<JoinedNetwork>,
-    /// On a host only: the addresses that services keep through updates.
+    /// Set only in a placement on a host: the addresses that services keep across updates.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub stable: StableAddresses,
 }
@@ -67,7 +67,7 @@ impl StableAddresses {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinedNetwork {
     pub id: host_proto::id::NetworkId,
-    /// Its name at the engine.
+    /// The network's name in the container engine.
     pub name: String,
 }
 
@@ -94,10 +94,11 @@ pub struct VolumeSpec {
     /// A volume driver other than `local`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub driver: Option<String>,
-    /// Its exact name at the engine, and who creates it.
+    /// The volume's origin and its exact name in the container engine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub engine_name: Option<(VolumeOrigin, String)>,
-    /// On a host only: the services whose data is in this copy, each with its subpath (empty for the whole volume).
+    /// Set only in a placement on a host: the services whose data is in this copy, each with its subpath (empty for the
+    /// whole volume).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub claims: BTreeSet<(String, String)>,
 }
@@ -161,7 +162,7 @@ impl ContainerSpec {
         if named.is_empty() && self.engine.network_mode().is_none() { vec![DEFAULT_NETWORK] } else { named }
     }
 
-    /// The volumes that it mounts, each once.
+    /// Returns the distinct names of the mounted volumes.
     pub fn volume_names(&self) -> BTreeSet<&str> {
         let volumes = self.mounts.iter().filter_map(|mount| match &mount.source {
             MountSource::Volume { volume, .. } => Some(volume.as_str()),

@@ -6,7 +6,7 @@ fn image(text: &str) -> ImageRef {
     text.parse().unwrap()
 }
 
-fn small() -> ServiceSpec {
+fn minimal_spec() -> ServiceSpec {
     ServiceSpec {
         format: FORMAT,
         container: ContainerSpec::new(image("nginx")),
@@ -26,8 +26,8 @@ fn small() -> ServiceSpec {
     }
 }
 
-fn full() -> ServiceSpec {
-    let mut spec = small();
+fn full_spec() -> ServiceSpec {
+    let mut spec = minimal_spec();
     let container = &mut spec.container;
     container.command = Some(vec!["run".to_owned()]);
     container.env.insert("A".to_owned(), "1".to_owned());
@@ -63,7 +63,7 @@ fn full() -> ServiceSpec {
 
 #[test]
 fn defaults_are_omitted() {
-    let text = small().to_json().unwrap();
+    let text = minimal_spec().to_json().unwrap();
     assert_eq!(
         text,
         r#"{"format":1,"container":{"image":"docker.io/library/nginx:latest"},"#.to_owned()
@@ -73,7 +73,7 @@ fn defaults_are_omitted() {
 
 #[test]
 fn spec_round_trips() {
-    for spec in [small(), full()] {
+    for spec in [minimal_spec(), full_spec()] {
         let text = spec.to_json().unwrap();
         let parsed = ServiceSpec::from_json(&text).unwrap();
         assert_eq!(parsed, spec);
@@ -86,13 +86,13 @@ fn a_newer_document_is_refused_whatever_its_shape() {
     let error = ServiceSpec::from_json(r#"{"format":2,"pod":{}}"#).unwrap_err();
     assert_eq!(error.to_string(), "has format 2; this version reads up to 1");
     assert!(matches!(ServiceSpec::from_json("{}"), Err(InvalidSpec::Json(_))));
-    let bad_image = small().to_json().unwrap().replace("library/nginx", "library/NGINX");
+    let bad_image = minimal_spec().to_json().unwrap().replace("library/nginx", "library/NGINX");
     assert!(matches!(ServiceSpec::from_json(&bad_image), Err(InvalidSpec::Json(_))));
 }
 
 #[test]
 fn scale_ports_and_placement_are_no_part_of_the_container() {
-    let (mut a, b) = (full(), full());
+    let (mut a, b) = (full_spec(), full_spec());
     a.scale = Scale::Singleton;
     a.ports.clear();
     a.placement = Placement::default();
@@ -104,11 +104,11 @@ fn scale_ports_and_placement_are_no_part_of_the_container() {
 
 #[test]
 fn data_and_singletons_bind_a_service_to_its_host() {
-    let mut spec = small();
+    let mut spec = minimal_spec();
     assert!(!spec.is_bound());
     spec.scale = Scale::Singleton;
     assert!(spec.is_bound());
-    assert!(full().is_bound());
+    assert!(full_spec().is_bound());
 }
 
 #[test]

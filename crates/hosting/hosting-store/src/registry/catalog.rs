@@ -11,7 +11,7 @@ pub type ManifestKey = (String, String);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CatalogManifest {
     pub tags: Vec<String>,
-    /// Whether a user pushed one of them, as opposed to a build.
+    /// Whether a user, rather than a build, pushed one of the tags.
     pub user_tagged: bool,
     /// The digests of its layers and configuration, or of an index's manifests.
     pub children: Vec<String>,
@@ -20,11 +20,11 @@ pub struct CatalogManifest {
     pub pushed_at: i64,
     /// When it was last pushed or reused.
     pub touched_at: i64,
-    /// The releases that name it.
+    /// The releases that reference it.
     pub releases: Vec<ImageUse>,
 }
 
-/// A release that names an image.
+/// A release that references an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageUse {
     /// `PROJECT/SERVICE#NUMBER`.
@@ -50,7 +50,7 @@ pub struct Catalog {
 pub struct RetentionPolicy {
     /// Anything pushed or reused after this time.
     pub since: UnixMillis,
-    /// The images of this many releases per service, and of every active one. `None`: of all releases.
+    /// Keeps the images of this many releases per service, and of every active release. `None` keeps all.
     pub releases: Option<u32>,
 }
 
@@ -87,7 +87,7 @@ impl Catalog {
         blobs.into_iter().filter_map(|digest| self.blobs.get(digest)).map(|(size, _)| size).sum()
     }
 
-    /// Mark and sweep.
+    /// Finds unreferenced manifests and blobs by mark and sweep.
     pub fn garbage(&self, keep: RetentionPolicy) -> Garbage {
         let retained = |it: &ImageUse| it.active || keep.releases.is_none_or(|count| it.newer < count);
         let roots = self.manifests.iter().filter(|(_, it)| {

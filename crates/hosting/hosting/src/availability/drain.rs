@@ -24,23 +24,26 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns the drain action for each replica that is on the host.
 pub(super) async fn status(services: &Services, host: &Host) -> Result<Drain, StoreError> {
     let (mut items, mut keep, mut drained) = (Vec::new(), Vec::new(), host.mode.is_draining());
-    for world in services.store.projects_on(host.id.clone()).await? {
-        let mut hosts = services.host_views(&HostViewQuery::project_hosts(&world, true).all_hosts()).await?;
+    for snapshot in services.store.projects_on(host.id.clone()).await? {
+        let mut hosts =
+            services.host_views(&HostViewQuery::project_hosts(&snapshot, true).all_hosts()).await?;
         for view in hosts.iter_mut().filter(|view| view.host.id == host.id) {
             view.host.mode = HostMode::Draining;
         }
-        for replica in world.replicas.iter().filter(|it| it.host_id == host.id && !world.is_completed(it)) {
-            let (action, reason) = action(&world, replica, host, &hosts);
+        for replica in
+            snapshot.replicas.iter().filter(|it| it.host_id == host.id && !snapshot.is_completed(it))
+        {
+            let (action, reason) = action(&snapshot, replica, host, &hosts);
             let running = replica.state().is_active();
-            let stops = host.mode == HostMode::Maintenance && is_stoppable(&world, replica);
+            let stops = host.mode == HostMode::Maintenance && is_stoppable(&snapshot, replica);
             match (action, stops) {
                 (DrainAction::Stay, false) => keep.push(replica.id.clone()),
                 (_, true) => drained &= !running,
                 _ => drained = false,
             }
             items.push(DrainItem {
-                project: world.project.name.clone(),
-                service: world.service_of(replica).map(|it| it.name.clone()).unwrap_or_default(),
+                project: snapshot.project.name.clone(),
+                service: snapshot.service_of(replica).map(|it| it.name.clone()).unwrap_or_default(),
                 number: replica.number,
                 action: action.into(),
                 reason: reason.or_else(|| {
@@ -58,20 +61,21 @@ pub(super) async fn status(services: &Services, host: &Host) -> Result<Drain, St
 }
 
 fn action(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     replica: &Replica,
     host: &Host,
     hosts: &[HostView],
 ) -> (DrainAction, Option<String>) {
-    let staying = world.service_of(replica).zip(world.release_of(replica)).filter(|_| replica.is_active());
+    let staying =
+        snapshot.service_of(replica).zip(snapshot.release_of(replica)).filter(|_| replica.is_active());
     let Some((service, release)) = staying else { return (DrainAction::Move, None) };
-    let placed = place(world, service, release, hosts, &[]);
-    let may_return = placed.transient
+    let placement = place(snapshot, service, release, hosts, &[]);
+    let may_return = placement.transient
         && hosts.iter().any(|it| it.presence == Presence::Awaited && matches_placement(release, it));
-    match pin(world, replica, host) {
+    match pin(snapshot, replica, host) {
         Some(pin) if pin != Pin::Singleton => (DrainAction::Stay, Some(pin.to_string())),
         _ if hosts.len() == 1 => (DrainAction::Stay, Some("there is no other host".to_owned())),
-        _ if placed.host.is_none() && !may_return => (DrainAction::Stay, Some(placed.failure_reason())),
+        _ if placement.host.is_none() && !may_return => (DrainAction::Stay, Some(placement.failure_reason())),
         Some(pin) => (DrainAction::Restart, Some(pin.to_string())),
         None => (DrainAction::Move, None),
     }

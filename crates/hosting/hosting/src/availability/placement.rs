@@ -6,20 +6,21 @@ use scheduler::mobility::{Pin, pin};
 use scheduler::{HostView, place};
 
 /// Explains a service's placement. `hosts` must contain all hosts.
-pub(super) fn explain(world: &ProjectSnapshot, service: &Service, hosts: &[HostView]) -> ServicePlacement {
-    let placed = world.desired(service).release.map(|release| place(world, service, release, hosts, &[]));
+pub(super) fn explain(snapshot: &ProjectSnapshot, service: &Service, hosts: &[HostView]) -> ServicePlacement {
+    let decision =
+        snapshot.desired(service).release.map(|release| place(snapshot, service, release, hosts, &[]));
     let refusals =
-        placed.into_iter().flat_map(|it| it.refusals).map(|(host, reason)| (host, reason.to_string()));
-    let replicas = world.replicas_of(&service.id).filter_map(|it| replica(world, it, hosts));
+        decision.into_iter().flat_map(|it| it.refusals).map(|(host, reason)| (host, reason.to_string()));
+    let replicas = snapshot.replicas_of(&service.id).filter_map(|it| replica(snapshot, it, hosts));
     ServicePlacement { replicas: replicas.collect(), refusals: refusals.collect() }
 }
 
-fn replica(world: &ProjectSnapshot, replica: &Replica, hosts: &[HostView]) -> Option<ReplicaPlacement> {
+fn replica(snapshot: &ProjectSnapshot, replica: &Replica, hosts: &[HostView]) -> Option<ReplicaPlacement> {
     let view = |replica: &Replica| hosts.iter().find(|view| view.host.id == replica.host_id);
     let host = &view(replica)?.host;
-    let placement = &world.release_of(replica)?.spec.placement;
-    let pin = pin(world, replica, host);
-    let copies = world
+    let placement = &snapshot.release_of(replica)?.spec.placement;
+    let pin = pin(snapshot, replica, host);
+    let copies = snapshot
         .replicas_of(&replica.service_id)
         .filter(|it| it.number == replica.number && it.created_at < replica.created_at);
     let source = copies.filter_map(view).find(|it| it.failed_over || it.host.mode.is_draining());

@@ -17,7 +17,7 @@ use server_base::charts::{INTERVAL, TOTAL};
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart, PathParts};
+use server_base::http::request::{Body, PathParam, PathParams};
 use store::{AuditEntry, Expected};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -72,7 +72,7 @@ async fn show_failover(State(context): State<Context>, caller: Caller) -> Result
 async fn fail_over_host(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     fail_over(&context, &caller, &find_host(&context, &name).await?).await?;
@@ -87,7 +87,7 @@ async fn fail_over_host(
 async fn fence_host(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     Body(request): Body<FenceRequest>,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
@@ -100,26 +100,31 @@ async fn fence_host(
         }
     }
     require_offline(&context, &host)?;
-    for world in &projects {
+    for snapshot in &projects {
         let hosts =
-            context.services.host_views(&HostViewQuery::project_hosts(world, true).all_hosts()).await?;
-        scheduler::mobility::check_fence(world, &host, request.empty_volumes, &hosts)
+            context.services.host_views(&HostViewQuery::project_hosts(snapshot, true).all_hosts()).await?;
+        scheduler::mobility::check_fence(snapshot, &host, request.empty_volumes, &hosts)
             .map_err(ApiError::conflict)?;
     }
-    for world in projects {
-        let (replicas, volumes) = scheduler::mobility::fenced(&world, &host, request.empty_volumes);
+    for snapshot in projects {
+        let (replicas, volumes) = scheduler::mobility::fenced(&snapshot, &host, request.empty_volumes);
         let names: Vec<_> = volumes.iter().map(|it| &it.spec.name).collect();
-        let detail = json!({ "project": world.project.name, "replicas": replicas.len(), "volumes": names });
+        let detail =
+            json!({ "project": snapshot.project.name, "replicas": replicas.len(), "volumes": names });
         let entries = vec![entry(&caller, "host.fence", &host).with(None, Some(detail))];
         let writes = replicas.iter().map(|it| ProjectWrite::DeleteReplica(it.id.clone()));
         let writes =
             writes.chain(volumes.iter().map(|it| ProjectWrite::AbandonVolume(it.id.clone()))).collect();
-        let abandoned = volumes.iter().map(|it| scheduler::desired::engine_volume_name(&world, it)).collect();
+        let abandoned =
+            volumes.iter().map(|it| scheduler::desired::engine_volume_name(&snapshot, it)).collect();
         context.store.forget_volumes(host.id.clone(), abandoned).await?;
-        let expected = Expected::OneOf(vec![world.project.version]);
-        context.store.write_steps(world.project.id.clone(), expected, writes, entries, clock::now()).await?;
-        context.services.enqueue_reconcile(world.project.id);
-        context.hub.projects_changed([world.project.name]);
+        let expected = Expected::OneOf(vec![snapshot.project.version]);
+        context
+            .store
+            .write_steps(snapshot.project.id.clone(), expected, writes, entries, clock::now())
+            .await?;
+        context.services.enqueue_reconcile(snapshot.project.id);
+        context.hub.projects_changed([snapshot.project.name]);
     }
     set_mode(&context, &host, HostMode::Cordoned, entry(&caller, "host.change", &host)).await?;
     fail_over(&context, &caller, &host).await?;
@@ -134,7 +139,7 @@ async fn fence_host(
 async fn show_drain(
     State(context): State<Context>,
     _: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<Drain>, ApiError> {
     Ok(Json(drain::status(&context.services, &find_host(&context, &name).await?).await?))
 }
@@ -147,7 +152,7 @@ async fn show_drain(
 async fn drain_host(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     Body(request): Body<DrainRequest>,
 ) -> Result<Json<Drain>, ApiError> {
     caller.require(Role::Operator)?;
@@ -173,7 +178,7 @@ async fn drain_host(
 async fn undrain_host(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<Drain>, ApiError> {
     caller.require(Role::Operator)?;
     let host = find_host(&context, &name).await?;
@@ -190,11 +195,12 @@ async fn undrain_host(
 async fn show_placement(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<Json<ServicePlacement>, ApiError> {
-    let (world, service) = find_service(&context, &project, &name).await?;
-    let hosts = context.services.host_views(&HostViewQuery::project_hosts(&world, true).all_hosts()).await?;
-    let mut explained = placement::explain(&world, &service, &hosts);
+    let (snapshot, service) = find_service(&context, &project, &name).await?;
+    let hosts =
+        context.services.host_views(&HostViewQuery::project_hosts(&snapshot, true).all_hosts()).await?;
+    let mut explained = placement::explain(&snapshot, &service, &hosts);
     explained.refusals.retain(|name, _| {
         hosts.iter().any(|it| it.host.name == *name && caller.can_access_host(&it.host.labels))
     });
@@ -216,7 +222,7 @@ async fn total_usage(State(context): State<Context>, _: Caller) -> Json<Usage> {
 async fn host_usage(
     State(context): State<Context>,
     _: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<Usage>, ApiError> {
     Ok(usage(&context, find_host(&context, &name).await?.id.as_str()))
 }
@@ -230,7 +236,7 @@ async fn host_usage(
 async fn service_usage(
     State(context): State<Context>,
     _: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<Json<Usage>, ApiError> {
     Ok(usage(&context, find_service(&context, &project, &name).await?.1.id.as_str()))
 }

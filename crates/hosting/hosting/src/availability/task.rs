@@ -58,7 +58,7 @@ async fn apply(services: &Services, before: &Monitor, after: &Monitor) -> Result
                 true => ("host.failover", "is still offline; starting its stateless replicas elsewhere"),
                 false => ("host.return", "is back; removing duplicate replicas"),
             };
-            let entry = AuditEntry::of_system(clock::now(), action, format!("host/{}", host.name));
+            let entry = AuditEntry::system(clock::now(), action, format!("host/{}", host.name));
             services.store.set_failed_over(id.clone(), failed_over, entry).await?;
             tracing::warn!(host = %id, "host {} {description}", host.name);
             services.retry_unplaced();

@@ -11,7 +11,7 @@ use scheduler::{place, platform};
 pub(super) struct Fleet {
     /// All hosts, each with whether it currently accepts replicas.
     pub(super) hosts: Vec<(Host, bool)>,
-    pub(super) world: Option<ProjectSnapshot>,
+    pub(super) snapshot: Option<ProjectSnapshot>,
     /// The host set in `x-muster.build`.
     pub(super) builder: Option<String>,
 }
@@ -45,16 +45,17 @@ impl Fleet {
         if let Some(fixed) = build.recipe.platform.as_ref().or(spec.container.engine.platform.as_ref()) {
             return vec![(fixed.clone(), true)];
         }
-        let of_host = |host: &Host| match build.platforms.is_empty() {
+        let platform_of = |host: &Host| match build.platforms.is_empty() {
             true => platform::host_platform(host),
             false => platform::best(host, &build.platforms).cloned(),
         };
         let allowed = self.hosts.iter().filter(|(host, _)| place::admits(&spec.placement, host));
-        let allowed: Vec<_> =
-            allowed.filter_map(|(host, is_available)| Some((host, *is_available, of_host(host)?))).collect();
-        let (world, has_data) = (self.world.as_ref(), !spec.shared_data_volumes().is_empty());
-        let project_hosts = world.map(ProjectSnapshot::hosts).unwrap_or_default();
-        let service_hosts = world.and_then(|it| Some(it.replicas_of(&it.service(&service.name)?.id)));
+        let allowed: Vec<_> = allowed
+            .filter_map(|(host, is_available)| Some((host, *is_available, platform_of(host)?)))
+            .collect();
+        let (snapshot, has_data) = (self.snapshot.as_ref(), !spec.shared_data_volumes().is_empty());
+        let project_hosts = snapshot.map(ProjectSnapshot::hosts).unwrap_or_default();
+        let service_hosts = snapshot.and_then(|it| Some(it.replicas_of(&it.service(&service.name)?.id)));
         let service_hosts: Vec<_> = service_hosts.into_iter().flatten().map(|it| &it.host_id).collect();
         let is_builder = |host: &Host| self.builder.as_ref() == Some(&host.name);
         let most_likely = allowed.iter().max_by_key(|(host, is_available, _)| {

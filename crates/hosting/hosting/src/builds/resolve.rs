@@ -59,15 +59,15 @@ impl RequiredImage {
 type PlatformImages = BTreeMap<Option<String>, ImageRef>;
 
 fn apply_built_images(container: &mut ContainerSpec, built: &PlatformImages) {
-    let wanted = container.engine.platform.as_deref().map(platform::architecture);
-    let matching = built.iter().find(|(it, _)| it.as_deref().map(platform::architecture) == wanted);
+    let requested_arch = container.engine.platform.as_deref().map(platform::architecture);
+    let matching = built.iter().find(|(it, _)| it.as_deref().map(platform::architecture) == requested_arch);
     let Some((platform, image)) = matching.or(built.first_key_value()) else { return };
     container.image = image.clone();
     container.pull = Pull::Missing;
-    if built.len() > 1 && wanted.is_none() {
+    if built.len() > 1 && requested_arch.is_none() {
         container.platform_images =
             built.iter().filter_map(|(platform, image)| Some((platform.clone()?, image.clone()))).collect();
-    } else if wanted.is_none() {
+    } else if requested_arch.is_none() {
         container.engine.platform.clone_from(platform);
     }
 }
@@ -101,9 +101,9 @@ fn recipe(service: &str, build: &compose::Build, files: Option<&BuildFiles>) -> 
 /// `muster.internal/PROJECT/SERVICE`, or `REGISTRY/PROJECT-SERVICE`, since Docker Hub allows no deeper names.
 fn repository(registry: Option<&str>, project: &str, service: &str) -> String {
     let [project, service] = [project, service].map(|name| {
-        let words: Vec<_> =
+        let segments: Vec<_> =
             name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty()).collect();
-        if words.is_empty() { "image".to_owned() } else { words.join("-").to_ascii_lowercase() }
+        if segments.is_empty() { "image".to_owned() } else { segments.join("-").to_ascii_lowercase() }
     });
     match registry {
         Some(registry) => format!("{registry}/{project}-{service}"),
@@ -210,7 +210,7 @@ async fn fleet(services: &Services, project: &str, builder: Option<String>) -> R
         (host, is_available)
     });
     let hosts = hosts.collect();
-    Ok(Fleet { hosts, world: services.store.project(project).await?, builder })
+    Ok(Fleet { hosts, snapshot: services.store.project(project).await?, builder })
 }
 
 /// Finds a build to reuse: one that the request names, otherwise the latest with the same inputs. The content

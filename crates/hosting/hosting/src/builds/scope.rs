@@ -9,7 +9,7 @@ use server_base::http::caller::Caller;
 
 use super::resolve::RequiredImage;
 use crate::Context;
-use crate::context::scope::{confine, is_foreign_image};
+use crate::context::scope::{enforce_scope, is_foreign_image};
 
 impl Context {
     /// Returns the validated deployment and the images that must be built for it.
@@ -23,7 +23,7 @@ impl Context {
             crate::builds::resolve::read_with_builds(&self.services, caller.scope(), project, body).await?;
         self.add_collector(&mut deployment, caller.scope().is_some()).await?;
         let Some(scope) = caller.scope() else { return Ok((deployment, needed)) };
-        let mut refusals = confine(self, scope, project, &mut deployment.compose).await?;
+        let mut refusals = enforce_scope(self, scope, project, &mut deployment.compose).await?;
         refusals.extend(
             deployment
                 .adopt

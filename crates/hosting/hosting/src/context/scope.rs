@@ -24,7 +24,11 @@ pub(crate) fn has_host_access(release: &Release) -> bool {
 }
 
 /// Denies a scoped caller any way to run commands in a project that has host access.
-pub(crate) async fn require_confined(store: &Store, caller: &Caller, project: &str) -> Result<(), ApiError> {
+pub(crate) async fn require_no_host_access(
+    store: &Store,
+    caller: &Caller,
+    project: &str,
+) -> Result<(), ApiError> {
     if caller.scope().is_none() {
         return Ok(());
     }
@@ -72,17 +76,17 @@ struct ResourceNames {
 }
 
 impl ResourceNames {
-    fn add(&mut self, world: &ProjectSnapshot) {
-        let project = &world.project;
-        let networks = project.networks.iter().chain(world.networks.iter().map(|it| &it.spec));
+    fn add(&mut self, snapshot: &ProjectSnapshot) {
+        let project = &snapshot.project;
+        let networks = project.networks.iter().chain(snapshot.networks.iter().map(|it| &it.spec));
         self.networks.extend(networks.map(|it| it.global_name(&project.name)));
         self.volumes.extend(project.volumes.iter().filter_map(|it| Some(it.engine_name.clone()?.1)));
-        self.volumes.extend(world.volumes.iter().map(|it| engine_volume_name(world, it)));
+        self.volumes.extend(snapshot.volumes.iter().map(|it| engine_volume_name(snapshot, it)));
     }
 }
 
 /// Whether a name is `PROJECT_NAME` for a project of the scope, and cannot be another project's default network.
-fn is_named_within(scope: &Scope, name: &str) -> bool {
+fn is_name_in_scope(scope: &Scope, name: &str) -> bool {
     match name.strip_suffix("_default") {
         Some(project) => scope.allows_project(project),
         None => name.match_indices('_').any(|(at, _)| scope.allows_project(&name[..at])),
@@ -90,7 +94,7 @@ fn is_named_within(scope: &Scope, name: &str) -> bool {
 }
 
 /// Returns the reasons why a scope may not deploy this project, and restricts its services to the scope's hosts.
-pub(crate) async fn confine(
+pub(crate) async fn enforce_scope(
     context: &Context,
     scope: &Scope,
     project: &str,
@@ -128,7 +132,7 @@ async fn shared_refusals(
             false if scope.allows_project(&other.name) => continue,
             false => &mut foreign,
         };
-        store.project(other.id.as_str()).await?.iter().for_each(|world| names.add(world));
+        store.project(other.id.as_str()).await?.iter().for_each(|snapshot| names.add(snapshot));
     }
     let shared = || compose.services.iter().map(|it| &it.spec.shared);
     let networks = compose.networks.iter().chain(shared().flat_map(|it| &it.networks));
@@ -145,7 +149,7 @@ async fn shared_refusals(
             "the {kind} {name} may belong to another scope; name it {project}_NAME, or have an operator without a scope deploy it once"
         );
         if !own.contains(&name)
-            && (foreign.contains(&name) || !is_named_within(scope, &name))
+            && (foreign.contains(&name) || !is_name_in_scope(scope, &name))
             && !refusals.contains(&reason)
         {
             refusals.push(reason);
@@ -205,13 +209,13 @@ pub(crate) async fn check_host_labels(
 
 impl Runtime {
     /// Whether every project on a host is in the scope.
-    pub async fn has_whole_host(&self, scope: &Scope, host: &Host) -> Result<bool, StoreError> {
+    pub async fn scope_owns_host(&self, scope: &Scope, host: &Host) -> Result<bool, StoreError> {
         let projects = self.services.store.projects_on(host.id.clone()).await?;
         Ok(projects.iter().all(|it| scope.allows_project(&it.project.name)))
     }
 
     /// Whether a DNS name is used, and only by projects of the scope.
-    pub async fn has_domain(&self, scope: &Scope, name: &str) -> Result<bool, StoreError> {
+    pub async fn scope_owns_domain(&self, scope: &Scope, name: &str) -> Result<bool, StoreError> {
         let Ok(domain) = hosting_model::service::domain::parse(name) else { return Ok(false) };
         let snapshot = self.services.ingress.snapshot().await?;
         let mut claims = snapshot.rows.domains.claims();

@@ -31,10 +31,16 @@ pub(crate) async fn expiring(context: Context) -> Result<Vec<Condition>, StoreEr
     Ok(conditions)
 }
 
-fn warn_at(it: &Certificate, directory: &str) -> UnixMillis {
-    let near_expiry = it.not_after.before(WARNING_PERIOD.min(it.not_after.since(it.not_before) / 4));
+fn warn_at(certificate: &Certificate, directory: &str) -> UnixMillis {
+    let near_expiry = certificate
+        .not_after
+        .before(WARNING_PERIOD.min(certificate.not_after.since(certificate.not_before) / 4));
     // A CA can ask for a later renewal.
-    if it.acme_directory.is_some() { near_expiry.max(renew_at(it, directory)) } else { near_expiry }
+    if certificate.acme_directory.is_some() {
+        near_expiry.max(renew_at(certificate, directory))
+    } else {
+        near_expiry
+    }
 }
 
 #[cfg(test)]
@@ -45,7 +51,7 @@ mod tests {
 
     #[test]
     fn the_warning_comes_after_the_renewal_was_due() {
-        let day = |days: i64, directory: Option<&str>, suggested: Option<i64>| {
+        let warning_day = |days: i64, directory: Option<&str>, suggested: Option<i64>| {
             let certificate = Certificate {
                 id: "crt_1".parse().unwrap(),
                 names: Vec::new(),
@@ -59,7 +65,14 @@ mod tests {
             };
             warn_at(&certificate, "ca").0 / DAY
         };
-        assert_eq!([day(365, None, None), day(90, Some("ca"), None), day(8, Some("ca"), None)], [351, 76, 6]);
-        assert_eq!(day(90, Some("ca"), Some(80)), 80);
+        assert_eq!(
+            [
+                warning_day(365, None, None),
+                warning_day(90, Some("ca"), None),
+                warning_day(8, Some("ca"), None)
+            ],
+            [351, 76, 6]
+        );
+        assert_eq!(warning_day(90, Some("ca"), Some(80)), 80);
     }
 }

@@ -8,7 +8,7 @@ use hosting_api::ingress::{DnsProviderState, NewDnsProvider};
 use hosting_model::hosting::ingress::{DnsKind, DnsProvider, Settings};
 use hosting_model::service::domain;
 use hosting_store::ingress::{IngressRows, IngressWrite};
-use ingress::acme::dns::name_server;
+use ingress::acme::dns::parse_name_server;
 use model::Role;
 use serde_json::{from_value, json};
 use server_base::clock;
@@ -39,7 +39,7 @@ async fn show(State(context): State<Context>, _: Caller) -> Result<Json<DnsProvi
     Ok(Json(DnsProviderState { provider }))
 }
 
-/// Sets the DNS provider, and restarts the orders in its zones. For administrators.
+/// Sets the DNS provider, and restarts the orders in its zones. Requires the admin role.
 #[utoipa::path(put, path = "/ingress/dns-provider", operation_id = "set_dns_provider", tag = "ingress",
     request_body = NewDnsProvider, responses((status = OK, description = "The provider.", body = DnsProviderState)))]
 async fn set(
@@ -57,7 +57,7 @@ async fn set(
     show(State(context), caller).await
 }
 
-/// Removes the DNS provider and its secret. Wildcard certificates are no longer renewed. For administrators.
+/// Removes the DNS provider and its secret. Wildcard certificates are no longer renewed. Requires the admin role.
 #[utoipa::path(delete, path = "/ingress/dns-provider", operation_id = "remove_dns_provider", tag = "ingress",
     responses((status = NO_CONTENT, description = "All names use HTTP-01.")))]
 async fn remove(State(context): State<Context>, caller: Caller) -> Result<StatusCode, ApiError> {
@@ -95,7 +95,7 @@ fn validate_provider(new: hosting_api::ingress::DnsProvider, secret: &Secret) ->
         zone if zone.path.is_empty() && !zone.name.starts_with('*') => Ok(zone.name),
         _ => Err(format!("{text:?} is not a zone such as example.com")),
     };
-    let is_server = |text: &String| text.len() <= 260 && name_server(text).is_some();
+    let is_server = |text: &String| text.len() <= 260 && parse_name_server(text).is_some();
     if new.name_servers.len() > MAX_NAME_SERVERS || !new.name_servers.iter().all(is_server) {
         return Err(format!("give at most {MAX_NAME_SERVERS} name servers, each as HOST or HOST:PORT"));
     }

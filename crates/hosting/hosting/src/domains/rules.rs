@@ -18,7 +18,7 @@ use model::Role;
 use serde_json::{Value, json};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathPart};
+use server_base::http::request::{Body, Parameters, PathParam};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -74,7 +74,7 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Dom
     Ok(Json(DomainRulesList { items: items.collect() }))
 }
 
-/// Adds a domain together with its access rules, so that it is never served without them. For operators.
+/// Adds a domain together with its access rules, so that it is never served without them. Requires the operator role.
 #[utoipa::path(post, path = "/domain-rules", operation_id = "add_domain_with_rules", tag = "ingress",
     request_body = NewDomainWithRules, responses((status = CREATED, description = "The domain.", body = Domain)))]
 async fn add(
@@ -84,7 +84,8 @@ async fn add(
 ) -> Result<(StatusCode, Json<Domain>), ApiError> {
     caller.require(Role::Operator)?;
     let users = change::hash(rules.users.take()).await?;
-    let outdated = context.services.ingress.outdated(&*context.services.ingress.snapshot().await?);
+    let outdated =
+        context.services.ingress.hosts_without_access_rules(&*context.services.ingress.snapshot().await?);
     let add_rules = |rows: &IngressRows, new: &domain::Domain, (mut writes, entry): Changes| {
         authorize(&caller, rows, &new.name, true)?;
         let rules = change::apply(stored(rows, new), rules, users)?;
@@ -96,7 +97,7 @@ async fn add(
     super::add_domain(&context, &caller, &domain, add_rules).await
 }
 
-/// Changes the access rules of a name and path, which need not be a domain yet. For operators.
+/// Changes the access rules of a name and path, which need not be a domain yet. Requires the operator role.
 #[utoipa::path(patch, path = "/domain-rules/{name}", operation_id = "change_domain_rules", tag = "ingress",
     params(("name" = String, Path, description = "The DNS name."),
         ("path" = Option<String>, Query, description = "The path prefix; all paths if omitted.")),
@@ -104,14 +105,14 @@ async fn add(
 async fn set(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     query: Parameters,
     Body(mut body): Body<DomainRulesChange>,
 ) -> Result<Json<DomainRules>, ApiError> {
     caller.require(Role::Operator)?;
     let (target, ingress) = (parse_target(&name, query)?, &context.services.ingress);
     let users = change::hash(body.users.take()).await?;
-    let outdated = ingress.outdated(&*ingress.snapshot().await?);
+    let outdated = ingress.hosts_without_access_rules(&*ingress.snapshot().await?);
     let decide = |rows: &IngressRows| {
         authorize(&caller, rows, &target.name, false)?;
         let old = stored(rows, &target);
@@ -131,7 +132,7 @@ async fn set(
     )))
 }
 
-/// Removes the access rules of a name and path. For operators.
+/// Removes the access rules of a name and path. Requires the operator role.
 #[utoipa::path(delete, path = "/domain-rules/{name}", operation_id = "remove_domain_rules", tag = "ingress",
     params(("name" = String, Path, description = "The DNS name."),
         ("path" = Option<String>, Query, description = "The path prefix; all paths if omitted.")),
@@ -139,7 +140,7 @@ async fn set(
 async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     query: Parameters,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
@@ -223,7 +224,7 @@ fn with_warnings(ingress: &Ingress, snapshot: &Snapshot, claims: &[Claim<'_>], r
         return view;
     }
     let (affected, warnings) = (affected(claims, &rules.name), &mut view.warnings);
-    warnings.extend(views::outdated_warning(&ingress.outdated(snapshot)));
+    warnings.extend(views::outdated_warning(&ingress.hosts_without_access_rules(snapshot)));
     let offline = snapshot.hosts.iter().filter(|it| !snapshot.is_reachable(&it.id));
     warnings.extend(
         offline.map(|it| format!("{} is offline, and keeps its last rules until it reconnects", it.name)),

@@ -19,7 +19,7 @@ fn invalid(field: &str, reason: impl Into<String>) -> ApiError {
 pub(super) fn apply_change(
     old: Settings,
     change: IngressChange,
-    containers: Subnet,
+    container_range: Subnet,
 ) -> Result<Settings, ApiError> {
     let new = Settings {
         http_port: change.http_port.unwrap_or(old.http_port),
@@ -35,10 +35,10 @@ pub(super) fn apply_change(
     if new.http_port == 0 || new.https_port == 0 || new.http_port == new.https_port {
         return Err(invalid("http_port", "the HTTP and HTTPS ports must differ and be between 1 and 65535"));
     }
-    let overlaps = |range: &&String| range.parse::<Subnet>().is_ok_and(|it| it.overlaps(containers));
+    let overlaps = |range: &&String| range.parse::<Subnet>().is_ok_and(|it| it.overlaps(container_range));
     if let Some(range) = new.trusted_proxies.iter().find(overlaps) {
         let reason = format!(
-            "{range} overlaps the container range {containers}; give only the load balancers' addresses"
+            "{range} overlaps the container range {container_range}; give only the load balancers' addresses"
         );
         return Err(invalid("trusted_proxies", reason));
     }

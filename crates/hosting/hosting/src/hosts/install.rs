@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn script_contains_the_network_range() {
-        let folder = tempfile::tempdir().unwrap();
-        let agents = AgentBinaries::new(folder.path(), "10.64.0.0/12".parse().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let agents = AgentBinaries::new(dir.path(), "10.64.0.0/12".parse().unwrap());
         let script = agents.script("https://muster.example.org:5050", None);
         assert!(
             script.contains(

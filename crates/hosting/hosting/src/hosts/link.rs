@@ -67,7 +67,7 @@ pub(crate) async fn serve(
         socket,
         rate_limiter: HostRateLimiter::for_messages(Moment(0)),
         cost: 0,
-        tasks: None,
+        receivers: None,
         epoch_due: false,
         subscribers: Vec::new(),
         retry_at: None,
@@ -76,7 +76,7 @@ pub(crate) async fn serve(
     };
     connection.run(stopping).await;
     let silent_since = connection.last_activity;
-    if connection.tasks.is_none() {
+    if connection.receivers.is_none() {
         return;
     }
     // On shutdown, the server keeps the database open only until its connections have ended.
@@ -113,7 +113,7 @@ struct Connection {
     /// Rate-limit cost of the message being handled.
     cost: u32,
     /// Set once the host is admitted.
-    tasks: Option<LinkReceivers>,
+    receivers: Option<LinkReceivers>,
     /// Subscribers waiting for responses to requests.
     subscribers: Vec<mpsc::Sender<ToServer>>,
     /// The host is ahead of the database, so a new epoch must start before the desired state is computed.
@@ -194,7 +194,7 @@ impl Connection {
         let deadlines = [self.session.poll_timeout().map(instant), pause.map(instant), self.retry_at];
         let deadline = deadlines.into_iter().flatten().min();
         let task = async {
-            let Some(LinkReceivers { commands, changed }) = &mut self.tasks else {
+            let Some(LinkReceivers { commands, changed }) = &mut self.receivers else {
                 return std::future::pending().await;
             };
             tokio::select! {
@@ -233,7 +233,7 @@ impl Connection {
                     self.session.handle(now, Input::Send(Box::new(Frame::notification(*message))));
                 }
             }
-            LinkCommand::Probe(reply) => {
+            LinkCommand::Ping(reply) => {
                 self.socket.probes.push(reply);
                 self.session.handle(now, Input::Probe);
             }
@@ -273,7 +273,7 @@ impl Connection {
                     self.services.alert(&self.id, format!("cannot rotate its token: {error}"));
                 }
                 Output::Degraded(degraded) => {
-                    self.services.live.with(&self.id, |entry| entry.state.degraded = degraded);
+                    self.services.live.with_entry(&self.id, |entry| entry.state.degraded = degraded);
                     self.services.hub.hosts_changed([self.id.to_string()]);
                 }
                 Output::Probed { alive } => {
@@ -281,7 +281,7 @@ impl Connection {
                         let _ = probe.send(alive);
                     });
                 }
-                Output::Left { reason } => {
+                Output::Disconnected { reason } => {
                     tracing::info!(host = %self.id, "host {} is disconnecting: {reason}", self.name())
                 }
                 Output::NotSent { reason } => {
@@ -295,7 +295,7 @@ impl Connection {
 
     /// Computes the host's desired state and assigns it a generation.
     async fn plan(&mut self, plan: Plan) {
-        let input = match self.desired(plan).await {
+        let input = match self.next_desired_state(plan).await {
             Ok(Some(state)) => Input::Desired(Box::new(state)),
             Ok(None) => Input::NoState,
             Err(error) => {
@@ -308,20 +308,23 @@ impl Connection {
         self.session.handle(now, input);
     }
 
-    async fn desired(&mut self, plan: Plan) -> Result<Option<host_proto::DesiredState>, StoreError> {
+    async fn next_desired_state(
+        &mut self,
+        plan: Plan,
+    ) -> Result<Option<host_proto::DesiredState>, StoreError> {
         if self.epoch_due {
             self.services.begin_epoch(&self.id).await?;
             self.epoch_due = false;
         }
-        let Some((mut state, routes)) = self.services.load_desired_state(&self.id).await? else {
+        let Some((mut state, departing)) = self.services.load_desired_state(&self.id).await? else {
             return Ok(None);
         };
         if !plan.first && !self.session.would_send(&state) {
-            self.services.handle_unchanged_state(&self.id, self.number, routes).await?;
+            self.services.handle_unchanged_state(&self.id, self.number, departing).await?;
             return Ok(None);
         }
         state.generation = self.services.store.raise_generation(self.id.clone(), plan.above).await?;
-        let is_newest = self.services.live.record_sent(&self.id, self.number, &state, routes);
+        let is_newest = self.services.live.record_sent(&self.id, self.number, &state, departing);
         Ok(is_newest.then_some(state))
     }
 
@@ -390,8 +393,8 @@ impl Connection {
     /// Makes the host reconnect, so that its hello reports everything. Admission needs a writable database, so the
     /// connection stays open until a write succeeds.
     async fn resync(&mut self) {
-        let seen = vec![(self.id.clone(), self.last_seen.at())];
-        if self.services.store.set_hosts_last_seen(seen).await.is_ok() {
+        let last_seen = vec![(self.id.clone(), self.last_seen.at())];
+        if self.services.store.set_hosts_last_seen(last_seen).await.is_ok() {
             self.goodbye("the server could not store a report", RETRY_DELAY);
         } else {
             self.retry_at = Some(Instant::now() + RETRY_DELAY);
@@ -451,7 +454,7 @@ impl Connection {
         self.refuse(CloseCode::Restart, error);
     }
 
-    fn start(&self, connected_at: UnixMillis, engine: Option<DockerFacts>) -> LinkStart {
+    fn link_start(&self, connected_at: UnixMillis, engine: Option<DockerFacts>) -> LinkStart {
         LinkStart {
             number: self.number,
             connected_at,

@@ -10,13 +10,13 @@ use model::Role;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
+use server_base::http::request::{Body, PathParam};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::{ACTION, message, tracked};
 use crate::context::Context;
-use crate::context::scope::require_confined;
+use crate::context::scope::require_no_host_access;
 use crate::services::actions::require_own_hosts;
 use crate::services::{deployment_response, find};
 
@@ -31,7 +31,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 async fn list(
     State(context): State<Context>,
     _: Caller,
-    PathPart(project): PathPart,
+    PathParam(project): PathParam,
 ) -> Result<Json<ImageUpdateList>, ApiError> {
     let world = find(&context, &project).await?;
     Ok(view(&world, &context.store.image_checks(world.project.id.clone()).await?))
@@ -44,7 +44,7 @@ async fn list(
 async fn check(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(project): PathPart,
+    PathParam(project): PathParam,
 ) -> Result<Json<ImageUpdateList>, ApiError> {
     caller.require(Role::Operator)?;
     let world = find(&context, &project).await?;
@@ -67,12 +67,12 @@ async fn check(
 async fn update(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(project): PathPart,
+    PathParam(project): PathParam,
     Body(body): Body<UpdateImages>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let world = find(&context, &project).await?;
-    require_confined(&context.store, &caller, &world.project.name).await?;
+    require_no_host_access(&context.store, &caller, &world.project.name).await?;
     let checks = context.store.image_checks(world.project.id.clone()).await?;
     let mut chosen = tracked(&world, &checks);
     chosen.retain(|(service, it)| {

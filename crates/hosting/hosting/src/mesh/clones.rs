@@ -17,7 +17,7 @@ use tokio::time::Instant;
 const REPORT_DURATION: Duration = Duration::from_mins(20);
 
 pub(crate) fn record_refusal(services: &Services, host: &HostId, address: IpAddr) {
-    services.live.with(host, |entry| entry.refused_clone = Some((address, Instant::now())));
+    services.live.with_entry(host, |entry| entry.refused_clone = Some((address, Instant::now())));
 }
 
 /// Returns the 401 for an invalid token of a host that is connected with a valid one. Its error code makes the clone
@@ -38,7 +38,7 @@ pub(crate) fn refuse_expired(services: &Services, headers: &HeaderMap, address: 
 
 /// Returns the `mesh status` warning about a recently refused clone of a host.
 pub(super) fn problem(services: &Services, host: &HostId) -> Option<String> {
-    let (address, at) = services.live.with(host, |entry| entry.refused_clone)?;
+    let (address, at) = services.live.with_entry(host, |entry| entry.refused_clone)?;
     (at.elapsed() < REPORT_DURATION).then(|| {
         format!(
             "a clone at {address} was refused (duplicate_host); it can take this host's tunnels when it first boots, or \

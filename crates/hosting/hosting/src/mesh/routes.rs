@@ -9,7 +9,7 @@ use hosting_api::mesh::{Mesh, MeshSettings};
 use model::Role;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
+use server_base::http::request::{Body, PathParam};
 use store::StoreError;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -27,14 +27,14 @@ async fn show(State(context): State<Context>, _: Caller) -> Result<Json<Mesh>, A
     Ok(Json(super::health(&context.services).await?))
 }
 
-/// Overrides a host's detected endpoint and MTU. For operators.
+/// Overrides a host's detected endpoint and MTU. Requires the operator role.
 #[utoipa::path(put, path = "/mesh/hosts/{host}", operation_id = "set_mesh_settings", tag = "hosts",
     request_body = MeshSettings, params(("host" = String, Path, description = "The host's name or id.")),
     responses((status = OK, description = "The stored settings.", body = MeshSettings)))]
 async fn set(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     Body(body): Body<MeshSettings>,
 ) -> Result<Json<MeshSettings>, ApiError> {
     caller.require(Role::Operator)?;

@@ -66,7 +66,7 @@ impl Principal {
                 if is_limited
                     && !context.store.image_contents(repository.to_owned(), None).await?.contains(reference)
                 {
-                    return Err(Error::unknown(
+                    return Err(Error::not_found(
                         "BLOB_UNKNOWN",
                         format!("{reference:.80} not found in {repository}"),
                     ));
@@ -108,7 +108,7 @@ impl Principal {
         match self {
             Self::User(caller) => caller.entry(action, object),
             Self::Host(host) => {
-                let mut entry = AuditEntry::of_system(clock::now(), action, object);
+                let mut entry = AuditEntry::system(clock::now(), action, object);
                 entry.actor.name = format!("host {}", host.name);
                 entry
             }

@@ -20,7 +20,7 @@ use super::distribution::{DIGEST_HEADER, digest};
 use super::error::Error;
 use crate::Context;
 
-const MAX_LAYER: u64 = 32 << 30;
+const MAX_LAYER_BYTES: u64 = 32 << 30;
 const MAX_SESSIONS: usize = 4096;
 const IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 
@@ -32,12 +32,12 @@ impl Uploads {
     /// Deletes idle sessions, and returns how many remain.
     pub(super) fn expire(&self) -> usize {
         let mut sessions = lock(&self.0);
-        sessions.retain(|_, (_, used)| used.elapsed() < IDLE_TIMEOUT);
+        sessions.retain(|_, (_, last_used)| last_used.elapsed() < IDLE_TIMEOUT);
         sessions.len()
     }
 
     /// Stores a session and returns the response that tells the client where to continue.
-    fn park(&self, status: StatusCode, name: &str, id: &str, upload: PartialUpload) -> Response {
+    fn store_session(&self, status: StatusCode, name: &str, id: &str, upload: PartialUpload) -> Response {
         let headers = [
             ("location", format!("/v2/{name}/blobs/uploads/{id}")),
             ("range", format!("0-{}", upload.size().saturating_sub(1))),
@@ -49,7 +49,7 @@ impl Uploads {
 }
 
 pub(super) async fn get(context: &Context, digest: &str, request: &Parts) -> Result<Response, Error> {
-    let unknown = || Error::unknown("BLOB_UNKNOWN", format!("blob {digest} not found"));
+    let unknown = || Error::not_found("BLOB_UNKNOWN", format!("blob {digest} not found"));
     // Clients use HEAD to find the layers that a push can skip.
     let exists = match request.method {
         Method::HEAD => context.store.touch_layer(digest.to_owned(), clock::now()).await?,
@@ -86,7 +86,7 @@ pub(super) async fn begin(
         return finish(context, name, digest(expected)?, upload, request).await;
     }
     let id = hex::encode(hosting_core::services::allocate::random::<16>()?);
-    Ok(context.uploads.park(StatusCode::ACCEPTED, name, &id, upload))
+    Ok(context.uploads.store_session(StatusCode::ACCEPTED, name, &id, upload))
 }
 
 /// Handles a request to an upload session.
@@ -103,20 +103,20 @@ pub(super) async fn resume(
         _ => return Err(ApiError::method_not_allowed().into()),
     };
     let session = lock(&context.uploads.0).remove(&(name.to_owned(), id.to_owned()));
-    let unknown = || Error::unknown("BLOB_UPLOAD_UNKNOWN", "the upload failed or expired; start it again");
+    let unknown = || Error::not_found("BLOB_UPLOAD_UNKNOWN", "the upload failed or expired; start it again");
     let (upload, _) = session.ok_or_else(unknown)?;
-    let park = |status, upload| Ok(context.uploads.park(status, name, id, upload));
+    let keep_session = |status, upload| Ok(context.uploads.store_session(status, name, id, upload));
     let start = request.headers().get(header::CONTENT_RANGE).map(|range| {
         range.to_str().ok()?.trim_start_matches("bytes ").split_once('-')?.0.parse::<u64>().ok()
     });
     match (request.method().clone(), expected) {
         (Method::DELETE, _) => Ok(StatusCode::NO_CONTENT.into_response()),
-        (Method::GET | Method::HEAD, _) => park(StatusCode::NO_CONTENT, upload),
+        (Method::GET | Method::HEAD, _) => keep_session(StatusCode::NO_CONTENT, upload),
         _ if start.is_some_and(|it| it != Some(upload.size())) => {
-            park(StatusCode::RANGE_NOT_SATISFIABLE, upload)
+            keep_session(StatusCode::RANGE_NOT_SATISFIABLE, upload)
         }
         (_, Some(expected)) => finish(context, name, expected, upload, request).await,
-        (_, None) => park(StatusCode::ACCEPTED, upload.append(request, MAX_LAYER).await?),
+        (_, None) => keep_session(StatusCode::ACCEPTED, upload.append(request, MAX_LAYER_BYTES).await?),
     }
 }
 
@@ -127,12 +127,12 @@ async fn finish(
     upload: PartialUpload,
     request: Request,
 ) -> Result<Response, Error> {
-    let upload = upload.append(request, MAX_LAYER).await?.finish().await?;
+    let upload = upload.append(request, MAX_LAYER_BYTES).await?.finish().await?;
     let (actual, size) = (format!("sha256:{}", upload.sha256), upload.size);
     if actual != expected {
         return Err(Error::invalid("DIGEST_INVALID", format!("the uploaded content has digest {actual}")));
     }
-    let _not_collected = context.blobs.commit(&context.store, upload).await?;
+    let _gc_guard = context.blobs.commit(&context.store, upload).await?;
     context.store.put_layer(actual, size, clock::now()).await?;
     Ok(created(name, expected))
 }

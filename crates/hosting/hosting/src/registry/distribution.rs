@@ -47,7 +47,8 @@ async fn route(context: &Context, request: Request) -> Result<Response, Error> {
         "_catalog" if is_read => return list(context, &principal, None, &query).await,
         _ => {}
     }
-    let (name, kind, last) = split(&path).ok_or_else(|| Error::unknown("UNSUPPORTED", "unknown endpoint"))?;
+    let (name, kind, last) =
+        split(&path).ok_or_else(|| Error::not_found("UNSUPPORTED", "unknown endpoint"))?;
     if !is_repository(name) {
         let message = "a repository name has lowercase letters, digits and separators, such as shop/web";
         return Err(Error::invalid("NAME_INVALID", message));
@@ -102,7 +103,7 @@ async fn list(
 ) -> Result<Response, Error> {
     principal.require_list()?;
     let names = context.store.registry_names(repository.map(str::to_owned)).await?;
-    let mut names = names.ok_or_else(|| Error::unknown("NAME_UNKNOWN", "repository not found"))?;
+    let mut names = names.ok_or_else(|| Error::not_found("NAME_UNKNOWN", "repository not found"))?;
     names.retain(|name| repository.is_some() || principal.can_see(name));
     names.retain(|name| query.get("last").is_none_or(|last| name.as_str() > last));
     let limit = query.parse("n", "a number", |text| text.parse().ok())?.unwrap_or(usize::MAX);

@@ -10,7 +10,7 @@ use store::StoreError;
 pub(super) enum Error {
     /// A status, one of the specification's codes, and a message.
     Registry(StatusCode, &'static str, String),
-    /// From code that is shared with the API.
+    /// An error from code shared with the REST API.
     Api(ApiError),
 }
 
@@ -19,7 +19,7 @@ impl Error {
         Self::Registry(StatusCode::BAD_REQUEST, code, message.into())
     }
 
-    pub(super) fn unknown(code: &'static str, message: impl Into<String>) -> Self {
+    pub(super) fn not_found(code: &'static str, message: impl Into<String>) -> Self {
         Self::Registry(StatusCode::NOT_FOUND, code, message.into())
     }
 

@@ -14,10 +14,10 @@ use super::error::Error;
 use super::path::parse;
 use crate::Context;
 
-const MAX_MANIFEST: usize = 4 << 20;
-const IMAGES: [&str; 2] =
+const MAX_MANIFEST_BYTES: usize = 4 << 20;
+const IMAGE_MEDIA_TYPES: [&str; 2] =
     ["application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json"];
-const INDEXES: [&str; 2] =
+const INDEX_MEDIA_TYPES: [&str; 2] =
     ["application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json"];
 
 #[derive(Deserialize)]
@@ -41,7 +41,7 @@ struct Descriptor {
 pub(super) async fn get(context: &Context, name: &str, reference: &str) -> Result<Response, Error> {
     let manifest = context.store.manifest(name.to_owned(), reference.to_owned()).await?;
     let unknown =
-        || Error::unknown("MANIFEST_UNKNOWN", format!("{} not found", format_reference(name, reference)));
+        || Error::not_found("MANIFEST_UNKNOWN", format!("{} not found", format_reference(name, reference)));
     let Manifest { digest, media_type, content } = manifest.ok_or_else(unknown)?;
     let headers = [("content-type", media_type), ("etag", format!("\"{digest}\"")), (DIGEST_HEADER, digest)];
     Ok((headers, content).into_response())
@@ -56,8 +56,9 @@ pub(super) async fn put(
 ) -> Result<Response, Error> {
     let invalid = |message: &str| Error::invalid("MANIFEST_INVALID", message);
     let (parts, body) = request.into_parts();
-    let content =
-        axum::body::to_bytes(body, MAX_MANIFEST).await.map_err(|_| ApiError::too_large(MAX_MANIFEST))?;
+    let content = axum::body::to_bytes(body, MAX_MANIFEST_BYTES)
+        .await
+        .map_err(|_| ApiError::too_large(MAX_MANIFEST_BYTES))?;
     let digest = format!("sha256:{}", hex::encode(Sha256::digest(&content)));
     let tag = (!reference.contains(':')).then(|| reference.to_owned());
     if tag.is_none() && reference != digest {
@@ -70,10 +71,10 @@ pub(super) async fn put(
     let document: Document = serde_json::from_slice(&content).map_err(|error| invalid(&error.to_string()))?;
     let declared = parts.headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok()?.split(';').next());
     let media_type = document.media_type.unwrap_or_else(|| declared.unwrap_or_default().trim().to_owned());
-    let is_index = INDEXES.contains(&media_type.as_str());
+    let is_index = INDEX_MEDIA_TYPES.contains(&media_type.as_str());
     let children = match (document.schema_version, document.config, document.manifests) {
         (2, None, Some(manifests)) if is_index => manifests,
-        (2, Some(config), None) if IMAGES.contains(&media_type.as_str()) => {
+        (2, Some(config), None) if IMAGE_MEDIA_TYPES.contains(&media_type.as_str()) => {
             let layers = document.layers.into_iter().flatten();
             layers.filter(|it| it.urls.as_ref().is_none_or(Vec::is_empty)).chain([config]).collect()
         }

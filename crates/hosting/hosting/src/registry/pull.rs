@@ -24,14 +24,14 @@ pub(super) async fn allows(
     let projects = context.store.host_rows(host.clone()).await?.map(|it| it.projects).unwrap_or_default();
     let specs = projects.iter().flat_map(|it| specs_on(it, host));
     let address = super::address(context);
-    let wanted: BTreeSet<_> =
+    let allowed: BTreeSet<_> =
         specs.flat_map(|it| references(it, address, repository)).map(str::to_owned).collect();
     let contents = |references| context.store.image_contents(repository.to_owned(), references);
-    if wanted.contains(reference) || contents(Some(wanted)).await?.contains(reference) {
+    if allowed.contains(reference) || contents(Some(allowed)).await?.contains(reference) {
         return Ok(true);
     }
     // Repositories share blobs, so the repository name alone does not authorize a digest.
-    Ok(builds_with(context, host, repository).await?
+    Ok(is_used_by_build(context, host, repository).await?
         && (!reference.contains(':') || contents(None).await?.contains(reference)))
 }
 
@@ -50,7 +50,7 @@ fn references<'a>(spec: &'a ServiceSpec, address: &str, repository: &str) -> Vec
 }
 
 /// Whether a running build on the host references a repository as its target, a base image, a cache or an argument.
-async fn builds_with(context: &Context, host: &HostId, repository: &str) -> Result<bool, StoreError> {
+async fn is_used_by_build(context: &Context, host: &HostId, repository: &str) -> Result<bool, StoreError> {
     let filter = TaskFilter { kinds: vec![TaskKind::Build], unfinished: true, ..TaskFilter::default() };
     for task in context.store.tasks(filter).await?.iter().filter(|it| it.host_id.as_ref() == Some(host)) {
         let Some(sealed) = context.store.task_request(task.id.clone()).await? else { continue };

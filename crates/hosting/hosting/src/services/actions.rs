@@ -12,7 +12,7 @@ use scheduler::describe;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathParts};
+use server_base::http::request::{Body, Parameters, PathParams};
 
 use super::projects::{deployment_response, find};
 use super::service_json;
@@ -38,8 +38,10 @@ pub(super) async fn list(
     };
     let mut items = Vec::new();
     for project in projects.into_iter().filter(|it| caller.can_access_project(&it.name)) {
-        let Some(world) = context.store.project(project.id.as_str()).await? else { continue };
-        items.extend(world.services.iter().map(|it| service_json::service(&context, &world, it, &hosts)));
+        let Some(snapshot) = context.store.project(project.id.as_str()).await? else { continue };
+        items.extend(
+            snapshot.services.iter().map(|it| service_json::service(&context, &snapshot, it, &hosts)),
+        );
     }
     Ok(Json(ServiceList { items }))
 }
@@ -52,11 +54,11 @@ pub(super) async fn list(
 pub(super) async fn show(
     State(context): State<Context>,
     _: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<Json<ServiceJson>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
-    let (world, service) = find_service(&context, &project, &name).await?;
-    Ok(Json(service_json::service(&context, &world, &service, &hosts)))
+    let (snapshot, service) = find_service(&context, &project, &name).await?;
+    Ok(Json(service_json::service(&context, &snapshot, &service, &hosts)))
 }
 
 /// Lists the releases of a service.
@@ -67,11 +69,11 @@ pub(super) async fn show(
 pub(super) async fn releases(
     State(context): State<Context>,
     _: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<Json<ReleaseList>, ApiError> {
     let (_, service) = find_service(&context, &project, &name).await?;
     let releases = context.store.releases(service.id.clone(), MAX_RELEASES).await?;
-    let successful = context.store.good_releases(service.id.clone()).await?;
+    let successful = context.store.successful_releases(service.id.clone()).await?;
     let replaced = context.store.replaced_releases(service.id.clone()).await?;
     let before = |release: &Release| {
         let id = replaced.get(&release.id)?;
@@ -104,7 +106,7 @@ pub(super) async fn releases(
 pub(super) async fn roll_back(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
     Body(body): Body<Rollback>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
@@ -128,7 +130,7 @@ pub(super) async fn roll_back(
 pub(super) async fn scale(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
     Body(body): Body<Scale>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
@@ -149,7 +151,7 @@ pub(super) async fn scale(
 pub(super) async fn restart(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let plan = context.services.plan_restart(&project, &name).await?;
@@ -174,7 +176,7 @@ pub(super) async fn restart(
 pub(super) async fn stop(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let plan = context.services.plan_stop(&project, &name).await?;
@@ -197,7 +199,7 @@ pub(super) async fn stop(
 pub(super) async fn start(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let plan = context.services.plan_start(&project, &name).await?;
@@ -220,7 +222,7 @@ pub(super) async fn start(
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let plan = context.services.plan_removal(&project, Some(&name)).await?;
@@ -259,9 +261,9 @@ pub(crate) async fn find_service(
     project: &str,
     name: &str,
 ) -> Result<(ProjectSnapshot, hosting_model::hosting::Service), ApiError> {
-    let world = find(context, project).await?;
-    let service = world.service(name).cloned();
+    let snapshot = find(context, project).await?;
+    let service = snapshot.service(name).cloned();
     let service =
         service.ok_or_else(|| ApiError::not_found(format!("there is no service {project}/{name}")))?;
-    Ok((world, service))
+    Ok((snapshot, service))
 }

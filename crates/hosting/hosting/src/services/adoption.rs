@@ -9,7 +9,7 @@ use hosting_api::adoption::{Adoption, ComposeProject, ComposeProjectList};
 use hosting_model::service::bind;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathPart;
+use server_base::http::request::PathParam;
 
 use crate::context::Context;
 
@@ -20,7 +20,7 @@ use crate::context::Context;
 pub(super) async fn compose_projects(
     State(context): State<Context>,
     _: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<ComposeProjectList>, ApiError> {
     let host = crate::context::find_host(&context, &name).await?;
     let load = context.store.host_loads(Some(vec![host.id.clone()]), false).await?.pop();
@@ -30,7 +30,7 @@ pub(super) async fn compose_projects(
         inventory.containers.iter().flat_map(|it| &it.compose).map(|it| &it.project).collect();
     let mut list = ComposeProjectList::default();
     for name in names {
-        let containers = inventory.of_project(name);
+        let containers = inventory.project_containers(name);
         let volumes =
             containers.clone().flat_map(|(it, _)| &it.mounts).filter_map(|it| it.storage.volume.clone());
         let adopter = projects.iter().find(|it| {
@@ -56,7 +56,7 @@ pub(super) async fn compose_projects(
 pub(super) async fn show(
     State(context): State<Context>,
     _: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<Adoption>, ApiError> {
     let mut response = Adoption::default();
     if let Some(adoption) = super::projects::find(&context, &name).await?.adoption {

@@ -13,7 +13,7 @@ use serde_json::json;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathPart;
+use server_base::http::request::PathParam;
 use store::Expected;
 
 use super::projects::{find, find_deployment, load_deployment_json};
@@ -26,20 +26,20 @@ use crate::context::Context;
 pub(super) async fn list(
     State(context): State<Context>,
     _: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<CanaryStageList>, ApiError> {
     let deployment = find_deployment(&context, &id).await?;
-    let world = find(&context, deployment.project_id.as_str()).await?;
-    let current = world.deployment.as_ref().filter(|it| it.id == deployment.id);
+    let project = find(&context, deployment.project_id.as_str()).await?;
+    let current = project.deployment.as_ref().filter(|it| it.id == deployment.id);
     let ingress = &context.services.ingress;
     let (snapshot, mut list) = (ingress.snapshot().await?, CanaryStageList::default());
     for item in &current.unwrap_or(&deployment).items {
-        let running = current.and_then(|_| Canary::of(&world, &item.service_id));
+        let running = current.and_then(|_| Canary::of(&project, &item.service_id));
         for (index, stage) in item.canary.iter().enumerate() {
             let live = running
                 .filter(|it| it.index == index)
                 .map(|it| ingress.canary_traffic(&snapshot, &it.id()).0);
-            let counted = live.as_ref().unwrap_or(&stage.traffic);
+            let comparison = live.as_ref().unwrap_or(&stage.traffic);
             let state = if running.is_some() || stage.state.is_finished() {
                 stage.state
             } else {
@@ -51,8 +51,8 @@ pub(super) async fn list(
                 state: state.into(),
                 started_at: stage.started_at.map(clock::rfc3339),
                 approved_by: stage.approved_by.clone(),
-                old: traffic(&counted.baseline),
-                new: traffic(&counted.canary),
+                old: traffic(&comparison.baseline),
+                new: traffic(&comparison.canary),
             };
 
             list.items.push(out);
@@ -75,15 +75,15 @@ fn traffic(sample: &Sample) -> ReleaseTraffic {
 pub(super) async fn approve(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<Deployment>, ApiError> {
     caller.require(Role::Operator)?;
     let deployment = find_deployment(&context, &id).await?;
-    let world = find(&context, deployment.project_id.as_str()).await?;
+    let project = find(&context, deployment.project_id.as_str()).await?;
     let (mut writes, mut approved) = (Vec::new(), Vec::new());
-    for item in world.deployment.iter().filter(|it| it.id == deployment.id).flat_map(|it| &it.items) {
+    for item in project.deployment.iter().filter(|it| it.id == deployment.id).flat_map(|it| &it.items) {
         if let Some(canary) =
-            Canary::of(&world, &item.service_id).filter(|it| it.stage().state.accepts_approval())
+            Canary::of(&project, &item.service_id).filter(|it| it.stage().state.accepts_approval())
         {
             let mut stages = item.canary.clone();
             stages[canary.index].approved_by = Some(caller.name());
@@ -96,10 +96,13 @@ pub(super) async fn approve(
             "deployment {id} has no canary stage that waits for approval"
         )));
     }
-    let after = json!({ "project": world.project.name, "stages": approved });
+    let after = json!({ "project": project.project.name, "stages": approved });
     let entry = caller.entry("deployment.approve", format!("deployment/{id}")).with(None, Some(after));
-    let expected = Expected::OneOf(vec![world.project.version]);
-    context.store.write_steps(world.project.id.clone(), expected, writes, vec![entry], clock::now()).await?;
-    context.services.enqueue_reconcile(world.project.id);
+    let expected = Expected::OneOf(vec![project.project.version]);
+    context
+        .store
+        .write_steps(project.project.id.clone(), expected, writes, vec![entry], clock::now())
+        .await?;
+    context.services.enqueue_reconcile(project.project.id);
     Ok(Json(load_deployment_json(&context, &deployment).await?))
 }

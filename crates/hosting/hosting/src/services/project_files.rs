@@ -8,8 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use host_proto::id::ProjectId;
 use hosting_api::services::{Registry, RegistryList, Secret as SecretJson, SecretList, SetRegistry};
-use hosting_core::services::allocate::{random, unsigned};
-use hosting_core::services::files::{Content, MAX_FILE, registry_sealed_as};
+use hosting_core::services::allocate::{random, unsigned_millis};
+use hosting_core::services::files::{Content, MAX_FILE_BYTES, registry_sealed_as};
 use hosting_model::hosting::{FileKind, RegistryCredential};
 use hosting_model::service::is_registry;
 use model::Role;
@@ -17,7 +17,7 @@ use server_base::clock;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, LargeBody, PathPart, PathParts};
+use server_base::http::request::{Body, LargeBody, PathParam, PathParams};
 
 use super::projects::{find, project_name};
 use crate::context::Context;
@@ -29,17 +29,17 @@ use crate::context::Context;
 pub(super) async fn list(
     State(context): State<Context>,
     _: Caller,
-    PathPart(project): PathPart,
+    PathParam(project): PathParam,
 ) -> Result<Json<SecretList>, ApiError> {
-    let rows = find(&context, &project).await?;
-    let files = context.store.files_of(rows.project.id.clone()).await?;
+    let snapshot = find(&context, &project).await?;
+    let files = context.store.files_of(snapshot.project.id.clone()).await?;
     let items = files.into_iter().filter(|file| file.kind == FileKind::Secret).map(|file| {
         let uses = |service: &&hosting_model::hosting::Service| {
-            let release = service.current.as_ref().and_then(|id| rows.releases.get(id));
+            let release = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
             release.is_some_and(|it| it.files.values().any(|id| *id == file.id))
         };
         SecretJson {
-            used_by: rows.services.iter().filter(uses).map(|it| it.name.clone()).collect(),
+            used_by: snapshot.services.iter().filter(uses).map(|it| it.name.clone()).collect(),
             name: file.name.clone(),
             version: file.number,
             size_bytes: file.size_bytes,
@@ -59,7 +59,7 @@ pub(super) async fn list(
 pub(super) async fn set(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
     LargeBody(body): LargeBody<SetSecret>,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
@@ -70,11 +70,11 @@ pub(super) async fn set(
         return Err(ApiError::parameter("name", text));
     }
     let bytes = STANDARD.decode(&body.content).map_err(|_| field("content must be base64".to_owned()))?;
-    if bytes.len() > MAX_FILE {
-        return Err(field(format!("a secret must be at most {MAX_FILE} bytes")));
+    if bytes.len() > MAX_FILE_BYTES {
+        return Err(field(format!("a secret must be at most {MAX_FILE_BYTES} bytes")));
     }
     let now = clock::now();
-    let id = ProjectId::generate(unsigned(now), random()?);
+    let id = ProjectId::generate(unsigned_millis(now), random()?);
     let id = context.store.reserve_project(id, project.clone(), now).await?;
     let author = caller.name();
     let content =
@@ -93,14 +93,14 @@ pub(super) async fn set(
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
-    let rows = find(&context, &project).await?;
+    let snapshot = find(&context, &project).await?;
     let entry = caller.entry("secret.remove", format!("secret/{project}/{name}"));
     let removed = context
         .store
-        .remove_file(rows.project.id, FileKind::Secret, name.clone(), clock::now(), entry)
+        .remove_file(snapshot.project.id, FileKind::Secret, name.clone(), clock::now(), entry)
         .await?;
     if !removed {
         return Err(ApiError::not_found(format!("there is no secret {project}/{name}")));
@@ -166,7 +166,7 @@ pub(super) async fn set_registry(
 pub(super) async fn remove_registry(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(registry): PathPart,
+    PathParam(registry): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     let entry = caller.entry("registry.remove", format!("registry/{registry}"));

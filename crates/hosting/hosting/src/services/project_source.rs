@@ -5,13 +5,13 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use host_proto::id::ProjectId;
 use hosting_api::services::source::{ChangeVariables, ProjectSource, ProjectVariable, ProjectVariableList};
-use hosting_core::services::allocate::{random, unsigned};
+use hosting_core::services::allocate::{random, unsigned_millis};
 use model::Role;
 use serde_json::json;
 use server_base::clock::{self, rfc3339};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{LargeBody, Parameters, PathPart};
+use server_base::http::request::{LargeBody, Parameters, PathParam};
 
 use super::projects::{find, project_name};
 use crate::context::Context;
@@ -26,7 +26,7 @@ use crate::context::Context;
 pub(super) async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(project): PathPart,
+    PathParam(project): PathParam,
     parameters: Parameters,
 ) -> Result<Json<ProjectSource>, ApiError> {
     caller.require(Role::Operator)?;
@@ -45,7 +45,7 @@ pub(super) async fn show(
 pub(super) async fn variables(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(project): PathPart,
+    PathParam(project): PathParam,
 ) -> Result<Json<ProjectVariableList>, ApiError> {
     let project = find(&context, &project).await?.project.name;
     let can_read_values = caller.require(Role::Operator).is_ok();
@@ -71,7 +71,7 @@ pub(super) async fn variables(
 pub(super) async fn change_variables(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(project): PathPart,
+    PathParam(project): PathParam,
     LargeBody(body): LargeBody<ChangeVariables>,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
@@ -80,7 +80,7 @@ pub(super) async fn change_variables(
     let now = clock::now();
     let id = match body.variables.values().any(Option::is_some) {
         true => {
-            let id = ProjectId::generate(unsigned(now), random()?);
+            let id = ProjectId::generate(unsigned_millis(now), random()?);
             context.store.reserve_project(id, project.clone(), now).await?
         }
         false => find(&context, &project).await?.project.id,

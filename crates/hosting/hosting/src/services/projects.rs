@@ -17,7 +17,7 @@ use model::Role;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{HugeBody, Parameters, PathPart};
+use server_base::http::request::{HugeBody, Parameters, PathParam};
 
 use super::service_json;
 use crate::context::Context;
@@ -34,8 +34,8 @@ pub(super) async fn list(
     for project in
         context.store.projects().await?.into_iter().filter(|it| caller.can_access_project(&it.name))
     {
-        if let Some(world) = context.store.project(project.id.as_str()).await? {
-            items.push(project_json(&context, &caller, world, &hosts).await?);
+        if let Some(snapshot) = context.store.project(project.id.as_str()).await? {
+            items.push(project_json(&context, &caller, snapshot, &hosts).await?);
         }
     }
     Ok(Json(ProjectList { items }))
@@ -48,11 +48,11 @@ pub(super) async fn list(
 pub(super) async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<ProjectJson>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
-    let world = find(&context, &name).await?;
-    Ok(Json(project_json(&context, &caller, world, &hosts).await?))
+    let snapshot = find(&context, &name).await?;
+    Ok(Json(project_json(&context, &caller, snapshot, &hosts).await?))
 }
 
 /// Plans a deployment without changing anything. Requires the operator role, because a plan reveals whether a variable
@@ -63,7 +63,7 @@ pub(super) async fn show(
 pub(super) async fn plan(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     HugeBody(body): HugeBody<Deploy>,
 ) -> Result<Json<Plan>, ApiError> {
     caller.require(Role::Operator)?;
@@ -99,7 +99,7 @@ pub(super) async fn plan(
 pub(super) async fn deploy(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     HugeBody(body): HugeBody<Deploy>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
@@ -127,27 +127,33 @@ pub(super) async fn deploy(
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let volumes =
         parameters.only(&["volumes"])?.parse("volumes", "true or false", |text| text.parse().ok())?;
     let volumes: bool = volumes.unwrap_or(false);
     caller.require(if volumes { Role::Admin } else { Role::Operator })?;
-    let world = find(&context, &name).await?;
+    let snapshot = find(&context, &name).await?;
     let entry = caller.entry("project.remove", format!("project/{name}"));
     if volumes {
-        context.services.mark_volumes_for_deletion(&world, &entry).await?;
+        context.services.mark_volumes_for_deletion(&snapshot, &entry).await?;
     }
-    if let Some(removal) = world.deployment.as_ref().filter(|it| removes_all_services(it, &world)) {
+    if let Some(removal) = snapshot.deployment.as_ref().filter(|it| removes_all_services(it, &snapshot)) {
         return deployment_response(&context, Some(removal.clone())).await;
     }
     let deployment = context.services.begin_removal(&name, &caller.name(), &entry).await?;
     // An adoption is kept until its containers are restored and, if it has directories, until the data is deleted.
-    let adopted =
-        world.adoption.as_ref().is_some_and(|it| it.pending.is_some() || !(volumes || it.paths.is_empty()));
-    if deployment.is_none() && world.containers().next().is_none() && world.volumes.is_empty() && !adopted {
-        context.store.remove_project(world.project.id, entry).await?;
+    let adopted = snapshot
+        .adoption
+        .as_ref()
+        .is_some_and(|it| it.pending.is_some() || !(volumes || it.paths.is_empty()));
+    if deployment.is_none()
+        && snapshot.containers().next().is_none()
+        && snapshot.volumes.is_empty()
+        && !adopted
+    {
+        context.store.remove_project(snapshot.project.id, entry).await?;
         context.services.topology.invalidate();
         context.hub.projects_changed([name]);
         return Ok(StatusCode::NO_CONTENT.into_response());
@@ -156,9 +162,9 @@ pub(super) async fn remove(
 }
 
 /// Whether a deployment already removes every service.
-fn removes_all_services(deployment: &Deployment, world: &ProjectSnapshot) -> bool {
+fn removes_all_services(deployment: &Deployment, snapshot: &ProjectSnapshot) -> bool {
     deployment.state == DeploymentState::Running
-        && world.services.iter().all(|service| world.desired(service).release.is_none())
+        && snapshot.services.iter().all(|service| snapshot.desired(service).release.is_none())
 }
 
 /// Lists deployments.
@@ -185,7 +191,10 @@ pub(super) async fn deployments(
     let next = found.last().filter(|_| is_full_page).map(|it| it.id.0.to_string());
     let mut items = Vec::new();
     for deployment in found {
-        items.push(service_json::for_caller(&caller, load_deployment_json(&context, &deployment).await?));
+        items.push(service_json::redact_for_caller(
+            &caller,
+            load_deployment_json(&context, &deployment).await?,
+        ));
     }
     Ok(Json(DeploymentList { items, next }))
 }
@@ -197,10 +206,10 @@ pub(super) async fn deployments(
 pub(super) async fn show_deployment(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<DeploymentJson>, ApiError> {
     let deployment = find_deployment(&context, &id).await?;
-    Ok(Json(service_json::for_caller(&caller, load_deployment_json(&context, &deployment).await?)))
+    Ok(Json(service_json::redact_for_caller(&caller, load_deployment_json(&context, &deployment).await?)))
 }
 
 /// Aborts a running deployment and rolls its services back. Requires the operator role.
@@ -210,7 +219,7 @@ pub(super) async fn show_deployment(
 pub(super) async fn abort(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<DeploymentJson>, ApiError> {
     caller.require(Role::Operator)?;
     let deployment = find_deployment(&context, &id).await?;
@@ -265,33 +274,38 @@ pub(super) async fn find_deployment(context: &Context, id: &str) -> Result<Deplo
 async fn project_json(
     context: &Context,
     caller: &Caller,
-    world: ProjectSnapshot,
+    snapshot: ProjectSnapshot,
     hosts: &service_json::Hosts,
 ) -> Result<ProjectJson, ApiError> {
     let used = |name: &str| {
-        world.services.iter().filter_map(|it| world.desired(it).release).any(|release| {
+        snapshot.services.iter().filter_map(|it| snapshot.desired(it).release).any(|release| {
             release.spec.container.mounts.iter().any(|mount| {
                 matches!(&mount.source, hosting_model::service::MountSource::Volume { volume, .. } if volume == name)
             })
         })
     };
-    let volumes = world.volumes.iter().map(|it| Volume {
+    let volumes = snapshot.volumes.iter().map(|it| Volume {
         name: it.spec.name.clone(),
         host: service_json::host_name(hosts, &it.host_id),
-        used: used(&it.spec.name) || scheduler::anonymous::is_mounted(&world, &it.spec),
+        used: used(&it.spec.name) || scheduler::anonymous::is_mounted(&snapshot, &it.spec),
     });
-    let deployment = match &world.deployment {
-        Some(deployment) => {
-            Some(service_json::for_caller(caller, deployment_json(context, deployment, &world).await?))
-        }
+    let deployment = match &snapshot.deployment {
+        Some(deployment) => Some(service_json::redact_for_caller(
+            caller,
+            deployment_json(context, deployment, &snapshot).await?,
+        )),
         None => None,
     };
     Ok(ProjectJson {
-        name: world.project.name.clone(),
-        services: world.services.iter().map(|it| service_json::service(context, &world, it, hosts)).collect(),
+        name: snapshot.project.name.clone(),
+        services: snapshot
+            .services
+            .iter()
+            .map(|it| service_json::service(context, &snapshot, it, hosts))
+            .collect(),
         deployment,
         volumes: volumes.collect(),
-        created_at: rfc3339(world.project.created_at),
+        created_at: rfc3339(snapshot.project.created_at),
     })
 }
 
@@ -299,14 +313,14 @@ pub(super) async fn load_deployment_json(
     context: &Context,
     deployment: &Deployment,
 ) -> Result<DeploymentJson, ApiError> {
-    let world = find(context, deployment.project_id.as_str()).await?;
-    deployment_json(context, deployment, &world).await
+    let snapshot = find(context, deployment.project_id.as_str()).await?;
+    deployment_json(context, deployment, &snapshot).await
 }
 
 async fn deployment_json(
     context: &Context,
     deployment: &Deployment,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
 ) -> Result<DeploymentJson, ApiError> {
     let mut services = Vec::new();
     for item in &deployment.items {
@@ -316,15 +330,15 @@ async fn deployment_json(
             releases.iter().find(|it| it.id == *id).map(|it| it.number)
         };
         let target = item.to.as_ref().and_then(|id| releases.iter().find(|it| it.id == *id));
-        let (new, old): (Vec<_>, Vec<_>) = world.replicas_of(&item.service_id).partition(|it| {
-            let hash = world.release_of(it).map(|release| &release.container_hash);
+        let (new, old): (Vec<_>, Vec<_>) = snapshot.replicas_of(&item.service_id).partition(|it| {
+            let hash = snapshot.release_of(it).map(|release| &release.container_hash);
             hash.is_some() && hash == target.map(|release| &release.container_hash)
         });
         let working = |all: &[&Replica]| {
             let live = &context.services.live;
             let is_known =
                 |host| live.presence(host) == scheduler::Presence::Online && !live.is_without_engine(host);
-            let working = all.iter().filter(|it| world.is_working(it) && is_known(&it.host_id));
+            let working = all.iter().filter(|it| snapshot.is_working(it) && is_known(&it.host_id));
             u32::try_from(working.count()).unwrap_or(u32::MAX)
         };
         let (state, reason) = match &item.outcome {
@@ -336,12 +350,12 @@ async fn deployment_json(
             }
             ItemOutcome::Failed(error) => (DeployedState::Failed, Some(error.clone())),
         };
-        let waits =
+        let pending_reason =
             (!deployment.state.is_finished()).then(|| context.services.waits_for(&item.service_id)).flatten();
         // Include the cause of the delay, such as an unresponsive registry. It may still resolve.
         let last_error =
             new.iter().filter(|it| !it.is_ready()).find_map(|it| it.report.as_ref()?.last_error.as_deref());
-        let waits = waits.map(|description| match last_error {
+        let pending_reason = pending_reason.map(|description| match last_error {
             Some(last_error) => format!("{description}: {last_error}"),
             None => description,
         });
@@ -351,15 +365,15 @@ async fn deployment_json(
             to: number(&item.to),
             state: state.into(),
             reason,
-            waits_for: waits,
+            waits_for: pending_reason,
             ready: working(&new),
             old_ready: working(&old),
-            wanted: target.map_or(0, |release| world.replica_count(release)),
+            wanted: target.map_or(0, |release| snapshot.replica_count(release)),
         });
     }
     Ok(DeploymentJson {
         id: deployment.id.0.to_string(),
-        project: world.project.name.clone(),
+        project: snapshot.project.name.clone(),
         state: deployment.state.as_str().to_owned(),
         reason: deployment.reason.clone(),
         services,

@@ -10,7 +10,7 @@ use model::Role;
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
+use server_base::http::request::{Body, PathParam};
 
 use crate::context::Context;
 
@@ -32,7 +32,7 @@ pub(super) async fn list(
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(registry): PathPart,
+    PathParam(registry): PathParam,
     Body(change): Body<RegistryGrantChange>,
 ) -> Result<Json<GrantJson>, ApiError> {
     caller.require(Role::Admin)?;

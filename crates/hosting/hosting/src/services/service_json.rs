@@ -54,7 +54,7 @@ pub(crate) async fn hosts(context: &Context) -> Result<Hosts, ApiError> {
 }
 
 /// Removes job output that the caller may not read from a deployment. Every role may read a replica's log.
-pub(crate) fn for_caller(caller: &Caller, mut deployment: Deployment) -> Deployment {
+pub(crate) fn redact_for_caller(caller: &Caller, mut deployment: Deployment) -> Deployment {
     let reasons = deployment.services.iter_mut().map(|it| &mut it.reason).chain([&mut deployment.reason]);
     reasons.for_each(|reason| hide_task_output(caller, reason));
     deployment
@@ -67,15 +67,15 @@ pub(crate) fn host_name(hosts: &Hosts, id: &HostId) -> String {
 
 pub(crate) fn service(
     context: &Context,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     hosts: &Hosts,
 ) -> ServiceJson {
-    let wanted = world.desired(service);
-    let current = service.current.as_ref().and_then(|id| world.releases.get(id));
-    let displayed = current.or(wanted.release);
+    let desired = snapshot.desired(service);
+    let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
+    let displayed = current.or(desired.release);
     let replicas: Vec<ReplicaJson> =
-        world.replicas_of(&service.id).map(|it| replica(world, service, it, hosts)).collect();
+        snapshot.replicas_of(&service.id).map(|it| replica(snapshot, service, it, hosts)).collect();
     let is_working = |it: &&ReplicaJson| {
         matches!(
             ReplicaStatus::of(&it.state),
@@ -83,34 +83,36 @@ pub(crate) fn service(
         ) && it.phase == Phase::Serving.as_str()
     };
     let ready = u32::try_from(replicas.iter().filter(is_working).count()).unwrap_or(u32::MAX);
-    let in_deployment =
-        world.deployment.as_ref().is_some_and(|it| it.items.iter().any(|item| item.service_id == service.id));
+    let in_deployment = snapshot
+        .deployment
+        .as_ref()
+        .is_some_and(|it| it.items.iter().any(|item| item.service_id == service.id));
     let states: Vec<_> = replicas.iter().filter_map(|it| ReplicaStatus::of(&it.state)).collect();
     let state =
-        if in_deployment { ServiceState::Updating } else { service_state(wanted.count, ready, &states) };
+        if in_deployment { ServiceState::Updating } else { service_state(desired.count, ready, &states) };
     let waiting_reason = || {
         context
             .services
             .waits_for(&service.id)
-            .or_else(|| stranded_reason(world.replicas_of(&service.id), hosts))
+            .or_else(|| stranded_reason(snapshot.replicas_of(&service.id), hosts))
     };
     ServiceJson {
         id: service.id.to_string(),
-        project: world.project.name.clone(),
+        project: snapshot.project.name.clone(),
         name: service.name.clone(),
         state: state.into(),
         image: displayed.map(|it| it.spec.container.image.short()).unwrap_or_default(),
         release: current.map(|it| it.number),
-        wanted: wanted.count,
+        wanted: desired.count,
         ready,
-        waits_for: if ready < wanted.count { waiting_reason() } else { None },
+        waits_for: if ready < desired.count { waiting_reason() } else { None },
         ports: displayed.map(|it| it.spec.ports.iter().map(describe::port).collect()).unwrap_or_default(),
         volumes: displayed.iter().flat_map(|it| it.spec.shared_data_volumes()).map(str::to_owned).collect(),
         replicas,
     }
 }
 
-fn replica(world: &ProjectSnapshot, service: &Service, replica: &Replica, hosts: &Hosts) -> ReplicaJson {
+fn replica(snapshot: &ProjectSnapshot, service: &Service, replica: &Replica, hosts: &Hosts) -> ReplicaJson {
     let report = replica.report.as_ref();
     let host = hosts.get(&replica.host_id);
     let unknown_reason =
@@ -122,22 +124,22 @@ fn replica(world: &ProjectSnapshot, service: &Service, replica: &Replica, hosts:
             && it.phase == Phase::Serving
             && hosts.get(&it.host_id).is_some_and(HostPresence::is_known)
     };
-    let is_replaced = !is_known && world.replicas_of(&service.id).any(replaces);
+    let is_replaced = !is_known && snapshot.replicas_of(&service.id).any(replaces);
     let reported = report.and_then(|it| {
         it.last_error.clone().or_else(|| it.held_reason.clone()).or_else(|| it.warning.clone())
     });
     ReplicaJson {
         id: replica.id.to_string(),
         name: scheduler::desired::container_name(
-            &world.project.name,
+            &snapshot.project.name,
             &service.name,
             replica.number,
             &replica.id,
         ),
-        project: world.project.name.clone(),
+        project: snapshot.project.name.clone(),
         service: service.name.clone(),
         number: replica.number,
-        state: if world.is_completed(replica) {
+        state: if snapshot.is_completed(replica) {
             ReplicaStatus::Completed
         } else if is_replaced {
             ReplicaStatus::Replaced
@@ -148,7 +150,7 @@ fn replica(world: &ProjectSnapshot, service: &Service, replica: &Replica, hosts:
         phase: replica.phase.as_str().to_owned(),
         host: host_name(hosts, &replica.host_id),
         host_online: host.is_some_and(|host| host.presence == Presence::Online),
-        release: world.release_of(replica).map_or(0, |it| it.number),
+        release: snapshot.release_of(replica).map_or(0, |it| it.number),
         container: report.and_then(|it| it.container_id.clone()),
         addresses: replica.addresses.iter().map(|it| it.ip.to_string()).collect(),
         restarts: report.map_or(0, |it| it.restarts),
@@ -160,14 +162,14 @@ fn replica(world: &ProjectSnapshot, service: &Service, replica: &Replica, hosts:
 }
 
 /// Derives the displayed state of a service that has no deployment in progress from its replicas.
-fn service_state(wanted: u32, ready: u32, replicas: &[ReplicaStatus]) -> ServiceState {
-    match (wanted, ready) {
+fn service_state(desired: u32, ready: u32, replicas: &[ReplicaStatus]) -> ServiceState {
+    match (desired, ready) {
         (0, _) => ServiceState::Stopped,
-        (wanted, ready) if ready >= wanted && replicas.iter().all(|it| *it == ReplicaStatus::Completed) => {
+        (desired, ready) if ready >= desired && replicas.iter().all(|it| *it == ReplicaStatus::Completed) => {
             ServiceState::Completed
         }
         // Without a health check, all that is known is that the processes run.
-        (wanted, ready) if ready >= wanted => match replicas.contains(&ReplicaStatus::Running) {
+        (desired, ready) if ready >= desired => match replicas.contains(&ReplicaStatus::Running) {
             true => ServiceState::Running,
             false => ServiceState::Healthy,
         },

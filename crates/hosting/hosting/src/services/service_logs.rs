@@ -17,7 +17,7 @@ use server_base::auth::Access;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Parameters, PathParts};
+use server_base::http::request::{Parameters, PathParams};
 
 use super::actions::find_service;
 use super::service_json;
@@ -41,7 +41,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 pub(super) async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathParts((project, name)): PathParts<(String, String)>,
+    PathParams((project, name)): PathParams<(String, String)>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let parameters = parameters.only(&["replica", "limit", "since", "contains", "follow"])?;
@@ -67,7 +67,7 @@ async fn log_selection(
     name: &str,
     parameters: &Parameters,
 ) -> Result<LogSelection, ApiError> {
-    let (world, service) = find_service(context, project, name).await?;
+    let (snapshot, service) = find_service(context, project, name).await?;
     let hosts = service_json::hosts(context).await?;
     let number: Option<u32> = parameters.parse("replica", "a number", |text| text.parse().ok())?;
     let since = parameters.parse("since", "an RFC 3339 timestamp", clock::parse)?;
@@ -79,7 +79,8 @@ async fn log_selection(
         contains: parameters.get("contains").map(str::to_owned),
         limit: parameters.limit()?,
     };
-    for replica in world.replicas_of(&service.id).filter(|it| number.is_none_or(|number| it.number == number))
+    for replica in
+        snapshot.replicas_of(&service.id).filter(|it| number.is_none_or(|number| it.number == number))
     {
         let host = service_json::host_name(&hosts, &replica.host_id);
         selection.names.insert(replica.id.to_string(), (format!("{name}-{}", replica.number), host));

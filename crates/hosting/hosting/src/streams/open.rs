@@ -22,7 +22,7 @@ use crate::services::actions::find_service;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The caller and the target service.
-pub(super) struct Client {
+pub(super) struct StreamClient {
     pub(super) context: Context,
     pub(super) caller: Caller,
     pub(super) project: String,
@@ -30,9 +30,9 @@ pub(super) struct Client {
 }
 
 /// Why a stream failed: an HTTP status and the cause.
-pub(super) struct Failure(pub(super) u16, pub(super) String);
+pub(super) struct StreamFailure(pub(super) u16, pub(super) String);
 
-impl From<Reset> for Failure {
+impl From<Reset> for StreamFailure {
     fn from(reset: Reset) -> Self {
         let status = match reset.code {
             ResetCode::Forbidden => 403,
@@ -43,7 +43,7 @@ impl From<Reset> for Failure {
     }
 }
 
-impl Failure {
+impl StreamFailure {
     async fn from_api_error(error: ApiError) -> Self {
         let (head, body) = error.into_response().into_parts();
         let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
@@ -54,48 +54,48 @@ impl Failure {
     }
 }
 
-async fn map_failure<T>(result: Result<T, impl Into<ApiError>>) -> Result<T, Failure> {
+async fn map_failure<T>(result: Result<T, impl Into<ApiError>>) -> Result<T, StreamFailure> {
     match result.map_err(Into::into) {
         Ok(value) => Ok(value),
-        Err(error) => Err(Failure::from_api_error(error).await),
+        Err(error) => Err(StreamFailure::from_api_error(error).await),
     }
 }
 
-impl Client {
+impl StreamClient {
     /// Opens the stream. Returns the `opened` event, and the stream unless this is a dry run.
     pub(super) async fn open(
         &self,
         request: &StreamRequest,
-    ) -> Result<(StreamEvent, Option<Stream>), Failure> {
+    ) -> Result<(StreamEvent, Option<Stream>), StreamFailure> {
         let Self { context, caller, project, service: name } = self;
         let (number, allowed) = match request {
             StreamRequest::Exec(exec) => validate(exec).map(|()| (exec.replica, exec.allow_host_access))?,
             StreamRequest::Tcp(tcp) if tcp.port > 0 => (tcp.replica, tcp.allow_host_access),
-            StreamRequest::Tcp(_) => return Err(Failure(422, "port must be 1 to 65535".to_owned())),
-            _ => return Err(Failure(400, "the first message must be `exec` or `tcp`".to_owned())),
+            StreamRequest::Tcp(_) => return Err(StreamFailure(422, "port must be 1 to 65535".to_owned())),
+            _ => return Err(StreamFailure(400, "the first message must be `exec` or `tcp`".to_owned())),
         };
-        let (world, service) = map_failure(find_service(context, project, name).await).await?;
-        let replica = self.pick(&world, &service, number)?;
+        let (snapshot, service) = map_failure(find_service(context, project, name).await).await?;
+        let replica = self.select_replica(&snapshot, &service, number)?;
         let host = map_failure(context.store.host(replica.host_id.as_str()).await).await?;
         let host = host.map_or_else(|| replica.host_id.to_string(), |host| host.name);
         match context.services.live.has_feature(&replica.host_id, FEATURE) {
-            None => return Err(Failure(503, format!("host {host} is not connected"))),
+            None => return Err(StreamFailure(503, format!("host {host} is not connected"))),
             Some(false) => {
-                return Err(Failure(
+                return Err(StreamFailure(
                     409,
                     crate::upgrades::outdated_agent_message(&host, "exec and port-forward"),
                 ));
             }
             Some(true) => {}
         }
-        let host_access = world.release_of(replica).is_some_and(crate::context::scope::has_host_access);
+        let host_access = snapshot.release_of(replica).is_some_and(crate::context::scope::has_host_access);
         if host_access {
             map_failure(caller.require_unscoped("entering a service with host access")).await?;
         }
         if host_access && !allowed {
             let text =
                 format!("{project}/{name} has host access, so entering it gives access to host {host}");
-            return Err(Failure(428, text));
+            return Err(StreamFailure(428, text));
         }
         let label = format!("{name}-{}", replica.number);
         let opened = StreamEvent::Opened { replica: label.clone(), host: host.clone() };
@@ -114,29 +114,30 @@ impl Client {
             .live
             .send_command(&replica.host_id, LinkCommand::OpenStream(Box::new(message), reply));
         let opening = async {
-            let stream =
-                stream.await.map_err(|_| Failure(503, "the host is busy or disconnected".to_owned()))??;
+            let stream = stream
+                .await
+                .map_err(|_| StreamFailure(503, "the host is busy or disconnected".to_owned()))??;
             // The first payload of a stream is `Opened`.
             stream.recv().await?;
             Ok((opened, Some(stream)))
         };
-        let timed_out = |_| Failure(504, "the host did not answer in time".to_owned());
+        let timed_out = |_| StreamFailure(504, "the host did not answer in time".to_owned());
         tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(timed_out)?
     }
 
     /// Selects a running replica, preferring one on a connected host, then one that serves traffic, then the lowest
     /// number.
-    fn pick<'w>(
+    fn select_replica<'w>(
         &self,
-        world: &'w ProjectSnapshot,
+        snapshot: &'w ProjectSnapshot,
         service: &'w Service,
         number: Option<u32>,
-    ) -> Result<&'w Replica, Failure> {
+    ) -> Result<&'w Replica, StreamFailure> {
         let name = format!("{}/{}", self.project, self.service);
         let all: Vec<_> =
-            world.replicas_of(&service.id).filter(|it| number.is_none_or(|n| it.number == n)).collect();
+            snapshot.replicas_of(&service.id).filter(|it| number.is_none_or(|n| it.number == n)).collect();
         if let (Some(number), true) = (number, all.is_empty()) {
-            return Err(Failure(404, format!("{name} has no replica {number}; see `muster ps`")));
+            return Err(StreamFailure(404, format!("{name} has no replica {number}; see `muster ps`")));
         }
         let is_running = |it: &&Replica| {
             let state = it.report.as_ref().map(|report| report.state);
@@ -147,16 +148,16 @@ impl Client {
             (std::cmp::Reverse(capable), it.phase != Phase::Serving, it.number)
         };
         let best = all.into_iter().filter(is_running).min_by_key(rank);
-        best.ok_or_else(|| Failure(409, format!("{name} has no running replica; see `muster ps`")))
+        best.ok_or_else(|| StreamFailure(409, format!("{name} has no running replica; see `muster ps`")))
     }
 }
 
-fn validate(exec: &ExecRequest) -> Result<(), Failure> {
+fn validate(exec: &ExecRequest) -> Result<(), StreamFailure> {
     if let Some(name) = exec.env.keys().find(|name| name.is_empty() || name.contains('=')) {
-        return Err(Failure(422, format!("invalid environment variable name {name:?}")));
+        return Err(StreamFailure(422, format!("invalid environment variable name {name:?}")));
     }
     if exec.workdir.as_ref().is_some_and(|path| !path.starts_with('/')) {
-        return Err(Failure(422, "the working directory must be an absolute path".to_owned()));
+        return Err(StreamFailure(422, "the working directory must be an absolute path".to_owned()));
     }
     Ok(())
 }

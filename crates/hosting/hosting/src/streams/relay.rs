@@ -1,5 +1,6 @@
-//! Copies between a client's WebSocket and a host's stream. The client's leg has TCP backpressure, the host's has credit,
-//! and each direction reads only when its last write is done, so a slow reader stalls its own source and nothing else.
+//! Relays data between a client's WebSocket and a host's stream. The client side uses TCP backpressure and the host
+//! side uses credit-based flow control. Each direction reads only after its last write completes, so a slow reader
+//! stalls only its own source.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,12 +18,12 @@ use yawc::close::CloseCode;
 use yawc::frame::OpCode;
 use yawc::{Frame, HttpWebSocket};
 
-use super::open::{Client, Failure, size};
+use super::open::{StreamClient, StreamFailure, size};
 
-/// The size of the WebSocket's read and write buffers. One chunk of output or two of the CLI's messages fit.
-pub(super) const BUFFER: usize = 80 << 10;
+/// Size of the WebSocket's read and write buffers. Fits one output chunk or two CLI messages.
+pub(super) const BUFFER_BYTES: usize = 80 << 10;
 /// Maximum size of a text message, which is largest for a command with its environment.
-const MAX_TEXT: usize = 128 << 10;
+const MAX_TEXT_BYTES: usize = 128 << 10;
 /// Timeout for the client to send its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Keep-alive interval for idle streams. It stops proxies from closing them and detects disconnected clients.
@@ -32,16 +33,16 @@ const ACCESS_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a client may take to read the end of its output.
 const LINGER: Duration = Duration::from_secs(300);
 
-pub(super) async fn serve(client: &Client, socket: HttpWebSocket) {
+pub(super) async fn serve(client: &StreamClient, socket: HttpWebSocket) {
     let (mut sink, mut frames) = socket.split();
     let mut stopping = client.context.stopping.clone();
     let result = tokio::select! {
         result = relay(client, &mut sink, &mut frames) => result,
-        () = revoked(client) => Err(Failure(403, "your access was revoked or has expired".to_owned())),
-        () = stopped(&mut stopping) => Err(Failure(503, "the server is shutting down".to_owned())),
+        () = revoked(client) => Err(StreamFailure(403, "your access was revoked or has expired".to_owned())),
+        () = stopped(&mut stopping) => Err(StreamFailure(503, "the server is shutting down".to_owned())),
     };
     let close = async {
-        if let Err(Failure(status, message)) = result {
+        if let Err(StreamFailure(status, message)) = result {
             let _ = send(&mut sink, &StreamEvent::Error { status, message }).await;
         }
         let _ = sink.send(Frame::close(CloseCode::Normal, "")).await;
@@ -52,18 +53,18 @@ pub(super) async fn serve(client: &Client, socket: HttpWebSocket) {
 }
 
 async fn relay(
-    client: &Client,
+    client: &StreamClient,
     sink: &mut (impl Sink<Frame> + Unpin),
     frames: &mut (impl futures_util::Stream<Item = Frame> + Unpin),
-) -> Result<(), Failure> {
+) -> Result<(), StreamFailure> {
     let mut messages =
         frames.filter(|frame| std::future::ready(!matches!(frame.opcode(), OpCode::Ping | OpCode::Pong)));
     let first = timeout(REQUEST_TIMEOUT, messages.next()).await.ok().flatten();
-    let request = parse(&first.ok_or_else(|| Failure(408, "no request within 10 s".to_owned()))?)?;
+    let request = parse(&first.ok_or_else(|| StreamFailure(408, "no request within 10 s".to_owned()))?)?;
     let (opened, stream) = client.open(&request).await?;
     send(sink, &opened).await?;
     let Some(stream) = stream else { return Ok(()) };
-    // A tunnel ends with its second end of file, an exec with its exit code.
+    // A tunnel ends once both directions have sent EOF; an exec session ends with its exit code.
     let half_closed = AtomicBool::new(false);
     let is_tunnel = matches!(request, StreamRequest::Tcp(_));
     let on_eof = || is_tunnel && half_closed.swap(true, Ordering::Relaxed);
@@ -77,7 +78,7 @@ async fn download(
     stream: &Stream,
     sink: &mut (impl Sink<Frame> + Unpin),
     on_eof: impl Fn() -> bool,
-) -> Result<(), Failure> {
+) -> Result<(), StreamFailure> {
     loop {
         // Not a ping: a client that is blocked on its input could not answer it.
         let Ok(payload) = timeout(KEEP_ALIVE, stream.recv()).await else {
@@ -104,7 +105,7 @@ async fn upload(
     stream: &Stream,
     messages: &mut (impl futures_util::Stream<Item = Frame> + Unpin),
     on_eof: impl Fn() -> bool,
-) -> Result<(), Failure> {
+) -> Result<(), StreamFailure> {
     let mut open = true;
     while let Some(frame) = messages.next().await.filter(|frame| frame.opcode() != OpCode::Close) {
         if frame.opcode() == OpCode::Binary && open {
@@ -126,32 +127,33 @@ async fn upload(
             {
                 stream.notify(Payload::Signal(name));
             }
-            _ => return Err(Failure(400, "unexpected message".to_owned())),
+            _ => return Err(StreamFailure(400, "unexpected message".to_owned())),
         }
     }
     Ok(())
 }
 
-fn parse(frame: &Frame) -> Result<StreamRequest, Failure> {
+fn parse(frame: &Frame) -> Result<StreamRequest, StreamFailure> {
     if frame.opcode() != OpCode::Text {
-        return Err(Failure(400, "input before `opened` or after `eof`".to_owned()));
+        return Err(StreamFailure(400, "input before `opened` or after `eof`".to_owned()));
     }
-    if frame.payload().len() > MAX_TEXT {
-        return Err(Failure(413, format!("the request is larger than {} KiB", MAX_TEXT >> 10)));
+    if frame.payload().len() > MAX_TEXT_BYTES {
+        return Err(StreamFailure(413, format!("the request is larger than {} KiB", MAX_TEXT_BYTES >> 10)));
     }
-    serde_json::from_slice(frame.payload()).map_err(|error| Failure(400, format!("invalid message: {error}")))
+    serde_json::from_slice(frame.payload())
+        .map_err(|error| StreamFailure(400, format!("invalid message: {error}")))
 }
 
-async fn send(sink: &mut (impl Sink<Frame> + Unpin), event: &StreamEvent) -> Result<(), Failure> {
+async fn send(sink: &mut (impl Sink<Frame> + Unpin), event: &StreamEvent) -> Result<(), StreamFailure> {
     send_frame(sink, Frame::text(serde_json::to_string(event).unwrap_or_default())).await
 }
 
-async fn send_frame(sink: &mut (impl Sink<Frame> + Unpin), frame: Frame) -> Result<(), Failure> {
-    sink.send(frame).await.map_err(|_| Failure(400, "the client is gone".to_owned()))
+async fn send_frame(sink: &mut (impl Sink<Frame> + Unpin), frame: Frame) -> Result<(), StreamFailure> {
+    sink.send(frame).await.map_err(|_| StreamFailure(400, "the client is gone".to_owned()))
 }
 
-/// Waits until the caller is no longer an operator.
-async fn revoked(client: &Client) {
+/// Waits until the caller loses the operator role or its scope changes.
+async fn revoked(client: &StreamClient) {
     let mut access_reduced = client.context.access_changed.subscribe();
     loop {
         match Access::authenticate(&client.context.store, client.caller.presented(), clock::now()).await {

@@ -180,7 +180,7 @@ fn request(settings: &SetAppTelemetry, networks: &[NetworkSpec], files: Vec<(&st
     request
 }
 
-/// A service that has an endpoint keeps it, and one that names a protocol gets that protocol's port.
+/// Points a service at the Collector, on the port of its OTLP protocol, unless it already has an endpoint.
 fn set_endpoint(ContainerSpec { env, .. }: &mut ContainerSpec) {
     if env.get(ENDPOINT).is_none_or(String::is_empty) {
         let protocol =

@@ -15,7 +15,7 @@ use server_base::blobs::files::is_digest;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
+use server_base::http::request::{Body, PathParam};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -38,7 +38,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 async fn upload(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(sha256): PathPart,
+    PathParam(sha256): PathParam,
     request: Request,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
@@ -58,13 +58,13 @@ async fn upload(
 /// Serves an uploaded binary to a host.
 pub(crate) async fn download(
     State(context): State<Context>,
-    PathPart(sha256): PathPart,
+    PathParam(sha256): PathParam,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let token =
         headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-    let token = TokenHash::of(token.ok_or_else(ApiError::not_a_host)?);
-    context.store.host_of_token(token, clock::now()).await?.ok_or_else(ApiError::not_a_host)?;
+    let token = TokenHash::of(token.ok_or_else(ApiError::invalid_host_token)?);
+    context.store.host_of_token(token, clock::now()).await?.ok_or_else(ApiError::invalid_host_token)?;
     let size = context.store.agent_binary_size(sha256.clone()).await?;
     size.ok_or_else(|| ApiError::not_found("no agent binary has this hash"))?;
     let response = server_base::blobs::download::respond(&context.blobs, &sha256, &headers).await;
@@ -207,7 +207,7 @@ async fn list(State(context): State<Context>, _: Caller) -> Result<Json<HostUpgr
 async fn show(
     State(context): State<Context>,
     _: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<HostUpgrade>, ApiError> {
     Ok(Json(upgrade_json(find(&context, &id).await?)))
 }
@@ -219,7 +219,7 @@ async fn show(
 async fn cancel(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<HostUpgrade>, ApiError> {
     caller.require(Role::Admin)?;
     let upgrade = find(&context, &id).await?;

@@ -3,8 +3,8 @@
 use host_proto::Secret;
 use host_proto::desired::VolumeKind;
 use host_proto::report::ReplicaState;
-use host_proto::task::backup::{Backup, Data, XATTRS};
-use host_proto::task::{Outcome, Work};
+use host_proto::task::backup::{Backup, BackupLocation, XATTRS};
+use host_proto::task::{JobKind, Outcome};
 use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
 use hosting_model::hosting::{ProjectSnapshot, Replica, Task, TaskKind, VolumePlacement};
 use hosting_store::backups::Filter;
@@ -24,7 +24,7 @@ use super::target::{TargetRecord, remote};
 use super::{invalid, notify_changed, scan, schedule, transfer};
 use crate::Context;
 
-const MAX_COMMAND: usize = 8192;
+const MAX_COMMAND_BYTES: usize = 8192;
 const RETRY: backoff::Exponential = backoff::Exponential::seconds(5, 15 * 60);
 
 /// Validates options and fills in their defaults, from the volume's schedule if it has one.
@@ -60,8 +60,8 @@ pub(super) fn resolve(options: BackupOptions, defaults: BackupOptions) -> Result
 }
 
 pub(super) fn check_command(field: &str, command: &str) -> Result<(), ApiError> {
-    match command.trim().is_empty() || command.len() > MAX_COMMAND || command.contains('\0') {
-        true => Err(invalid(field, format!("a command must have 1 to {MAX_COMMAND} bytes"))),
+    match command.trim().is_empty() || command.len() > MAX_COMMAND_BYTES || command.contains('\0') {
+        true => Err(invalid(field, format!("a command must have 1 to {MAX_COMMAND_BYTES} bytes"))),
         false => Ok(()),
     }
 }
@@ -82,13 +82,13 @@ pub(super) async fn target_location(context: &Context, name: &str) -> Result<Str
 
 /// Finds the single volume with a name or ID, and checks that it can be backed up in `mode`.
 pub(super) fn find_volume<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     name: &str,
     mode: Option<BackupMode>,
 ) -> Result<&'a VolumePlacement, ApiError> {
     let named =
         |it: &&VolumePlacement| !it.pending_deletion && (it.spec.name == name || it.id.as_str() == name);
-    let volume = match world.volumes.iter().filter(named).collect::<Vec<_>>()[..] {
+    let volume = match snapshot.volumes.iter().filter(named).collect::<Vec<_>>()[..] {
         [one] if !one.spec.name.starts_with(RESTORING) => one,
         [_, _, ..] => {
             return Err(ApiError::conflict(format!(
@@ -98,7 +98,7 @@ pub(super) fn find_volume<'a>(
         _ => {
             return Err(ApiError::not_found(format!(
                 "volume {name:?} not found in {}; see muster volumes list",
-                world.project.name
+                snapshot.project.name
             )));
         }
     };
@@ -141,13 +141,15 @@ pub(super) async fn start(
     scheduled: bool,
 ) -> Result<BackupRecord, ApiError> {
     let _changes = context.backups.changes.lock().await;
-    let world = super::project(context, &request.project).await?;
-    let name = base_name(&find_volume(&world, &request.volume, Some(BackupMode::Dump))?.spec.name).to_owned();
-    let schedule = context.store.record::<ScheduleRecord>(&format!("{}/{name}", world.project.name)).await?;
+    let snapshot = super::project(context, &request.project).await?;
+    let name =
+        base_name(&find_volume(&snapshot, &request.volume, Some(BackupMode::Dump))?.spec.name).to_owned();
+    let schedule =
+        context.store.record::<ScheduleRecord>(&format!("{}/{name}", snapshot.project.name)).await?;
     request.options = resolve(request.options, schedule.map(|it| it.options).unwrap_or_default())?;
-    let volume = find_volume(&world, &request.volume, request.options.mode)?;
+    let volume = find_volume(&snapshot, &request.volume, request.options.mode)?;
     let mut backup = BackupRecord {
-        project: world.project.name.clone(),
+        project: snapshot.project.name.clone(),
         volume: name,
         ..record(&request, &entry, scheduled)?
     };
@@ -155,11 +157,11 @@ pub(super) async fn start(
     backup.host = super::require_host(context, &volume.host_id).await?;
     require_idle(context, &backup).await?;
     let source = match &request.options.dump_command {
-        None => Data::Volume(scheduler::desired::engine_volume_name(&world, volume)),
+        None => BackupLocation::Volume(scheduler::desired::engine_volume_name(&snapshot, volume)),
         Some(command) => {
-            let replica = dump_replica(&world, volume, request.options.service.as_deref())?;
-            backup.service = world.service_of(replica).map(|it| it.name.clone());
-            Data::Command { replica_id: replica.id.clone(), command: Secret::new(command.as_str()) }
+            let replica = dump_replica(&snapshot, volume, request.options.service.as_deref())?;
+            backup.service = snapshot.service_of(replica).map(|it| it.name.clone());
+            BackupLocation::Command { replica_id: replica.id.clone(), command: Secret::new(command.as_str()) }
         }
     };
     if backup.mode != BackupMode::Dump {
@@ -180,8 +182,11 @@ pub(super) async fn start(
         entry.at,
     );
     backup.task = Some((task.id.clone(), volume.host_id.clone()));
-    let work =
-        Work::Backup(Backup { backup_id: backup.id.clone(), source, stop: backup.mode == BackupMode::Stop });
+    let work = JobKind::Backup(Backup {
+        backup_id: backup.id.clone(),
+        source,
+        stop: backup.mode == BackupMode::Stop,
+    });
     let writes = super::launch(context, task, &volume.host_id, work)?;
     let after = json!({ "backup": backup.id, "options": request.options });
     let entry =
@@ -210,13 +215,13 @@ async fn require_idle(context: &Context, new: &BackupRecord) -> Result<(), ApiEr
 }
 
 fn dump_replica<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     volume: &'a VolumePlacement,
     service: Option<&str>,
 ) -> Result<&'a Replica, ApiError> {
     let named =
-        |it: &Replica| service.is_none_or(|name| world.service_of(it).is_some_and(|it| it.name == name));
-    let running: Vec<_> = users(world, volume)
+        |it: &Replica| service.is_none_or(|name| snapshot.service_of(it).is_some_and(|it| it.name == name));
+    let running: Vec<_> = users(snapshot, volume)
         .filter(|it| it.is_active() && it.state() == ReplicaState::Running && named(it))
         .collect();
     match running.first() {
@@ -312,7 +317,7 @@ pub(super) async fn transfer(context: Context, backup: BackupRecord) {
             }
             Ok(()) if backup.state == BackupState::Verifying => Ok(()),
             Ok(()) => succeed(&context, &backup).await,
-            Err(error) => postpone(&context, &backup, error).await,
+            Err(error) => schedule_retry(&context, &backup, error).await,
         }
     };
     if let Err(error) = attempt.await {
@@ -356,7 +361,7 @@ async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiErro
     schedule::apply_retention(context, backup).await
 }
 
-async fn postpone(context: &Context, backup: &BackupRecord, error: String) -> Result<(), ApiError> {
+async fn schedule_retry(context: &Context, backup: &BackupRecord, error: String) -> Result<(), ApiError> {
     let state = backup.state;
     let record_failure = move |it: &mut BackupRecord| {
         it.retry_at = clock::now().after(RETRY.delay(it.failures)).0;

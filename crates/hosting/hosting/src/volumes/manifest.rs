@@ -31,7 +31,7 @@ pub(super) fn skip_to(plaintext: &mut (impl Read + Seek), offset: u64) -> io::Re
     plaintext.seek(SeekFrom::Start(size.map_or(0, |it| start.len() as u64 + it) + offset)).map(drop)
 }
 
-/// The first bytes, and the size of the manifest if they announce one.
+/// Reads the first 8 bytes. Returns them, with the manifest's size if they are a manifest frame header.
 fn header(plaintext: &mut impl Read) -> io::Result<(Vec<u8>, Option<u64>)> {
     let mut start = Vec::new();
     plaintext.take(8).read_to_end(&mut start)?;

@@ -1,5 +1,5 @@
-//! Receives a backup in parts, which pass proxies that limit request bodies and can be repeated. The parts feed one
-//! encrypting task, so an upload does not outlive the server process.
+//! Receives a backup in parts, which fit the body size limits of proxies and can be retried. All parts feed one
+//! encryption task, so an upload does not survive a server restart.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +14,7 @@ use futures_util::{StreamExt, stream};
 use host_proto::id::HostId;
 use host_proto::task::backup::{LAST_HEADER, MAX_PART};
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathPart;
+use server_base::http::request::PathParam;
 use server_base::lock;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::transfer;
 use crate::Context;
 
-/// How long an upload waits for its next part, and how long its outcome is kept for a repeated one.
+/// How long an upload waits for its next part, and how long its outcome is kept for retries.
 const PART_TIMEOUT: Duration = Duration::from_secs(600);
 /// Interval at which a waiting upload checks that its backup is still running.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ fn interrupted() -> ApiError {
 /// Receives one part, skipping any bytes that the server already has.
 pub(super) async fn receive(
     State(context): State<Context>,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {

@@ -29,7 +29,7 @@ pub(super) struct BackupRecord {
     pub(super) key: String,
     pub(super) location: String,
     pub(super) file: Option<BackupFile>,
-    /// The file's size when a scan last had it verified.
+    /// The file size at the last verification triggered by a scan.
     pub(super) scanned_size: Option<u64>,
     /// Whether the archive may have extended attributes.
     pub(super) xattrs: bool,
@@ -42,7 +42,7 @@ pub(super) struct BackupRecord {
     pub(super) finished_at: Option<i64>,
 }
 
-/// What the server received and wrote.
+/// Checksums and size of a stored backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct BackupFile {
     /// `sha256:…` of the zstd stream.

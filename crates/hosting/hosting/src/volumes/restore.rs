@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use host_proto::Secret;
 use host_proto::id::VolumeId;
-use host_proto::task::Work;
-use host_proto::task::backup::{Data, RestoreItem, XATTRS};
+use host_proto::task::JobKind;
+use host_proto::task::backup::{BackupLocation, RestoreItem, XATTRS};
 use hosting_api::volumes::{BackupMode, NewRestore};
-use hosting_core::services::allocate::{random, unsigned};
+use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::{Phase, ProjectSnapshot, Replica, Task, TaskKind, VolumePlacement};
 use hosting_store::ProjectWrite;
@@ -16,7 +16,7 @@ use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
 use model::UnixMillis;
 use scheduler::desired::engine_volume_name;
-use scheduler::restore::{REPLACED, RESTORING, Switch, services_of, staged, switch};
+use scheduler::restore::{REPLACED, RESTORING, VolumeSwitch, services_of, staged, switch};
 use scheduler::{HostView, Presence};
 use serde_json::json;
 use server_base::clock;
@@ -38,23 +38,23 @@ pub(super) async fn start(
     entry: AuditEntry,
 ) -> Result<RestoreRecord, ApiError> {
     let _changes = context.backups.changes.lock().await;
-    let (world, items) = items(context, &request).await?;
-    let project = &world.project.name;
+    let (snapshot, items) = items(context, &request).await?;
+    let project = &snapshot.project.name;
     let mut active: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
     // A service that does not start on one backup must not keep the operator from trying another.
     active.retain(|it| it.state != RestoreState::Starting);
-    if world.deployment.is_some() || active.iter().any(|it| it.project == world.project.name) {
+    if snapshot.deployment.is_some() || active.iter().any(|it| it.project == snapshot.project.name) {
         return Err(ApiError::conflict(format!(
             "{project} has a deployment or restore in progress; wait for it to end"
         )));
     }
     if let Some((service, _)) =
-        items.iter().filter_map(|it| it.load.as_ref()).find(|it| world.service(&it.0).is_none())
+        items.iter().filter_map(|it| it.load.as_ref()).find(|it| snapshot.service(&it.0).is_none())
     {
         return Err(ApiError::conflict(format!("{project} has no service {service} to load the dump")));
     }
-    let hosts = all_hosts(context, &world).await?;
-    let (target, plan) = choose_host(&world, &hosts, &items, &request)?;
+    let hosts = all_hosts(context, &snapshot).await?;
+    let (target, plan) = choose_host(&snapshot, &hosts, &items, &request)?;
     let host = super::require_host(context, &target.host.id).await?;
     if items.iter().any(|it| it.xattrs) && !context.services.live.supports(&target.host.id, XATTRS) {
         return Err(ApiError::conflict(format!(
@@ -63,7 +63,7 @@ pub(super) async fn start(
     }
     let restore = RestoreRecord {
         id: hosting_core::services::tasks::new_id()?.as_str().replace("tsk_", "rst_"),
-        project: world.project.name.clone(),
+        project: snapshot.project.name.clone(),
         items,
         services: plan.services.into_iter().collect(),
         host_id: target.host.id.clone(),
@@ -95,7 +95,7 @@ async fn items(
     }
     request.restore_command.iter().try_for_each(|it| super::backup::check_command("restore_command", it))?;
     let project = super::routes::find::<BackupRecord>(context, "backup", &request.backups[0]).await?.project;
-    let world = super::project(context, request.project.as_ref().unwrap_or(&project)).await?;
+    let snapshot = super::project(context, request.project.as_ref().unwrap_or(&project)).await?;
     let mut items = Vec::<RestoreVolume>::new();
     for id in &request.backups {
         let backup: BackupRecord = super::routes::find(context, "backup", id).await?;
@@ -105,25 +105,25 @@ async fn items(
                 backup.view().state
             )));
         };
-        let volume = super::scan::volume_name(&world, &backup);
+        let volume = super::scan::volume_name(&snapshot, &backup);
         if project != backup.project || items.iter().any(|it| it.volume == volume) {
             return Err(invalid("backups", "the backups must be of different volumes of one project"));
         }
         items.push(RestoreVolume {
-            load: loader(&world, &backup, &volume, request)?,
+            load: load_command(&snapshot, &backup, &volume, request)?,
             backup: backup.id,
             digest: file.content_digest,
             volume,
-            volume_id: VolumeId::generate(unsigned(clock::now()), random()?),
+            volume_id: VolumeId::generate(unsigned_millis(clock::now()), random()?),
             xattrs: backup.xattrs,
         });
     }
-    Ok((world, items))
+    Ok((snapshot, items))
 }
 
 /// Returns the service and command that load a dump. A file that was found without a manifest specifies neither.
-fn loader(
-    world: &ProjectSnapshot,
+fn load_command(
+    snapshot: &ProjectSnapshot,
     backup: &BackupRecord,
     volume: &str,
     request: &NewRestore,
@@ -139,7 +139,7 @@ fn loader(
                 format!("dump {id} has no saved restore command; pass --restore-command"),
             )
         })?;
-    match (&backup.service, &services_of(world, volume)[..]) {
+    match (&backup.service, &services_of(snapshot, volume)[..]) {
         (Some(service), _) => Ok(Some((service.clone(), command))),
         (None, [(only, _)]) => Ok(Some((only.name.clone(), command))),
         (None, _) => {
@@ -148,31 +148,31 @@ fn loader(
     }
 }
 
-async fn all_hosts(context: &Context, world: &ProjectSnapshot) -> Result<Vec<HostView>, StoreError> {
-    context.services.host_views(&HostViewQuery::project_hosts(world, true).all_hosts()).await
+async fn all_hosts(context: &Context, snapshot: &ProjectSnapshot) -> Result<Vec<HostView>, StoreError> {
+    context.services.host_views(&HostViewQuery::project_hosts(snapshot, true).all_hosts()).await
 }
 
 fn new_volumes(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     items: &[RestoreVolume],
     host: &host_proto::id::HostId,
 ) -> Vec<VolumePlacement> {
     items
         .iter()
-        .map(|it| staged(world, &it.volume, it.volume_id.clone(), host.clone(), clock::now()))
+        .map(|it| staged(snapshot, &it.volume, it.volume_id.clone(), host.clone(), clock::now()))
         .collect()
 }
 
 /// Chooses the requested host; otherwise the volume's host, unless it is offline; otherwise the least loaded host that
 /// can run the services.
 fn choose_host<'a>(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     hosts: &'a [HostView],
     items: &[RestoreVolume],
     request: &NewRestore,
-) -> Result<(&'a HostView, Switch), ApiError> {
+) -> Result<(&'a HostView, VolumeSwitch), ApiError> {
     let has_volume = |view: &HostView| {
-        world
+        snapshot
             .volumes
             .iter()
             .any(|it| it.host_id == view.host.id && items.iter().any(|item| item.volume == it.spec.name))
@@ -188,8 +188,13 @@ fn choose_host<'a>(
     candidates.sort_by_key(|it| it.replicas);
     let mut refusals = Vec::new();
     for target in candidates {
-        match switch(world, hosts, target, &new_volumes(world, items, &target.host.id), request.empty_volumes)
-        {
+        match switch(
+            snapshot,
+            hosts,
+            target,
+            &new_volumes(snapshot, items, &target.host.id),
+            request.empty_volumes,
+        ) {
             Ok(plan) => return Ok((target, plan)),
             Err(reason) => refusals.push(format!("cannot restore on {}: {reason}", target.host.name)),
         }
@@ -212,9 +217,9 @@ enum Next {
 
 /// Takes the next step of a restore, if it is due.
 pub(super) async fn advance(context: &Context, mut restore: RestoreRecord) -> Result<(), ApiError> {
-    let world = context.store.project(&restore.project).await?;
-    let next = match &world {
-        Some(world) => step(context, world, &restore).await,
+    let snapshot = context.store.project(&restore.project).await?;
+    let next = match &snapshot {
+        Some(snapshot) => step(context, snapshot, &restore).await,
         None => Ok(Next::Fail("the project was removed".to_owned())),
     };
     let (now, mut writes, mut entry): (_, Vec<TaskWrite>, _) = (clock::now(), Vec::new(), None);
@@ -233,14 +238,15 @@ pub(super) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
             );
             restore.state = state;
             restore.task = Some(task.id.clone());
-            writes = super::launch(context, task, &restore.host_id, Work::Restore { items })?;
+            writes = super::launch(context, task, &restore.host_id, JobKind::Restore { items })?;
         }
         Ok(Next::Fail(reason)) => {
-            if let Some(world) = &world {
-                let unused = restored(world, &restore).filter(|it| it.spec.name.starts_with(RESTORING));
+            if let Some(snapshot) = &snapshot {
+                let unused =
+                    restored_volumes(snapshot, &restore).filter(|it| it.spec.name.starts_with(RESTORING));
                 write(
                     context,
-                    world,
+                    snapshot,
                     Expected::Any,
                     unused.map(|it| ProjectWrite::MarkVolumeForDeletion(it.id.clone())).collect(),
                     None,
@@ -249,7 +255,7 @@ pub(super) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
             }
             writes.extend(restore.task.clone().map(TaskWrite::Cancel));
             tracing::warn!(restore = restore.id, "a restore of {} failed: {reason}", restore.project);
-            let failed = AuditEntry::of_system(now, "restore.fail", format!("project/{}", restore.project));
+            let failed = AuditEntry::system(now, "restore.fail", format!("project/{}", restore.project));
             entry = Some(failed.with(None, Some(json!({ "restore": restore.id, "reason": reason }))));
             restore.state = RestoreState::Failed;
             restore.error = Some(reason);
@@ -261,11 +267,11 @@ pub(super) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
     Ok(())
 }
 
-fn restored<'a>(
-    world: &'a ProjectSnapshot,
+fn restored_volumes<'a>(
+    snapshot: &'a ProjectSnapshot,
     restore: &'a RestoreRecord,
 ) -> impl Iterator<Item = &'a VolumePlacement> {
-    world
+    snapshot
         .volumes
         .iter()
         .filter(|it| !it.pending_deletion && restore.items.iter().any(|item| item.volume_id == it.id))
@@ -273,7 +279,7 @@ fn restored<'a>(
 
 async fn step(
     context: &Context,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     restore: &RestoreRecord,
 ) -> Result<Next, StoreError> {
     if context.store.host(restore.host_id.as_str()).await?.is_none() {
@@ -282,18 +288,18 @@ async fn step(
     if context.services.live.presence(&restore.host_id) == Presence::Offline {
         return Ok(Next::Fail(format!("host {} went offline", restore.host)));
     }
-    if restored(world, restore).any(|it| it.spec.name.starts_with(REPLACED)) {
+    if restored_volumes(snapshot, restore).any(|it| it.spec.name.starts_with(REPLACED)) {
         return Ok(Next::Fail("a later restore replaced it".to_owned()));
     }
     let Some(task) = &restore.task else {
         return match restore.state {
-            RestoreState::Copying => copy(context, world, restore).await,
-            _ => Ok(await_services(world, restore)),
+            RestoreState::Copying => copy(context, snapshot, restore).await,
+            _ => Ok(await_services(snapshot, restore)),
         };
     };
     Ok(match (super::outcome(context, task).await?.map(super::failure), restore.state) {
         (None, _) => Next::Wait,
-        (Some(None), RestoreState::Copying) => switch_over(context, world, restore).await?,
+        (Some(None), RestoreState::Copying) => switch_over(context, snapshot, restore).await?,
         (Some(None), _) => Next::Enter(RestoreState::Succeeded),
         (Some(Some(reason)), RestoreState::Copying) => Next::Fail(reason),
         (Some(Some(reason)), _) => {
@@ -302,21 +308,24 @@ async fn step(
     })
 }
 
-fn job_item(item: &RestoreVolume, into: Option<Data>) -> RestoreItem {
+fn job_item(item: &RestoreVolume, into: Option<BackupLocation>) -> RestoreItem {
     RestoreItem { backup_id: item.backup.clone(), digest: item.digest.clone(), into }
 }
 
 async fn copy(
     context: &Context,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     restore: &RestoreRecord,
 ) -> Result<Next, StoreError> {
-    let volumes = new_volumes(world, &restore.items, &restore.host_id);
+    let volumes = new_volumes(snapshot, &restore.items, &restore.host_id);
     let items = restore.items.iter().zip(&volumes).map(|(item, volume)| {
-        job_item(item, item.load.is_none().then(|| Data::Volume(engine_volume_name(world, volume))))
+        job_item(
+            item,
+            item.load.is_none().then(|| BackupLocation::Volume(engine_volume_name(snapshot, volume))),
+        )
     });
     let items = items.collect();
-    write(context, world, Expected::Any, volumes.into_iter().map(ProjectWrite::PutVolume).collect(), None)
+    write(context, snapshot, Expected::Any, volumes.into_iter().map(ProjectWrite::PutVolume).collect(), None)
         .await?;
     context.services.live.state_changed(&restore.host_id);
     Ok(Next::Run(RestoreState::Copying, items))
@@ -324,11 +333,11 @@ async fn copy(
 
 async fn switch_over(
     context: &Context,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     restore: &RestoreRecord,
 ) -> Result<Next, StoreError> {
-    let volumes: Vec<_> = restored(world, restore).cloned().collect();
-    let hosts = all_hosts(context, world).await?;
+    let volumes: Vec<_> = restored_volumes(snapshot, restore).cloned().collect();
+    let hosts = all_hosts(context, snapshot).await?;
     let target = hosts.iter().find(|it| it.host.id == restore.host_id);
     let Some(target) = target.filter(|_| volumes.len() == restore.items.len()) else {
         return Ok(Next::Fail("its new volume was deleted".to_owned()));
@@ -336,37 +345,37 @@ async fn switch_over(
     if volumes.iter().all(|it| !it.spec.name.starts_with(RESTORING)) {
         return Ok(Next::Enter(RestoreState::Starting));
     }
-    if world.deployment.is_some() || hosts.iter().any(|it| it.presence == Presence::Awaited) {
+    if snapshot.deployment.is_some() || hosts.iter().any(|it| it.presence == Presence::Awaited) {
         return Ok(Next::Wait);
     }
-    let plan = match switch(world, &hosts, target, &volumes, restore.empty_volumes) {
+    let plan = match switch(snapshot, &hosts, target, &volumes, restore.empty_volumes) {
         Ok(plan) => plan,
         Err(reason) => return Ok(Next::Fail(reason)),
     };
-    let entry = AuditEntry::of_system(clock::now(), "restore.switch", format!("project/{}", restore.project));
+    let entry = AuditEntry::system(clock::now(), "restore.switch", format!("project/{}", restore.project));
     let entry = entry.with(None, Some(json!({ "restore": restore.id, "services": plan.services })));
     let writes = (plan.volumes.into_iter().map(ProjectWrite::PutVolume))
         .chain(plan.remove.into_iter().map(|id| ProjectWrite::Phase(id, Phase::Removing)))
         .chain(plan.forget.into_iter().map(ProjectWrite::DeleteReplica));
-    write(context, world, Expected::OneOf(vec![world.project.version]), writes.collect(), Some(entry))
+    write(context, snapshot, Expected::OneOf(vec![snapshot.project.version]), writes.collect(), Some(entry))
         .await?;
     Ok(Next::Enter(RestoreState::Starting))
 }
 
 /// Waits for the services that load dumps or, if there are no dumps, for all services that restart.
-fn await_services(world: &ProjectSnapshot, restore: &RestoreRecord) -> Next {
-    let working = |name: &str| -> Option<&Replica> {
-        world
-            .replicas_of(&world.service(name)?.id)
-            .find(|it| it.host_id == restore.host_id && world.is_working(it))
+fn await_services(snapshot: &ProjectSnapshot, restore: &RestoreRecord) -> Next {
+    let working_replica = |name: &str| -> Option<&Replica> {
+        snapshot
+            .replicas_of(&snapshot.service(name)?.id)
+            .find(|it| it.host_id == restore.host_id && snapshot.is_working(it))
     };
     let dumps = || restore.items.iter().filter_map(|item| Some((item, item.load.as_ref()?)));
-    let is_wanted = |name: &&String| world.service(name).is_some_and(|it| world.desired(it).count > 0);
+    let is_desired = |name: &&String| snapshot.service(name).is_some_and(|it| snapshot.desired(it).count > 0);
     let awaited: Vec<_> = match dumps().next() {
         Some(_) => dumps().map(|(_, (service, _))| service).collect(),
-        None => restore.services.iter().filter(is_wanted).collect(),
+        None => restore.services.iter().filter(is_desired).collect(),
     };
-    if let Some(name) = awaited.into_iter().find(|name| working(name).is_none()) {
+    if let Some(name) = awaited.into_iter().find(|name| working_replica(name).is_none()) {
         return match clock::now().since(UnixMillis(restore.since)) < START_TIMEOUT {
             true => Next::Wait,
             false => Next::Fail(format!(
@@ -375,8 +384,8 @@ fn await_services(world: &ProjectSnapshot, restore: &RestoreRecord) -> Next {
         };
     }
     let load = |(item, (service, command)): (_, &(String, String))| {
-        let into = Data::Command {
-            replica_id: working(service)?.id.clone(),
+        let into = BackupLocation::Command {
+            replica_id: working_replica(service)?.id.clone(),
             command: Secret::new(command.as_str()),
         };
         Some(job_item(item, Some(into)))
@@ -390,17 +399,17 @@ fn await_services(world: &ProjectSnapshot, restore: &RestoreRecord) -> Next {
 /// Writes project changes and notifies the project's hosts and the controller.
 pub(super) async fn write(
     context: &Context,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     expected: Expected,
     writes: Vec<ProjectWrite>,
     entry: Option<AuditEntry>,
 ) -> Result<(), StoreError> {
     context
         .store
-        .write_steps(world.project.id.clone(), expected, writes, Vec::from_iter(entry), clock::now())
+        .write_steps(snapshot.project.id.clone(), expected, writes, Vec::from_iter(entry), clock::now())
         .await?;
-    world.hosts().into_iter().for_each(|host| context.services.live.state_changed(host));
-    context.services.enqueue_reconcile(world.project.id.clone());
-    notify_changed(context, &world.project.name);
+    snapshot.hosts().into_iter().for_each(|host| context.services.live.state_changed(host));
+    context.services.enqueue_reconcile(snapshot.project.id.clone());
+    notify_changed(context, &snapshot.project.name);
     Ok(())
 }

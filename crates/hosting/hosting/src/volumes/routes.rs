@@ -18,7 +18,7 @@ use scheduler::restore::{REPLACED, RESTORING, base_name, services_of, users};
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Parameters, PathPart};
+use server_base::http::request::{Parameters, PathParam};
 use store::{Expected, StoreError};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -87,13 +87,13 @@ async fn load_projects(context: &Context) -> Result<Vec<ProjectSnapshot>, StoreE
     Ok(projects)
 }
 
-fn state(world: &ProjectSnapshot, volume: &VolumePlacement) -> VolumeState {
+fn state(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> VolumeState {
     let name = &volume.spec.name;
     match () {
         () if volume.pending_deletion => VolumeState::Deleting,
         () if name.starts_with(RESTORING) => VolumeState::Restoring,
         () if name.starts_with(REPLACED) => VolumeState::Replaced,
-        () if users(world, volume).next().is_some() || !services_of(world, name).is_empty() => {
+        () if users(snapshot, volume).next().is_some() || !services_of(snapshot, name).is_empty() => {
             VolumeState::InUse
         }
         () => VolumeState::Unused,
@@ -114,13 +114,13 @@ async fn list(
         None => load_projects(&context).await?,
     };
     let (hosts, mut items) = (service_json::hosts(&context).await?, Vec::new());
-    for world in
+    for snapshot in
         projects.iter().filter(|it| !it.volumes.is_empty() && caller.can_access_project(&it.project.name))
     {
-        let filter = Filter::Project(Some(world.project.name.clone()));
+        let filter = Filter::Project(Some(snapshot.project.name.clone()));
         let backups: Vec<BackupRecord> = context.store.records(filter.clone()).await?;
         let schedules: Vec<ScheduleRecord> = context.store.records(filter).await?;
-        for volume in world.volumes.iter().filter(|it| it.spec.name != bind::UPLOAD_VOLUME) {
+        for volume in snapshot.volumes.iter().filter(|it| it.spec.name != bind::UPLOAD_VOLUME) {
             let name = &volume.spec.name;
             let mut volume_backups = backups
                 .iter()
@@ -128,13 +128,13 @@ async fn list(
                 .peekable();
             items.push(HostVolume {
                 id: volume.id.to_string(),
-                project: world.project.name.clone(),
+                project: snapshot.project.name.clone(),
                 name: base_name(name).to_owned(),
-                docker_name: scheduler::desired::engine_volume_name(world, volume),
+                docker_name: scheduler::desired::engine_volume_name(snapshot, volume),
                 host: service_json::host_name(&hosts, &volume.host_id),
                 host_online: context.services.live.presence(&volume.host_id) == Presence::Online,
-                state: state(world, volume).into(),
-                services: services_of(world, name).into_iter().map(|(it, _)| it.name.clone()).collect(),
+                state: state(snapshot, volume).into(),
+                services: services_of(snapshot, name).into_iter().map(|(it, _)| it.name.clone()).collect(),
                 created_at: clock::rfc3339(volume.created_at),
                 schedule: schedules.iter().find(|it| it.volume == *name).map(|it| schedule_view(&caller, it)),
                 last_backup: volume_backups.peek().map(|it| backup_view(&caller, it)),
@@ -155,25 +155,26 @@ async fn list(
 async fn delete(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     let projects = load_projects(&context).await?;
     let found = projects
         .iter()
-        .find_map(|world| Some((world, world.volumes.iter().find(|it| it.id.as_str() == id)?)));
-    let (world, volume) = found
+        .find_map(|snapshot| Some((snapshot, snapshot.volumes.iter().find(|it| it.id.as_str() == id)?)));
+    let (snapshot, volume) = found
         .ok_or_else(|| ApiError::not_found(format!("volume {id:?} not found; see muster volumes list")))?;
-    if matches!(state(world, volume), VolumeState::InUse | VolumeState::Restoring) {
+    if matches!(state(snapshot, volume), VolumeState::InUse | VolumeState::Restoring) {
         return Err(ApiError::conflict(
             "the volume is in use; only an unused or replaced volume can be deleted",
         ));
     }
-    let entry = caller.entry("volume.delete", format!("volume/{}/{}", world.project.name, volume.spec.name));
+    let entry =
+        caller.entry("volume.delete", format!("volume/{}/{}", snapshot.project.name, volume.spec.name));
     let (expected, deletion) = (
-        Expected::OneOf(vec![world.project.version]),
+        Expected::OneOf(vec![snapshot.project.version]),
         ProjectWrite::MarkVolumeForDeletion(volume.id.clone()),
     );
-    super::restore::write(&context, world, expected, vec![deletion], Some(entry)).await?;
+    super::restore::write(&context, snapshot, expected, vec![deletion], Some(entry)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

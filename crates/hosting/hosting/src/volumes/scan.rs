@@ -55,7 +55,7 @@ pub(super) async fn scan_or_warn(context: &Context, target: &str) -> bool {
     scan(context, target).await.inspect_err(|error| tracing::warn!("{}", error.detail())).is_ok()
 }
 
-/// Compares a target with the records. Returns the backups that are verified as a result.
+/// Compares a target with the records. Returns the backups queued for verification.
 pub(super) async fn scan(context: &Context, target: &str) -> Result<Vec<BackupRecord>, ApiError> {
     let known: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
     let (record, location) = (context.store.record(target).await?, target_location(context, target).await?);
@@ -173,8 +173,8 @@ fn from_key(key: &str) -> Option<BackupRecord> {
 
 /// Returns the name of a backup's volume. A backup without a manifest, and thus without a host, has only the sanitized
 /// name from its key.
-pub(super) fn volume_name(world: &ProjectSnapshot, backup: &BackupRecord) -> String {
-    let names = world.volumes.iter().map(|it| &it.spec.name);
+pub(super) fn volume_name(snapshot: &ProjectSnapshot, backup: &BackupRecord) -> String {
+    let names = snapshot.volumes.iter().map(|it| &it.spec.name);
     let matching: BTreeSet<_> =
         names.filter(|it| backup.host.is_empty() && key_segment(it) == backup.volume).collect();
     matching.first().copied().filter(|_| matching.len() == 1).unwrap_or(&backup.volume).clone()
@@ -223,8 +223,8 @@ pub(super) async fn verify(
                 BackupRecord { volume, host, mode, service, restore_command, xattrs, created_by, ..backup };
         }
         Ok(_) => {
-            if let Some(world) = context.store.project(&backup.project).await.map_err(describe)? {
-                backup.volume = volume_name(&world, &backup);
+            if let Some(snapshot) = context.store.project(&backup.project).await.map_err(describe)? {
+                backup.volume = volume_name(&snapshot, &backup);
             }
         }
         Err((state, error)) => {

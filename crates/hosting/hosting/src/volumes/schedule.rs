@@ -18,37 +18,45 @@ const DEFAULT_RETENTION: BackupRetention = BackupRetention { last: 7, daily: 0, 
 /// Adds or replaces a volume's schedule.
 pub(super) async fn set(
     context: &Context,
-    set: SetBackupSchedule,
+    request: SetBackupSchedule,
     entry: AuditEntry,
 ) -> Result<ScheduleRecord, ApiError> {
-    let schedule = Schedule::parse(&set.cron, set.time_zone.as_deref()).map_err(|error| {
+    let schedule = Schedule::parse(&request.cron, request.time_zone.as_deref()).map_err(|error| {
         invalid(
             if matches!(error, InvalidSchedule::Expression(_)) { "cron" } else { "time_zone" },
             error.to_string(),
         )
     })?;
     schedule.next(entry.at).ok_or_else(|| invalid("cron", "the cron expression never matches"))?;
-    let retention = set.retention.unwrap_or(DEFAULT_RETENTION);
+    let retention = request.retention.unwrap_or(DEFAULT_RETENTION);
     if retention == BackupRetention::default() {
         return Err(invalid("retention", "the retention must keep at least one backup"));
     }
-    let options = backup::resolve(set.options, Default::default())?;
+    let options = backup::resolve(request.options, Default::default())?;
     let _changes = context.backups.changes.lock().await;
     backup::target_location(context, options.target.as_deref().unwrap_or_default()).await?;
-    let world = super::project(context, &set.project).await?;
-    let volume = backup::find_volume(&world, &set.volume, options.mode)?.spec.name.clone();
+    let snapshot = super::project(context, &request.project).await?;
+    let volume = backup::find_volume(&snapshot, &request.volume, options.mode)?.spec.name.clone();
     if scheduler::restore::base_name(&volume) != volume
-        || backup::find_volume(&world, &volume, options.mode).is_err()
+        || backup::find_volume(&snapshot, &volume, options.mode).is_err()
     {
         return Err(invalid(
             "volume",
             "a replaced volume, or one that is on several hosts, can be backed up only on demand",
         ));
     }
-    let time_zone = set.time_zone.unwrap_or_else(|| "UTC".to_owned());
-    let (project, checked_at, set_at) = (world.project.name, entry.at.0, entry.at.0);
-    let record =
-        ScheduleRecord { project, volume, cron: set.cron, time_zone, retention, options, checked_at, set_at };
+    let time_zone = request.time_zone.unwrap_or_else(|| "UTC".to_owned());
+    let (project, checked_at, set_at) = (snapshot.project.name, entry.at.0, entry.at.0);
+    let record = ScheduleRecord {
+        project,
+        volume,
+        cron: request.cron,
+        time_zone,
+        retention,
+        options,
+        checked_at,
+        set_at,
+    };
     let entry = entry.with(None, Some(serde_json::json!(record.view())));
     context.store.put_record(record.clone(), Vec::new(), Some(entry), clock::now()).await?;
     notify_changed(context, &record.project);
@@ -63,16 +71,16 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
             continue;
         }
         let object = format!("volume/{}", record.id());
-        let Some(world) = context.store.project(&record.project).await? else {
-            let entry = AuditEntry::of_system(now, "backup-schedule.delete", object);
+        let Some(snapshot) = context.store.project(&record.project).await? else {
+            let entry = AuditEntry::system(now, "backup-schedule.delete", object);
             context.store.delete_record::<ScheduleRecord>(&record.id(), Some(entry)).await?;
             continue;
         };
-        let mut copies = world.volumes.iter().filter(|it| it.spec.name == record.volume);
+        let mut copies = snapshot.volumes.iter().filter(|it| it.spec.name == record.volume);
         if copies.any(|it| context.services.live.presence(&it.host_id) == Presence::Awaited) {
             continue;
         }
-        let (id, entry) = (record.id(), AuditEntry::of_system(now, "backup.start", object));
+        let (id, entry) = (record.id(), AuditEntry::system(now, "backup.start", object));
         let request = NewBackup { project: record.project, volume: record.volume, options: record.options };
         if let Err(error) = backup::start(context, request.clone(), entry.clone(), true).await {
             let (state, error, finished_at) =
@@ -104,7 +112,7 @@ pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) ->
     let backups: Vec<_> =
         backups.iter().filter(|it| it.volume == schedule.volume && it.created_at >= since).collect();
     for expired in retention::expired(&backups, schedule.retention) {
-        let entry = AuditEntry::of_system(clock::now(), "backup.expire", format!("backup/{}", expired.id));
+        let entry = AuditEntry::system(clock::now(), "backup.expire", format!("backup/{}", expired.id));
         if let Err(error) = backup::delete(context, expired, entry).await {
             tracing::info!(
                 backup = expired.id,

@@ -41,7 +41,7 @@ impl Record for TargetRecord {
     }
 }
 
-fn sealed_as(name: &str) -> String {
+fn secret_label(name: &str) -> String {
     format!("backup/target/{name}")
 }
 
@@ -53,8 +53,8 @@ pub(super) fn is_safe_name(text: &str) -> bool {
 
 impl TargetRecord {
     /// Validates a target and seals its secret key.
-    pub(super) fn new(context: &Context, name: String, set: SetBackupTarget) -> Result<Self, ApiError> {
-        let location = set.location.trim_end_matches('/').to_owned();
+    pub(super) fn new(context: &Context, name: String, request: SetBackupTarget) -> Result<Self, ApiError> {
+        let location = request.location.trim_end_matches('/').to_owned();
         if !location
             .strip_prefix("s3://")
             .is_some_and(|it| it.len() <= 512 && it.split('/').all(is_safe_name))
@@ -69,15 +69,15 @@ impl TargetRecord {
             let uri = text.parse::<Uri>().ok().filter(|it| matches!(it.scheme_str(), Some("http" | "https")));
             uri.is_some() && !text.contains(['@', '?', '#', '{']) && url::Url::parse(&text).is_ok()
         };
-        if !set.endpoint.iter().all(is_endpoint) {
+        if !request.endpoint.iter().all(is_endpoint) {
             return Err(invalid("endpoint", "invalid endpoint; use a URL such as https://s3.example.com"));
         }
-        let region = set.region.unwrap_or_else(|| "us-east-1".to_owned());
+        let region = request.region.unwrap_or_else(|| "us-east-1".to_owned());
         if !region.split('-').all(|it| is_safe_name(it) && !it.contains('.')) {
             return Err(invalid("region", "invalid region; use one such as eu-central-1"));
         }
         for (field, key) in
-            [("access_key_id", &set.access_key_id), ("secret_access_key", &set.secret_access_key)]
+            [("access_key_id", &request.access_key_id), ("secret_access_key", &request.secret_access_key)]
         {
             if !(1..=1024).contains(&key.len()) || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
                 return Err(invalid(
@@ -87,12 +87,12 @@ impl TargetRecord {
             }
         }
         let is_pem = |it: &String| Certificate::from_pem_bundle(it.as_bytes()).is_ok_and(|it| !it.is_empty());
-        if !set.ca_pem.iter().all(is_pem) {
+        if !request.ca_pem.iter().all(is_pem) {
             return Err(invalid("ca_pem", "the endpoint's CA is not a PEM certificate"));
         }
-        let sealed = context.sealer.seal(&sealed_as(&name), set.secret_access_key.as_bytes());
+        let sealed = context.sealer.seal(&secret_label(&name), request.secret_access_key.as_bytes());
         let sealed = sealed.map_err(|error| ApiError::internal(&error))?;
-        let SetBackupTarget { endpoint, access_key_id, ca_pem, .. } = set;
+        let SetBackupTarget { endpoint, access_key_id, ca_pem, .. } = request;
         let secret = (sealed.key_id, hex::encode(sealed.ciphertext));
         Ok(Self { name, location, endpoint, region, access_key_id, ca_pem, secret })
     }
@@ -111,7 +111,7 @@ impl TargetRecord {
     pub(super) fn object(&self, context: &Context, key: &str) -> Result<Object, String> {
         let ciphertext = hex::decode(&self.secret.1).unwrap_or_default();
         let sealed = SealedSecret { key_id: self.secret.0.clone(), ciphertext };
-        let secret = context.sealer.open(&sealed_as(&self.name), &sealed).map_err(describe)?;
+        let secret = context.sealer.open(&secret_label(&self.name), &sealed).map_err(describe)?;
         let path = format!("{}/{key}", self.location.trim_start_matches("s3://"));
         let (bucket, path) = path.split_once('/').unwrap_or_default();
         let mut options = client_options()

@@ -23,7 +23,7 @@ use model::TokenHash;
 use server_base::blobs::files::disk_error;
 use server_base::blobs::s3::{Chunks, describe};
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathPart;
+use server_base::http::request::PathParam;
 use server_base::{clock, error_chain};
 use sha2::{Digest, Sha256};
 use tempfile::NamedTempFile;
@@ -49,8 +49,14 @@ pub fn backup_endpoint() -> Router<Context> {
 
 pub(super) async fn authenticate_host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
     let token = headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok()?.strip_prefix("Bearer "));
-    let hash = TokenHash::of(token.ok_or_else(ApiError::not_a_host)?);
-    Ok(context.store.host_of_token(hash, clock::now()).await?.ok_or_else(ApiError::not_a_host)?.host.id)
+    let hash = TokenHash::of(token.ok_or_else(ApiError::invalid_host_token)?);
+    Ok(context
+        .store
+        .host_of_token(hash, clock::now())
+        .await?
+        .ok_or_else(ApiError::invalid_host_token)?
+        .host
+        .id)
 }
 
 /// Returns the offset in a request's headers, or 0 if there is none.
@@ -65,17 +71,17 @@ pub(super) async fn running_backup(
     id: &str,
     host: &HostId,
 ) -> Result<BackupRecord, ApiError> {
-    let awaits = |it: &BackupRecord| {
+    let is_running_here = |it: &BackupRecord| {
         it.state == BackupState::Running && it.task.as_ref().is_some_and(|it| it.1 == *host)
     };
-    let backup = context.store.record(id).await?.filter(awaits);
+    let backup = context.store.record(id).await?.filter(is_running_here);
     backup.ok_or_else(|| ApiError::not_found("no such backup is running on this host"))
 }
 
 /// Receives a whole backup in one request.
 async fn receive(
     State(context): State<Context>,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
@@ -214,7 +220,7 @@ impl<T: Read + Seek + Send> BackupSource for T {}
 /// Sends a backup to the host that is restoring it.
 async fn send(
     State(context): State<Context>,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let (host, offset) = (authenticate_host(&context, &headers).await?, offset(&headers)?);
@@ -261,6 +267,6 @@ async fn send(
         .transpose()
         .map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))?;
     let body = stream::iter(first.map(Ok)).chain(stream::poll_fn(move |cx| plaintext.poll_recv(cx)));
-    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((kind, [(OFFSET_HEADER, offset.to_string())], Body::from_stream(body)).into_response())
+    let content_type = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((content_type, [(OFFSET_HEADER, offset.to_string())], Body::from_stream(body)).into_response())
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use host_proto::desired::{Original, Takeover, VolumeOrigin, is_sha256};
+use host_proto::desired::{OriginalContainer, Takeover, VolumeOrigin, is_sha256};
 use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
 use hosting_model::ImageRef;
 use hosting_model::hosting::{Adoption, ProjectSnapshot};
@@ -29,7 +29,7 @@ pub struct Request<'a> {
 
 /// The result of planning an adoption.
 #[derive(Debug, Clone)]
-pub struct Adopted {
+pub struct AdoptionPlan {
     /// The adoption record stored with the project.
     pub adoption: Adoption,
     /// Existing Docker volumes that become the project's.
@@ -39,17 +39,17 @@ pub struct Adopted {
 }
 
 /// Plans an adoption, or returns the reason for refusing it.
-pub fn plan(world: &ProjectSnapshot, request: &Request<'_>) -> Result<Adopted, String> {
-    let inventory = inventory(world, request.view)?;
+pub fn plan(snapshot: &ProjectSnapshot, request: &Request<'_>) -> Result<AdoptionPlan, String> {
+    let inventory = inventory(snapshot, request.view)?;
     let (host, name) = (&request.view.host, request.compose_project);
-    let containers: Vec<_> = inventory.of_project(name).collect();
+    let containers: Vec<_> = inventory.project_containers(name).collect();
     let labelled = containers.iter().map(|(_, it)| it.directory.as_str()).find(|it| !it.is_empty());
     let originals = containers.iter().map(|(container, compose)| original(request, container, compose));
     let originals = originals.collect::<Result<Vec<_>, _>>()?;
     let running: Vec<&str> = originals.iter().filter(|it| it.running).map(|it| it.name.as_str()).collect();
     let stops =
         format!("stops {} on {}; if the deployment fails, they run again", running.join(", "), host.name);
-    let mut adopted = Adopted {
+    let mut adopted = AdoptionPlan {
         destructive: Vec::from_iter((!running.is_empty()).then_some(stops)),
         volumes: Vec::new(),
         adoption: Adoption {
@@ -79,26 +79,26 @@ pub fn plan(world: &ProjectSnapshot, request: &Request<'_>) -> Result<Adopted, S
     adopted.destructive.extend(
         absent.map(|it| format!("{it} has no container, so any anonymous volume of it starts empty")),
     );
-    adopted.skip_known(world)?;
+    adopted.skip_known(snapshot)?;
     Ok(adopted)
 }
 
-fn inventory<'a>(world: &ProjectSnapshot, view: &'a HostView) -> Result<&'a Inventory, String> {
-    let (host, project) = (&view.host.name, &world.project.name);
+fn inventory<'a>(snapshot: &ProjectSnapshot, view: &'a HostView) -> Result<&'a Inventory, String> {
+    let (host, project) = (&view.host.name, &snapshot.project.name);
     if let Some(reason) = view.presence.unknown_reason(host, view.engine_down) {
         return Err(reason);
     }
-    if super::pending(world).is_some() {
+    if super::pending(snapshot).is_some() {
         return Err(format!(
             "an adoption of {project} is in progress; see muster deployments list --project {project}"
         ));
     }
-    if world.deployment.is_some() || world.containers().next().is_some() {
+    if snapshot.deployment.is_some() || snapshot.containers().next().is_some() {
         return Err(format!(
             "Muster already runs a project {project}; remove it, or adopt under another name with --project"
         ));
     }
-    let permits = view.host.facts.docker.as_ref().is_some_and(|it| it.host_access == Some(true));
+    let allows_host_access = view.host.facts.docker.as_ref().is_some_and(|it| it.host_access == Some(true));
     match &view.inventory {
         None => Err(format!(
             "{host} has not reported its containers; upgrade its agent with muster hosts upgrade"
@@ -109,7 +109,7 @@ fn inventory<'a>(world: &ProjectSnapshot, view: &'a HostView) -> Result<&'a Inve
         Some(_) if view.host.adopting => Err(format!(
             "{host} stops no containers after a server restore; run muster hosts set {host} --adopting=false"
         )),
-        Some(_) if !permits => Err(format!(
+        Some(_) if !allows_host_access => Err(format!(
             "adoption stops containers and uses directories on {host}, which needs host access; run on that host: \
              sudo muster agent host-access allow (it takes effect within 30 s)"
         )),
@@ -121,7 +121,7 @@ fn original(
     request: &Request<'_>,
     container: &ForeignContainer,
     compose: &ComposeService,
-) -> Result<Original, String> {
+) -> Result<OriginalContainer, String> {
     let (name, service) = (&container.name, &compose.service);
     if container.running && !request.services.contains_key(service.as_str()) {
         return Err(format!(
@@ -132,7 +132,7 @@ fn original(
         .view
         .inventory
         .iter()
-        .flat_map(|it| it.of_project(&compose.project))
+        .flat_map(|it| it.project_containers(&compose.project))
         .any(|(it, _)| it.running);
     let restarts =
         request.services.get(service.as_str()).is_some_and(|it| !it.can_complete() && it.scale.count() > 0);
@@ -145,12 +145,12 @@ fn original(
     if compose.restart.is_empty() {
         return Err(format!("the restart policy of container {name} is unknown; try again shortly"));
     }
-    Ok(Original {
+    Ok(OriginalContainer {
         id: container.id.clone(),
         name: name.clone(),
         running: container.running,
         restart: compose.restart.clone(),
-        stage: stage(&request.services, service, &mut BTreeMap::new()),
+        stage: dependency_depth(&request.services, service, &mut BTreeMap::new()),
     })
 }
 
@@ -173,7 +173,7 @@ fn differences(spec: &ServiceSpec, container: &ForeignContainer, compose: &Compo
 }
 
 /// Returns a service's depth in the dependency graph. The loader has already rejected cycles.
-fn stage<'a>(
+fn dependency_depth<'a>(
     services: &BTreeMap<&str, &'a ServiceSpec>,
     name: &'a str,
     cache: &mut BTreeMap<&'a str, u32>,
@@ -182,12 +182,12 @@ fn stage<'a>(
         return *stage;
     }
     let dependencies = services.get(name).into_iter().flat_map(|it| &it.depends_on);
-    let depth = dependencies.map(|it| stage(services, &it.service, cache) + 1).max().unwrap_or(0);
+    let depth = dependencies.map(|it| dependency_depth(services, &it.service, cache) + 1).max().unwrap_or(0);
     cache.insert(name, depth);
     depth
 }
 
-impl Adopted {
+impl AdoptionPlan {
     /// Adopts one mount. The container's actual mounts are authoritative, regardless of Compose's naming rules when it
     /// was created.
     fn adopt_mount(
@@ -273,19 +273,21 @@ impl Adopted {
 
     /// Skips volumes that the project already has, because a removed project keeps its volumes. Fails if one has
     /// different data under the same key.
-    fn skip_known(&mut self, world: &ProjectSnapshot) -> Result<(), String> {
-        for place in &world.volumes {
-            let Some(at) = self.volumes.iter().position(|it| it.name == place.spec.name) else { continue };
+    fn skip_known(&mut self, snapshot: &ProjectSnapshot) -> Result<(), String> {
+        for placement in &snapshot.volumes {
+            let Some(at) = self.volumes.iter().position(|it| it.name == placement.spec.name) else {
+                continue;
+            };
             let name = self.volumes.remove(at).engine_name.map(|(_, name)| name);
-            if place.pending_deletion
-                || place.host_id != self.adoption.host_id
-                || name != Some(engine_volume_name(world, place))
+            if placement.pending_deletion
+                || placement.host_id != self.adoption.host_id
+                || name != Some(engine_volume_name(snapshot, placement))
             {
-                let project = &world.project.name;
+                let project = &snapshot.project.name;
                 return Err(format!(
                     "project {project} still has a volume {} from an earlier deployment; delete it with muster projects rm {project} \
                      --volumes, or adopt under another name with --project",
-                    place.spec.name
+                    placement.spec.name
                 ));
             }
         }

@@ -28,14 +28,14 @@ pub(crate) fn add_with(
         for replica in dns_targets(&all) {
             let aliases = project.release_of(replica).map_or(&[][..], |it| &it.spec.container.networks);
             for address in &replica.addresses {
-                let place = project.networks.iter().find(|it| it.id == address.network_id);
-                let Some((place, (ip, network_id))) = place.zip(answer(address)) else { continue };
+                let placement = project.networks.iter().find(|it| it.id == address.network_id);
+                let Some((placement, (ip, network_id))) = placement.zip(answer(address)) else { continue };
                 let value = DnsValue { ip: ip.into(), network_id, host_id: Some(replica.host_id.clone()) };
-                let extra_names = aliases.iter().find(|it| it.network == place.spec.name);
+                let extra_names = aliases.iter().find(|it| it.network == placement.spec.name);
                 let extra_names = extra_names.map_or(&[][..], |it| &it.aliases).iter().cloned();
                 let numbered = format!("{}-{}", service.name, replica.number);
                 let container = format!("{}-{numbered}", project.project.name);
-                let network = place.global_name(&project.project);
+                let network = placement.global_name(&project.project);
                 let mut base_names: BTreeMap<String, bool> =
                     extra_names.chain([service.name.clone()]).map(|it| (it, false)).collect();
                 base_names.entry(container).or_insert(true);

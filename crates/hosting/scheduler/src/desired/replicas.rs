@@ -140,7 +140,7 @@ pub(super) fn job(project: &ProjectSnapshot, job: &JobContainer, host: &Host) ->
 /// Joins the namespaces of a service's newest replica. That replica's ID is part of the hash, so the container is
 /// recreated whenever it is replaced, and stays stopped until the replacement runs.
 fn join(project: &ProjectSnapshot, host: &Host, service: &str, spec: &mut wire::ReplicaSpec) {
-    let target = follow(Some(project), host, service, spec);
+    let target = follow_namespace_owner(Some(project), host, service, spec);
     spec.joins.extend(target.map(|it| (service.to_owned(), it.id.clone())));
 }
 
@@ -155,7 +155,7 @@ pub(super) fn join_other_projects(projects: &[ProjectSnapshot], host: &Host, spe
             continue;
         };
         if let Some(target) =
-            follow(projects.iter().find(|it| it.project.name == project), host, service, spec)
+            follow_namespace_owner(projects.iter().find(|it| it.project.name == project), host, service, spec)
         {
             let name = super::container_name(project, service, target.number, &target.id);
             spec.engine.host_config.insert(field.to_owned(), format!("container:{name}").into());
@@ -168,7 +168,7 @@ pub(super) fn join_other_projects(projects: &[ProjectSnapshot], host: &Host, spe
 }
 
 /// Ties a container to the replica that owns its namespace, and returns that replica.
-fn follow<'a>(
+fn follow_namespace_owner<'a>(
     project: Option<&'a ProjectSnapshot>,
     host: &Host,
     service: &str,
@@ -206,9 +206,9 @@ fn engine(spec: &ServiceSpec) -> wire::EngineOverrides {
     engine
 }
 
-/// The labels by which proxies, log collectors and applications find a service's containers. Docker Compose acts only on
-/// containers with `config-hash` or `oneoff`, and adoption looks for the latter, so both are left out. They are no part of
-/// `spec_hash`: an existing container gets them when it is next replaced.
+/// Returns the labels that proxies, log collectors and applications use to find a service's containers. Docker Compose
+/// acts only on containers with `config-hash` or `oneoff`, and adoption looks for the latter, so both are omitted. The
+/// labels are not part of `spec_hash`: an existing container gets them when it is next replaced.
 fn compose_labels(project: &ProjectSnapshot, service: &Service, replica: &Replica) -> [(String, String); 3] {
     [
         ("project", project.project.name.clone()),
@@ -222,12 +222,12 @@ fn compose_labels(project: &ProjectSnapshot, service: &Service, replica: &Replic
 fn labels(project: &ProjectSnapshot, spec: &ServiceSpec, host: &Host) -> BTreeMap<String, String> {
     let mut labels = spec.container.labels.clone();
     if let Some(name) = labels.get_mut("traefik.docker.network")
-        && let Some(place) = project
+        && let Some(placement) = project
             .networks
             .iter()
             .find(|it| it.host_id == host.id && it.global_name(&project.project) == *name)
     {
-        *name = super::network_name(&project.project.name, place);
+        *name = super::network_name(&project.project.name, placement);
     }
     labels
 }
@@ -277,9 +277,9 @@ fn source(
                 it.spec.name == *volume && it.host_id == host.id
             };
             // Prefer a volume that is not marked for deletion.
-            let place = project.volumes.iter().filter(local).min_by_key(|it| it.pending_deletion);
+            let placement = project.volumes.iter().filter(local).min_by_key(|it| it.pending_deletion);
             let missing_volume = || VolumeId::generate(0, [0; 10]);
-            wire::MountSource::Volume { volume_id: place.map_or_else(missing_volume, |it| it.id.clone()) }
+            wire::MountSource::Volume { volume_id: placement.map_or_else(missing_volume, |it| it.id.clone()) }
         }
         MountSource::HostPath { path, .. } => wire::MountSource::HostPath { path: path.clone() },
         MountSource::Tmpfs { size_bytes, .. } => wire::MountSource::Tmpfs { size_bytes: *size_bytes },
@@ -309,12 +309,13 @@ fn file(
 
 fn extra_hosts(release: &Release, replica: &Replica, project: &ProjectSnapshot) -> Vec<String> {
     let first = replica.addresses.first();
-    let place = first.and_then(|it| project.networks.iter().find(|place| place.id == it.network_id));
+    let placement =
+        first.and_then(|it| project.networks.iter().find(|placement| placement.id == it.network_id));
     let hosts = release.spec.container.extra_hosts.iter().map(|host| {
         let ip = match &host.address {
             HostAddress::Ip(ip) => ip.to_string(),
             HostAddress::Gateway => {
-                place.map_or_else(|| "host-gateway".to_owned(), |it| it.gateway().to_string())
+                placement.map_or_else(|| "host-gateway".to_owned(), |it| it.gateway().to_string())
             }
         };
         format!("{}:{ip}", host.name)

@@ -26,27 +26,27 @@ pub fn routes_of(state: &DesiredState) -> Routes {
 }
 
 /// A port that a service has or will have.
-struct Claim<'a> {
+struct PortClaim<'a> {
     service: &'a Service,
     port: &'a Port,
-    wanted: bool,
+    is_desired: bool,
     route: Route,
 }
 
-impl Claim<'_> {
+impl PortClaim<'_> {
     /// A port that passes to another service, as in a rename, stays with the old one until the new one serves it.
     fn yields_to(&self, other: &Self) -> bool {
-        let new_owner = if self.wanted { self } else { other };
+        let new_owner = if self.is_desired { self } else { other };
         let serves = !new_owner.route.upstreams.is_empty();
         self.service.id != other.service.id
-            && self.wanted != other.wanted
+            && self.is_desired != other.is_desired
             && self.port.collides(other.port)
-            && serves == other.wanted
+            && serves == other.is_desired
     }
 }
 
 pub(super) fn add(project: &ProjectSnapshot, host: &Host, state: &mut DesiredState, removals: &mut Removals) {
-    let mut all: Vec<Claim<'_>> = Vec::new();
+    let mut all: Vec<PortClaim<'_>> = Vec::new();
     for service in &project.services {
         let local: Vec<&Replica> = project
             .replicas_of(&service.id)
@@ -65,7 +65,7 @@ pub(super) fn add(project: &ProjectSnapshot, host: &Host, state: &mut DesiredSta
         }
         for (id, (release, port)) in ports {
             let upstreams = upstreams(project, &local, release, port);
-            let wanted = project.desired(service).release.is_some_and(|it| it.id == release.id);
+            let is_desired = project.desired(service).release.is_some_and(|it| it.id == release.id);
             let route = Route {
                 id,
                 kind: match port.protocol {
@@ -77,7 +77,7 @@ pub(super) fn add(project: &ProjectSnapshot, host: &Host, state: &mut DesiredSta
                 hosts: Vec::new(),
                 upstreams,
             };
-            all.push(Claim { service, port, wanted, route });
+            all.push(PortClaim { service, port, is_desired, route });
         }
     }
     let open = all.iter().filter(|claim| !all.iter().any(|other| claim.yields_to(other)));

@@ -8,8 +8,8 @@ use hosting_model::hosting::ProjectSnapshot;
 
 /// Replaces joined networks by the ones they join.
 pub(super) fn merge(projects: &[ProjectSnapshot], state: &mut DesiredState) {
-    let places = projects.iter().flat_map(|it| &it.networks).filter(|it| it.spec.joined.is_some());
-    let joined: BTreeMap<&NetworkId, &NetworkId> = places.map(|it| (&it.id, it.engine_id())).collect();
+    let placements = projects.iter().flat_map(|it| &it.networks).filter(|it| it.spec.joined.is_some());
+    let joined: BTreeMap<&NetworkId, &NetworkId> = placements.map(|it| (&it.id, it.engine_id())).collect();
     if joined.is_empty() {
         return;
     }

@@ -17,14 +17,15 @@ pub(super) fn subpath(container: &ContainerSpec, mount: &Mount) -> Option<String
 
 /// The relative bind mounts in a volume. The newest replica decides the content of a writable path, so removing the
 /// replica of a failed update restores the previous files.
-pub(super) fn volume_uploads(project: &ProjectSnapshot, place: &VolumePlacement) -> Vec<Upload> {
-    let local = project.containers().filter(|it| it.host_id == place.host_id);
-    let mut local: Vec<_> =
-        local.filter(|it| it.phase != Phase::Removing || place.spec.name == bind::UPLOAD_VOLUME).collect();
+pub(super) fn volume_uploads(project: &ProjectSnapshot, placement: &VolumePlacement) -> Vec<Upload> {
+    let local = project.containers().filter(|it| it.host_id == placement.host_id);
+    let mut local: Vec<_> = local
+        .filter(|it| it.phase != Phase::Removing || placement.spec.name == bind::UPLOAD_VOLUME)
+        .collect();
     local.sort_by_key(|it| (it.created_at, &it.id));
     let mut uploads: Vec<Upload> = Vec::new();
     for container in local.into_iter().filter_map(|it| project.release_of(it)).map(|it| &it.spec.container) {
-        for mount in container.mounts.iter().filter(|it| is_in(it, &place.spec.name)) {
+        for mount in container.mounts.iter().filter(|it| is_in(it, &placement.spec.name)) {
             let Some((source, path)) = mount.bind_subpath().zip(subpath(container, mount)) else { continue };
             let earlier = uploads.iter().position(|it| it.path == path).map(|at| uploads.remove(at));
             uploads.push(Upload {

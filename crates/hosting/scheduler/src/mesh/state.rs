@@ -40,15 +40,15 @@ impl Topology {
         state.dns.service_addresses.clear();
         for project in projects {
             let answer = |address: &Address| {
-                let place = project.networks.iter().find(|it| it.id == address.network_id)?;
-                if place.host_id == *host {
-                    return Some((address.ip, place.engine_id().clone()));
+                let placement = project.networks.iter().find(|it| it.id == address.network_id)?;
+                if placement.host_id == *host {
+                    return Some((address.ip, placement.engine_id().clone()));
                 }
-                let name = &self.segments.get(&place.id)?.name;
+                let name = &self.segments.get(&placement.id)?.name;
                 let local_segment = local
                     .iter()
                     .filter(|it| it.name == *name)
-                    .max_by_key(|it| it.network.project_id == place.project_id)?;
+                    .max_by_key(|it| it.network.project_id == placement.project_id)?;
                 Some((self.mesh_ip(address)?, local_segment.network.engine_id().clone()))
             };
             let is_visible = |it: &&Replica| {

@@ -21,48 +21,48 @@ impl ServiceContext<'_> {
         for replica in &replicas {
             self.advance_replica(step, failed, replica);
         }
-        if let Verdict::Failed(why) = probation::verdict(self.world, &self.service.id, self.now) {
-            failed.entry(self.service.id.clone()).or_insert(why);
+        if let Verdict::Failed(reason) = probation::verdict(self.snapshot, &self.service.id, self.now) {
+            failed.entry(self.service.id.clone()).or_insert(reason);
         }
-        match self.wanted.release {
+        match self.desired.release {
             Some(release) => {
-                self.fill(step, failed, release, &replicas);
+                self.fill_slots(step, failed, release, &replicas);
                 for replica in replicas.iter().filter(|it| it.is_active() && !self.has_slot(it)) {
-                    self.dismiss(step, replica);
+                    self.retire(step, replica);
                 }
             }
             None => {
                 let leaving = replicas.iter().filter(|it| it.is_active() && !self.awaits_successor(it));
-                leaving.for_each(|it| self.dismiss(step, it));
+                leaving.for_each(|it| self.retire(step, it));
             }
         }
     }
 
-    /// A renamed service serves until its successor's container is created, which then dismisses it.
+    /// Whether a renamed service's replica keeps serving: it is retired once its successor's container is created.
     fn awaits_successor(&self, replica: &Replica) -> bool {
         let is_preparing = |service| {
-            let mut replicas = self.world.replicas_of(service).filter(|it| it.is_active());
+            let mut replicas = self.snapshot.replicas_of(service).filter(|it| it.is_active());
             replicas.all(|it| it.phase == Phase::Preparing && it.host_id == replica.host_id)
         };
         replica.phase == Phase::Serving
-            && self.is_deployed()
-            && crate::storage::successors(self.world, &self.service.id).any(is_preparing)
+            && self.is_deploying()
+            && crate::storage::successors(self.snapshot, &self.service.id).any(is_preparing)
     }
 
     /// Advances a replica through its own phases, independently of the others.
     fn advance_replica(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) {
-        // A surplus replica is dismissed whether or not it works.
-        let is_wanted = self.is_current(replica) && self.has_slot(replica) && !self.is_surplus(replica);
-        if replica.is_active() && is_wanted && self.handle_subnet_conflict(step, failed, replica) {
+        // A surplus replica is retired whether or not it is healthy.
+        let is_desired = self.is_current(replica) && self.has_slot(replica) && !self.is_surplus(replica);
+        if replica.is_active() && is_desired && self.handle_subnet_conflict(step, failed, replica) {
             return;
         }
         match replica.phase {
-            Phase::Preparing if is_wanted => self.check_prepared(step, failed, replica),
-            Phase::Starting if is_wanted => self.check_starting(step, failed, replica),
+            Phase::Preparing if is_desired => self.check_prepared(step, failed, replica),
+            Phase::Starting if is_desired => self.check_starting(step, failed, replica),
             Phase::Preparing | Phase::Starting | Phase::Serving => {}
             Phase::Draining => match self.drained_at(replica) {
                 Some(at) if self.now < at => step.requeue_by(at),
-                _ => step.phase(replica, Phase::Removing),
+                _ => step.set_phase(replica, Phase::Removing),
             },
             Phase::Removing => {
                 if replica.state() == host_proto::report::ReplicaState::Removed {
@@ -109,15 +109,15 @@ impl ServiceContext<'_> {
     }
 
     fn check_starting(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) {
-        let Some(release) = self.wanted.release else { return };
+        let Some(release) = self.desired.release else { return };
         if let Some(host) = self.offline_host(replica) {
             // A replica that must never run twice is moved only by an operator (OFF-2).
             let moves =
                 self.order() == Order::StartFirst && matches!(release.spec.scale, Scale::Replicas { .. });
-            let placed = moves.then(|| self.place(release));
-            step.needs_all_hosts |= placed.as_ref().is_some_and(|it| !it.fits_current_hosts);
-            if placed.is_some_and(|it| it.host.is_some()) {
-                step.phase(replica, Phase::Removing);
+            let placement = moves.then(|| self.place(release));
+            step.needs_all_hosts |= placement.as_ref().is_some_and(|it| !it.fits_current_hosts);
+            if placement.is_some_and(|it| it.host.is_some()) {
+                step.set_phase(replica, Phase::Removing);
             } else {
                 self.fail(step, failed, format!("the host {host} of replica {} is offline", replica.number));
             }
@@ -125,22 +125,24 @@ impl ServiceContext<'_> {
         }
         let verdict = match evaluate(replica, release, self.now) {
             Verdict::Ready if self.replaces(replica) => {
-                probation::verdict(self.world, &self.service.id, self.now)
+                probation::verdict(self.snapshot, &self.service.id, self.now)
             }
             verdict => verdict,
         };
         match verdict {
-            Verdict::Ready if Canary::of(self.world, &self.service.id).is_some() => {
+            Verdict::Ready if Canary::of(self.snapshot, &self.service.id).is_some() => {
                 step.requeue_by(self.now.after(canary::INTERVAL));
             }
-            Verdict::Ready => match ports_open_deadline(self.world, self.hosts, &self.service.id, self.now) {
-                // Otherwise its predecessor would already be gone when the port turns out to be taken.
-                Some(until) if self.replaces(replica) => {
-                    step.requeue_by(until);
-                    step.wait(self.service, "its ports to be open".to_owned());
+            Verdict::Ready => {
+                match ports_open_deadline(self.snapshot, self.hosts, &self.service.id, self.now) {
+                    // Otherwise its predecessor would already be gone when the port turns out to be taken.
+                    Some(until) if self.replaces(replica) => {
+                        step.requeue_by(until);
+                        step.wait(self.service, "its ports to be open".to_owned());
+                    }
+                    _ => step.set_phase(replica, Phase::Serving),
                 }
-                _ => step.phase(replica, Phase::Serving),
-            },
+            }
             Verdict::Pending { recheck_at } => {
                 step.requeue_by(recheck_at);
                 step.wait(self.service, self.describe_wait(replica, "ready"));
@@ -155,7 +157,7 @@ impl ServiceContext<'_> {
     /// The predecessor keeps running until this replica's container is created, and stops before it starts. An
     /// unavailable image therefore causes no downtime.
     fn check_prepared(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) {
-        let Some(release) = self.wanted.release else { return };
+        let Some(release) = self.desired.release else { return };
         if let Some(host) = self.offline_host(replica) {
             return self.fail(
                 step,
@@ -170,25 +172,25 @@ impl ServiceContext<'_> {
                 let serving: Vec<&Replica> =
                     older.iter().copied().filter(|it| it.phase == Phase::Serving).collect();
                 let predecessors = self.predecessors(release, &replica.host_id);
-                if let Some(service) = predecessors.first().and_then(|it| self.world.service_of(it)) {
+                if let Some(service) = predecessors.first().and_then(|it| self.snapshot.service_of(it)) {
                     step.wait(
                         self.service,
                         format!("{} to stop, because it writes to the same data", service.name),
                     );
-                    predecessors.into_iter().for_each(|it| self.dismiss(step, it));
+                    predecessors.into_iter().for_each(|it| self.retire(step, it));
                 } else if older.is_empty() {
-                    step.phase(replica, Phase::Starting);
+                    step.set_phase(replica, Phase::Starting);
                 } else if serving.is_empty() {
                     self.wait_for_removal(step, failed, replica.number, &older);
-                } else if self.is_one_starting() {
+                } else if self.has_starting_replica() {
                     step.wait(self.service, "the previous replica to be ready".to_owned());
                 } else if let Some(until) =
-                    ports_open_deadline(self.world, self.hosts, &self.service.id, self.now)
+                    ports_open_deadline(self.snapshot, self.hosts, &self.service.id, self.now)
                 {
                     step.requeue_by(until);
                     step.wait(self.service, "its ports to be open".to_owned());
                 } else {
-                    serving.into_iter().for_each(|it| self.dismiss(step, it));
+                    serving.into_iter().for_each(|it| self.retire(step, it));
                 }
             }
             Verdict::Pending { recheck_at } => {
@@ -205,8 +207,8 @@ impl ServiceContext<'_> {
     /// In an adoption all replicas are prepared at once. Each starts after the original containers have stopped, and
     /// after its dependencies.
     fn awaits_adoption(&self, step: &mut Step, failed: &mut Failures, release: &Release) -> bool {
-        let awaited = match adoption::stopped(self.world, self.hosts, self.now) {
-            Progress::Done => adoption::pending(self.world).and_then(|_| self.waits_for(release)),
+        let awaited = match adoption::stopped(self.snapshot, self.hosts, self.now) {
+            Progress::Done => adoption::pending(self.snapshot).and_then(|_| self.unmet_dependency(release)),
             Progress::Waiting => Some("the Compose containers to stop".to_owned()),
             Progress::Failed(reason) => {
                 self.fail(step, failed, reason);
@@ -217,8 +219,8 @@ impl ServiceContext<'_> {
     }
 
     /// Gives each slot, from 1 to the desired count, a replica of the desired release.
-    fn fill(&self, step: &mut Step, failed: &mut Failures, release: &Release, replicas: &[&Replica]) {
-        if failed.contains_key(&self.service.id) && self.is_deployed() {
+    fn fill_slots(&self, step: &mut Step, failed: &mut Failures, release: &Release, replicas: &[&Replica]) {
+        if failed.contains_key(&self.service.id) && self.is_deploying() {
             return;
         }
         // Replace one at a time: while a new replica is not ready, no other is replaced. Empty slots are filled
@@ -241,7 +243,7 @@ impl ServiceContext<'_> {
             |it: &&Replica| it.is_pending() && self.is_current(it) && self.has_older(it, replicas);
         let awaited = replicas.iter().copied().find(|it| is_incoming(it) || is_leaving(it));
         let mut budget =
-            Canary::of(self.world, &self.service.id).map_or(usize::from(awaited.is_none()), |it| {
+            Canary::of(self.snapshot, &self.service.id).map_or(usize::from(awaited.is_none()), |it| {
                 it.size(self.slots.len()).saturating_sub(replicas.iter().copied().filter(is_incoming).count())
             });
         for number in self.slots.keys().copied() {
@@ -253,16 +255,16 @@ impl ServiceContext<'_> {
                 step.changes.push(change);
             }
             // Replicas that were still starting for another release are no longer needed.
-            old.iter().filter(|it| it.is_pending()).for_each(|it| self.dismiss(step, it));
+            old.iter().filter(|it| it.is_pending()).for_each(|it| self.retire(step, it));
             let staying: Vec<&Replica> =
                 old.iter().copied().filter(|it| it.phase == Phase::Serving).collect();
             if let Some(replica) = self.survivor(&new) {
-                // Surplus copies of the same number are dismissed with the old replicas (OFF-3).
+                // Surplus copies of the same number are retired with the old replicas (OFF-3).
                 let surplus = new.iter().filter(|it| it.id != replica.id);
-                staying.into_iter().chain(surplus.copied()).for_each(|it| self.dismiss(step, it));
+                staying.into_iter().chain(surplus.copied()).for_each(|it| self.retire(step, it));
             } else if new.is_empty() {
                 if let Some(first) =
-                    self.waits_for(release).filter(|_| adoption::pending(self.world).is_none())
+                    self.unmet_dependency(release).filter(|_| adoption::pending(self.snapshot).is_none())
                 {
                     step.wait(self.service, first);
                 } else if staying.is_empty() {
@@ -310,13 +312,13 @@ impl ServiceContext<'_> {
     }
 
     /// Starts removing a replica, draining it first if it receives traffic.
-    fn dismiss(&self, step: &mut Step, replica: &Replica) {
-        let is_canary = || self.world.release_of(replica).is_some_and(|it| it.spec.canary.is_some());
+    fn retire(&self, step: &mut Step, replica: &Replica) {
+        let is_canary = || self.snapshot.release_of(replica).is_some_and(|it| it.spec.canary.is_some());
         match replica.phase {
-            Phase::Starting if replica.is_ready() && is_canary() => step.phase(replica, Phase::Draining),
-            Phase::Preparing | Phase::Starting => step.phase(replica, Phase::Removing),
+            Phase::Starting if replica.is_ready() && is_canary() => step.set_phase(replica, Phase::Draining),
+            Phase::Preparing | Phase::Starting => step.set_phase(replica, Phase::Removing),
             Phase::Serving => {
-                step.phase(replica, Phase::Draining);
+                step.set_phase(replica, Phase::Draining);
             }
             Phase::Draining | Phase::Removing => {}
         }
@@ -328,7 +330,7 @@ impl ServiceContext<'_> {
     }
 
     /// Whether a new replica of the service is not ready yet.
-    fn is_one_starting(&self) -> bool {
+    fn has_starting_replica(&self) -> bool {
         let starts = |it: &Replica| it.phase == Phase::Starting && self.is_current(it);
         self.replicas().any(starts)
     }
@@ -346,54 +348,56 @@ impl ServiceContext<'_> {
             .any(|it| it.number == replica.number && it.id != replica.id && it.phase != Phase::Removing)
     }
 
-    fn is_deployed(&self) -> bool {
+    fn is_deploying(&self) -> bool {
         let running = |it: &hosting_model::hosting::Deployment| {
             it.state == hosting_model::hosting::DeploymentState::Running
                 && it.items.iter().any(|item| item.service_id == self.service.id)
         };
-        self.world.deployment.as_ref().is_some_and(running)
+        self.snapshot.deployment.as_ref().is_some_and(running)
     }
 
     /// Describes the first dependency whose condition is not met, if any.
-    fn waits_for(&self, release: &Release) -> Option<String> {
+    fn unmet_dependency(&self, release: &Release) -> Option<String> {
         release.spec.depends_on.iter().find_map(|dependency| {
-            let service = self.world.service(&dependency.service)?;
-            let wanted = self.world.desired(service);
-            wanted.release?;
+            let service = self.snapshot.service(&dependency.service)?;
+            let desired = self.snapshot.desired(service);
+            desired.release?;
             // An old migration may fail on a newer schema. That must not keep the old release from coming back.
             let rolling_back = self
-                .world
+                .snapshot
                 .deployment
                 .as_ref()
                 .is_some_and(|it| it.state == hosting_model::hosting::DeploymentState::RollingBack);
             if dependency.condition == Condition::Completed && rolling_back {
                 return None;
             }
-            let hash = |replica: &&Replica| {
-                self.world.release_of(replica).map(|it| &it.container_hash)
-                    == wanted.release.map(|it| &it.container_hash)
+            let has_desired_hash = |replica: &&Replica| {
+                self.snapshot.release_of(replica).map(|it| &it.container_hash)
+                    == desired.release.map(|it| &it.container_hash)
             };
-            let is_met =
-                self.world.replicas_of(&service.id).filter(hash).filter(|it| it.is_active()).any(|replica| {
-                    match dependency.condition {
-                        Condition::Completed => self.world.is_completed(replica),
-                        Condition::Started => {
-                            self.world.is_completed(replica)
-                                || matches!(
-                                    replica.state(),
-                                    host_proto::report::ReplicaState::Running
-                                        | host_proto::report::ReplicaState::Starting
-                                )
-                        }
-                        Condition::Healthy => replica.phase == Phase::Serving && replica.is_ready(),
+            let is_met = self
+                .snapshot
+                .replicas_of(&service.id)
+                .filter(has_desired_hash)
+                .filter(|it| it.is_active())
+                .any(|replica| match dependency.condition {
+                    Condition::Completed => self.snapshot.is_completed(replica),
+                    Condition::Started => {
+                        self.snapshot.is_completed(replica)
+                            || matches!(
+                                replica.state(),
+                                host_proto::report::ReplicaState::Running
+                                    | host_proto::report::ReplicaState::Starting
+                            )
                     }
+                    Condition::Healthy => replica.phase == Phase::Serving && replica.is_ready(),
                 });
             let condition = match dependency.condition {
                 Condition::Started => "to run",
                 Condition::Completed => "to complete",
                 Condition::Healthy => "to be healthy",
             };
-            (!is_met && wanted.count > 0).then(|| format!("{} {condition}", dependency.service))
+            (!is_met && desired.count > 0).then(|| format!("{} {condition}", dependency.service))
         })
     }
 }

@@ -8,17 +8,18 @@ use model::UnixMillis;
 use crate::readiness::{PROBATION_MS, Verdict, evaluate_with_uptime};
 
 /// `Ready` unless the running deployment updates this service and no new replica has passed yet.
-pub(super) fn verdict(world: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Verdict {
+pub(super) fn verdict(snapshot: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Verdict {
     let pending = || {
-        let deployment = world.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
+        let deployment = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
         let item = deployment.items.iter().find(|it| it.service_id == *service)?;
-        let (from, to) = (world.releases.get(item.from.as_ref()?)?, world.releases.get(item.to.as_ref()?)?);
+        let (from, to) =
+            (snapshot.releases.get(item.from.as_ref()?)?, snapshot.releases.get(item.to.as_ref()?)?);
         if from.container_hash == to.container_hash || to.spec.one_shot {
             return None;
         }
         let is_new =
             |it: &&Replica| it.release_id == to.id && matches!(it.phase, Phase::Starting | Phase::Serving);
-        let started = world
+        let started = snapshot
             .replicas_of(service)
             .filter(is_new)
             .filter(|it| it.has_container() && !it.has_health_check());
@@ -34,8 +35,12 @@ pub(super) fn verdict(world: &ProjectSnapshot, service: &ServiceId, now: UnixMil
 }
 
 /// The end of the probation, if it is under way.
-pub(super) fn until(world: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Option<UnixMillis> {
-    match verdict(world, service, now) {
+pub(super) fn ends_at(
+    snapshot: &ProjectSnapshot,
+    service: &ServiceId,
+    now: UnixMillis,
+) -> Option<UnixMillis> {
+    match verdict(snapshot, service, now) {
         Verdict::Pending { recheck_at } => Some(recheck_at),
         Verdict::Ready | Verdict::Failed(_) => None,
     }

@@ -14,28 +14,29 @@ use hosting_model::service::Port;
 use model::UnixMillis;
 
 use super::{Change, Failures, Step, probation};
-use crate::readiness::{GIVE_UP_MS, takes_traffic};
+use crate::readiness::{ERROR_GRACE_MS, takes_traffic};
 use crate::world::{HostView, Presence, age_ms, offline_host};
 
 /// Maximum wait for a host to confirm its routes, once everything else is ready.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Services of the deployment whose ports cannot be opened.
-pub(super) fn failures(world: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Failures {
+pub(super) fn failures(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Failures {
     let mut failures = Failures::new();
-    let Some(deployment) = world.deployment.as_ref().filter(|it| it.state == DeploymentState::Running) else {
+    let Some(deployment) = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)
+    else {
         return failures;
     };
     // A port that was just released may still be held.
-    if age_ms(now, deployment.created_at) < GIVE_UP_MS / 2 {
+    if age_ms(now, deployment.created_at) < ERROR_GRACE_MS / 2 {
         return failures;
     }
     for item in &deployment.items {
-        let Some(service) = world.services.iter().find(|service| service.id == item.service_id) else {
+        let Some(service) = snapshot.services.iter().find(|service| service.id == item.service_id) else {
             continue;
         };
         // A port that the service already had is not this deployment's fault.
-        for port in new_ports(world, item) {
+        for port in new_ports(snapshot, item) {
             let Some(id) = crate::desired::route_of(service, port) else { continue };
             for (view, fault) in hosts.iter().filter_map(|view| Some((view, route_failure(view, &id)?))) {
                 let cause = fault.error.as_deref().unwrap_or("it cannot be opened");
@@ -52,29 +53,29 @@ pub(super) fn failures(world: &ProjectSnapshot, hosts: &[HostView], now: UnixMil
 }
 
 /// Advances the deployment's state.
-pub(super) fn deployment(
-    world: &ProjectSnapshot,
+pub(super) fn advance_deployment(
+    snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     failed: &Failures,
     now: UnixMillis,
     step: &mut Step,
 ) {
-    let Some(deployment) = &world.deployment else { return };
+    let Some(deployment) = &snapshot.deployment else { return };
     match deployment.state {
-        DeploymentState::Running => running(world, hosts, failed, now, step),
-        DeploymentState::RollingBack => rolling_back(world, deployment, hosts, failed, now, step),
+        DeploymentState::Running => advance_running(snapshot, hosts, failed, now, step),
+        DeploymentState::RollingBack => advance_rollback(snapshot, deployment, hosts, failed, now, step),
         DeploymentState::Done | DeploymentState::RolledBack | DeploymentState::Superseded => {}
     }
 }
 
-fn name_of<'a>(world: &'a ProjectSnapshot, service: &ServiceId) -> &'a str {
-    world.services.iter().find(|it| it.id == *service).map_or("", |it| it.name.as_str())
+fn name_of<'a>(snapshot: &'a ProjectSnapshot, service: &ServiceId) -> &'a str {
+    snapshot.services.iter().find(|it| it.id == *service).map_or("", |it| it.name.as_str())
 }
 
 /// Ends a rollback once every service is restored or blocked. The reason lists the blocked services, so that operators
 /// can proceed.
-fn rolling_back(
-    world: &ProjectSnapshot,
+fn advance_rollback(
+    snapshot: &ProjectSnapshot,
     deployment: &Deployment,
     hosts: &[HostView],
     failed: &Failures,
@@ -82,14 +83,14 @@ fn rolling_back(
     step: &mut Step,
 ) {
     let mut missing: Vec<&DeploymentItem> = deployment.items.iter().collect();
-    missing.retain(|item| !is_converged(world, hosts, item, item.from.as_ref()));
+    missing.retain(|item| !is_converged(snapshot, hosts, item, item.from.as_ref()));
     let mut blocked: BTreeMap<&str, String> = BTreeMap::new();
     loop {
         let before = missing.len();
         missing.retain(|item| {
-            let cause = rollback_blocker(world, hosts, failed, &blocked, item);
+            let cause = rollback_blocker(snapshot, hosts, failed, &blocked, item);
             let is_blocked = cause.is_some();
-            blocked.extend(cause.map(|cause| (name_of(world, &item.service_id), cause)));
+            blocked.extend(cause.map(|cause| (name_of(snapshot, &item.service_id), cause)));
             !is_blocked
         });
         if missing.len() == before {
@@ -100,11 +101,11 @@ fn rolling_back(
         return;
     }
     if let Some(until) =
-        deployment.items.iter().filter_map(|item| stop_deadline(world, hosts, item, now)).max()
+        deployment.items.iter().filter_map(|item| stop_deadline(snapshot, hosts, item, now)).max()
     {
         return step.requeue_by(until);
     }
-    let Some(originals) = crate::adoption::restored(world, hosts) else { return };
+    let Some(originals) = crate::adoption::restored(snapshot, hosts) else { return };
     let mut reason = deployment.reason.clone().unwrap_or_default() + &originals;
     for (name, cause) in blocked {
         reason.push_str(&format!("; {name} was not fully rolled back: {cause}"));
@@ -115,32 +116,38 @@ fn rolling_back(
 
 /// Returns what prevents a service from returning to its previous release, if waiting will not resolve it.
 fn rollback_blocker(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     failed: &Failures,
     blocked: &BTreeMap<&str, String>,
     item: &DeploymentItem,
 ) -> Option<String> {
     // A new service only has to be removed, which needs no response from an offline host.
-    let release = item.from.as_ref().and_then(|id| world.releases.get(id))?;
-    let leaving = world.replicas_of(&item.service_id).filter(|it| it.phase != Phase::Serving);
+    let release = item.from.as_ref().and_then(|id| snapshot.releases.get(id))?;
+    let leaving = snapshot.replicas_of(&item.service_id).filter(|it| it.phase != Phase::Serving);
     let offline =
         || leaving.filter_map(|it| offline_host(hosts, it)).next().map(|host| format!("{host} is offline"));
-    let first = || {
+    let blocked_dependency = || {
         let mut needed = release.spec.depends_on.iter().map(|it| it.service.as_str());
-        let first = needed.find(|name| blocked.contains_key(name));
-        first.map(|name| format!("it is waiting for {name}"))
+        let blocked_dependency = needed.find(|name| blocked.contains_key(name));
+        blocked_dependency.map(|name| format!("it is waiting for {name}"))
     };
-    failed.get(&item.service_id).cloned().or_else(offline).or_else(first)
+    failed.get(&item.service_id).cloned().or_else(offline).or_else(blocked_dependency)
 }
 
-fn running(world: &ProjectSnapshot, hosts: &[HostView], failed: &Failures, now: UnixMillis, step: &mut Step) {
-    let Some(deployment) = &world.deployment else { return };
-    let first = deployment.items.iter().find_map(|item| Some((item, failed.get(&item.service_id)?)));
-    if let Some((item, cause)) = first {
-        let name = name_of(world, &item.service_id);
-        // Replicas created for the deployment are dismissed in the next step, when the previous releases are the
-        // desired ones again.
+fn advance_running(
+    snapshot: &ProjectSnapshot,
+    hosts: &[HostView],
+    failed: &Failures,
+    now: UnixMillis,
+    step: &mut Step,
+) {
+    let Some(deployment) = &snapshot.deployment else { return };
+    let first_failure = deployment.items.iter().find_map(|item| Some((item, failed.get(&item.service_id)?)));
+    if let Some((item, cause)) = first_failure {
+        let name = name_of(snapshot, &item.service_id);
+        // Replicas created for the deployment are retired in the next step, when the previous releases are the desired
+        // ones again.
         step.changes.clear();
         step.changes.push(Change::Item {
             service_id: item.service_id.clone(),
@@ -152,41 +159,48 @@ fn running(world: &ProjectSnapshot, hosts: &[HostView], failed: &Failures, now: 
         });
         return;
     }
-    let mut all = true;
+    let mut all_done = true;
     for item in &deployment.items {
-        let mut is_done = is_converged(world, hosts, item, item.to.as_ref());
-        if item.to.as_ref().and_then(|id| world.releases.get(id)).is_some_and(|it| it.spec.is_collector()) {
+        let mut is_done = is_converged(snapshot, hosts, item, item.to.as_ref());
+        if item.to.as_ref().and_then(|id| snapshot.releases.get(id)).is_some_and(|it| it.spec.is_collector())
+        {
             // Its hosts are known only once the other services are placed.
-            is_done &= deployment.items.iter().all(|it| is_converged(world, hosts, it, it.to.as_ref()));
+            is_done &= deployment.items.iter().all(|it| is_converged(snapshot, hosts, it, it.to.as_ref()));
         }
-        let waits = || {
+        let pending_wait = || {
             let labelled = |until: Option<UnixMillis>, description| until.map(|until| (until, description));
-            labelled(ports_open_deadline(world, hosts, &item.service_id, now), "its ports to be open")
+            labelled(ports_open_deadline(snapshot, hosts, &item.service_id, now), "its ports to be open")
                 .or_else(|| {
-                    labelled(ports_routed_deadline(world, hosts, item, now), "its ports to be routed to it")
+                    labelled(
+                        ports_routed_deadline(snapshot, hosts, item, now),
+                        "its ports to be routed to it",
+                    )
                 })
                 .or_else(|| {
-                    labelled(isolation_deadline(world, hosts, item, now), "its networks to be isolated")
+                    labelled(isolation_deadline(snapshot, hosts, item, now), "its networks to be isolated")
                 })
-                .or_else(|| labelled(stop_deadline(world, hosts, item, now), "its old replicas to stop"))
+                .or_else(|| labelled(stop_deadline(snapshot, hosts, item, now), "its old replicas to stop"))
                 .or_else(|| {
-                    labelled(probation::until(world, &item.service_id, now), "its new release to stay up")
+                    labelled(
+                        probation::ends_at(snapshot, &item.service_id, now),
+                        "its new release to stay up",
+                    )
                 })
         };
-        if is_done && let Some((until, description)) = waits() {
+        if is_done && let Some((until, description)) = pending_wait() {
             is_done = false;
             step.requeue_by(until);
-            if let Some(service) = world.services.iter().find(|it| it.id == item.service_id) {
+            if let Some(service) = snapshot.services.iter().find(|it| it.id == item.service_id) {
                 step.wait(service, description);
             }
         }
-        all &= is_done;
+        all_done &= is_done;
         if is_done && item.outcome == ItemOutcome::Waiting {
             step.changes
                 .push(Change::Item { service_id: item.service_id.clone(), outcome: ItemOutcome::Done });
         }
     }
-    if all {
+    if all_done {
         step.changes.push(Change::Deployment { state: DeploymentState::Done, reason: None });
     }
 }
@@ -194,19 +208,19 @@ fn running(world: &ProjectSnapshot, hosts: &[HostView], failed: &Failures, now: 
 /// Returns the deadline for a service's hosts to confirm that the deployment's new ports are open. `None` if they have,
 /// or if there are no new ports.
 pub(super) fn ports_open_deadline(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     service: &ServiceId,
     now: UnixMillis,
 ) -> Option<UnixMillis> {
     let running = |it: &&Deployment| it.state == DeploymentState::Running;
-    let deployment = world.deployment.as_ref().filter(running)?;
+    let deployment = snapshot.deployment.as_ref().filter(running)?;
     let item = deployment.items.iter().find(|it| it.service_id == *service)?;
-    let service = world.services.iter().find(|it| it.id == *service)?;
-    let ports = new_ports(world, item);
+    let service = snapshot.services.iter().find(|it| it.id == *service)?;
+    let ports = new_ports(snapshot, item);
     let routes: Vec<RouteId> = ports.filter_map(|port| crate::desired::route_of(service, port)).collect();
     confirmation_deadline(hosts, now, |view| {
-        let mut local = world
+        let mut local = snapshot
             .replicas_of(&service.id)
             .filter(|it| it.host_id == view.host.id && it.is_active())
             .peekable();
@@ -234,17 +248,17 @@ fn confirmation_deadline(
 /// reachable. A port that still routes to a draining replica has no gap, and one that cannot be opened is reported
 /// elsewhere.
 fn ports_routed_deadline(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     item: &DeploymentItem,
     now: UnixMillis,
 ) -> Option<UnixMillis> {
-    let release = world.releases.get(item.to.as_ref()?)?;
-    let service = world.services.iter().find(|it| it.id == item.service_id)?;
+    let release = snapshot.releases.get(item.to.as_ref()?)?;
+    let service = snapshot.services.iter().find(|it| it.id == item.service_id)?;
     let routes: Vec<RouteId> =
         release.spec.ports.iter().filter_map(|port| crate::desired::route_of(service, port)).collect();
     confirmation_deadline(hosts, now, |view| {
-        let local = || world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id);
+        let local = || snapshot.replicas_of(&service.id).filter(|it| it.host_id == view.host.id);
         let since = local().filter(|it| takes_traffic(it)).map(|it| it.phase_since).max()?;
         let is_served = |upstreams: &BTreeSet<ReplicaId>| {
             let is_routable = |it: &Replica| matches!(it.phase, Phase::Serving | Phase::Draining);
@@ -259,24 +273,24 @@ fn ports_routed_deadline(
 /// Returns the deadline for hosts to confirm that a service's internal networks are isolated, so that they are when the
 /// deployment finishes.
 fn isolation_deadline(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     item: &DeploymentItem,
     now: UnixMillis,
 ) -> Option<UnixMillis> {
-    let release = world.releases.get(item.to.as_ref()?)?;
-    let started_at = world.deployment.as_ref()?.created_at;
+    let release = snapshot.releases.get(item.to.as_ref()?)?;
+    let started_at = snapshot.deployment.as_ref()?.created_at;
     let internal = |id: &NetworkId| {
-        let place = world.networks.iter().find(|place| place.id == *id);
-        let spec = place.and_then(|place| release.spec.shared.network(&place.spec.name));
+        let placement = snapshot.networks.iter().find(|placement| placement.id == *id);
+        let spec = placement.and_then(|placement| release.spec.shared.network(&placement.spec.name));
         spec.is_some_and(|spec| spec.internal)
     };
     confirmation_deadline(hosts, now, |view| {
-        let local = || world.replicas.iter().filter(|it| it.host_id == view.host.id);
+        let local = || snapshot.replicas.iter().filter(|it| it.host_id == view.host.id);
         let own = local().filter(|it| it.service_id == item.service_id && it.is_active());
         let open = |id: &NetworkId| {
             internal(id)
-                && world.networks.iter().any(|it| it.id == *id && !view.isolated.contains(it.engine_id()))
+                && snapshot.networks.iter().any(|it| it.id == *id && !view.isolated.contains(it.engine_id()))
         };
         let is_open = own.flat_map(|it| &it.addresses).any(|address| open(&address.network_id));
         // The replicas that needed external access were removed last.
@@ -287,25 +301,26 @@ fn isolation_deadline(
 /// Returns the deadline for replaced containers to stop, so that only the final release runs when a deployment ends. A
 /// container that outlives its grace period does not block the deployment.
 fn stop_deadline(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     item: &DeploymentItem,
     now: UnixMillis,
 ) -> Option<UnixMillis> {
     let killed_at = |it: &Replica| {
-        let grace_ms = world.release_of(it)?.spec.container.stop.grace_ms;
+        let grace_ms = snapshot.release_of(it)?.spec.container.stop.grace_ms;
         Some(it.phase_since.after(Duration::from_millis(grace_ms)))
     };
     confirmation_deadline(hosts, now, |view| {
-        let local =
-            world.replicas_of(&item.service_id).filter(|it| it.host_id == view.host.id && !view.engine_down);
+        let local = snapshot
+            .replicas_of(&item.service_id)
+            .filter(|it| it.host_id == view.host.id && !view.engine_down);
         local.filter(|it| it.phase == Phase::Removing).filter_map(killed_at).max()
     })
 }
 
 /// The ports that a service publishes and did not publish before.
-fn new_ports<'a>(world: &'a ProjectSnapshot, item: &DeploymentItem) -> impl Iterator<Item = &'a Port> {
-    let release = |id: &Option<ReleaseId>| id.as_ref().and_then(|id| world.releases.get(id));
+fn new_ports<'a>(snapshot: &'a ProjectSnapshot, item: &DeploymentItem) -> impl Iterator<Item = &'a Port> {
+    let release = |id: &Option<ReleaseId>| id.as_ref().and_then(|id| snapshot.releases.get(id));
     let (before, after) = (release(&item.from), release(&item.to));
     let is_new = move |port: &&Port| before.is_none_or(|before| !before.spec.ports.contains(port));
     after.into_iter().flat_map(|it| &it.spec.ports).filter(is_new)
@@ -322,21 +337,21 @@ fn route_failure<'a>(view: &'a HostView, route: &RouteId) -> Option<&'a ItemResu
 
 /// Whether a service runs all replicas of this release, and nothing else that takes traffic.
 pub(super) fn is_converged(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     hosts: &[HostView],
     item: &DeploymentItem,
     release: Option<&ReleaseId>,
 ) -> bool {
-    let release = release.and_then(|id| world.releases.get(id));
-    let service = world.services.iter().find(|it| it.id == item.service_id);
+    let release = release.and_then(|id| snapshot.releases.get(id));
+    let service = snapshot.services.iter().find(|it| it.id == item.service_id);
     let slots = service
         .zip(release)
-        .map(|(service, release)| crate::global::slots(world, service, release, hosts))
+        .map(|(service, release)| crate::global::slots(snapshot, service, release, hosts))
         .unwrap_or_default();
     let mut numbers = std::collections::BTreeSet::new();
-    for replica in world.replicas_of(&item.service_id) {
+    for replica in snapshot.replicas_of(&item.service_id) {
         let same = release.is_some_and(|it| {
-            world.release_of(replica).is_some_and(|other| other.container_hash == it.container_hash)
+            snapshot.release_of(replica).is_some_and(|other| other.container_hash == it.container_hash)
         });
         match replica.phase {
             Phase::Serving if same && slots.contains_key(&replica.number) => {

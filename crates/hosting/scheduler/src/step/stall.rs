@@ -14,30 +14,32 @@ use crate::world::{HostView, Presence};
 impl Step {
     /// Rolls back a deployment that has made no progress within a service's deadline, and ends such a rollback. It does
     /// nothing while there are changes to make or a timer is pending.
-    pub fn end_if_stalled(&mut self, world: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) {
-        let Some(deployment) = &world.deployment else { return };
+    pub fn end_if_stalled(&mut self, snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) {
+        let Some(deployment) = &snapshot.deployment else { return };
         let is_running = deployment.state == DeploymentState::Running;
         // The Compose containers have a deadline of their own, and must be restored before a rollback ends.
-        let is_adopting = adoption::pending(world).is_some()
-            && (!is_running || adoption::stopped(world, hosts, now) == Progress::Waiting);
+        let is_adopting = adoption::pending(snapshot).is_some()
+            && (!is_running || adoption::stopped(snapshot, hosts, now) == Progress::Waiting);
         let is_reconnecting =
-            hosts.iter().any(|it| it.presence == Presence::Awaited && world.hosts().contains(&it.host.id));
+            hosts.iter().any(|it| it.presence == Presence::Awaited && snapshot.hosts().contains(&it.host.id));
         if !self.changes.is_empty() || self.requeue_at.is_some() || is_adopting || is_reconnecting {
             return;
         }
-        let progress =
-            world.containers().map(|it| last_progress(world, it)).fold(deployment.created_at, Ord::max);
+        let progress_at =
+            snapshot.containers().map(|it| last_progress(snapshot, it)).fold(deployment.created_at, Ord::max);
         let overdue = deployment.items.iter().find_map(|item: &DeploymentItem| {
             let target = if is_running { item.to.as_ref() } else { item.from.as_ref() };
             let limit = Duration::from_millis(
-                target.and_then(|id| world.releases.get(id)).map_or(MIN_DEADLINE_MS, deadline_ms),
+                target.and_then(|id| snapshot.releases.get(id)).map_or(MIN_DEADLINE_MS, deadline_ms),
             );
-            (now >= progress.after(limit) && !settle::is_converged(world, hosts, item, target))
+            (now >= progress_at.after(limit) && !settle::is_converged(snapshot, hosts, item, target))
                 .then_some((item, limit))
         });
         let Some((item, limit)) = overdue else { return };
-        let description =
-            self.waits.get(&item.service_id).map_or("its old replicas to be removed", String::as_str);
+        let description = self
+            .pending_reasons
+            .get(&item.service_id)
+            .map_or("its old replicas to be removed", String::as_str);
         let (name, message) =
             (&item.service_name, format!("timed out after {} s waiting for {description}", limit.as_secs()));
         let (state, reason) = if is_running {
@@ -52,8 +54,8 @@ impl Step {
     }
 }
 
-/// A replica that is being removed may take its grace period.
-fn last_progress(world: &ProjectSnapshot, replica: &Replica) -> UnixMillis {
-    let release = world.release_of(replica).filter(|_| replica.phase == Phase::Removing);
+/// Returns when a replica last made progress. For one that is being removed, this includes its stop grace period.
+fn last_progress(snapshot: &ProjectSnapshot, replica: &Replica) -> UnixMillis {
+    let release = snapshot.release_of(replica).filter(|_| replica.phase == Phase::Removing);
     replica.phase_since.after(Duration::from_millis(release.map_or(0, |it| it.spec.container.stop.grace_ms)))
 }

@@ -8,7 +8,9 @@ use host_proto::inventory::{Storage, same_image};
 use hosting_model::hosting::{Adoption, ProjectSnapshot, Release, Service, VolumePlacement};
 use hosting_model::service::{Mount, MountSource, Scale, bind};
 
-use super::{WritableMount, existing, holders, writes, written, written_on};
+use super::{
+    WritableMount, existing_volume_host, hosts_with_volume, writable_mounts, writable_mounts_on, writes,
+};
 use crate::desired::engine_volume_name;
 use crate::leftover::Leftover;
 use crate::place::matches_placement;
@@ -38,7 +40,7 @@ pub struct Findings {
 }
 
 struct Review<'a> {
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     proposed: &'a [Proposed<'a>],
     hosts: &'a [HostView],
     neighbours: &'a [ProjectSnapshot],
@@ -47,12 +49,12 @@ struct Review<'a> {
 
 /// Reviews a deployment. `neighbours` are the projects on the hosts that it starts containers on.
 pub fn review(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     proposed: &[Proposed<'_>],
     hosts: &[HostView],
     neighbours: &[ProjectSnapshot],
 ) -> Findings {
-    let mut review = Review { world, proposed, hosts, neighbours, findings: Findings::default() };
+    let mut review = Review { snapshot, proposed, hosts, neighbours, findings: Findings::default() };
     review.compose_projects();
     for change in proposed {
         review.anonymous_volumes(change);
@@ -82,7 +84,7 @@ fn source(mount: &Mount) -> String {
 
 impl<'a> Review<'a> {
     fn current(&self, service: &Service) -> Option<&'a Release> {
-        self.world.releases.get(service.current.as_ref()?)
+        self.snapshot.releases.get(service.current.as_ref()?)
     }
 
     /// Returns the mounts that a service currently writes and that no service will write afterwards.
@@ -91,12 +93,12 @@ impl<'a> Review<'a> {
             Some(proposed) => proposed.release,
             None => self.current(other),
         };
-        let services = || self.world.services.iter().chain(self.proposed.iter().map(|it| it.service));
+        let services = || self.snapshot.services.iter().chain(self.proposed.iter().map(|it| it.service));
         let current_mounts =
-            self.current(service).map(|it| written(self.world, it, None)).unwrap_or_default();
+            self.current(service).map(|it| writable_mounts(self.snapshot, it, None)).unwrap_or_default();
         let unused = current_mounts
             .iter()
-            .filter(|it| !services().any(|other| writes(self.world, next(other), &it.storage)));
+            .filter(|it| !services().any(|other| writes(self.snapshot, next(other), &it.storage)));
         unused.map(|it| format!("`{}`", source(it.mount))).collect()
     }
 
@@ -108,15 +110,17 @@ impl<'a> Review<'a> {
             kept.extend(removed.flat_map(|it| self.abandoned(it.service)));
         }
         let verb = if kept.len() == 1 { "is" } else { "are" };
-        let is_kept =
+        let kept_suffix =
             if kept.is_empty() { String::new() } else { format!("; {} {verb} kept", kept.join(", ")) };
         let mut lines = Vec::new();
-        for WritableMount { mount, storage, .. } in &written(self.world, release, None) {
+        for WritableMount { mount, storage, .. } in &writable_mounts(self.snapshot, release, None) {
             let Some(detail) =
                 change.hosts.iter().find_map(|view| self.starts_empty(name, release, mount, view))
             else {
-                let before =
-                    self.current(change.service).into_iter().flat_map(|it| written(self.world, it, None));
+                let before = self
+                    .current(change.service)
+                    .into_iter()
+                    .flat_map(|it| writable_mounts(self.snapshot, it, None));
                 let mut before =
                     before.filter(|it| it.mount.target == mount.target && it.storage != *storage);
                 lines.extend(before.next().map(|it| {
@@ -130,8 +134,10 @@ impl<'a> Review<'a> {
                 continue;
             };
             let noun = if mount.bind_subpath().is_some() { "directory" } else { "volume" };
-            lines
-                .push(format!("{name} (`{}`) starts on a new, empty {noun}{is_kept}{detail}", source(mount)));
+            lines.push(format!(
+                "{name} (`{}`) starts on a new, empty {noun}{kept_suffix}{detail}",
+                source(mount)
+            ));
         }
         if lines.is_empty() && !kept.is_empty() {
             lines.push(format!("{name} does not use {}, which {verb} kept", kept.join(", ")));
@@ -149,54 +155,58 @@ impl<'a> Review<'a> {
         view: &HostView,
     ) -> Option<String> {
         let MountSource::Volume { volume, .. } = &mount.source else { return None };
-        let (world, spec) = (self.world, release.spec.shared.volume(volume)?);
-        let mut places = world.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
-        if places.clone().any(|it| self.is_deleted(it, view)) {
+        let (snapshot, spec) = (self.snapshot, release.spec.shared.volume(volume)?);
+        let mut placements =
+            snapshot.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
+        if placements.clone().any(|it| self.is_deleted(it, view)) {
             return Some(format!("; its volume no longer exists on {}", view.host.name));
         }
         if release.spec.scale == Scale::Global && mount.bind_subpath().is_none() {
-            let is_new = spec.engine_name.is_none() && places.all(|it| it.host_id != view.host.id);
+            let is_new = spec.engine_name.is_none() && placements.all(|it| it.host_id != view.host.id);
             return is_new.then(|| "; each host of a global service has its own".to_owned());
         }
         if let Some(path) = mount.bind_subpath() {
             let uploaded = release.spec.container.uploads.get(path).is_some_and(|it| it.files > 0);
-            let used = places.any(|it| {
+            let used = placements.any(|it| {
                 it.spec.claims.is_empty()
                     || it.spec.claims.iter().any(|(_, other)| bind::overlaps(other, path))
             });
-            let restored = matches!(leftover::find_leftover(world, volume, self.hosts), Leftover::Found(..));
+            let restored =
+                matches!(leftover::find_leftover(snapshot, volume, self.hosts), Leftover::Found(..));
             return (!uploaded && !used && !restored).then(String::new);
         }
-        if !leftover::new_volumes(world, release).any(|it| it == volume)
-            || !matches!(leftover::find_leftover(world, volume, self.hosts), Leftover::Absent)
+        if !leftover::new_volumes(snapshot, release).any(|it| it == volume)
+            || !matches!(leftover::find_leftover(snapshot, volume, self.hosts), Leftover::Absent)
         {
             return None;
         }
         let Some((origin, name)) = &spec.engine_name else {
-            let compose = world.adoption.as_ref().map_or(&world.project.name, |it| &it.compose_project);
+            let compose = snapshot.adoption.as_ref().map_or(&snapshot.project.name, |it| &it.compose_project);
             let name = format!("{compose}_{volume}");
             let holder = self
                 .hosts
                 .iter()
                 .find(|it| it.inventory.as_ref().is_some_and(|it| it.volumes.contains(&name)));
-            let is_twin = |it: &VolumePlacement| {
+            let is_same_volume = |it: &VolumePlacement| {
                 it.spec.name == *volume && it.spec.claims.iter().any(|(by, _)| by == service)
             };
-            let twin = self
+            let other_project = self
                 .neighbours
                 .iter()
-                .find(|it| it.project.id != world.project.id && it.volumes.iter().any(is_twin));
+                .find(|it| it.project.id != snapshot.project.id && it.volumes.iter().any(is_same_volume));
             let unused = holder.map(|it| format!("{name} on {}", it.host.name));
-            let unused = unused.or_else(|| twin.map(|it| format!("the one of project {}", it.project.name)));
+            let unused =
+                unused.or_else(|| other_project.map(|it| format!("the one of project {}", it.project.name)));
             return Some(unused.map(|it| format!("; it does not use {it}")).unwrap_or_default());
         };
-        if existing(world, release, volume, self.hosts).is_ok_and(|it| it.is_some()) {
+        if existing_volume_host(snapshot, release, volume, self.hosts).is_ok_and(|it| it.is_some()) {
             self.findings
                 .warnings
                 .push(format!("{service}: uses the existing volume {name} on {}", view.host.name));
             return None;
         }
-        let excluded = holders(world, release, volume, self.hosts).first().map(|it| &it.host.name);
+        let excluded =
+            hosts_with_volume(snapshot, release, volume, self.hosts).first().map(|it| &it.host.name);
         let unknown = || self.hosts.iter().find(|it| it.inventory.is_none()).map(|it| &it.host.name);
         let detail = match (excluded, unknown()) {
             (Some(host), _) => {
@@ -211,21 +221,22 @@ impl<'a> Review<'a> {
     }
 
     /// Whether an unused volume was removed from the host, as by `docker volume prune`.
-    fn is_deleted(&self, place: &VolumePlacement, view: &HostView) -> bool {
-        let (world, name) = (self.world, engine_volume_name(self.world, place));
-        let mut releases = world.containers().filter_map(|it| world.release_of(it));
-        place.host_id == view.host.id
-            && !releases.any(|it| it.spec.volumes().contains(place.spec.name.as_str()))
+    fn is_deleted(&self, placement: &VolumePlacement, view: &HostView) -> bool {
+        let (snapshot, name) = (self.snapshot, engine_volume_name(self.snapshot, placement));
+        let mut releases = snapshot.containers().filter_map(|it| snapshot.release_of(it));
+        placement.host_id == view.host.id
+            && !releases.any(|it| it.spec.volumes().contains(placement.spec.name.as_str()))
             && view.inventory.as_ref().is_some_and(|it| !it.truncated && !it.volumes.contains(&name))
     }
 
     /// A host path does not follow its service to another host.
     fn moved_paths(&mut self, service: &Service, release: &Release, view: &HostView) {
-        let world = self.world;
+        let snapshot = self.snapshot;
         for WritableMount { storage, .. } in
-            written(world, release, None).iter().filter(|it| it.storage.volume.is_none())
+            writable_mounts(snapshot, release, None).iter().filter(|it| it.storage.volume.is_none())
         {
-            let users = world.replicas.iter().filter(|it| writes(world, world.release_of(it), storage));
+            let users =
+                snapshot.replicas.iter().filter(|it| writes(snapshot, snapshot.release_of(it), storage));
             let hosts: BTreeSet<_> = users.map(|it| &it.host_id).collect();
             let before = self.hosts.iter().find(|it| hosts.contains(&it.host.id));
             if let Some(before) = before.filter(|_| !hosts.contains(&view.host.id)) {
@@ -244,8 +255,11 @@ impl<'a> Review<'a> {
 
     /// Hosts do not report their directories, so it is unknown which of several has a host path's data.
     fn could_be_elsewhere(&self, release: &Release, storage: &Storage, view: &HostView) -> bool {
-        let adopted =
-            self.world.adoption.as_ref().is_some_and(|it| it.pending.is_some() || it.contains(&storage.path));
+        let adopted = self
+            .snapshot
+            .adoption
+            .as_ref()
+            .is_some_and(|it| it.pending.is_some() || it.contains(&storage.path));
         let mut others = self.hosts.iter().filter(|it| it.host.id != view.host.id);
         !adopted && release.spec.scale != Scale::Global && others.any(|it| matches_placement(release, it))
     }
@@ -258,7 +272,7 @@ impl<'a> Review<'a> {
         };
         let (name, before, after) =
             (&change.service.name, declared(self.current(change.service)), declared(change.release));
-        let recorded = anonymous::targets(self.world, change.service);
+        let recorded = anonymous::targets(self.snapshot, change.service);
         let renamed = self.proposed.iter().any(|it| it.release.is_some() && it.service.current.is_none());
         let is_orphaned = |target: &&&str| match change.release {
             None => renamed,
@@ -280,20 +294,20 @@ impl<'a> Review<'a> {
 
     /// A Compose project of the same name is probably the one that the user wants to move.
     fn compose_projects(&mut self) {
-        let (world, project) = (self.world, &self.world.project.name);
-        if world.adoption.is_some() || world.services.iter().any(|it| it.current.is_some()) {
+        let (snapshot, project) = (self.snapshot, &self.snapshot.project.name);
+        if snapshot.adoption.is_some() || snapshot.services.iter().any(|it| it.current.is_some()) {
             return;
         }
         for view in self.hosts {
             let Some(inventory) = &view.inventory else { continue };
-            let mounts = inventory.of_project(project).flat_map(|(it, _)| &it.mounts);
+            let mounts = inventory.project_containers(project).flat_map(|(it, _)| &it.mounts);
             let mounts =
                 mounts.filter(|it| !it.read_only && it.storage.holds_data()).map(|it| it.storage.clone());
-            let volumes = world.project.volumes.iter().map(|it| format!("{project}_{}", it.name));
+            let volumes = snapshot.project.volumes.iter().map(|it| format!("{project}_{}", it.name));
             let volumes =
                 volumes.filter(|it| inventory.volumes.contains(it)).map(|it| Storage::volume(&it, None));
             let mut data: BTreeSet<Storage> = mounts.chain(volumes).collect();
-            data.retain(|storage| !self.proposed.iter().any(|it| writes(world, it.release, storage)));
+            data.retain(|storage| !self.proposed.iter().any(|it| writes(snapshot, it.release, storage)));
             if !data.is_empty() {
                 let (host, data) =
                     (&view.host.name, data.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
@@ -321,9 +335,9 @@ impl<'a> Review<'a> {
             return;
         }
         let sharing = self.current(service).filter(|it| it.spec.scale.count() > 1);
-        for WritableMount { mount, storage, .. } in written(self.world, release, None) {
+        for WritableMount { mount, storage, .. } in writable_mounts(self.snapshot, release, None) {
             let upload = mount.bind_subpath().and_then(|it| spec.container.uploads.get(it));
-            if writes(self.world, sharing, &storage) || upload.is_some_and(|it| it.files > 0) {
+            if writes(self.snapshot, sharing, &storage) || upload.is_some_and(|it| it.files > 0) {
                 continue;
             }
             self.findings.refusals.push(format!(
@@ -338,22 +352,23 @@ impl<'a> Review<'a> {
     /// Reports conflicting writers. The host would hold the container back, and refusing early protects the running
     /// release.
     fn other_writers(&mut self, service: &Service, release: &Release, view: &HostView) {
-        let (world, host, name) = (self.world, &view.host, &service.name);
+        let (snapshot, host, name) = (self.snapshot, &view.host, &service.name);
         let image = release.spec.container.image.to_string();
-        let adopted = world.adoption.iter().flat_map(|it| &it.pending).flat_map(|it| &it.containers);
+        let adopted = snapshot.adoption.iter().flat_map(|it| &it.pending).flat_map(|it| &it.containers);
         let foreign = view.inventory.iter().flat_map(|it| &it.containers);
         let foreign = foreign.filter(|it| !adopted.clone().any(|original| original.id == it.id));
-        for WritableMount { storage, shareable: open, .. } in written_on(world, release, &host.id) {
+        for WritableMount { storage, shareable: open, .. } in writable_mounts_on(snapshot, release, &host.id)
+        {
             let mut others = Vec::new();
-            for other in foreign.clone().filter(|it| it.writes(&storage, &world.project.name, &image)) {
+            for other in foreign.clone().filter(|it| it.writes(&storage, &snapshot.project.name, &image)) {
                 let adopt = other
                     .compose
                     .as_ref()
-                    .filter(|_| world.replicas.is_empty())
+                    .filter(|_| snapshot.replicas.is_empty())
                     .map(|it| format!(", take it over with muster adopt {} {}", host.name, it.project));
                 others.push((format!("container {}", other.name), open, adopt.unwrap_or_default()));
             }
-            for project in self.neighbours.iter().filter(|it| it.project.id != world.project.id) {
+            for project in self.neighbours.iter().filter(|it| it.project.id != snapshot.project.id) {
                 for replica in project
                     .replicas
                     .iter()
@@ -364,7 +379,7 @@ impl<'a> Review<'a> {
                         continue;
                     };
                     let related = same_image(&image, &other.spec.container.image.to_string());
-                    let their_mount = written_on(project, other, &host.id)
+                    let their_mount = writable_mounts_on(project, other, &host.id)
                         .into_iter()
                         .find(|it| storage.conflicts(&it.storage, related));
                     let writer = format!("service {}/{}", project.project.name, service.name);

@@ -27,7 +27,7 @@ fn refused_subnet_is_replaced_within_the_deployment() {
         (true, stop, "10.208.0.0/24", "10.208.1.0/24"),
         (false, first, "10.208.0.0/24", "10.208.1.0/24"),
     ];
-    for (reports_subnets, order, block, expected) in cases {
+    for (reports_subnets, order, subnet, expected) in cases {
         let mut sim = Sim::new();
         if !reports_subnets {
             sim.disable_subnet_reports();
@@ -37,11 +37,11 @@ fn refused_subnet_is_replaced_within_the_deployment() {
             ("db", spec("db:1")),
         ]);
         // The foreign network appears after the controller has decided, but before the host is updated.
-        sim.foreign_network(block, "corp");
+        sim.foreign_network(subnet, "corp");
         sim.finish();
         assert_eq!(sim.state(), DeploymentState::Done, "{}", sim.reason());
         assert_eq!((sim.serving("web"), sim.serving("db")), (2, 1));
-        assert_eq!(sim.subnets(), [expected], "tells: {reports_subnets}, {order:?}, {block}");
+        assert_eq!(sim.subnets(), [expected], "tells: {reports_subnets}, {order:?}, {subnet}");
     }
 }
 

@@ -9,7 +9,7 @@ use model::stages::Approval;
 
 use crate::world::{Sim, spec};
 
-const GOOD: (f64, f64) = (0.0, 20.0);
+const HEALTHY: (f64, f64) = (0.0, 20.0);
 
 fn update(replicas: u32, canary: CanarySpec, per_tick: u32, releases: [(f64, f64); 2]) -> Sim {
     let mut sim = Sim::new();
@@ -23,7 +23,7 @@ fn update(replicas: u32, canary: CanarySpec, per_tick: u32, releases: [(f64, f64
 
 #[test]
 fn every_old_replica_serves_until_the_last_stage_has_soaked() {
-    let mut sim = update(4, CanarySpec::default(), 10, [GOOD; 2]);
+    let mut sim = update(4, CanarySpec::default(), 10, [HEALTHY; 2]);
     let started_at = sim.now();
     sim.watch(|sim| {
         if sim.stage_states().contains(&Soaking) {
@@ -78,7 +78,7 @@ fn latency_must_rise_by_both_the_ratio_and_the_floor() {
 #[test]
 fn without_traffic_no_stage_passes() {
     let idle = |on_low_traffic| {
-        let mut sim = update(1, CanarySpec { on_low_traffic, ..CanarySpec::default() }, 0, [GOOD; 2]);
+        let mut sim = update(1, CanarySpec { on_low_traffic, ..CanarySpec::default() }, 0, [HEALTHY; 2]);
         sim.steps(3000);
         sim
     };
@@ -103,7 +103,7 @@ fn a_missing_report_holds_a_stage_but_not_its_rollback() {
         1,
         CanarySpec { on_low_traffic: LowTraffic::Continue, ..CanarySpec::default() },
         10,
-        [GOOD; 2],
+        [HEALTHY; 2],
     );
     sim.steps(100);
     sim.traffic.unreported = true;
@@ -117,7 +117,7 @@ fn a_missing_report_holds_a_stage_but_not_its_rollback() {
 #[test]
 fn the_gate_keeps_watching_while_a_stage_awaits_approval() {
     for (approval, second) in [(Approval::First, Passed), (Approval::Every, AwaitingApproval)] {
-        let mut sim = update(1, CanarySpec { approval, ..CanarySpec::default() }, 10, [GOOD; 2]);
+        let mut sim = update(1, CanarySpec { approval, ..CanarySpec::default() }, 10, [HEALTHY; 2]);
         sim.steps(1000);
         assert_eq!(sim.stage_states(), [AwaitingApproval, Pending, Pending]);
         sim.approve(0);
@@ -131,7 +131,7 @@ fn the_gate_keeps_watching_while_a_stage_awaits_approval() {
 
 #[test]
 fn deploying_again_does_not_skip_the_stages() {
-    let mut sim = update(1, CanarySpec::default(), 10, [GOOD; 2]);
+    let mut sim = update(1, CanarySpec::default(), 10, [HEALTHY; 2]);
     sim.steps(300);
     let replicas = sim.ids("web");
     sim.deploy(&[("web", spec("web:2").canary(CanarySpec::default()))]);
@@ -142,8 +142,12 @@ fn deploying_again_does_not_skip_the_stages() {
 
 #[test]
 fn a_release_that_failed_its_few_requests_does_not_continue_by_itself() {
-    let mut sim =
-        update(1, CanarySpec { on_low_traffic: LowTraffic::Continue, ..CanarySpec::default() }, 0, [GOOD; 2]);
+    let mut sim = update(
+        1,
+        CanarySpec { on_low_traffic: LowTraffic::Continue, ..CanarySpec::default() },
+        0,
+        [HEALTHY; 2],
+    );
     sim.steps(100);
     let counted = sim.traffic.stages.values_mut().next().unwrap();
     counted.baseline.latency[0] = 80;

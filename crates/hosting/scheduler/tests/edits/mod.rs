@@ -113,21 +113,21 @@ fn a_renamed_volume_key_is_announced_as_empty() {
 }
 
 /// One random edit. Returns whether it changed the file.
-fn edit(random: &mut fastrand::Rng, editor: &mut Editor, file: &mut File, fresh: &str) -> bool {
+fn edit(random: &mut fastrand::Rng, editor: &mut Editor, file: &mut File, suffix: &str) -> bool {
     let (one, other) = (random.usize(..file.services.len()), random.usize(..file.services.len()));
     let key = file.volumes.keys().nth(random.usize(..file.volumes.len())).unwrap().clone();
     match random.u8(..12) {
-        0 | 1 => file.services[one].name = format!("s{fresh}"),
+        0 | 1 => file.services[one].name = format!("s{suffix}"),
         2 => {
             let name = file.volumes[&key].clone().filter(|_| random.bool());
-            rename_volume(file, &key, &format!("v{fresh}"), name);
+            rename_volume(file, &key, &format!("v{suffix}"), name);
         }
         3 => {
-            editor.foreign_volume(random.usize(..2), fresh);
-            rename_volume(file, &key, &format!("v{fresh}"), Some(fresh.to_owned()));
+            editor.foreign_volume(random.usize(..2), suffix);
+            rename_volume(file, &key, &format!("v{suffix}"), Some(suffix.to_owned()));
         }
-        4 => file.network = format!("n{fresh}"),
-        5 => file.project = format!("p{fresh}"),
+        4 => file.network = format!("n{suffix}"),
+        5 => file.project = format!("p{suffix}"),
         6 | 7 => {
             // The volume moves, or is shared on purpose.
             if random.u8(..3) > 0 {
@@ -137,12 +137,12 @@ fn edit(random: &mut fastrand::Rng, editor: &mut Editor, file: &mut File, fresh:
         }
         8 => {
             let image = if random.u8(..4) == 0 { "missing" } else { "app" };
-            file.services[one].image = format!("{image}:{fresh}");
+            file.services[one].image = format!("{image}:{suffix}");
             file.services[one].start_first = random.bool();
         }
         9 => {
             editor.foreign_container(random.usize(..100));
-            file.services[one].image = format!("app:{fresh}");
+            file.services[one].image = format!("app:{suffix}");
         }
         10 => {
             editor.abort(&file.project);

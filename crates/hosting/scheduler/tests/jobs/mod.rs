@@ -6,7 +6,7 @@ use hosting_model::hosting::{
     Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, Task, TaskKind,
 };
 use hosting_model::service::{Condition, Dependency, JobSpec, Overlap};
-use scheduler::jobs::{JobChange, JobStep, JobWorld, gated_step};
+use scheduler::jobs::{JobChange, JobInputs, JobStep, gated_step};
 
 use super::*;
 
@@ -42,7 +42,7 @@ impl Jobs {
         let mut jobs = Self::new();
         let spec = JobSpec { schedule: Some("* * * * *".to_owned()), overlap, catch_up, ..job() };
         jobs.fleet
-            .world
+            .snapshot
             .releases
             .values_mut()
             .for_each(|it| drop(it.spec.jobs.insert("tick".to_owned(), spec.clone())));
@@ -51,34 +51,34 @@ impl Jobs {
     }
 
     /// Adds a service to the deployment: an update if it has `from`.
-    fn add_to_deployment(&mut self, name: &str, from: bool, needs: Option<&str>, migrates: bool) {
-        let world = &mut self.fleet.world;
-        let number = 10 * u8::try_from(world.services.len()).unwrap();
+    fn add_to_deployment(&mut self, name: &str, is_update: bool, depends_on: Option<&str>, migrates: bool) {
+        let snapshot = &mut self.fleet.snapshot;
+        let number = 10 * u8::try_from(snapshot.services.len()).unwrap();
         let id = ServiceId::generate(1, [number; 10]);
         let (old, mut new) = (release(&id, number, None, 1), release(&id, number + 1, None, 1));
-        new.spec
-            .depends_on
-            .extend(needs.map(|it| Dependency { service: it.to_owned(), condition: Condition::Started }));
+        new.spec.depends_on.extend(
+            depends_on.map(|it| Dependency { service: it.to_owned(), condition: Condition::Started }),
+        );
         new.spec.jobs.extend(migrates.then(|| ("migrate".to_owned(), JobSpec { pre_deploy: true, ..job() })));
-        let from = from.then(|| old.id.clone());
+        let is_update = is_update.then(|| old.id.clone());
         let item = DeploymentItem {
             service_id: id.clone(),
             service_name: name.to_owned(),
-            from: from.clone(),
+            from: is_update.clone(),
             to: Some(new.id.clone()),
             outcome: ItemOutcome::Waiting,
             canary: Vec::new(),
         };
-        world.services.push(Service {
+        snapshot.services.push(Service {
             id,
             name: name.to_owned(),
-            current: from,
-            ..world.services[0].clone()
+            current: is_update,
+            ..snapshot.services[0].clone()
         });
-        world.releases.extend([old, new].map(|it| (it.id.clone(), it)));
-        let deployment = world.deployment.get_or_insert_with(|| Deployment {
+        snapshot.releases.extend([old, new].map(|it| (it.id.clone(), it)));
+        let deployment = snapshot.deployment.get_or_insert_with(|| Deployment {
             id: DeploymentId(1),
-            project_id: world.project.id.clone(),
+            project_id: snapshot.project.id.clone(),
             state: DeploymentState::Running,
             reason: None,
             items: Vec::new(),
@@ -95,8 +95,8 @@ impl Jobs {
         let now = UnixMillis(now);
         loop {
             let Self { fleet, runs, cursors, deployed } = &*self;
-            let step = scheduler::jobs::step(&JobWorld {
-                world: &fleet.world,
+            let step = scheduler::jobs::step(&JobInputs {
+                snapshot: &fleet.snapshot,
                 runs,
                 cursors,
                 deployed,
@@ -140,7 +140,7 @@ impl Jobs {
     fn held(&mut self) -> Vec<String> {
         let held = self.settle(1).held;
         self.fleet
-            .world
+            .snapshot
             .services
             .iter()
             .filter(|it| held.contains_key(&it.id))
@@ -157,7 +157,7 @@ fn h22_after_three_hours_of_downtime_a_schedule_runs_once_or_not_at_all() {
     let mut jobs = Jobs::every_minute(Overlap::Allow, false);
     let hourly =
         |it: &mut Release| it.spec.jobs.get_mut("tick").unwrap().schedule = Some("@hourly".to_owned());
-    jobs.fleet.world.releases.values_mut().for_each(hourly);
+    jobs.fleet.snapshot.releases.values_mut().for_each(hourly);
     for minute in [1, 190, 240] {
         jobs.settle(minute * MINUTE);
     }
@@ -187,12 +187,12 @@ fn a_pre_deploy_job_waits_for_its_dependencies_and_holds_every_other_update() {
     jobs.add_to_deployment("front", false, Some("api"), false);
     jobs.add_to_deployment("cache", false, None, false);
     assert_eq!((jobs.held(), jobs.runs.len()), (["api", "worker", "front"].map(str::to_owned).to_vec(), 0));
-    jobs.fleet.world.deployment.as_mut().unwrap().items[0].outcome = ItemOutcome::Done;
+    jobs.fleet.snapshot.deployment.as_mut().unwrap().items[0].outcome = ItemOutcome::Done;
     assert_eq!((jobs.held().len(), jobs.states()), (3, vec!["running"]));
     let step = jobs.settle(1);
     let new_api = jobs.runs[0].details.release_id.clone().unwrap();
     let starts_api = |step: &JobStep, jobs: &Jobs| {
-        let changes = gated_step(&jobs.fleet.world, &jobs.fleet.hosts, step, UnixMillis(1)).changes;
+        let changes = gated_step(&jobs.fleet.snapshot, &jobs.fleet.hosts, step, UnixMillis(1)).changes;
         changes.iter().any(|it| matches!(it, Change::Add { release_id, .. } if *release_id == new_api))
     };
     assert!(!starts_api(&step, &jobs));
@@ -207,7 +207,7 @@ fn a_failed_pre_deploy_job_rolls_back_and_a_rollback_runs_none() {
     jobs.settle(1);
     jobs.runs[0].outcome = Some(Outcome::failed("it exited with code 3"));
     let step = jobs.settle(2);
-    let changes = gated_step(&jobs.fleet.world, &jobs.fleet.hosts, &step, UnixMillis(2)).changes;
+    let changes = gated_step(&jobs.fleet.snapshot, &jobs.fleet.hosts, &step, UnixMillis(2)).changes;
     assert!(
         matches!(&changes[1], Change::Deployment { state: DeploymentState::RollingBack, reason: Some(reason) } if reason.contains("code 3"))
     );

@@ -6,7 +6,7 @@ use host_proto::message::WireGuardFacts;
 use hosting_model::hosting::{Address, MeshHost, MeshSettings, NetworkPlacement, Segment, Subnet};
 use scheduler::address::free_aliasable_ip;
 use scheduler::mesh::Topology;
-use scheduler::{HostWorld, desired_state};
+use scheduler::{HostInputs, desired_state};
 
 use super::*;
 
@@ -50,16 +50,16 @@ fn routed_subnets_are_unique_and_stable_whatever_hosts_had_before() {
         let mut hosts =
             [(1, pick), (2, pick / 6), (3, pick / 36)].map(|(number, at)| member(number, &[choices[at % 6]]));
         let (topology, aliases) = build(&hosts);
-        let mut blocks = HostSubnets::new(subnet("10.208.0.0/12"));
-        blocks.fleet = topology.subnets();
-        let places = hosts.each_ref().map(|it| &it.segments[0].network);
-        for place in places {
-            let route = topology.routed_subnet(&place.id).unwrap();
-            let others = places.iter().filter(|it| it.id != place.id);
+        let mut host_subnets = HostSubnets::new(subnet("10.208.0.0/12"));
+        host_subnets.fleet = topology.subnets();
+        let placements = hosts.each_ref().map(|it| &it.segments[0].network);
+        for placement in placements {
+            let route = topology.routed_subnet(&placement.id).unwrap();
+            let others = placements.iter().filter(|it| it.id != placement.id);
             let mut others = others
                 .flat_map(|it| [it.subnet, topology.routed_subnet(&it.id).unwrap()])
-                .chain([subnet("10.208.4.0/24"), blocks.next().unwrap()]);
-            assert_eq!(others.find(|it| it.overlaps(route)), None, "{places:?}");
+                .chain([subnet("10.208.4.0/24"), host_subnets.next().unwrap()]);
+            assert_eq!(others.find(|it| it.overlaps(route)), None, "{placements:?}");
         }
         for segment in hosts.iter_mut().flat_map(|it| &mut it.segments) {
             segment.alias = aliases.iter().find(|(id, _)| *id == segment.network.id).map(|(_, it)| *it);
@@ -92,15 +92,15 @@ fn names_leave_out_unreachable_hosts_and_old_agents() {
     let mut fleet = Fleet::new(None, 4, (1..=4).map(|number| host(number, None)).collect());
     let release = fleet.release().id.clone();
     for (index, number) in (1..=4).enumerate() {
-        let place = hosts[index].segments[0].network.clone();
+        let placement = hosts[index].segments[0].network.clone();
         fleet.add_serving_replica(number, &release, index);
-        fleet.world.replicas[index].addresses =
-            vec![Address { network_id: place.id.clone(), ip: [10, 208, 0, 2].into() }];
-        fleet.world.networks.push(place);
+        fleet.snapshot.replicas[index].addresses =
+            vec![Address { network_id: placement.id.clone(), ip: [10, 208, 0, 2].into() }];
+        fleet.snapshot.networks.push(placement);
     }
     let answers = |host: &Host| {
-        let projects = std::slice::from_ref(&fleet.world);
-        let world = HostWorld {
+        let projects = std::slice::from_ref(&fleet.snapshot);
+        let inputs = HostInputs {
             host,
             epoch: "e",
             generation: 1,
@@ -109,8 +109,8 @@ fn names_leave_out_unreachable_hosts_and_old_agents() {
             registries: &[],
             unknown: 0,
         };
-        let mut state = desired_state(&world);
-        build(&hosts).0.extend(&mut state, &host.id, &[&fleet.world], |id| *id != hosts[2].host.id);
+        let mut state = desired_state(&inputs);
+        build(&hosts).0.extend(&mut state, &host.id, &[&fleet.snapshot], |id| *id != hosts[2].host.id);
         let web = state.dns.records.iter().find(|it| it.name == "web").unwrap();
         assert!(web.values.iter().all(|it| it.network_id == state.networks[0].id));
         (state.peers.len(), web.values.iter().map(|it| it.ip.to_string()).collect::<Vec<_>>().join(" "))

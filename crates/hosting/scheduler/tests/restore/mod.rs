@@ -5,7 +5,7 @@ use hosting_model::hosting::{HostMode, Phase, VolumePlacement};
 use model::UnixMillis;
 use scheduler::Presence;
 use scheduler::desired::engine_volume_name;
-use scheduler::restore::{Switch, staged, switch};
+use scheduler::restore::{VolumeSwitch, staged, switch};
 
 use crate::{Fleet, host, with_volume};
 
@@ -14,13 +14,13 @@ fn running() -> Fleet {
     let mut fleet = with_volume(vec![host(1, None), host(2, None)]);
     fleet.add_serving_replica(1, &fleet.release().id.clone(), 0);
     let spec = fleet.release().spec.shared.volumes[0].clone();
-    fleet.world.volumes.push(VolumePlacement { spec, ..new_volume(&fleet, "data", 0, 1) });
+    fleet.snapshot.volumes.push(VolumePlacement { spec, ..new_volume(&fleet, "data", 0, 1) });
     fleet
 }
 
 fn new_volume(fleet: &Fleet, name: &str, host: usize, seed: u8) -> VolumePlacement {
     staged(
-        &fleet.world,
+        &fleet.snapshot,
         name,
         VolumeId::generate(1, [seed; 10]),
         fleet.hosts[host].host.id.clone(),
@@ -28,8 +28,8 @@ fn new_volume(fleet: &Fleet, name: &str, host: usize, seed: u8) -> VolumePlaceme
     )
 }
 
-fn plan(fleet: &Fleet, name: &str, empty_volumes: bool) -> Result<Switch, String> {
-    switch(&fleet.world, &fleet.hosts, &fleet.hosts[1], &[new_volume(fleet, name, 1, 2)], empty_volumes)
+fn plan(fleet: &Fleet, name: &str, empty_volumes: bool) -> Result<VolumeSwitch, String> {
+    switch(&fleet.snapshot, &fleet.hosts, &fleet.hosts[1], &[new_volume(fleet, name, 1, 2)], empty_volumes)
 }
 
 #[test]
@@ -37,17 +37,17 @@ fn a_stranded_service_follows_its_restored_volume_and_both_volumes_keep_their_en
     let mut fleet = running();
     fleet.hosts[0].presence = Presence::Offline;
     let names = |volumes: &[VolumePlacement]| {
-        volumes.iter().map(|it| engine_volume_name(&fleet.world, it)).collect::<Vec<_>>()
+        volumes.iter().map(|it| engine_volume_name(&fleet.snapshot, it)).collect::<Vec<_>>()
     };
     let plan = plan(&fleet, "data", false).unwrap();
     assert_eq!(
         names(&plan.volumes),
-        names(&[new_volume(&fleet, "data", 1, 2), fleet.world.volumes[0].clone()])
+        names(&[new_volume(&fleet, "data", 1, 2), fleet.snapshot.volumes[0].clone()])
     );
     assert!(plan.volumes.iter().all(|it| !it.pending_deletion));
-    assert_eq!((plan.forget, plan.remove), (vec![fleet.world.replicas[0].id.clone()], vec![]));
-    fleet.world.volumes = plan.volumes;
-    fleet.world.replicas = Vec::new();
+    assert_eq!((plan.forget, plan.remove), (vec![fleet.snapshot.replicas[0].id.clone()], vec![]));
+    fleet.snapshot.volumes = plan.volumes;
+    fleet.snapshot.replicas = Vec::new();
     assert_eq!(fleet.added(), ["h2"]);
 }
 
@@ -55,9 +55,9 @@ fn a_stranded_service_follows_its_restored_volume_and_both_volumes_keep_their_en
 fn replica_on_online_host_is_removed_not_abandoned() {
     let mut fleet = running();
     let plan = plan(&fleet, "data", false).unwrap();
-    assert_eq!((plan.forget, plan.remove), (vec![], vec![fleet.world.replicas[0].id.clone()]));
-    fleet.world.volumes = plan.volumes;
-    fleet.world.replicas[0].phase = Phase::Removing;
+    assert_eq!((plan.forget, plan.remove), (vec![], vec![fleet.snapshot.replicas[0].id.clone()]));
+    fleet.snapshot.volumes = plan.volumes;
+    fleet.snapshot.replicas[0].phase = Phase::Removing;
     assert_eq!(fleet.added(), ["h2"]);
 }
 
@@ -67,7 +67,7 @@ fn a_restore_is_refused_if_it_would_drop_data_or_the_service_could_not_run() {
     assert!(plan(&fleet, "other", false).unwrap_err().contains("has no volume other"));
     let mut anonymous = new_volume(&fleet, "", 0, 3);
     anonymous.spec.name = "web-1:/cache".to_owned();
-    fleet.world.volumes.push(anonymous);
+    fleet.snapshot.volumes.push(anonymous);
     assert!(plan(&fleet, "data", false).unwrap_err().contains("also uses volume web-1:/cache"));
     let names: Vec<_> =
         plan(&fleet, "data", true).unwrap().volumes.into_iter().map(|it| it.spec.name).collect();

@@ -1,9 +1,9 @@
-//! The volume rules, on a project with two hosts whose services are written in a short form.
+//! Tests of the volume rules, on a two-host project whose services are defined in a shorthand syntax.
 
 mod plans;
 mod writers;
 
-use host_proto::desired::{Original, Takeover, VolumeOrigin};
+use host_proto::desired::{OriginalContainer, Takeover, VolumeOrigin};
 use host_proto::id::{ProjectId, ServiceId, VolumeId};
 use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
 use hosting_model::hosting::{Adoption, ProjectSnapshot, Release, Service, VolumePlacement};
@@ -20,11 +20,11 @@ const NONE: [&str; 0] = [];
 fn running(services: &[&str]) -> Fleet {
     let mut fleet = Fleet::new(None, 1, vec![host(1, None), host(2, None)]);
     fleet.hosts.iter_mut().for_each(|it| it.inventory = Some(Inventory::default()));
-    fleet.world.services.clear();
+    fleet.snapshot.services.clear();
     for text in services {
         let release = fleet.set_current(text);
         fleet.add_serving_replica(1, &release.id, 0);
-        fleet.world.replicas.last_mut().unwrap().service_id = release.service_id;
+        fleet.snapshot.replicas.last_mut().unwrap().service_id = release.service_id;
         release.spec.shared.volumes.into_iter().for_each(|spec| fleet.record(spec, 0));
     }
     fleet
@@ -32,10 +32,10 @@ fn running(services: &[&str]) -> Fleet {
 
 /// The project `wiki`, with one service on h1.
 fn neighbour(service: &str) -> ProjectSnapshot {
-    let mut world = running(&[service]).world;
-    world.project.id = ProjectId::generate(2, [2; 10]);
-    world.project.name = "wiki".to_owned();
-    world
+    let mut snapshot = running(&[service]).snapshot;
+    snapshot.project.id = ProjectId::generate(2, [2; 10]);
+    snapshot.project.name = "wiki".to_owned();
+    snapshot
 }
 
 /// The keys `named`, `external` and `bound` declare a volume of that kind.
@@ -75,14 +75,15 @@ impl Fleet {
     fn parse(&self, text: &str) -> (Service, Release) {
         let mut words = text.split(' ');
         let name = words.next().unwrap();
-        let service = self.world.service(name).cloned().unwrap_or_else(|| Service {
+        let service = self.snapshot.service(name).cloned().unwrap_or_else(|| Service {
             id: ServiceId::generate(1, [name.as_bytes()[0]; 10]),
-            project_id: self.world.project.id.clone(),
+            project_id: self.snapshot.project.id.clone(),
             name: name.to_owned(),
             current: None,
             created_at: UnixMillis(0),
         });
-        let mut release = release(&service.id, u8::try_from(self.world.releases.len() + 1).unwrap(), None, 1);
+        let mut release =
+            release(&service.id, u8::try_from(self.snapshot.releases.len() + 1).unwrap(), None, 1);
         let spec = &mut release.spec;
         spec.container.image = name.parse().unwrap();
         for word in words {
@@ -104,17 +105,17 @@ impl Fleet {
     /// Makes a release the current one of its service, and leaves the replicas as they are.
     fn set_current(&mut self, text: &str) -> Release {
         let (service, release) = self.parse(text);
-        self.world.services.retain(|it| it.id != service.id);
-        self.world.services.push(Service { current: Some(release.id.clone()), ..service });
-        self.world.releases.insert(release.id.clone(), release.clone());
+        self.snapshot.services.retain(|it| it.id != service.id);
+        self.snapshot.services.push(Service { current: Some(release.id.clone()), ..service });
+        self.snapshot.releases.insert(release.id.clone(), release.clone());
         release
     }
 
     fn record(&mut self, spec: VolumeSpec, host: usize) {
-        let number = u8::try_from(self.world.volumes.len()).unwrap();
-        self.world.volumes.push(VolumePlacement {
+        let number = u8::try_from(self.snapshot.volumes.len()).unwrap();
+        self.snapshot.volumes.push(VolumePlacement {
             id: VolumeId::generate(1, [number; 10]),
-            project_id: self.world.project.id.clone(),
+            project_id: self.snapshot.project.id.clone(),
             host_id: self.hosts[host].host.id.clone(),
             spec,
             pending_deletion: false,
@@ -148,7 +149,7 @@ impl Fleet {
 
     /// An adoption from `/srv/app`, which is still taking over the container `pending`.
     fn adoption(&self, host: usize, project: &str, pending: Option<&str>) -> Adoption {
-        let original = |id: &str| Original {
+        let original = |id: &str| OriginalContainer {
             id: id.to_owned(),
             name: String::new(),
             running: true,
@@ -175,8 +176,8 @@ impl Fleet {
             let release = (!text.starts_with('-')).then_some(release);
             Proposed { service, release, hosts: release.iter().map(|_| &self.hosts[host]).collect() }
         });
-        let projects = [std::slice::from_ref(&self.world), neighbours].concat();
-        review(&self.world, &proposed.collect::<Vec<_>>(), &self.hosts, &projects)
+        let projects = [std::slice::from_ref(&self.snapshot), neighbours].concat();
+        review(&self.snapshot, &proposed.collect::<Vec<_>>(), &self.hosts, &projects)
     }
 
     fn destructive(&self, changes: &[&str]) -> Vec<String> {

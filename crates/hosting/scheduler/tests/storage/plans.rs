@@ -46,7 +46,7 @@ fn a_global_service_starts_empty_only_on_a_host_without_its_volume() {
     let own = [format!("{EMPTY}; each host of a global service has its own")];
     assert_eq!(fleet.destructive(&db), NONE);
     assert_eq!(fleet.review(&db, 1, &[]).destructive, own);
-    fleet.world.volumes[0].pending_deletion = true;
+    fleet.snapshot.volumes[0].pending_deletion = true;
     assert_eq!(fleet.destructive(&db), own);
 }
 
@@ -60,7 +60,7 @@ fn a_volume_counts_as_pruned_only_if_its_hosts_complete_inventory_lacks_it() {
     fleet.inventory(0).truncated = true;
     assert_eq!(fleet.destructive(&db), NONE);
     fleet.inventory(0).truncated = false;
-    fleet.inventory(0).volumes = [engine_volume_name(&fleet.world, &fleet.world.volumes[0])].into();
+    fleet.inventory(0).volumes = [engine_volume_name(&fleet.snapshot, &fleet.snapshot.volumes[0])].into();
     assert_eq!(fleet.destructive(&db), NONE);
 }
 
@@ -82,9 +82,9 @@ fn a_named_volume_is_reused_unless_the_placement_excludes_its_host() {
     let (empty, mut fleet) = ("db (`named`) starts on a new, empty volume", running(&[]));
     assert_eq!(fleet.destructive(&["db named:/d"]), [empty]);
     fleet.inventory(1).volumes.insert("pg".to_owned());
-    let found = fleet.review(&["db named:/d"], 1, &[]);
-    assert_eq!(found.destructive, NONE);
-    assert_eq!(found.warnings, ["db: uses the existing volume pg on h2"]);
+    let findings = fleet.review(&["db named:/d"], 1, &[]);
+    assert_eq!(findings.destructive, NONE);
+    assert_eq!(findings.warnings, ["db: uses the existing volume pg on h2"]);
     assert_eq!(
         fleet.destructive(&["db named:/d host=h1"]),
         [format!("{empty}; pg on h2 is not used, because the placement excludes that host")]
@@ -118,25 +118,25 @@ fn a_new_host_path_may_be_empty_unless_the_host_is_certain() {
     for certain in ["db /srv/pg:/d host=h1", "db /srv/pg:/d global", "db /etc/ssl:/d"] {
         assert_eq!(fleet.destructive(&[certain]), NONE, "{certain}");
     }
-    fleet.world.adoption = Some(fleet.adoption(0, "shop", None));
+    fleet.snapshot.adoption = Some(fleet.adoption(0, "shop", None));
     assert_eq!(fleet.destructive(&["db /srv/pg:/d /srv/app/logs:/l"]), warning);
-    fleet.world.adoption = Some(fleet.adoption(0, "shop", Some("c1")));
+    fleet.snapshot.adoption = Some(fleet.adoption(0, "shop", Some("c1")));
     assert_eq!(fleet.destructive(&["db /srv/pg:/d"]), NONE);
 }
 
 #[test]
 fn an_anonymous_volume_is_left_behind_by_a_rename_or_another_mount() {
-    let left = "the anonymous volume of db at /cache is kept, but no longer used";
+    let orphan_warning = "the anonymous volume of db at /cache is kept, but no longer used";
     let cases: [(&str, &[&str], &[&str]); 9] = [
         ("db /cache", &["db /cache"], &[]),
         ("db", &["db"], &[]),
         ("db", &["db external:/other"], &[]),
         ("db external:/cache", &["db external:/cache"], &[]),
         ("db", &["-db", "web"], &[]),
-        ("db", &["-db", "pg"], &[left]),
-        ("db", &["db external:/cache"], &[left]),
-        ("db /cache", &["db"], &[left]),
-        ("db /cache", &["db /new"], &[left, "db (`/new`) starts on a new, empty volume"]),
+        ("db", &["-db", "pg"], &[orphan_warning]),
+        ("db", &["db external:/cache"], &[orphan_warning]),
+        ("db /cache", &["db"], &[orphan_warning]),
+        ("db /cache", &["db /new"], &[orphan_warning, "db (`/new`) starts on a new, empty volume"]),
     ];
     for (before, changes, expected) in cases {
         let fleet = running(&[before, "web"]).with_anonymous(0);
@@ -160,7 +160,7 @@ fn a_first_deployment_points_to_the_data_of_a_compose_project_with_its_name() {
         wiki.adoption = Some(fleet.adoption(host, project, None));
         assert_eq!(fleet.review(&["db"], 0, &[wiki]).destructive, [format!("{unused}; {fix}")]);
     }
-    fleet.world.adoption = Some(fleet.adoption(0, "shop", None));
+    fleet.snapshot.adoption = Some(fleet.adoption(0, "shop", None));
     for unaffected in [
         fleet,
         running(&["web"]).with_foreign("shop", data(), false),

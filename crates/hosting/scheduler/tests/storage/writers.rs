@@ -1,4 +1,4 @@
-//! Who may write a volume, and on which host.
+//! Tests of which services may write a volume, and on which host.
 
 use std::collections::BTreeMap;
 
@@ -9,19 +9,19 @@ use hosting_model::hosting::Phase;
 use hosting_model::service::Order::{StartFirst, StopFirst};
 use hosting_model::service::VolumeSpec;
 use model::UnixMillis;
-use scheduler::storage::{rollback_conflict, wanted_order};
-use scheduler::{Change, HostWorld, anonymous, desired_state, leftover, step};
+use scheduler::storage::{desired_order, rollback_conflict};
+use scheduler::{Change, HostInputs, anonymous, desired_state, leftover, step};
 
 use super::{NONE, neighbour, running, volume};
 use crate::Fleet;
 
 /// Returns the spec that h1 receives for db's replica.
 fn desired(fleet: &Fleet) -> ReplicaSpec {
-    let state = desired_state(&HostWorld {
+    let state = desired_state(&HostInputs {
         host: &fleet.hosts[0].host,
         epoch: "e",
         generation: 1,
-        projects: std::slice::from_ref(&fleet.world),
+        projects: std::slice::from_ref(&fleet.snapshot),
         files: &BTreeMap::new(),
         registries: &[],
         unknown: 0,
@@ -29,10 +29,10 @@ fn desired(fleet: &Fleet) -> ReplicaSpec {
     state.replicas.into_iter().find(|it| it.service == "db").unwrap()
 }
 
-/// Its exclusive mounts, each followed by the services that may write it too.
+/// Returns the exclusive mounts of db's replica, each followed by the services that may also write it.
 fn exclusive(fleet: &Fleet) -> Vec<String> {
     let mounts = desired(fleet).sole_writer.into_iter().map(|(target, except)| {
-        let services = fleet.world.services.iter().filter(|it| except.contains(&it.id));
+        let services = fleet.snapshot.services.iter().filter(|it| except.contains(&it.id));
         services.fold(target, |line, it| format!("{line} {}", it.name))
     });
     mounts.collect()
@@ -40,7 +40,7 @@ fn exclusive(fleet: &Fleet) -> Vec<String> {
 
 /// The first replica reports a container with these anonymous volumes, by mount point.
 fn report(fleet: &mut Fleet, volumes: &[(&str, &str)]) {
-    let replica = &mut fleet.world.replicas[0];
+    let replica = &mut fleet.snapshot.replicas[0];
     let ids = (replica.id.clone(), replica.service_id.clone(), replica.release_id.clone());
     replica.report = Some(ReplicaReport {
         container_id: Some("c".to_owned()),
@@ -65,7 +65,7 @@ fn a_volume_has_one_writer_unless_the_files_share_it() {
     ];
     for (services, order, mounts) in cases {
         let fleet = running(services);
-        assert_eq!(wanted_order(&fleet.world, fleet.release()), order, "{services:?}");
+        assert_eq!(desired_order(&fleet.snapshot, fleet.release()), order, "{services:?}");
         assert_eq!(exclusive(&fleet), mounts, "{services:?}");
     }
 }
@@ -77,7 +77,7 @@ fn a_service_cannot_roll_back_onto_a_volume_that_has_passed_to_another() {
         let target = fleet.release().clone();
         fleet.set_current(db);
         fleet.set_current(pg);
-        rollback_conflict(&fleet.world, &fleet.world.services[0], &target)
+        rollback_conflict(&fleet.snapshot, &fleet.snapshot.services[0], &target)
     };
     assert_eq!(
         conflict("db data:/d", "db", "pg data:/d").unwrap(),
@@ -101,7 +101,7 @@ fn a_foreign_writer_refuses_the_plan_unless_it_is_adopted_or_shares_on_purpose()
     assert_eq!(shared.refusals, NONE);
     assert_eq!(shared.warnings, [format!("{in_use}; both will write to it")]);
     for (adopted, refusals) in [("c1", 0), ("c2", 1)] {
-        fleet.world.adoption = Some(fleet.adoption(0, "blog", Some(adopted)));
+        fleet.snapshot.adoption = Some(fleet.adoption(0, "blog", Some(adopted)));
         assert_eq!(fleet.review(&["db named:/d"], 0, &[]).refusals.len(), refusals);
     }
 }
@@ -110,10 +110,10 @@ fn a_foreign_writer_refuses_the_plan_unless_it_is_adopted_or_shares_on_purpose()
 fn a_private_volume_is_known_by_its_docker_name_on_its_host() {
     let db = ["db logs:/l data:/d"];
     let fleet = running(&db);
-    let name = scheduler::desired::engine_volume_name(&fleet.world, &fleet.world.volumes[1]);
+    let name = scheduler::desired::engine_volume_name(&fleet.snapshot, &fleet.snapshot.volumes[1]);
     let mut fleet = fleet.with_foreign("blog", Storage::volume(&name, None), false);
     assert_eq!(fleet.review(&db, 0, &[]).refusals.len(), 1);
-    fleet.world.volumes[1].pending_deletion = true;
+    fleet.snapshot.volumes[1].pending_deletion = true;
     assert_eq!(fleet.review(&db, 0, &[]).refusals, NONE);
 }
 
@@ -132,8 +132,12 @@ fn a_writer_in_another_project_counts_while_it_runs_on_the_same_host() {
     ] {
         let mut wiki = neighbour(theirs);
         wiki.replicas[0].phase = phase;
-        let found = running(&[]).review(&[ours], host, &[wiki]);
-        assert_eq!((found.refusals.len(), found.warnings.len()), refusals_and_warnings, "{ours}: {found:?}");
+        let findings = running(&[]).review(&[ours], host, &[wiki]);
+        assert_eq!(
+            (findings.refusals.len(), findings.warnings.len()),
+            refusals_and_warnings,
+            "{ours}: {findings:?}"
+        );
     }
 }
 
@@ -146,30 +150,30 @@ fn a_service_goes_to_the_one_host_that_has_its_named_volume() {
     fleet.inventory(0).volumes.insert("pg".to_owned());
     assert_eq!(fleet.added(), NONE);
     fleet.record(VolumeSpec { name: "deleted".to_owned(), ..volume("named") }, 0);
-    fleet.world.volumes[0].pending_deletion = true;
+    fleet.snapshot.volumes[0].pending_deletion = true;
     assert_eq!(fleet.added(), ["h2"]);
 }
 
 #[test]
 fn a_service_follows_the_host_path_that_another_service_writes() {
     let mut fleet = running(&["db /srv/pg:/d", "api", "web /srv/pg:/d"]);
-    fleet.world.replicas.remove(0);
+    fleet.snapshot.replicas.remove(0);
     fleet.hosts.iter_mut().for_each(|it| it.host.allowed_paths = vec!["/srv".to_owned()]);
-    fleet.world.replicas[1].host_id = fleet.hosts[1].host.id.clone();
+    fleet.snapshot.replicas[1].host_id = fleet.hosts[1].host.id.clone();
     assert_eq!(fleet.next(&[]).as_ref(), Some(&fleet.hosts[1].host.id));
 }
 
 #[test]
 fn volume_created_for_another_host_is_reported_but_not_adopted() {
     let mut fleet = running(&[]);
-    let mut volumes = crate::with_leftovers(fleet.hosts[0].clone(), &[7]).left_volumes.unwrap();
+    let mut volumes = crate::with_leftovers(fleet.hosts[0].clone(), &[7]).leftover_volumes.unwrap();
     assert_eq!(leftover::from_other_host("shop", "data", &volumes), None);
     volumes[0].host_id = Some(fleet.hosts[1].host.id.clone());
     assert_eq!(leftover::from_other_host("shop", "data", &volumes), volumes.first());
     assert_eq!(leftover::from_other_host("shop", "logs", &volumes), None);
-    fleet.hosts[0].left_volumes = Some(volumes);
+    fleet.hosts[0].leftover_volumes = Some(volumes);
     assert!(matches!(
-        leftover::find_leftover(&fleet.world, "data", &fleet.hosts),
+        leftover::find_leftover(&fleet.snapshot, "data", &fleet.hosts),
         leftover::Leftover::Absent
     ));
 }
@@ -179,7 +183,7 @@ fn a_replica_inherits_the_anonymous_volumes_on_its_host_and_writes_them_alone() 
     let mut fleet = running(&["db data:/d"]).with_anonymous(0);
     assert_eq!(desired(&fleet).inherited_volumes, [("/cache".to_owned(), "abc".to_owned())].into());
     assert_eq!(exclusive(&fleet), ["/cache", "/d"]);
-    fleet.world.volumes[1].pending_deletion = true;
+    fleet.snapshot.volumes[1].pending_deletion = true;
     assert_eq!(exclusive(&fleet), ["/d"]);
     assert_eq!(exclusive(&running(&["db"]).with_anonymous(1)), NONE);
     assert_eq!(exclusive(&running(&["db external:/cache"]).with_anonymous(0)), NONE);
@@ -196,9 +200,9 @@ fn a_reported_anonymous_volume_is_recorded_once() {
         (1, false, ("/cache", "abc"), Some("db-1:/cache")),
     ] {
         let mut fleet = running(&["db"]).with_anonymous(host);
-        fleet.world.volumes[0].pending_deletion = pending_deletion;
+        fleet.snapshot.volumes[0].pending_deletion = pending_deletion;
         report(&mut fleet, &[reported]);
-        let changes = step(&fleet.world, &fleet.hosts, UnixMillis(1_000)).changes;
+        let changes = step(&fleet.snapshot, &fleet.hosts, UnixMillis(1_000)).changes;
         let recorded = changes.iter().find_map(|it| match it {
             Change::RecordVolume { spec, .. } => {
                 Some((spec.name.as_str(), spec.engine_name.as_ref()?.1.as_str()))
@@ -216,19 +220,23 @@ fn a_reported_anonymous_volume_is_recorded_once() {
 #[test]
 fn a_running_replica_decides_where_its_anonymous_volumes_are() {
     let mut fleet = running(&["db"]).with_anonymous(1);
-    let volume_state = |Fleet { world, hosts }: &Fleet| {
-        let db = &world.services[0];
-        assert_eq!(anonymous::volume_host(world, db, 2), None);
+    let volume_state = |Fleet { snapshot, hosts }: &Fleet| {
+        let db = &snapshot.services[0];
+        assert_eq!(anonymous::volume_host(snapshot, db, 2), None);
         let volume_host =
-            hosts.iter().position(|it| Some(&it.host.id) == anonymous::volume_host(world, db, 1));
-        (volume_host, anonymous::in_use(world, db), anonymous::is_mounted(world, &world.volumes[0].spec))
+            hosts.iter().position(|it| Some(&it.host.id) == anonymous::volume_host(snapshot, db, 1));
+        (
+            volume_host,
+            anonymous::in_use(snapshot, db),
+            anonymous::is_mounted(snapshot, &snapshot.volumes[0].spec),
+        )
     };
     assert_eq!(volume_state(&fleet), (Some(1), false, false));
     report(&mut fleet, &[("/cache", "abc")]);
     assert_eq!(volume_state(&fleet), (Some(0), true, true));
     report(&mut fleet, &[]);
     assert_eq!(volume_state(&fleet), (None, false, false));
-    fleet.world.replicas[0].phase = Phase::Removing;
+    fleet.snapshot.replicas[0].phase = Phase::Removing;
     assert_eq!(volume_state(&fleet), (Some(1), true, false));
 }
 
@@ -246,10 +254,12 @@ fn several_replicas_write_the_same_data_only_if_the_file_says_so_or_they_already
         (&["db data:/d"], "db data:/d replicas=2 share_volumes", 0),
         (&[], "db data:/d:ro ./site:/www ./app.conf:/c /run/app.sock:/s replicas=2", 0),
     ] {
-        let found = running(before).review(&[after], 0, &[]).refusals;
-        assert_eq!(found.len(), refusals, "{before:?} to {after}: {found:?}");
+        let findings = running(before).review(&[after], 0, &[]).refusals;
+        assert_eq!(findings.len(), refusals, "{before:?} to {after}: {findings:?}");
         assert!(
-            found.iter().all(|it| it.contains("2 replicas would write to") && it.contains("share_volumes"))
+            findings
+                .iter()
+                .all(|it| it.contains("2 replicas would write to") && it.contains("share_volumes"))
         );
     }
 }

@@ -20,14 +20,14 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn of(&self, id: &str) -> (Comparison, bool) {
+    pub(super) fn report(&self, id: &str) -> (Comparison, bool) {
         (self.stages.get(id).cloned().unwrap_or_default(), !self.unreported)
     }
 }
 
 impl Sim {
-    pub(super) fn serve(&mut self) {
-        let canary = self.world.services.iter().find_map(|it| Canary::of(&self.world, &it.id));
+    pub(super) fn simulate_requests(&mut self) {
+        let canary = self.snapshot.services.iter().find_map(|it| Canary::of(&self.snapshot, &it.id));
         let Some(canary) = canary.filter(|it| it.stage().started_at.is_some()) else { return };
         let traffic = &mut self.traffic;
         let (counted, mut random) =
@@ -44,7 +44,7 @@ impl Sim {
     }
 
     pub(crate) fn stages(&self) -> &[Stage] {
-        &self.world.deployment.as_ref().or(self.last.as_ref()).unwrap().items[0].canary
+        &self.snapshot.deployment.as_ref().or(self.last_deployment.as_ref()).unwrap().items[0].canary
     }
 
     pub(crate) fn stage_states(&self) -> Vec<StageState> {
@@ -52,6 +52,7 @@ impl Sim {
     }
 
     pub(crate) fn approve(&mut self, stage: usize) {
-        self.world.deployment.as_mut().unwrap().items[0].canary[stage].approved_by = Some("admin".to_owned());
+        self.snapshot.deployment.as_mut().unwrap().items[0].canary[stage].approved_by =
+            Some("admin".to_owned());
     }
 }

@@ -14,7 +14,7 @@ use model::UnixMillis;
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{ContainerState, Observed, StepErrorKind};
 use scheduler::failover::{Monitor, Timers};
-use scheduler::{Change, HostView, HostWorld, Presence, desired_state, step};
+use scheduler::{Change, HostInputs, HostView, Presence, desired_state, step};
 
 use super::Sim;
 
@@ -26,7 +26,7 @@ pub(crate) enum Link {
 }
 
 struct Machine {
-    agent: agent::World,
+    agent: agent::Simulation,
     link: Link,
     last_seen: Option<Moment>,
     started: BTreeMap<ReplicaId, i64>,
@@ -49,13 +49,13 @@ impl Cluster {
     pub(crate) fn new(hosts: u8) -> Self {
         let mut sim = Sim::new();
         sim.host.host.facts.docker.as_mut().unwrap().host_access = Some(false);
-        let network = sim.world.networks.remove(0);
+        let network = sim.snapshot.networks.remove(0);
         let (mut views, mut machines) = (Vec::new(), Vec::new());
         for number in 0..hosts {
             let mut view = sim.host.clone();
             view.host.id = HostId::generate(1, [number; 10]);
             view.host.name = format!("h{number}");
-            sim.world.networks.push(NetworkPlacement {
+            sim.snapshot.networks.push(NetworkPlacement {
                 id: NetworkId::generate(1, [number; 10]),
                 host_id: view.host.id.clone(),
                 subnet: format!("10.208.{number}.0/24").parse().unwrap(),
@@ -63,7 +63,7 @@ impl Cluster {
             });
             views.push(view);
             machines.push(Machine {
-                agent: agent::World::new(DesiredState::empty("e", 0)),
+                agent: agent::Simulation::new(DesiredState::empty("e", 0)),
                 link: Link::Up,
                 last_seen: None,
                 started: BTreeMap::new(),
@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     pub(crate) fn check_fence(&self, host: usize) -> Result<(), String> {
-        scheduler::mobility::check_fence(&self.sim.world, &self.views[host].host, true, &self.views)
+        scheduler::mobility::check_fence(&self.sim.snapshot, &self.views[host].host, true, &self.views)
     }
 
     pub(crate) fn is_reachable(&self, host: usize) -> bool {
@@ -128,7 +128,7 @@ impl Cluster {
 
     /// The running containers of a service, with their hosts.
     pub(crate) fn running(&self, service: &str) -> Vec<(usize, ReplicaId)> {
-        let id = &self.sim.world.service(service).unwrap().id;
+        let id = &self.sim.snapshot.service(service).unwrap().id;
         let mut running = Vec::new();
         for (host, machine) in self.machines.iter().enumerate() {
             let Observed::Known(containers) = &machine.agent.actual.containers else { continue };
@@ -143,13 +143,13 @@ impl Cluster {
     }
 
     pub(crate) fn is_converged(&self) -> bool {
-        let world = &self.sim.world;
-        world.deployment.is_none()
-            && world.replicas.iter().all(|it| world.is_working(it))
-            && world
+        let snapshot = &self.sim.snapshot;
+        snapshot.deployment.is_none()
+            && snapshot.replicas.iter().all(|it| snapshot.is_working(it))
+            && snapshot
                 .services
                 .iter()
-                .all(|it| self.running(&it.name).len() == world.desired(it).count as usize)
+                .all(|it| self.running(&it.name).len() == snapshot.desired(it).count as usize)
     }
 
     pub(crate) fn converge(&mut self) {
@@ -159,7 +159,7 @@ impl Cluster {
                 return self.sim.assert_converged();
             }
         }
-        let replicas = self.sim.world.replicas.iter();
+        let replicas = self.sim.snapshot.replicas.iter();
         let replicas: Vec<_> =
             replicas.map(|it| (&it.service_id, it.number, it.phase, it.state(), &it.host_id)).collect();
         panic!("did not converge: {replicas:?}");
@@ -171,10 +171,10 @@ impl Cluster {
 
     pub(crate) fn tick(&mut self, seconds: i64) {
         self.sim.now += seconds * 1000;
-        (0..self.machines.len()).for_each(|host| self.pass(host));
-        self.watch_hosts();
+        (0..self.machines.len()).for_each(|host| self.reconcile_host(host));
+        self.update_presence();
         for _ in 0..16 {
-            let changes = step(&self.sim.world, &self.views, UnixMillis(self.sim.now)).changes;
+            let changes = step(&self.sim.snapshot, &self.views, UnixMillis(self.sim.now)).changes;
             if changes.is_empty() {
                 return;
             }
@@ -183,7 +183,7 @@ impl Cluster {
         panic!("the scheduler keeps changing its mind");
     }
 
-    fn watch_hosts(&mut self) {
+    fn update_presence(&mut self) {
         let now = self.now();
         let mut silent = BTreeMap::new();
         for (view, machine) in self.views.iter_mut().zip(&mut self.machines) {
@@ -203,23 +203,23 @@ impl Cluster {
     }
 
     fn apply(&mut self, change: Change) {
-        self.sim.world.project.version += 1;
+        self.sim.snapshot.project.version += 1;
         if let Change::Phase { replica_id, phase: Phase::Draining | Phase::Removing } = &change {
             self.assert_may_retire(replica_id);
         }
         let Change::Add { service_id, release_id, number, host_id, phase } = change else {
             return self.sim.apply(change);
         };
-        let (now, world) = (UnixMillis(self.sim.now), &mut self.sim.world);
-        let serial = world.project.version;
+        let (now, snapshot) = (UnixMillis(self.sim.now), &mut self.sim.snapshot);
+        let serial = snapshot.project.version;
         let mut random = [0; 10];
         random[2..].copy_from_slice(&serial.to_be_bytes());
-        for spec in &world.releases[&release_id].spec.shared.volumes {
-            match world.volumes.iter().find(|it| it.spec.name == spec.name) {
-                Some(place) => assert_eq!(place.host_id, host_id, "a replica left its volume"),
-                None => world.volumes.push(VolumePlacement {
+        for spec in &snapshot.releases[&release_id].spec.shared.volumes {
+            match snapshot.volumes.iter().find(|it| it.spec.name == spec.name) {
+                Some(placement) => assert_eq!(placement.host_id, host_id, "a replica left its volume"),
+                None => snapshot.volumes.push(VolumePlacement {
                     id: VolumeId::generate(1, random),
-                    project_id: world.project.id.clone(),
+                    project_id: snapshot.project.id.clone(),
                     host_id: host_id.clone(),
                     spec: spec.clone(),
                     pending_deletion: false,
@@ -227,12 +227,12 @@ impl Cluster {
                 }),
             }
         }
-        let network = world.networks.iter().find(|it| it.host_id == host_id).unwrap();
+        let network = snapshot.networks.iter().find(|it| it.host_id == host_id).unwrap();
         let mut free = (network.subnet.first() + 2..)
             .map(|ip| Address { network_id: network.id.clone(), ip: ip.into() });
         let address =
-            free.find(|address| world.replicas.iter().all(|it| it.addresses[0] != *address)).unwrap();
-        world.replicas.push(Replica {
+            free.find(|address| snapshot.replicas.iter().all(|it| it.addresses[0] != *address)).unwrap();
+        snapshot.replicas.push(Replica {
             id: ReplicaId::generate(1, random),
             service_id,
             release_id,
@@ -249,39 +249,40 @@ impl Cluster {
 
     /// A serving replica is retired only for a successor that serves or, stop-first, is ready to start.
     fn assert_may_retire(&self, id: &ReplicaId) {
-        let world = &self.sim.world;
-        let replica = world.replica(id).unwrap();
-        let is_needed = replica.number <= world.desired(world.service_of(replica).unwrap()).count;
-        let mut others =
-            world.replicas_of(&replica.service_id).filter(|it| it.number == replica.number && it.id != *id);
+        let snapshot = &self.sim.snapshot;
+        let replica = snapshot.replica(id).unwrap();
+        let is_needed = replica.number <= snapshot.desired(snapshot.service_of(replica).unwrap()).count;
+        let mut others = snapshot
+            .replicas_of(&replica.service_id)
+            .filter(|it| it.number == replica.number && it.id != *id);
         let succeeded = others
             .any(|it| it.phase == Phase::Serving || (it.phase == Phase::Preparing && it.has_container()));
         assert!(replica.phase != Phase::Serving || !is_needed || succeeded, "{id} has no successor");
     }
 
     /// One reconcile pass of a host, from its cache if it is cut off.
-    fn pass(&mut self, host: usize) {
+    fn reconcile_host(&mut self, host: usize) {
         let now = self.now();
-        let (machine, view, world) = (&mut self.machines[host], &self.views[host], &self.sim.world);
-        if machine.link == Link::PoweredOff || machine.settled == Some(world.project.version) {
+        let (machine, view, snapshot) = (&mut self.machines[host], &self.views[host], &self.sim.snapshot);
+        if machine.link == Link::PoweredOff || machine.settled == Some(snapshot.project.version) {
             return;
         }
         let fresh = machine.link == Link::Up;
         machine.agent.now = now;
         machine.agent.fresh = fresh;
         if fresh {
-            machine.agent.desired = desired_state(&HostWorld {
+            machine.agent.desired = desired_state(&HostInputs {
                 host: &view.host,
                 epoch: "e",
                 generation: 1,
-                projects: std::slice::from_ref(world),
+                projects: std::slice::from_ref(snapshot),
                 files: &BTreeMap::new(),
                 registries: &[],
                 unknown: 0,
             });
         }
         let plan = machine.agent.plan();
-        machine.settled = (plan.is_idle() && plan.held.is_empty()).then_some(world.project.version);
+        machine.settled = (plan.is_idle() && plan.held.is_empty()).then_some(snapshot.project.version);
         if !plan.is_idle() {
             let fails = machine.failing_passes > 0;
             machine.failing_passes = machine.failing_passes.saturating_sub(1);
@@ -290,16 +291,16 @@ impl Cluster {
         let active = machine.agent.containers().iter().filter(|it| it.is_active());
         let active: BTreeSet<_> = active.map(|it| it.replica_id.clone()).collect();
         for (id, _) in machine.started.extract_if(.., |id, _| !active.contains(id)) {
-            let replica = world.replica(&id).unwrap();
+            let replica = snapshot.replica(&id).unwrap();
             let ordered = replica.phase == Phase::Removing || view.host.mode == HostMode::Maintenance;
             assert!(fresh && ordered, "{id} was stopped wrongly");
-            self.stops.push(world.service_of(replica).unwrap().name.clone());
+            self.stops.push(snapshot.service_of(replica).unwrap().name.clone());
         }
         for id in active {
             machine.started.entry(id).or_insert(self.sim.now);
         }
-        for service in &world.services {
-            let spec = &world.desired(service).release.unwrap().spec;
+        for service in &snapshot.services {
+            let spec = &snapshot.desired(service).release.unwrap().spec;
             let is_exclusive = spec.scale == Scale::Singleton || spec.claims().next().is_some();
             assert!(!is_exclusive || self.running(&service.name).len() <= 1, "{} runs twice", service.name);
         }
@@ -319,8 +320,8 @@ impl Cluster {
             now: agent.now,
         };
         let (reports, now) = (reports(&inputs).unwrap(), UnixMillis(self.sim.now));
-        let world = &mut self.sim.world;
-        world.replicas.retain_mut(|replica| {
+        let snapshot = &mut self.sim.snapshot;
+        snapshot.replicas.retain_mut(|replica| {
             if replica.host_id != self.views[host].host.id {
                 return true;
             }
@@ -331,7 +332,7 @@ impl Cluster {
             if replica.report.as_ref() != Some(&report) {
                 replica.report = Some(report);
                 replica.reported_since = Some(now);
-                world.project.version += 1;
+                snapshot.project.version += 1;
             }
             true
         });

@@ -15,7 +15,7 @@ use model::UnixMillis;
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{Action, Container, StepErrorKind};
 use scheduler::storage::{Findings, Proposed, review};
-use scheduler::{Change, HostView, HostWorld, desired_state, place, step};
+use scheduler::{Change, HostInputs, HostView, desired_state, place, step};
 
 use super::cluster::agent;
 use super::{Sim, SpecBuilder, spec};
@@ -85,7 +85,7 @@ pub(crate) struct Editor {
     rules: Rules,
     projects: BTreeMap<String, Sim>,
     views: Vec<HostView>,
-    hosts: Vec<agent::World>,
+    hosts: Vec<agent::Simulation>,
     now: i64,
     serial: u64,
     /// Number of upcoming stops that fail.
@@ -112,7 +112,7 @@ impl Editor {
             rules,
             projects: BTreeMap::new(),
             views: vec![view(0), view(1)],
-            hosts: (0..2).map(|_| agent::World::new(DesiredState::empty("e", 0))).collect(),
+            hosts: (0..2).map(|_| agent::Simulation::new(DesiredState::empty("e", 0))).collect(),
             now: 1_000_000,
             serial: 0,
             slow_stops: 0,
@@ -154,41 +154,46 @@ impl Editor {
     /// had just started.
     pub(crate) fn deploy(&mut self, file: &File, stale: bool) -> Findings {
         self.tick();
-        let neighbours: Vec<ProjectSnapshot> = self.projects.values().map(|it| it.world.clone()).collect();
+        let neighbours: Vec<ProjectSnapshot> = self.projects.values().map(|it| it.snapshot.clone()).collect();
         let id = ProjectId::generate(1, self.random());
         let sim = self.projects.entry(file.project.clone()).or_insert_with(|| {
             let mut sim = Sim::new();
-            sim.world.project.id = id;
-            sim.world.project.name = file.project.clone();
-            sim.world.networks = Vec::new();
+            sim.snapshot.project.id = id;
+            sim.snapshot.project.name = file.project.clone();
+            sim.snapshot.networks = Vec::new();
 
             sim
         });
-        let before = sim.world.clone();
+        let before = sim.snapshot.clone();
         sim.now = self.now;
         sim.deploy(&file.specs());
-        let world = ProjectSnapshot { deployment: before.deployment.clone(), ..sim.world.clone() };
+        let snapshot = ProjectSnapshot { deployment: before.deployment.clone(), ..sim.snapshot.clone() };
         let (mut proposed, mut unplaced) = (Vec::new(), Vec::new());
-        for item in &sim.world.deployment.as_ref().unwrap().items {
-            let (service, release) =
-                (world.service(&item.service_name).unwrap(), item.to.as_ref().map(|id| &world.releases[id]));
-            let placed = release.map(|it| place(&world, service, it, &self.views, &[]));
-            unplaced.extend(
-                placed.iter().filter(|it| it.host.is_none()).map(scheduler::PlacementResult::failure_reason),
+        for item in &sim.snapshot.deployment.as_ref().unwrap().items {
+            let (service, release) = (
+                snapshot.service(&item.service_name).unwrap(),
+                item.to.as_ref().map(|id| &snapshot.releases[id]),
             );
-            let host = placed.and_then(|it| it.host);
+            let placement = release.map(|it| place(&snapshot, service, it, &self.views, &[]));
+            unplaced.extend(
+                placement
+                    .iter()
+                    .filter(|it| it.host.is_none())
+                    .map(scheduler::PlacementResult::failure_reason),
+            );
+            let host = placement.and_then(|it| it.host);
             proposed.push(Proposed {
                 service,
                 release,
                 hosts: self.views.iter().filter(|it| Some(&it.host.id) == host.as_ref()).collect(),
             });
         }
-        let mut findings = review(&world, &proposed, &self.views, &neighbours);
+        let mut findings = review(&snapshot, &proposed, &self.views, &neighbours);
         findings.refusals.retain(|_| !stale);
         findings.refusals.append(&mut unplaced);
         match findings.refusals.is_empty() {
             true => self.record_plan(file, &findings),
-            false => sim.world = before,
+            false => sim.snapshot = before,
         }
         findings
     }
@@ -214,27 +219,27 @@ impl Editor {
     }
 
     pub(crate) fn abort(&mut self, project: &str) {
-        let deployment = self.projects.get_mut(project).and_then(|it| it.world.deployment.as_mut());
+        let deployment = self.projects.get_mut(project).and_then(|it| it.snapshot.deployment.as_mut());
         deployment.into_iter().for_each(|it| it.state = DeploymentState::RollingBack);
     }
 
     /// Runs until all deployments finish and returns the final state of the project's last one.
     pub(crate) fn settle(&mut self, project: &str) -> Option<DeploymentState> {
         for _ in 0..200 {
-            if self.projects.values().all(|it| it.world.deployment.is_none()) {
-                return self.projects.get(project)?.last.as_ref().map(|it| it.state);
+            if self.projects.values().all(|it| it.snapshot.deployment.is_none()) {
+                return self.projects.get(project)?.last_deployment.as_ref().map(|it| it.state);
             }
             self.tick();
         }
         panic!(
             "a deployment does not end: {:#?}",
-            self.projects.values().map(|it| &it.world.replicas).collect::<Vec<_>>()
+            self.projects.values().map(|it| &it.snapshot.replicas).collect::<Vec<_>>()
         );
     }
 
     /// The running containers of all hosts, as `host project/service`.
     pub(crate) fn running(&mut self) -> Vec<String> {
-        let on_host = |(host, agent): (usize, &mut agent::World)| {
+        let on_host = |(host, agent): (usize, &mut agent::Simulation)| {
             agent
                 .containers()
                 .iter()
@@ -247,10 +252,10 @@ impl Editor {
 
     pub(crate) fn tick(&mut self) {
         self.now += 5_000;
-        (0..self.hosts.len()).for_each(|host| self.pass(host));
+        (0..self.hosts.len()).for_each(|host| self.reconcile_host(host));
         for name in self.projects.keys().cloned().collect::<Vec<_>>() {
             for round in 0.. {
-                let changes = step(&self.projects[&name].world, &self.views, UnixMillis(self.now)).changes;
+                let changes = step(&self.projects[&name].snapshot, &self.views, UnixMillis(self.now)).changes;
                 if changes.is_empty() {
                     break;
                 }
@@ -274,13 +279,13 @@ impl Editor {
         let Change::Add { service_id, release_id, number, host_id, phase } = change else {
             return sim.apply(change);
         };
-        let (now, world) = (UnixMillis(self.now), &mut sim.world);
-        let (shared, project_id) = (&world.releases[&release_id].spec.shared, &world.project.id);
+        let (now, snapshot) = (UnixMillis(self.now), &mut sim.snapshot);
+        let (shared, project_id) = (&snapshot.releases[&release_id].spec.shared, &snapshot.project.id);
         for (spec, random) in shared.volumes.iter().zip(&randoms) {
-            if !world.volumes.iter().any(|it| it.spec.name == spec.name && it.host_id == host_id) {
+            if !snapshot.volumes.iter().any(|it| it.spec.name == spec.name && it.host_id == host_id) {
                 let (id, project_id, host_id) =
                     (VolumeId::generate(1, *random), project_id.clone(), host_id.clone());
-                world.volumes.push(VolumePlacement {
+                snapshot.volumes.push(VolumePlacement {
                     id,
                     project_id,
                     host_id,
@@ -291,8 +296,8 @@ impl Editor {
             }
         }
         let is_match = |it: &&NetworkPlacement| it.spec == shared.networks[0] && it.host_id == host_id;
-        if !world.networks.iter().any(|it| is_match(&it)) {
-            world.networks.push(NetworkPlacement {
+        if !snapshot.networks.iter().any(|it| is_match(&it)) {
+            snapshot.networks.push(NetworkPlacement {
                 id: NetworkId::generate(1, randoms[0]),
                 project_id: project_id.clone(),
                 host_id: host_id.clone(),
@@ -300,14 +305,15 @@ impl Editor {
                 subnet: format!("10.{}.{}.0/24", 208 + self.serial / 256, self.serial % 256).parse().unwrap(),
             });
         }
-        let network = world.networks.iter().find(is_match).unwrap();
+        let network = snapshot.networks.iter().find(is_match).unwrap();
         let mut free = (network.subnet.first() + 2..)
             .map(|ip| Address { network_id: network.id.clone(), ip: ip.into() });
-        let addresses =
-            vec![free.find(|address| world.replicas.iter().all(|it| it.addresses[0] != *address)).unwrap()];
+        let addresses = vec![
+            free.find(|address| snapshot.replicas.iter().all(|it| it.addresses[0] != *address)).unwrap(),
+        ];
         let id = ReplicaId::generate(1, randoms[0]);
         let (phase_since, created_at, report, reported_since) = (now, now, None, None);
-        world.replicas.push(Replica {
+        snapshot.replicas.push(Replica {
             id,
             service_id,
             release_id,
@@ -323,13 +329,13 @@ impl Editor {
     }
 
     /// Runs one reconcile pass on a host and applies its report.
-    fn pass(&mut self, host: usize) {
+    fn reconcile_host(&mut self, host: usize) {
         let (agent, view) = (&mut self.hosts[host], &mut self.views[host]);
         let on_host =
-            self.projects.values().map(|it| &it.world).filter(|it| it.hosts().contains(&view.host.id));
+            self.projects.values().map(|it| &it.snapshot).filter(|it| it.hosts().contains(&view.host.id));
         let projects: Vec<ProjectSnapshot> = on_host.cloned().collect();
         let files = &BTreeMap::new();
-        agent.desired = desired_state(&HostWorld {
+        agent.desired = desired_state(&HostInputs {
             host: &view.host,
             epoch: "e",
             generation: 1,
@@ -367,7 +373,7 @@ impl Editor {
         })
         .unwrap();
         for sim in self.projects.values_mut() {
-            sim.world.replicas.retain_mut(|replica| {
+            sim.snapshot.replicas.retain_mut(|replica| {
                 let report = reports.iter().find(|it| it.replica_id == replica.id);
                 if report.is_some() && replica.report.as_ref() != report {
                     replica.report = report.cloned();

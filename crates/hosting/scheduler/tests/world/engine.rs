@@ -44,8 +44,8 @@ impl Engine {
 
 impl Sim {
     /// Creates an unmanaged network on the host.
-    pub(crate) fn foreign_network(&mut self, block: &str, name: &str) {
-        self.engine.foreign.push((block.parse().unwrap(), name.to_owned()));
+    pub(crate) fn foreign_network(&mut self, cidr: &str, name: &str) {
+        self.engine.foreign.push((cidr.parse().unwrap(), name.to_owned()));
     }
 
     /// Simulates an older agent that does not report subnets in use.
@@ -74,18 +74,18 @@ impl Sim {
         self.engine.managed.retain(|id, _| desired.iter().any(|it| it.id == *id));
         self.host.items.retain(|it| it.section != Section::Networks);
         for network in desired {
-            let block: Subnet = network.subnet.parse().unwrap();
+            let cidr: Subnet = network.subnet.parse().unwrap();
             if self.engine.managed.contains_key(&network.id) {
                 continue;
             }
-            let same = self.engine.foreign.iter().any(|(it, _)| *it == block);
+            let same = self.engine.foreign.iter().any(|(it, _)| *it == cidr);
             let reason = if same {
                 format!("failed to allocate gateway ({}): Address already in use", network.gateway)
             } else {
                 "Pool overlaps with other one on this address space".to_owned()
             };
-            if !self.engine.refuses_all && !self.engine.foreign.iter().any(|(it, _)| it.overlaps(block)) {
-                self.engine.managed.insert(network.id, block);
+            if !self.engine.refuses_all && !self.engine.foreign.iter().any(|(it, _)| it.overlaps(cidr)) {
+                self.engine.managed.insert(network.id, cidr);
                 continue;
             }
             self.engine.refusals += 1;
@@ -100,27 +100,27 @@ impl Sim {
             });
         }
         if self.engine.reports_subnets {
-            let in_use = self.engine.foreign.iter().map(|(block, name)| UsedSubnet {
+            let in_use = self.engine.foreign.iter().map(|(cidr, name)| UsedSubnet {
                 by: SubnetUser::Network,
-                block: block.to_string(),
+                block: cidr.to_string(),
                 name: name.clone(),
             });
-            self.host.blocks.taken = OccupiedSubnet::from_report(&in_use.collect::<Vec<_>>());
+            self.host.subnets.taken = OccupiedSubnet::from_report(&in_use.collect::<Vec<_>>());
         }
     }
 
     /// Allocates the network on the host as the control plane would.
     pub(super) fn place_network(&mut self) -> NetworkPlacement {
-        let spec = self.world.project.networks[0].clone();
-        if let Some(place) = usable_network(&self.world, &self.host, &spec.name) {
-            return place.clone();
+        let spec = self.snapshot.project.networks[0].clone();
+        if let Some(placement) = usable_network(&self.snapshot, &self.host, &spec.name) {
+            return placement.clone();
         }
-        let subnet = self.host.blocks.next().unwrap();
+        let subnet = self.host.subnets.next().unwrap();
         let (ms, random) = self.random();
-        let (project_id, host_id) = (self.world.project.id.clone(), self.host.host.id.clone());
-        let place =
+        let (project_id, host_id) = (self.snapshot.project.id.clone(), self.host.host.id.clone());
+        let placement =
             NetworkPlacement { id: NetworkId::generate(ms, random), project_id, host_id, spec, subnet };
-        self.world.networks = vec![place.clone()];
-        place
+        self.snapshot.networks = vec![placement.clone()];
+        placement
     }
 }

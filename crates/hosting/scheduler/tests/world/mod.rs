@@ -21,7 +21,7 @@ use hosting_model::hosting::{
     NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service,
 };
 use model::UnixMillis;
-use scheduler::{Change, HostSubnets, HostView, HostWorld, Presence, desired_state, step};
+use scheduler::{Change, HostInputs, HostSubnets, HostView, Presence, desired_state, step};
 pub(crate) use spec_builder::{SpecBuilder, spec};
 use spec_builder::{mount, network};
 
@@ -55,12 +55,12 @@ type Observer = Box<dyn Fn(&Sim)>;
 
 pub(crate) struct Sim {
     now: i64,
-    next: u8,
-    world: ProjectSnapshot,
+    id_counter: u8,
+    snapshot: ProjectSnapshot,
     host: HostView,
     behaviors: BTreeMap<String, Behavior>,
     observer: Option<Observer>,
-    last: Option<Deployment>,
+    last_deployment: Option<Deployment>,
     acknowledges: bool,
     engine: Engine,
     pub(crate) traffic: canary::Traffic,
@@ -91,7 +91,7 @@ impl Sim {
         };
         let project_id = ProjectId::generate(1, [1; 10]);
         let network = network(false);
-        let world = ProjectSnapshot {
+        let snapshot = ProjectSnapshot {
             project: Project {
                 id: project_id.clone(),
                 name: "shop".to_owned(),
@@ -125,22 +125,22 @@ impl Sim {
             ports: BTreeMap::new(),
             foreign_ports: std::collections::BTreeSet::new(),
             unknown: 0,
-            left_volumes: None,
+            leftover_volumes: None,
             inventory: None,
             items: Vec::new(),
-            blocks: HostSubnets::new("10.208.0.0/20".parse().unwrap()),
+            subnets: HostSubnets::new("10.208.0.0/20".parse().unwrap()),
             routes: scheduler::Routes::new(),
             isolated: scheduler::IsolatedNetworks::new(),
             drained: scheduler::Drained::new(),
         };
         Self {
             now: 1_000_000,
-            next: 0,
-            world,
+            id_counter: 0,
+            snapshot,
             host,
             behaviors: BTreeMap::new(),
             observer: None,
-            last: None,
+            last_deployment: None,
             acknowledges: true,
             engine: Engine::default(),
             traffic: canary::Traffic::default(),
@@ -164,7 +164,7 @@ impl Sim {
 
     /// Runs until the deployment ends, without waiting for the host to converge.
     pub(crate) fn end(&mut self) {
-        self.run_until(|sim| sim.world.deployment.is_none());
+        self.run_until(|sim| sim.snapshot.deployment.is_none());
         self.observer = None;
     }
 
@@ -215,20 +215,20 @@ impl Sim {
     }
 
     fn random(&mut self) -> (u64, [u8; 10]) {
-        self.next += 1;
-        (u64::try_from(self.now).unwrap() * 256 + u64::from(self.next), [self.next; 10])
+        self.id_counter += 1;
+        (u64::try_from(self.now).unwrap() * 256 + u64::from(self.id_counter), [self.id_counter; 10])
     }
 
     pub(crate) fn deploy(&mut self, specs: &[(&str, SpecBuilder)]) {
         self.observer = None;
         let mut items = Vec::new();
         for (name, SpecBuilder(spec)) in specs {
-            if self.world.service(name).is_none() {
+            if self.snapshot.service(name).is_none() {
                 let (ms, random) = self.random();
                 let id = ServiceId::generate(ms, random);
-                let project_id = self.world.project.id.clone();
+                let project_id = self.snapshot.project.id.clone();
                 let created_at = UnixMillis(self.now);
-                self.world.services.push(Service {
+                self.snapshot.services.push(Service {
                     id,
                     project_id,
                     name: (*name).to_owned(),
@@ -236,7 +236,7 @@ impl Sim {
                     created_at,
                 });
             }
-            let service = self.world.service(name).unwrap().clone();
+            let service = self.snapshot.service(name).unwrap().clone();
             let (ms, random) = self.random();
             let release = Release {
                 id: ReleaseId::generate(ms, random),
@@ -258,10 +258,10 @@ impl Sim {
                 outcome: ItemOutcome::Waiting,
                 canary: spec.canary.iter().flat_map(|it| it.pending_stages()).collect(),
             });
-            self.world.releases.insert(release.id.clone(), release);
+            self.snapshot.releases.insert(release.id.clone(), release);
         }
-        for service in &self.world.services {
-            let exists = service.current.is_some() || self.world.replicas_of(&service.id).next().is_some();
+        for service in &self.snapshot.services {
+            let exists = service.current.is_some() || self.snapshot.replicas_of(&service.id).next().is_some();
             if exists && !specs.iter().any(|(name, _)| *name == service.name) {
                 let from = service.current.clone();
                 items.push(DeploymentItem {
@@ -274,9 +274,9 @@ impl Sim {
                 });
             }
         }
-        self.world.deployment = Some(Deployment {
+        self.snapshot.deployment = Some(Deployment {
             id: DeploymentId(1),
-            project_id: self.world.project.id.clone(),
+            project_id: self.snapshot.project.id.clone(),
             state: DeploymentState::Running,
             reason: None,
             items,
@@ -292,9 +292,9 @@ impl Sim {
         let named = |name: &str| ["a", "b", "c"].into_iter().find(|it| *it == name).unwrap();
         let release = |service: &Service| {
             let id = service.current.as_ref()?;
-            Some((named(&service.name), SpecBuilder(self.world.releases[id].spec.clone())))
+            Some((named(&service.name), SpecBuilder(self.snapshot.releases[id].spec.clone())))
         };
-        self.world.services.iter().filter_map(release).collect()
+        self.snapshot.services.iter().filter_map(release).collect()
     }
 
     /// Steps the scheduler over all hosts. Asserts that the project's own hosts give the same result, unless that step
@@ -306,10 +306,10 @@ impl Sim {
         other.host.name = "h2".to_owned();
         other.presence = Presence::Offline;
         let all = [self.host.clone(), other];
-        let hosts_project = |view: &&HostView| self.world.hosts().contains(&view.host.id);
+        let hosts_project = |view: &&HostView| self.snapshot.hosts().contains(&view.host.id);
         let project_hosts: Vec<HostView> = all.iter().filter(hosts_project).cloned().collect();
         let (with_project_hosts, with_all_hosts) =
-            (step(&self.world, &project_hosts, now), step(&self.world, &all, now));
+            (step(&self.snapshot, &project_hosts, now), step(&self.snapshot, &all, now));
         assert!(
             with_project_hosts.needs_all_hosts || with_project_hosts == with_all_hosts,
             "{with_project_hosts:?} is not {with_all_hosts:?}"
@@ -320,10 +320,10 @@ impl Sim {
     /// Runs one controller pass and advances the host by 250 ms.
     fn tick(&mut self) {
         for _ in 0..16 {
-            self.host.blocks.managed = self.world.networks.iter().map(|it| it.subnet).collect();
+            self.host.subnets.managed = self.snapshot.networks.iter().map(|it| it.subnet).collect();
             let mut decision = self.decide();
-            scheduler::canary::advance(&mut decision, &self.world, UnixMillis(self.now), |id| {
-                self.traffic.of(id)
+            scheduler::canary::advance(&mut decision, &self.snapshot, UnixMillis(self.now), |id| {
+                self.traffic.report(id)
             });
             if decision.changes.is_empty() {
                 break;
@@ -334,7 +334,7 @@ impl Sim {
             }
         }
         self.now += 250;
-        self.serve();
+        self.simulate_requests();
         self.advance_containers();
         if let Some(watch) = &self.observer {
             watch(self);
@@ -346,9 +346,9 @@ impl Sim {
         match change {
             Change::Add { service_id, release_id, number, host_id, phase } => {
                 let (ms, random) = self.random();
-                let place = self.place_network();
-                let [a, b, c, _] = place.subnet.base.octets();
-                self.world.replicas.push(Replica {
+                let placement = self.place_network();
+                let [a, b, c, _] = placement.subnet.base.octets();
+                self.snapshot.replicas.push(Replica {
                     id: ReplicaId::generate(ms, random),
                     service_id,
                     release_id,
@@ -356,14 +356,17 @@ impl Sim {
                     number,
                     phase,
                     phase_since: now,
-                    addresses: vec![Address { network_id: place.id, ip: Ipv4Addr::new(a, b, c, self.next) }],
+                    addresses: vec![Address {
+                        network_id: placement.id,
+                        ip: Ipv4Addr::new(a, b, c, self.id_counter),
+                    }],
                     created_at: now,
                     report: None,
                     reported_since: None,
                 });
             }
             Change::Phase { replica_id, phase } => {
-                let replica = self.world.replicas.iter_mut().find(|it| it.id == replica_id).unwrap();
+                let replica = self.snapshot.replicas.iter_mut().find(|it| it.id == replica_id).unwrap();
                 assert!(phase > replica.phase, "a phase goes back");
                 if phase == Phase::Starting {
                     // The container already exists and starts now.
@@ -373,38 +376,38 @@ impl Sim {
                 replica.phase_since = now;
             }
             Change::Adopt { replica_id, release_id } => {
-                self.world.replicas.iter_mut().find(|it| it.id == replica_id).unwrap().release_id =
+                self.snapshot.replicas.iter_mut().find(|it| it.id == replica_id).unwrap().release_id =
                     release_id;
             }
             Change::ReleaseSubnet { network_id, .. } => {
-                let left = self.world.networks.iter().find(|it| it.id == network_id).unwrap();
-                self.host.blocks.refused.push(left.subnet);
-                self.world.networks.retain(|it| it.id != network_id);
+                let released = self.snapshot.networks.iter().find(|it| it.id == network_id).unwrap();
+                self.host.subnets.refused.push(released.subnet);
+                self.snapshot.networks.retain(|it| it.id != network_id);
             }
             Change::PinImage { .. } | Change::RecordVolume { .. } => panic!("this host reports neither"),
             Change::EndAdoption { .. } => panic!("this host has nothing to adopt"),
-            Change::Forget(id) => self.world.replicas.retain(|it| it.id != id),
+            Change::Forget(id) => self.snapshot.replicas.retain(|it| it.id != id),
             Change::Item { service_id, outcome } => {
-                let deployment = self.world.deployment.as_mut().unwrap();
+                let deployment = self.snapshot.deployment.as_mut().unwrap();
                 deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().outcome = outcome;
             }
             Change::Canary { service_id, stages } => {
-                let deployment = self.world.deployment.as_mut().unwrap();
+                let deployment = self.snapshot.deployment.as_mut().unwrap();
                 deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().canary = stages;
             }
             Change::Deployment { state, reason } => {
-                let deployment = self.world.deployment.as_mut().unwrap();
+                let deployment = self.snapshot.deployment.as_mut().unwrap();
                 deployment.state = state;
                 deployment.reason = reason.or(deployment.reason.take());
                 if state == DeploymentState::Done {
                     for item in &deployment.items {
                         let service =
-                            self.world.services.iter_mut().find(|it| it.id == item.service_id).unwrap();
+                            self.snapshot.services.iter_mut().find(|it| it.id == item.service_id).unwrap();
                         service.current.clone_from(&item.to);
                     }
                 }
                 if state.is_finished() {
-                    self.last = self.world.deployment.take();
+                    self.last_deployment = self.snapshot.deployment.take();
                 }
             }
         }
@@ -419,15 +422,15 @@ impl Sim {
             self.host.routes = scheduler::desired::routes_of(&self.desired());
             self.host.isolated = scheduler::desired::internal_networks(&self.desired());
             let now = UnixMillis(self.now);
-            let drains = self.world.replicas.iter().filter(|it| it.phase == Phase::Draining);
+            let drains = self.snapshot.replicas.iter().filter(|it| it.phase == Phase::Draining);
             self.host.drained = drains
                 .map(|it| (it.id.clone(), self.host.drained.get(&it.id).copied().unwrap_or(now)))
                 .collect();
         }
         self.reconcile_networks();
         let (now, adopting) = (self.now, self.host.host.adopting);
-        let (releases, behaviors, networks) = (&self.world.releases, &self.behaviors, &self.engine);
-        for replica in &mut self.world.replicas {
+        let (releases, behaviors, networks) = (&self.snapshot.releases, &self.behaviors, &self.engine);
+        for replica in &mut self.snapshot.replicas {
             let release = &releases[&replica.release_id];
             let behavior = behaviors.get(&release.spec.container.image.short()).copied();
             let age = now - replica.created_at.0;
@@ -494,27 +497,27 @@ impl Sim {
             }
             self.tick();
         }
-        panic!("it does not come to an end: {:#?}", self.world);
+        panic!("it does not come to an end: {:#?}", self.snapshot);
     }
 
     pub(crate) fn finish(&mut self) {
-        self.run_until(|sim| sim.world.deployment.is_none());
+        self.run_until(|sim| sim.snapshot.deployment.is_none());
         self.observer = None;
-        self.run_until(|sim| sim.world.replicas.iter().all(|it| it.phase == Phase::Serving));
+        self.run_until(|sim| sim.snapshot.replicas.iter().all(|it| it.phase == Phase::Serving));
         self.steps(40);
     }
 
     pub(crate) fn state(&self) -> DeploymentState {
-        self.last.as_ref().unwrap().state
+        self.last_deployment.as_ref().unwrap().state
     }
 
     pub(crate) fn reason(&self) -> String {
-        self.last.as_ref().unwrap().reason.clone().unwrap_or_default()
+        self.last_deployment.as_ref().unwrap().reason.clone().unwrap_or_default()
     }
 
     fn replicas_of(&self, service: &str) -> impl Iterator<Item = &Replica> {
-        let id = self.world.service(service).map(|it| it.id.clone());
-        self.world.replicas.iter().filter(move |it| Some(&it.service_id) == id.as_ref())
+        let id = self.snapshot.service(service).map(|it| it.id.clone());
+        self.snapshot.replicas.iter().filter(move |it| Some(&it.service_id) == id.as_ref())
     }
 
     /// Counts replicas whose container is running or should be.
@@ -528,7 +531,7 @@ impl Sim {
     /// Counts replicas of an image that have a container in any state.
     pub(crate) fn created(&self, service: &str, image: &str) -> usize {
         let has_image =
-            |it: &&Replica| self.world.releases[&it.release_id].spec.container.image.short() == image;
+            |it: &&Replica| self.snapshot.releases[&it.release_id].spec.container.image.short() == image;
         self.replicas_of(service).filter(has_image).filter(|it| it.has_container()).count()
     }
 
@@ -542,42 +545,42 @@ impl Sim {
 
     pub(crate) fn images(&self, service: &str) -> Vec<String> {
         self.replicas_of(service)
-            .map(|it| self.world.releases[&it.release_id].spec.container.image.short())
+            .map(|it| self.snapshot.releases[&it.release_id].spec.container.image.short())
             .collect()
     }
 
     /// The images of replicas in a phase.
     pub(crate) fn images_in(&self, service: &str, phase: Phase) -> Vec<String> {
-        let image = |it: &Replica| self.world.releases[&it.release_id].spec.container.image.short();
+        let image = |it: &Replica| self.snapshot.releases[&it.release_id].spec.container.image.short();
         self.replicas_of(service).filter(|it| it.phase == phase).map(image).collect()
     }
 
     pub(crate) fn is_deploying(&self) -> bool {
-        self.world.deployment.is_some()
+        self.snapshot.deployment.is_some()
     }
 
     /// Adds a mount of an unplaced volume to the service's releases.
     pub(crate) fn mount_unplaced_volume(&mut self, service: &str, volume: &str) {
-        let id = self.world.service(service).unwrap().id.clone();
-        for release in self.world.releases.values_mut().filter(|it| it.service_id == id) {
+        let id = self.snapshot.service(service).unwrap().id.clone();
+        for release in self.snapshot.releases.values_mut().filter(|it| it.service_id == id) {
             release.spec.container.mounts.push(mount(volume));
         }
     }
 
     pub(crate) fn phase(&self, id: &ReplicaId) -> Phase {
-        self.world.replica(id).unwrap().phase
+        self.snapshot.replica(id).unwrap().phase
     }
 
     pub(crate) fn in_phase(&self, phase: Phase) -> usize {
-        self.world.replicas.iter().filter(|it| it.phase == phase).count()
+        self.snapshot.replicas.iter().filter(|it| it.phase == phase).count()
     }
 
     pub(crate) fn desired(&self) -> DesiredState {
-        desired_state(&HostWorld {
+        desired_state(&HostInputs {
             host: &self.host.host,
             epoch: "e",
             generation: 1,
-            projects: std::slice::from_ref(&self.world),
+            projects: std::slice::from_ref(&self.snapshot),
             files: &BTreeMap::new(),
             registries: &[],
             unknown: 0,
@@ -585,12 +588,12 @@ impl Sim {
     }
 
     pub(crate) fn assert_converged(&self) {
-        for service in &self.world.services {
-            let release = service.current.as_ref().map(|id| &self.world.releases[id]);
+        for service in &self.snapshot.services {
+            let release = service.current.as_ref().map(|id| &self.snapshot.releases[id]);
             let expected = release.map_or(0, |it| it.spec.scale.count());
             assert_eq!(self.replicas_of(&service.name).count(), expected as usize, "{}", service.name);
             for replica in self.replicas_of(&service.name) {
-                let actual = &self.world.releases[&replica.release_id];
+                let actual = &self.snapshot.releases[&replica.release_id];
                 assert_eq!(Some(&actual.container_hash), release.map(|it| &it.container_hash));
             }
         }

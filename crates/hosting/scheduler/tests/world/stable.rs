@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use model::UnixMillis;
-use scheduler::stable::{assign, may_be_held_directly};
+use scheduler::stable::{assign, direct_address_may_be_cached};
 
 use super::{Sim, SpecBuilder, spec};
 
@@ -12,10 +12,10 @@ use super::{Sim, SpecBuilder, spec};
 fn deploy(sim: &mut Sim, specs: &[(&str, SpecBuilder)], taken: &[Ipv4Addr]) -> Vec<Ipv4Addr> {
     sim.deploy(specs);
     sim.finish();
-    let own = sim.world.replicas.iter().flat_map(|it| &it.addresses).map(|it| it.ip);
+    let own = sim.snapshot.replicas.iter().flat_map(|it| &it.addresses).map(|it| it.ip);
     let used: BTreeSet<_> = own.chain(taken.iter().copied()).collect();
-    sim.world.networks[0].spec.stable =
-        assign(&sim.world, &sim.world.networks[0], &used, UnixMillis(sim.now));
+    sim.snapshot.networks[0].spec.stable =
+        assign(&sim.snapshot, &sim.snapshot.networks[0], &used, UnixMillis(sim.now));
     sim.desired().dns.service_addresses.iter().map(|it| it.ip).collect()
 }
 
@@ -43,8 +43,8 @@ fn a_renamed_service_does_not_inherit_an_address_and_a_container_may_take_one() 
 fn legacy_client_may_hold_replica_address_until_replaced() {
     let mut sim = Sim::new();
     let is_held = |sim: &Sim| {
-        let release = sim.world.service("api").unwrap().current.as_ref().unwrap();
-        may_be_held_directly(&sim.world, &sim.world.releases[release])
+        let release = sim.snapshot.service("api").unwrap().current.as_ref().unwrap();
+        direct_address_may_be_cached(&sim.snapshot, &sim.snapshot.releases[release])
     };
     deploy(&mut sim, &[("api", spec("api:1")), ("proxy", spec("proxy:1"))], &[]);
     assert!(is_held(&sim));

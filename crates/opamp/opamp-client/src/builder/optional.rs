@@ -1,4 +1,4 @@
-//! Builder options that enable the optional flows. Each sets the capabilities that go with it.
+//! Builder options that enable optional features. Each sets the corresponding capabilities.
 
 use opamp_proto::agent::Status;
 use opamp_proto::wire::{self, AgentCapabilities as Bit};
@@ -18,7 +18,7 @@ impl Builder {
     /// [`Self::accept_connection_settings`] and needs durable storage.
     #[must_use]
     pub fn request_certificate(mut self) -> Self {
-        self.flows.request_certificate = true;
+        self.features.request_certificate = true;
         self.accept_connection_settings()
     }
 
@@ -32,7 +32,7 @@ impl Builder {
     where
         R: Future<Output = Result<(), String>> + Send + 'static,
     {
-        self.flows.other_connections = Some(Box::new(move |connections| Box::pin(apply(connections))));
+        self.features.other_connections = Some(Box::new(move |connections| Box::pin(apply(connections))));
         self.with_settings(Bit::AcceptsOtherConnectionSettings)
     }
 
@@ -47,7 +47,7 @@ impl Builder {
     where
         R: Future<Output = Result<(), String>> + Send + 'static,
     {
-        self.flows.telemetry_hook = Some(Box::new(move |settings| Box::pin(apply(settings))));
+        self.features.telemetry_hook = Some(Box::new(move |settings| Box::pin(apply(settings))));
         self.with_settings(Bit::ReportsConnectionSettingsStatus)
     }
 
@@ -55,19 +55,19 @@ impl Builder {
     #[cfg(feature = "own-telemetry")]
     #[must_use]
     pub fn own_telemetry(mut self, telemetry: crate::OwnTelemetry) -> Self {
-        self.flows.telemetry = Some(telemetry);
+        self.features.telemetry = Some(telemetry);
         self.with_settings(Bit::ReportsOwnMetrics).with(Bit::ReportsOwnTraces).with(Bit::ReportsOwnLogs)
     }
 
     fn with_settings(mut self, class: Bit) -> Self {
-        self.flows.connection_settings = true;
+        self.features.connection_settings = true;
         self.with(class).with(Bit::ReportsConnectionSettingsStatus)
     }
 
     /// Lets the server install, upgrade and remove packages.
     #[must_use]
     pub fn accept_packages(mut self, packages: Packages) -> Self {
-        self.flows.packages = Some(packages);
+        self.features.packages = Some(packages);
         self.with(Bit::AcceptsPackages).with(Bit::ReportsPackageStatuses)
     }
 
@@ -80,7 +80,7 @@ impl Builder {
     /// Maximum number of queued outgoing custom messages: 64 by default.
     #[must_use]
     pub fn custom_message_queue(mut self, capacity: usize) -> Self {
-        self.flows.custom_queue = Some(capacity);
+        self.features.custom_queue = Some(capacity);
         self
     }
 

@@ -65,7 +65,8 @@ pub(crate) fn renewal_in(state: &ConnectionState, uid: InstanceUid, now: SystemT
     due.duration_since(now).unwrap_or_default()
 }
 
-/// Time until the next check after a commit. A backdated certificate can be due on arrival and must not cause a loop.
+/// Time until the next check after a commit. A backdated certificate can be due for renewal as soon as it is issued,
+/// which must not cause a loop.
 pub(crate) fn next_check_in(state: &ConnectionState, now: SystemTime) -> Duration {
     let remaining =
         state.certificate().and_then(validity).and_then(|(_, until)| until.duration_since(now).ok());

@@ -36,12 +36,12 @@ pub(super) struct Download<'a> {
 
 impl Download<'_> {
     pub(super) async fn run(self) -> Result<(), String> {
-        let (mut failures, mut furthest) = (0, 0);
+        let (mut failures, mut max_length) = (0, 0);
         loop {
             let Err(failure) = self.attempt().await else { return Ok(()) };
             let length = tokio::fs::metadata(self.path).await.map_or(0, |metadata| metadata.len());
-            failures = if length > furthest { 1 } else { failures + 1 };
-            furthest = furthest.max(length);
+            failures = if length > max_length { 1 } else { failures + 1 };
+            max_length = max_length.max(length);
             let retry_delay = match &failure {
                 _ if failures >= MAX_ATTEMPTS => None,
                 Failure::Broken(_) => Some(Duration::ZERO),
@@ -54,8 +54,8 @@ impl Download<'_> {
             };
             let retry_delay = retry_delay.ok_or_else(|| format!("download failed: {failure}"))?;
             tracing::debug!(%failure, "retrying a package download");
-            let first = self.limits.retry_pause.min(MAX_RETRY_DELAY);
-            let backoff = backoff::Exponential::new(first, Duration::MAX).delay(failures - 1);
+            let first_delay = self.limits.retry_pause.min(MAX_RETRY_DELAY);
+            let backoff = backoff::Exponential::new(first_delay, Duration::MAX).delay(failures - 1);
             let jitter = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
             tokio::time::sleep(retry_delay.min(MAX_RETRY_DELAY) + backoff.mul_f64(0.5 + jitter)).await;
         }

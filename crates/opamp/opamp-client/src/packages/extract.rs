@@ -95,7 +95,7 @@ impl Extraction<'_> {
         if kind == EntryType::XGlobalHeader {
             return Ok(());
         }
-        let path = contained(path, 0)?;
+        let path = normalize_within(path, 0)?;
         for parent in path.ancestors().skip(1).filter(|parent| !parent.as_os_str().is_empty()) {
             if self.directories.insert(parent.to_owned()) {
                 self.charge(0)?;
@@ -117,9 +117,9 @@ impl Extraction<'_> {
                 }
                 file.sync_all()?;
             }
-            EntryType::Link => fs::hard_link(self.target.join(contained(&link, 0)?), destination)?,
+            EntryType::Link => fs::hard_link(self.target.join(normalize_within(&link, 0)?), destination)?,
             EntryType::Symlink => {
-                contained(&link, path.components().count().saturating_sub(1))?;
+                normalize_within(&link, path.components().count().saturating_sub(1))?;
                 self.symlinks.push((path, link));
             }
             other => return Err(io::Error::other(format!("unsupported type {other:?}"))),
@@ -145,7 +145,7 @@ impl Extraction<'_> {
 }
 
 /// Normalizes a relative path. It may start with up to `depth` times `..`; a later one could follow a symlink out.
-fn contained(path: &Path, depth: usize) -> io::Result<PathBuf> {
+fn normalize_within(path: &Path, depth: usize) -> io::Result<PathBuf> {
     if path.as_os_str().len() > MAX_PATH {
         return Err(io::Error::other(format!("path longer than {MAX_PATH} bytes")));
     }

@@ -57,7 +57,7 @@ pub(super) fn content_id(offer: &PackageAvailable) -> String {
     hex::encode(&opamp_proto::hash::sha256(content.unwrap_or(&offer.hash))[..16])
 }
 
-/// Methods that return `io::Result` block.
+/// The root directory for packages. Methods that return `io::Result` block.
 #[derive(Clone)]
 pub(super) struct Store(pub(super) PathBuf);
 
@@ -71,15 +71,18 @@ impl Store {
             if entry.path().join("manifest").is_file()
                 && let Ok(name) = entry.file_name().into_string()
             {
-                let slot = self.slot(if name == UNNAMED { "" } else { &name });
-                installed.extend(slot.restore()?.current.map(|version| (slot.name, version)));
+                let dir = self.package_dir(if name == UNNAMED { "" } else { &name });
+                installed.extend(dir.restore()?.current.map(|version| (dir.name, version)));
             }
         }
         Ok(installed)
     }
 
-    pub(super) fn slot(&self, name: &str) -> Slot {
-        Slot { name: name.to_owned(), directory: self.0.join(if name.is_empty() { UNNAMED } else { name }) }
+    pub(super) fn package_dir(&self, name: &str) -> PackageDir {
+        PackageDir {
+            name: name.to_owned(),
+            directory: self.0.join(if name.is_empty() { UNNAMED } else { name }),
+        }
     }
 
     pub(super) fn download_path(&self, id: &str) -> PathBuf {
@@ -109,12 +112,12 @@ impl Store {
 
 /// The directory of one package.
 #[derive(Clone)]
-pub(super) struct Slot {
+pub(super) struct PackageDir {
     name: String,
     directory: PathBuf,
 }
 
-impl Slot {
+impl PackageDir {
     pub(super) fn package(&self, version: &Version) -> Package {
         Package {
             name: self.name.clone(),

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::Packages;
 use super::download::Download;
-use super::store::{Manifest, Slot, Store, Version, content_id};
+use super::store::{Manifest, PackageDir, Store, Version, content_id};
 use super::verify::Verifier;
 use crate::Notification;
 use crate::connections::routes::Routes;
@@ -27,7 +27,7 @@ pub(crate) struct Worker {
     offers: watch::Receiver<PackagesAvailable>,
     routes: watch::Receiver<Arc<Routes>>,
     results: mpsc::Sender<Request>,
-    clock: Instant,
+    started_at: Instant,
 }
 
 impl Worker {
@@ -51,7 +51,7 @@ impl Worker {
         if let Ok(Some(statuses)) = store.statuses() {
             sync.restore(statuses);
         }
-        Ok(Self { options, store, sync, offers, routes, results, clock: Instant::now() })
+        Ok(Self { options, store, sync, offers, routes, results, started_at: Instant::now() })
     }
 
     pub(crate) fn status(&self) -> Input {
@@ -66,7 +66,7 @@ impl Worker {
             if first.is_none() && self.sync.statuses() == before {
                 continue;
             }
-            self.record(Store::begin_sync).await;
+            self.update_store(Store::begin_sync).await;
             while let Some(step) = first.take().or_else(|| self.sync.next_step()) {
                 self.step(&step.name, step.offer).await;
                 if self.offers.has_changed().unwrap_or(false) {
@@ -75,18 +75,18 @@ impl Worker {
             }
             let offered: Vec<_> = self.offers.borrow().packages.values().map(content_id).collect();
             let statuses = self.sync.statuses();
-            self.record(move |store| store.end_sync(&statuses, &offered)).await;
+            self.update_store(move |store| store.end_sync(&statuses, &offered)).await;
             let _ = self.results.send(Request::Input(self.status())).await;
         }
     }
 
     async fn step(&mut self, name: &str, offer: Option<PackageAvailable>) {
-        let slot = self.store.slot(name);
+        let dir = self.store.package_dir(name);
         let result = match &offer {
-            Some(offer) => self.install(&slot, offer).await,
-            None => self.remove(&slot).await,
+            Some(offer) => self.install(&dir, offer).await,
+            None => self.remove(&dir).await,
         };
-        if let Err(reason) = on_disk(&slot, Slot::restore).await {
+        if let Err(reason) = on_disk(&dir, PackageDir::restore).await {
             tracing::warn!(name, reason, "cannot clean up the package directory");
         }
         self.sync.finish(self.now(), result.clone().map(drop));
@@ -101,7 +101,7 @@ impl Worker {
         let _ = self.results.send(Request::Notify(notification)).await;
     }
 
-    async fn install(&mut self, slot: &Slot, offer: &PackageAvailable) -> Result<Notification, String> {
+    async fn install(&mut self, dir: &PackageDir, offer: &PackageAvailable) -> Result<Notification, String> {
         let file = offer.file.as_ref().ok_or("the offer has no file")?;
         let verifier = Verifier::new(file, &self.options.keys)?;
         let signature = if self.options.keys.is_empty() { Bytes::new() } else { file.signature.clone() };
@@ -112,29 +112,32 @@ impl Worker {
             kind: offer.r#type,
             signature,
         };
-        let manifest = on_disk(slot, Slot::manifest).await?;
+        let manifest = on_disk(dir, PackageDir::manifest).await?;
         if !manifest
             .versions()
             .any(|installed| installed.id == version.id && installed.signature == version.signature)
         {
             let path = self.store.download_path(&version.id);
             self.fetch(file, &path, Arc::new(verifier)).await?;
-            let (slot, id, limits) = (slot.clone(), version.id.clone(), self.options.limits.clone());
+            let (dir, id, limits) = (dir.clone(), version.id.clone(), self.options.limits.clone());
             blocking(move || {
-                let staged = slot.stage(&id, &path, &limits);
+                let staged = dir.stage(&id, &path, &limits);
                 let _ = std::fs::remove_file(path);
                 staged.map_err(|error| format!("cannot extract the archive: {error}"))
             })
             .await?;
         }
         self.report(None).await;
-        let package = slot.package(&version);
-        let Err(reason) = self.activate(slot, version, manifest).await else {
+        let package = dir.package(&version);
+        let Err(reason) = self.activate(dir, version, manifest).await else {
             return Ok(Notification::PackageInstalled(package));
         };
         let failed = |error| format!("{reason}; rollback failed: {error}");
-        let restored =
-            on_disk(slot, Slot::restore).await.map_err(failed)?.current.map(|version| slot.package(&version));
+        let restored = on_disk(dir, PackageDir::restore)
+            .await
+            .map_err(failed)?
+            .current
+            .map(|version| dir.package(&version));
         hook::call(self.options.limits.hook_timeout, || self.options.hook.rolled_back(package, restored))
             .await
             .map_err(failed)?;
@@ -142,13 +145,13 @@ impl Worker {
     }
 
     /// Swaps the version in and commits it once the application has accepted it.
-    async fn activate(&self, slot: &Slot, version: Version, old: Manifest) -> Result<(), String> {
+    async fn activate(&self, dir: &PackageDir, version: Version, old: Manifest) -> Result<(), String> {
         let linked = version.clone();
-        on_disk(slot, move |slot| slot.link("current", Some(&linked))).await?;
-        hook::call(self.options.limits.hook_timeout, || self.options.hook.activate(slot.package(&version)))
+        on_disk(dir, move |dir| dir.link("current", Some(&linked))).await?;
+        hook::call(self.options.limits.hook_timeout, || self.options.hook.activate(dir.package(&version)))
             .await?;
         let previous = old.versions().find(|installed| installed.id != version.id).cloned();
-        on_disk(slot, move |slot| slot.commit(&Manifest { current: Some(version), previous })).await
+        on_disk(dir, move |dir| dir.commit(&Manifest { current: Some(version), previous })).await
     }
 
     /// Downloads and verifies. A crash may have damaged a partial file, so a failure with one starts over once.
@@ -188,10 +191,10 @@ impl Worker {
         Err("cancelled by a newer offer".to_owned())
     }
 
-    async fn remove(&self, slot: &Slot) -> Result<Notification, String> {
-        let package = slot.package(&on_disk(slot, Slot::manifest).await?.current.unwrap_or_default());
+    async fn remove(&self, dir: &PackageDir) -> Result<Notification, String> {
+        let package = dir.package(&on_disk(dir, PackageDir::manifest).await?.current.unwrap_or_default());
         hook::call(self.options.limits.hook_timeout, || self.options.hook.remove(package.clone())).await?;
-        on_disk(slot, |slot| slot.commit(&Manifest::default())).await?;
+        on_disk(dir, |dir| dir.commit(&Manifest::default())).await?;
         Ok(Notification::PackageRemoved(package))
     }
 
@@ -205,14 +208,14 @@ impl Worker {
         let _ = self.results.send(Request::Input(self.status())).await;
     }
 
-    async fn record(&self, work: impl FnOnce(&Store) -> io::Result<()> + Send + 'static) {
+    async fn update_store(&self, work: impl FnOnce(&Store) -> io::Result<()> + Send + 'static) {
         if let Err(reason) = on_disk(&self.store, work).await {
             tracing::warn!(reason, "cannot record package statuses");
         }
     }
 
     fn now(&self) -> Moment {
-        Moment::default() + self.clock.elapsed()
+        Moment::default() + self.started_at.elapsed()
     }
 }
 

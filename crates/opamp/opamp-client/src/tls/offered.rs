@@ -44,7 +44,8 @@ impl Tls {
             .map_err(|_| "the client certificate or its private key is not valid PEM".to_owned())
     }
 
-    /// Only the trusted CAs, and those of `also`: pins and the client certificate belong to the OpAMP server.
+    /// Returns settings with only the trusted CAs, plus those of `also`: pins and the client certificate belong to the
+    /// OpAMP server.
     pub(crate) fn for_other_host(&self, also: Option<&Self>) -> Self {
         Self {
             extra_ca: also.into_iter().chain([self]).flat_map(|tls| tls.extra_ca.clone()).collect(),

@@ -4,7 +4,7 @@ use opamp_client::proto::wire::{
     self, ConnectionSettingsOffers as Offers, OpAmpConnectionSettings as Opamp, ServerToAgent,
 };
 use opamp_client::{Builder, Client, ConnectionState, FileStorage, SpkiPin, Storage as _, Tls};
-use testkit::{Authority, FakeServer, Peer};
+use testkit::{FakeServer, Peer, TestCa};
 
 use crate::support::*;
 
@@ -78,7 +78,7 @@ async fn conn_25_settings_that_cannot_be_stored_are_rejected() {
 
 #[tokio::test]
 async fn sec_1_an_offer_cannot_override_pins_or_the_allow_list() {
-    let authority = Authority::new("pinned");
+    let authority = TestCa::new("pinned");
     let server = FakeServer::tls(authority.server_config(&["127.0.0.1", "localhost"])).await;
     let tls = Tls::new().with_pin(SpkiPin::of_certificate(&authority.der()).unwrap());
     let (_client, mut peer) =
@@ -89,10 +89,7 @@ async fn sec_1_an_offer_cannot_override_pins_or_the_allow_list() {
             "allow list",
             offer(|it| it.proxy.get_or_insert_default().url = server.url_for("http", "localhost")),
         ),
-        (
-            "pinned",
-            offer(|it| it.tls.get_or_insert_default().ca_pem_contents = Authority::new("other").pem()),
-        ),
+        ("pinned", offer(|it| it.tls.get_or_insert_default().ca_pem_contents = TestCa::new("other").pem())),
         ("system's CAs", offer(|it| it.tls.get_or_insert_default().include_system_ca_certs_pool = true)),
     ] {
         let error = apply(&server, &mut peer, offer).await;
@@ -102,10 +99,8 @@ async fn sec_1_an_offer_cannot_override_pins_or_the_allow_list() {
 
 #[tokio::test]
 async fn tls_6_insecure_skip_verify_works_when_the_application_allows_it() {
-    let (first, untrusted) = (
-        FakeServer::plain().await,
-        FakeServer::tls(Authority::new("unknown").server_config(&["other"])).await,
-    );
+    let (first, untrusted) =
+        (FakeServer::plain().await, FakeServer::tls(TestCa::new("unknown").server_config(&["other"])).await);
     let (_client, mut peer) =
         start(&first, builder(first.url("ws")).tls(Tls::new().danger_allow_insecure_offers())).await;
     let offer = offer(|it| {
@@ -132,7 +127,7 @@ async fn csr_18_a_certificate_is_renewed_at_two_thirds_of_its_lifetime_or_on_dem
 
 #[tokio::test]
 async fn expired_certificate_falls_back_to_bootstrap_and_is_not_accepted_again() {
-    let (authority, directory) = (Authority::new("CA"), tempfile::tempdir().unwrap());
+    let (authority, directory) = (TestCa::new("CA"), tempfile::tempdir().unwrap());
     let server = FakeServer::tls(authority.server_config_for_clients(&["127.0.0.1"])).await;
     let (cert, key) = authority.issue_pem(&["bootstrap"]);
     let tls = Tls::new()

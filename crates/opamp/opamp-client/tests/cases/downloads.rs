@@ -7,7 +7,7 @@ use testkit::{Peer, until};
 use crate::package_support::*;
 
 /// Sends the first four of ten bytes and waits for the progress report.
-async fn begin(agent: &mut Installer, head: &str) -> Peer {
+async fn start_partial_download(agent: &mut Installer, head: &str) -> Peer {
     agent.offer("1", b"0123456789").await;
     let (mut peer, _) = next_request(&agent.files).await;
     peer.write(format!("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\n{head}").as_bytes()).await;
@@ -32,7 +32,7 @@ async fn dl_20_a_download_reports_progress_and_resumes_with_or_without_range_sup
     for ranges in [true, false] {
         let directory = tempfile::tempdir().unwrap();
         let mut agent = Installer::start(packages(directory.path())).await;
-        drop(begin(&mut agent, "0123").await);
+        drop(start_partial_download(&mut agent, "0123").await);
         next_request(&agent.files).await.0.respond(503, &[], b"").await;
         if ranges {
             resume(&agent).await
@@ -48,7 +48,7 @@ async fn dl_20_a_download_reports_progress_and_resumes_with_or_without_range_sup
 async fn a_download_resumes_after_a_restart_and_starts_over_if_the_partial_file_is_damaged() {
     let directory = tempfile::tempdir().unwrap();
     let mut agent = Installer::start(packages(directory.path())).await;
-    let _stalled = begin(&mut agent, "XXXX").await;
+    let _stalled = start_partial_download(&mut agent, "XXXX").await;
     let partial = fs::read_dir(directory.path().join("_downloads")).unwrap().next().unwrap().unwrap();
     until("the bytes are written", || partial.metadata().unwrap().len() == 4).await;
     agent.stop().await;
@@ -63,7 +63,7 @@ async fn a_download_resumes_after_a_restart_and_starts_over_if_the_partial_file_
 async fn c8_a_newer_offer_cancels_a_stalled_download() {
     let directory = tempfile::tempdir().unwrap();
     let mut agent = Installer::start(packages(directory.path())).await;
-    let mut stalled = begin(&mut agent, "0123").await;
+    let mut stalled = start_partial_download(&mut agent, "0123").await;
     assert_eq!(agent.install("2", b"two").await, "");
     assert!(stalled.wait_for_close().await);
     assert_eq!(fs::read_dir(directory.path().join("_downloads")).unwrap().count(), 0);

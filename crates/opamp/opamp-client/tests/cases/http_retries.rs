@@ -59,7 +59,7 @@ async fn c12_repeated_error_responses_reuse_one_connection() {
     }
     acknowledge_request(&mut peer).await;
     connected(&mut events).await;
-    assert!(!server.has_waiting().await);
+    assert!(!server.has_pending_connection().await);
 }
 
 #[tokio::test]

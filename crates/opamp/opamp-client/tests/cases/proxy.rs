@@ -1,7 +1,7 @@
 //! `HTTPS_PROXY`. The client runs in a child process, because the environment is shared by all tests of a process.
 
 use opamp_client::Tls;
-use testkit::{Authority, FakeServer, with_deadline};
+use testkit::{FakeServer, TestCa, with_deadline};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -17,7 +17,7 @@ async fn a_tls_connection_is_tunnelled_through_https_proxy() {
         let (_client, mut events) = builder("wss://opamp.invalid/v1/opamp").tls(tls).start().await.unwrap();
         return connected(&mut events).await;
     }
-    let authority = Authority::new("Muster test CA");
+    let authority = TestCa::new("Muster test CA");
     let server = FakeServer::tls(authority.server_config(&["opamp.invalid"])).await;
     let port = url::Url::parse(&server.url("wss")).unwrap().port().unwrap();
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();

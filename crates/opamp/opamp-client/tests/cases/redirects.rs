@@ -64,7 +64,7 @@ async fn c19_a_redirect_loop_ends() {
 
 #[tokio::test]
 async fn c19_redirect_to_plain_text_or_without_location_is_rejected() {
-    let authority = testkit::Authority::new("test");
+    let authority = testkit::TestCa::new("test");
     let server = FakeServer::tls(authority.server_config(&["127.0.0.1"])).await;
     let tls = opamp_client::Tls::new().with_ca_pem(authority.pem().as_bytes()).unwrap();
     let (_client, mut events) = builder(server.url("wss")).tls(tls).start().await.unwrap();

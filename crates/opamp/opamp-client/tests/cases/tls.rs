@@ -2,7 +2,7 @@
 
 use opamp_client::{SpkiPin, Tls};
 use testkit::certificates::self_signed;
-use testkit::{Authority, FakeServer};
+use testkit::{FakeServer, TestCa};
 
 use crate::support::*;
 
@@ -32,7 +32,7 @@ async fn connects(server: &FakeServer, scheme: &str, host: &str, tls: Tls) {
     connected(&mut events).await;
 }
 
-fn trusting(authority: &Authority) -> Tls {
+fn trusting(authority: &TestCa) -> Tls {
     Tls::new().with_ca_pem(authority.pem().as_bytes()).unwrap()
 }
 
@@ -47,7 +47,7 @@ async fn c27_a_self_signed_certificate_is_not_accepted_on_either_transport() {
 
 #[tokio::test]
 async fn c27_unknown_ca_error_names_the_issuer_and_the_fix() {
-    let authority = Authority::new("Muster test CA");
+    let authority = TestCa::new("Muster test CA");
     let server = FakeServer::tls(authority.server_config(&["127.0.0.1"])).await;
     let reason = handshake_error(&server, server.url("wss"), Tls::new()).await;
     assert!(reason.contains("was issued by \"CN=Muster test CA\", which is not trusted"), "{reason}");
@@ -56,7 +56,7 @@ async fn c27_unknown_ca_error_names_the_issuer_and_the_fix() {
 
 #[tokio::test]
 async fn extra_ca_is_trusted_on_both_transports() {
-    let authority = Authority::new("test");
+    let authority = TestCa::new("test");
     let server = FakeServer::tls(authority.server_config(&["127.0.0.1"])).await;
     connects(&server, "wss", "127.0.0.1", trusting(&authority)).await;
     connects(&server, "https", "127.0.0.1", trusting(&authority).without_system_ca()).await;
@@ -64,7 +64,7 @@ async fn extra_ca_is_trusted_on_both_transports() {
 
 #[tokio::test]
 async fn name_mismatch_is_reported() {
-    let authority = Authority::new("test");
+    let authority = TestCa::new("test");
     let server = FakeServer::tls(authority.server_config(&["other.example"])).await;
     let reason = handshake_error(&server, server.url("https"), trusting(&authority)).await;
     assert!(reason.contains("is not valid for the name \"127.0.0.1\""), "{reason}");
@@ -72,7 +72,7 @@ async fn name_mismatch_is_reported() {
 
 #[tokio::test]
 async fn only_the_pinned_ca_is_trusted() {
-    let (authority, other) = (Authority::new("test"), Authority::new("test"));
+    let (authority, other) = (TestCa::new("test"), TestCa::new("test"));
     let server = FakeServer::tls(authority.server_config(&["localhost", "127.0.0.1"])).await;
     let pin: SpkiPin = SpkiPin::of_certificate(&authority.der()).unwrap().to_string().parse().unwrap();
     connects(&server, "wss", "127.0.0.1", Tls::new().with_pin(pin)).await;
@@ -95,7 +95,7 @@ async fn verification_can_be_disabled_explicitly() {
 
 #[tokio::test]
 async fn c11_clients_do_not_share_trust_roots() {
-    let (one, two) = (Authority::new("one"), Authority::new("two"));
+    let (one, two) = (TestCa::new("one"), TestCa::new("two"));
     let first = FakeServer::tls(one.server_config(&["127.0.0.1"])).await;
     let second = FakeServer::tls(two.server_config(&["127.0.0.1"])).await;
     connects(&first, "https", "127.0.0.1", trusting(&one)).await;
@@ -106,7 +106,7 @@ async fn c11_clients_do_not_share_trust_roots() {
 
 #[tokio::test]
 async fn client_certificate_is_presented() {
-    let authority = Authority::new("test");
+    let authority = TestCa::new("test");
     let config = authority.server_config_for_clients(&["127.0.0.1"]);
     let server = FakeServer::tls(config).await;
     let (chain, key) = authority.issue_pem(&["agent-1"]);
@@ -136,7 +136,7 @@ async fn tls_to_a_plain_port_is_reported() {
 
 #[tokio::test]
 async fn plain_text_to_a_tls_port_is_reported() {
-    let authority = Authority::new("test");
+    let authority = TestCa::new("test");
     for (scheme, tls) in [("ws", "use wss://"), ("http", "use https://")] {
         let server = FakeServer::tls(authority.server_config(&["127.0.0.1"])).await;
         let (_client, mut events) = builder(server.url(scheme)).start().await.unwrap();

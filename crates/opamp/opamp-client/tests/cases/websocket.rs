@@ -89,7 +89,7 @@ async fn c22_a_peer_that_answers_pings_stays_connected() {
         assert_eq!(ping.opcode, opcode::PING);
         peer.send_frame(opcode::PONG, &ping.payload).await;
     }
-    assert!(!server.has_waiting().await);
+    assert!(!server.has_pending_connection().await);
 }
 
 #[tokio::test]
@@ -187,7 +187,7 @@ async fn dup_1_throttle_2_unavailable_disconnects_and_closes_before_reconnecting
     assert!(peer.message().await.agent_disconnect.is_some());
     let close = peer.frame().await;
     assert_eq!((close.opcode, close.close_code()), (opcode::CLOSE, Some(1000)));
-    assert!(!server.has_waiting().await);
+    assert!(!server.has_pending_connection().await);
     peer.send_close(1000, "").await;
     assert!(peer.wait_for_close().await);
     server.accept().await.upgrade().await;

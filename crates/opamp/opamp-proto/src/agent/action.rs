@@ -1,6 +1,6 @@
-//! Inputs and outputs of the optional flows: connection settings, certificates, packages and custom messages.
+//! Inputs and outputs of the optional features: connection settings, certificates, packages and custom messages.
 //!
-//! A session emits no [`Action`] until its driver enables a flow. From then on the driver must drain
+//! A session emits no [`Action`] until its driver enables a feature. From then on the driver must drain
 //! [`AgentSession::poll_action`] before each call of [`AgentSession::poll_output`].
 
 use bytes::Bytes;
@@ -53,7 +53,7 @@ pub enum Command {
 }
 
 impl AgentSession {
-    /// Like [`Self::handle`], for the optional flows.
+    /// Like [`Self::handle`], for the optional features.
     pub fn command(&mut self, now: Moment, command: Command) {
         match command {
             Command::SettingsPrepared(result) => self.settings_prepared(now, result),

@@ -78,7 +78,7 @@ impl AgentSession {
     /// Handles a remote configuration offer. A repeated offer is not applied again (STAT-12), but it shows that the
     /// server lacks our status, so the next message repeats it. It does not trigger a message, because some servers
     /// include the offer in every response.
-    pub(super) fn offered_config(&mut self, offer: wire::AgentRemoteConfig) {
+    pub(super) fn handle_config_offer(&mut self, offer: wire::AgentRemoteConfig) {
         if !self.capabilities.value.has(Bit::AcceptsRemoteConfig) {
             let reason =
                 "remote_config was offered, but the agent does not accept remote configuration".to_owned();
@@ -97,7 +97,7 @@ impl AgentSession {
         let interruptions = self.config.interruptions(&hash);
         let Some(config) = config else {
             let error = "the offer has a new hash but no configuration".to_owned();
-            return self.config_status(SavedConfig {
+            return self.set_config_status(SavedConfig {
                 hash,
                 status: RemoteConfigStatuses::Failed,
                 error,
@@ -105,7 +105,12 @@ impl AgentSession {
             });
         };
         let status = RemoteConfigStatuses::Applying;
-        self.config_status(SavedConfig { hash: hash.clone(), status, error: String::new(), interruptions });
+        self.set_config_status(SavedConfig {
+            hash: hash.clone(),
+            status,
+            error: String::new(),
+            interruptions,
+        });
         self.outputs.push_back(Output::ApplyConfig { hash, config });
     }
 
@@ -118,11 +123,11 @@ impl AgentSession {
         };
         let next = SavedConfig { hash: hash.clone(), status, error, interruptions: 0 };
         if *last != next {
-            self.config_status(next);
+            self.set_config_status(next);
         }
     }
 
-    fn config_status(&mut self, next: SavedConfig) {
+    fn set_config_status(&mut self, next: SavedConfig) {
         self.parts.set_remote_config_status(&status_message(&next));
         self.config.last = Some(next);
         self.persist();

@@ -23,7 +23,8 @@ use crate::{Moment, Part};
 const MAX_ATTEMPTS: u32 = 3;
 /// A candidate is reverted if its server asks for a longer retry delay.
 const MAX_TRIAL_DELAY: Duration = Duration::from_secs(300);
-/// Offers that wait for the current one. They are partial, so a later one does not replace an earlier one.
+/// Maximum number of offers queued behind the current one. They are partial, so a later one does not replace an earlier
+/// one.
 const MAX_QUEUED: usize = 8;
 /// Largest encoded size of the merged settings.
 const MAX_SETTINGS_BYTES: usize = 1024 * 1024;
@@ -112,7 +113,7 @@ impl AgentSession {
         &self.connection.state
     }
 
-    pub(super) fn offered_settings(&mut self, mut offer: Offers) {
+    pub(super) fn handle_settings_offer(&mut self, mut offer: Offers) {
         let capabilities = self.capabilities.value;
         let enabled = self.connection.phase != Phase::Disabled;
         // Ambiguity 27: an agent with heartbeats takes the interval even if it accepts no OpAMP settings.
@@ -209,14 +210,14 @@ impl AgentSession {
         }
         // It may be another server, on another transport.
         self.transport = self.connection.transport();
-        self.unanswered = None;
+        self.pending_request = None;
         self.resend.full = true;
         self.backoff.reset();
     }
 
     /// Counts a failed attempt against the candidate, if one is being tried. Returns the delay before the next attempt.
     pub(super) fn trial_failed(&mut self, failure: &Failure, delay: Duration) -> Duration {
-        let (Phase::Trying { failures }, None) = (&mut self.connection.phase, self.stopping) else {
+        let (Phase::Trying { failures }, None) = (&mut self.connection.phase, self.stop_deadline) else {
             return self.alternate_with_local(failure, delay);
         };
         *failures += 1;

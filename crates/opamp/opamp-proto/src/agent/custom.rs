@@ -54,7 +54,7 @@ impl AgentSession {
         message: CustomMessage,
     ) -> Result<(), CustomMessageError> {
         self.check_custom(&message)?;
-        if self.stopping.is_some() {
+        if self.stop_deadline.is_some() {
             return Err(CustomMessageError::Stopped);
         }
         if !self.custom.server.contains(&message.capability) {

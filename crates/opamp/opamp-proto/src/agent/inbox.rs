@@ -122,14 +122,14 @@ impl AgentSession {
             self.resend.components = true;
         }
         if let Some(offer) = message.connection_settings {
-            self.offered_settings(offer);
+            self.handle_settings_offer(offer);
         }
         if let Some(offer) = message.packages_available {
             self.offered_packages(offer);
         }
         self.received_custom(message.custom_capabilities, message.custom_message);
         if let Some(offer) = message.remote_config {
-            self.offered_config(offer);
+            self.handle_config_offer(offer);
         }
     }
 

@@ -115,25 +115,25 @@ impl AgentSession {
 
     /// HTTP: retransmits the unanswered request byte for byte, or sends a new one.
     fn request(&mut self, now: Moment) {
-        let message = match self.unanswered.take() {
+        let message = match self.pending_request.take() {
             Some(message) => message,
             None => self.compose(now, Disconnect::No),
         };
         self.outputs.push_back(message.send());
-        self.unanswered = Some(message);
+        self.pending_request = Some(message);
         self.link = Link::Awaiting { until: now + self.timing.answer };
     }
 
     /// Sends pending changes if the link is open and idle.
     pub(super) fn flush(&mut self, now: Moment) {
         let open = matches!(self.link, Link::Open { .. });
-        if open && self.stopping.is_none() && self.connection.phase == Phase::Leaving {
+        if open && self.stop_deadline.is_none() && self.connection.phase == Phase::Leaving {
             self.online = false;
             let reason = "reconnecting with new connection settings".to_owned();
             self.event(Event::Disconnected { reason, next: Restarting::In(Duration::ZERO) });
             return self.disconnect(now, AfterClose::Retry(Duration::ZERO));
         }
-        if open && self.stopping.is_none() && !self.writing && self.has_pending_changes() {
+        if open && self.stop_deadline.is_none() && !self.writing && self.has_pending_changes() {
             self.report(now);
         }
     }
@@ -152,7 +152,7 @@ impl AgentSession {
     /// When the next poll or heartbeat is due, counted from the last message of any kind (HB-12).
     pub(super) fn next_heartbeat(&self) -> Option<Moment> {
         // No heartbeat is needed while a write is pending.
-        if self.writing || self.stopping.is_some() {
+        if self.writing || self.stop_deadline.is_some() {
             return None;
         }
         let has_heartbeat = |capabilities: AgentCapabilities| capabilities.has(Bit::ReportsHeartbeat);
@@ -183,7 +183,7 @@ impl AgentSession {
             }
             self.trial_succeeded();
         }
-        self.unanswered = None;
+        self.pending_request = None;
         self.unconfirmed = PartSet::EMPTY;
         if matches!(self.link, Link::Awaiting { .. }) {
             self.link = Link::Open { since: now };
@@ -197,7 +197,7 @@ impl AgentSession {
             self.connection.csr_sent = false;
             self.event(Event::Connected { server: self.server });
         }
-        if self.stopping.is_some() {
+        if self.stop_deadline.is_some() {
             self.disconnect(now, AfterClose::Stop);
         }
     }
@@ -205,8 +205,8 @@ impl AgentSession {
     /// THROTTLE-2: disconnects, and reconnects after a delay.
     fn disconnect_and_retry(&mut self, now: Moment, delay: Duration, reason: String) {
         self.online = false;
-        if self.stopping.is_some() {
-            return self.end();
+        if self.stop_deadline.is_some() {
+            return self.finish_stop();
         }
         self.event(Event::Disconnected { reason, next: Restarting::In(delay) });
         match self.transport {
@@ -239,8 +239,8 @@ impl AgentSession {
                 let delay = self.trial_failed(failure, delay);
                 self.connection_lost();
                 self.online = false;
-                if self.stopping.is_some() {
-                    return self.end();
+                if self.stop_deadline.is_some() {
+                    return self.finish_stop();
                 }
                 self.event(Event::Disconnected { reason: failure.to_string(), next: Restarting::In(delay) });
                 self.schedule_retry(now, delay);
@@ -256,11 +256,11 @@ impl AgentSession {
     }
 
     fn drop_rejected_message(&mut self, now: Moment, failure: &Failure) {
-        self.unanswered = None;
+        self.pending_request = None;
         self.event(Event::MessageRefused { reason: failure.to_string() });
         self.link = Link::Open { since: now };
-        if self.stopping.is_some() {
-            self.end();
+        if self.stop_deadline.is_some() {
+            self.finish_stop();
         }
     }
 
@@ -306,11 +306,11 @@ impl AgentSession {
         }
     }
 
-    fn schedule_retry(&mut self, now: Moment, pause: Duration) {
-        if pause.is_zero() {
+    fn schedule_retry(&mut self, now: Moment, delay: Duration) {
+        if delay.is_zero() {
             self.attempt(now);
         } else {
-            self.link = Link::Waiting { until: now + pause };
+            self.link = Link::Waiting { until: now + delay };
         }
     }
 
@@ -325,7 +325,7 @@ impl AgentSession {
     fn closed(&mut self, now: Moment, then: AfterClose) {
         self.connection_lost();
         match then {
-            AfterClose::Stop => self.end(),
+            AfterClose::Stop => self.finish_stop(),
             AfterClose::Retry(delay) => self.schedule_retry(now, delay),
         }
     }
@@ -338,9 +338,9 @@ impl AgentSession {
     }
 
     pub(super) fn timer(&mut self, now: Moment) {
-        if self.stopping.is_some_and(|stop| now >= stop) && self.link != Link::Stopped {
+        if self.stop_deadline.is_some_and(|stop| now >= stop) && self.link != Link::Stopped {
             self.outputs.push_back(Output::Abort);
-            return self.end();
+            return self.finish_stop();
         }
         match self.link {
             Link::Waiting { until } if now >= until => self.attempt(now),
@@ -392,15 +392,15 @@ impl AgentSession {
     }
 
     pub(super) fn stop(&mut self, now: Moment) {
-        if self.stopping.is_some() || self.link == Link::Stopped {
+        if self.stop_deadline.is_some() || self.link == Link::Stopped {
             return;
         }
-        self.stopping = Some(now + self.timing.stop);
+        self.stop_deadline = Some(now + self.timing.stop);
         match (self.link, self.transport) {
-            (Link::Off | Link::Waiting { .. }, _) => self.end(),
+            (Link::Off | Link::Waiting { .. }, _) => self.finish_stop(),
             (Link::Connecting { .. }, _) => {
                 self.outputs.push_back(Output::Abort);
-                self.end();
+                self.finish_stop();
             }
             // HTTP-12: the in-flight request finishes first; its response or the deadline continues the shutdown.
             (Link::Awaiting { .. }, Transport::Http) => {}
@@ -410,7 +410,7 @@ impl AgentSession {
         }
     }
 
-    fn end(&mut self) {
+    fn finish_stop(&mut self) {
         let reason = "the agent was stopped".to_owned();
         self.event(Event::Disconnected { reason, next: Restarting::Never });
         self.online = false;

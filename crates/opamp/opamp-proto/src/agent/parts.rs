@@ -30,14 +30,14 @@ pub enum Status {
 }
 
 #[derive(Debug, Default, Clone)]
-struct Slot {
+struct PartState {
     current: Option<Bytes>,
     reported: Option<Bytes>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Parts {
-    slots: [Slot; 8],
+    slots: [PartState; 8],
     /// The full `available_components`, sent when the server requests it.
     components: Option<Bytes>,
 }

@@ -9,7 +9,7 @@ use super::sequence::Step;
 use crate::wire::AgentDescription;
 
 /// After a change of host, this many consecutive numbers that each arrive twice mean two senders.
-const REPEATS: u8 = 3;
+const DUPLICATE_REPEATS: u8 = 3;
 
 /// Duplicate detection state for one `instance_uid`.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl Lockstep {
             (false, false) => self.repeats = 0,
             _ => {}
         }
-        let is_duplicate = self.repeats == REPEATS;
+        let is_duplicate = self.repeats == DUPLICATE_REPEATS;
         if is_duplicate {
             *self = Self::new();
         }

@@ -175,11 +175,11 @@ impl Hashed for ConfigOffer {
 
 /// The state of an offer to one agent.
 #[derive(Debug)]
-pub(super) struct Offering<T = ConfigOffer> {
+pub(super) struct OfferTracker<T = ConfigOffer> {
     pub(super) offer: Arc<T>,
     pub(super) state: OfferState,
     /// Whether the offer is currently desired. A carried-over offer is inactive until it is set again.
-    pub(super) wanted: bool,
+    pub(super) is_active: bool,
     /// When it was last sent.
     sent_at: Option<Moment>,
     /// The offer is held back until this time while waiting for the agent's status.
@@ -191,10 +191,10 @@ fn retry_delay(times: u8) -> Duration {
     backoff::Exponential::new(FIRST_PAUSE, FIRST_PAUSE * 65_536).delay(times.saturating_sub(1).into())
 }
 
-impl<T: Hashed> Offering<T> {
+impl<T: Hashed> OfferTracker<T> {
     pub(super) fn new(offer: Arc<T>, reported: Option<&[u8]>) -> Self {
         let mut offering =
-            Self { offer, state: OfferState::Due, wanted: true, sent_at: None, held_until: None };
+            Self { offer, state: OfferState::Due, is_active: true, sent_at: None, held_until: None };
         if reported == Some(offering.offer.digest()) {
             offering.state = OfferState::Settled { times: 0 };
         }
@@ -217,7 +217,7 @@ impl<T: Hashed> Offering<T> {
         let Attempts { offer, times, sent_at } = carried;
         let state =
             if times > REPETITIONS { OfferState::GivenUp } else { OfferState::Sent { times, next: now } };
-        Self { offer, state, wanted: false, sent_at: Some(sent_at), held_until: None }
+        Self { offer, state, is_active: false, sent_at: Some(sent_at), held_until: None }
     }
 
     /// Records the hash that the agent reported.
@@ -284,27 +284,29 @@ impl<T: Hashed> Offering<T> {
 
 /// The offer of one kind, with the hash that the agent last reported for that kind.
 #[derive(Debug)]
-pub(super) struct Slot<T> {
-    pub(super) offering: Option<Offering<T>>,
+pub(super) struct OfferSlot<T> {
+    pub(super) offering: Option<OfferTracker<T>>,
     reported: Option<Box<[u8]>>,
     /// Whether the last poll allowed sending. Otherwise a timer would fire without effect, again and again.
     allowed: bool,
 }
 
-impl<T> Default for Slot<T> {
+impl<T> Default for OfferSlot<T> {
     fn default() -> Self {
         Self { offering: None, reported: None, allowed: false }
     }
 }
 
-impl<T: Hashed> Slot<T> {
+impl<T: Hashed> OfferSlot<T> {
     pub(super) fn set(&mut self, offer: Option<Arc<T>>) {
         match (&mut self.offering, offer) {
             (Some(offering), Some(offer)) if offering.offer.digest() == offer.digest() => {
                 offering.offer = offer;
-                offering.wanted = true;
+                offering.is_active = true;
             }
-            (_, offer) => self.offering = offer.map(|offer| Offering::new(offer, self.reported.as_deref())),
+            (_, offer) => {
+                self.offering = offer.map(|offer| OfferTracker::new(offer, self.reported.as_deref()))
+            }
         }
     }
 
@@ -316,7 +318,7 @@ impl<T: Hashed> Slot<T> {
     }
 
     pub(super) fn offered(&self) -> Option<(&Arc<T>, OfferState)> {
-        let offering = self.offering.as_ref().filter(|offering| offering.wanted)?;
+        let offering = self.offering.as_ref().filter(|offering| offering.is_active)?;
         Some((&offering.offer, offering.state))
     }
 
@@ -338,7 +340,7 @@ impl<T: Hashed> Slot<T> {
     /// The offer, if it is due. Unless the agent `reports` a status, sending settles it for this session.
     pub(super) fn poll(&mut self, now: Moment, allowed: bool, reports: bool) -> Option<Arc<T>> {
         self.allowed = allowed;
-        let offering = self.offering.as_mut().filter(|offering| allowed && offering.wanted)?;
+        let offering = self.offering.as_mut().filter(|offering| allowed && offering.is_active)?;
         if !offering.is_due(now) {
             return None;
         }
@@ -350,6 +352,6 @@ impl<T: Hashed> Slot<T> {
     }
 
     pub(super) fn timeout(&self) -> Option<Moment> {
-        self.offering.as_ref().filter(|offering| self.allowed && offering.wanted)?.timeout()
+        self.offering.as_ref().filter(|offering| self.allowed && offering.is_active)?.timeout()
     }
 }

@@ -14,7 +14,7 @@ pub use self::outgoing::SendError;
 use super::answer::Answer;
 use super::kept::Kept;
 use super::lockstep::Lockstep;
-use super::offer::{CarriedOffer, ConfigOffer, OfferState, Offering};
+use super::offer::{CarriedOffer, ConfigOffer, OfferState, OfferTracker};
 use super::sequence::{Sequence, Step};
 use super::settings::{SessionSettings, Transport};
 use crate::capabilities::{AgentCapabilities, ServerCapabilities};
@@ -87,7 +87,7 @@ pub struct ServerSession {
     renamed_to: Option<InstanceUid>,
     config_hash: Option<Box<[u8]>>,
     config_failed: bool,
-    offering: Option<Box<Offering>>,
+    offering: Option<Box<OfferTracker>>,
     outgoing: Option<Box<Outgoing>>,
     parts: [Option<Kept>; 8],
 }
@@ -172,8 +172,8 @@ impl ServerSession {
     }
 
     fn clear_full_state_request(&mut self) {
-        if let Completeness::Missing { requested_at: asked } = &mut self.completeness {
-            *asked = None;
+        if let Completeness::Missing { requested_at: requested } = &mut self.completeness {
+            *requested = None;
         }
     }
 
@@ -267,10 +267,10 @@ impl ServerSession {
             && offering.offer.hash() == offer.hash()
         {
             offering.offer = offer.clone();
-            offering.wanted = true;
+            offering.is_active = true;
             return;
         }
-        self.offering = offer.map(|offer| Box::new(Offering::new(offer, self.config_hash.as_deref())));
+        self.offering = offer.map(|offer| Box::new(OfferTracker::new(offer, self.config_hash.as_deref())));
     }
 
     /// Asks for the agent's current effective configuration with ReportFullState. The next one that arrives counts as
@@ -297,13 +297,13 @@ impl ServerSession {
     /// is due immediately unless it was given up.
     pub fn carry_in(&mut self, now: Moment, carried: CarriedOffer) {
         if let Some(attempts) = carried.config.filter(|attempts| attempts.is_recent(now)) {
-            self.offering.get_or_insert_with(|| Box::new(Offering::resume(now, attempts)));
+            self.offering.get_or_insert_with(|| Box::new(OfferTracker::resume(now, attempts)));
         }
         if let Some(attempts) = carried.connection.filter(|attempts| attempts.is_recent(now)) {
-            self.outgoing().connection.offering.get_or_insert_with(|| Offering::resume(now, attempts));
+            self.outgoing().connection.offering.get_or_insert_with(|| OfferTracker::resume(now, attempts));
         }
         if let Some(attempts) = carried.packages.filter(|attempts| attempts.is_recent(now)) {
-            self.outgoing().packages.offering.get_or_insert_with(|| Offering::resume(now, attempts));
+            self.outgoing().packages.offering.get_or_insert_with(|| OfferTracker::resume(now, attempts));
         }
     }
 
@@ -359,7 +359,7 @@ impl ServerSession {
         let can_offer =
             self.accepts_offers() && settings.capabilities.has(wire::ServerCapabilities::OffersRemoteConfig);
         let held_until = self.status_awaited_until(now, settings);
-        let offering = self.offering.as_mut().filter(|offering| can_offer && offering.wanted)?;
+        let offering = self.offering.as_mut().filter(|offering| can_offer && offering.is_active)?;
         offering.held_until = held_until;
         (held_until.is_none() && offering.is_due(now)).then(|| offering.offer.clone())
     }
@@ -367,17 +367,17 @@ impl ServerSession {
     /// When the wait for the agent's status ends, if there is one. An agent that ran before this session may already
     /// have the offered configuration, which the requested full state will show.
     fn status_awaited_until(&self, now: Moment, settings: &SessionSettings) -> Option<Moment> {
-        let Completeness::Missing { requested_at: asked } = self.completeness else { return None };
-        let until = asked.unwrap_or(now) + settings.full_state_pause;
+        let Completeness::Missing { requested_at: requested } = self.completeness else { return None };
+        let until = requested.unwrap_or(now) + settings.full_state_pause;
         let is_awaited = self.config_hash.is_none()
             && self.capabilities.has(wire::AgentCapabilities::ReportsRemoteConfig)
-            && (asked.is_none() || now < until);
+            && (requested.is_none() || now < until);
         is_awaited.then_some(until)
     }
 
     /// Whether to set ReportFullState. The request is repeated only after an interval (S4).
     fn poll_full_state_request(&mut self, now: Moment, settings: &SessionSettings) -> bool {
-        let Completeness::Missing { requested_at: asked } = self.completeness else { return false };
+        let Completeness::Missing { requested_at: requested } = self.completeness else { return false };
         if self.disconnecting {
             return false;
         }
@@ -386,7 +386,7 @@ impl ServerSession {
             // The request was delivered with a completed exchange, so only a slow agent needs waiting for.
             Transport::Http => settings.full_state_pause.min(HTTP_FULL_STATE_RETRY),
         };
-        let due = asked.is_none_or(|asked| now.since(asked) >= interval);
+        let due = requested.is_none_or(|requested| now.since(requested) >= interval);
         if due {
             self.completeness = Completeness::Missing { requested_at: Some(now) };
             self.gap_since_request = false;
@@ -399,7 +399,7 @@ impl ServerSession {
     pub fn poll_timeout(&self) -> Option<Moment> {
         let pushable =
             self.transport == Transport::WebSocket && self.capabilities_sent && self.accepts_offers();
-        let offering = self.offering.as_ref().filter(|offering| pushable && offering.wanted);
+        let offering = self.offering.as_ref().filter(|offering| pushable && offering.is_active);
         offering.and_then(|offering| offering.timeout()).into_iter().chain(self.outgoing_timeout()).min()
     }
 
@@ -455,7 +455,7 @@ impl ServerSession {
 
     /// The current configuration offer and its state.
     pub fn offered(&self) -> Option<(&Arc<ConfigOffer>, OfferState)> {
-        let offering = self.offering.as_ref().filter(|offering| offering.wanted)?;
+        let offering = self.offering.as_ref().filter(|offering| offering.is_active)?;
         Some((&offering.offer, offering.state))
     }
 }

@@ -143,13 +143,16 @@ fn throttle_4_throttle_10_default_throttle_delay_is_at_least_30_seconds_and_grow
 fn throttle_7_c5_503_and_429_are_obeyed_with_and_without_retry_after() {
     for transport in [Transport::WebSocket, Transport::Http] {
         for code in [503, 429] {
-            for (retry_after, least, most) in
+            for (retry_after, min_secs, max_secs) in
                 [(Some(secs(77)), 77, 77), (Some(Duration::ZERO), 0, 1), (None, 30, 31)]
             {
                 let mut agent = Agent::new(settings(transport));
                 agent.input(Input::Start);
                 agent.fail(status(code, retry_after));
-                assert!((secs(least)..=secs(most)).contains(&agent.next_delay()), "{code} {retry_after:?}");
+                assert!(
+                    (secs(min_secs)..=secs(max_secs)).contains(&agent.next_delay()),
+                    "{code} {retry_after:?}"
+                );
             }
         }
     }

@@ -43,7 +43,7 @@ fn prepare(agent: &mut Agent) -> Vec<Output> {
 }
 
 /// Drives the agent to its first connection attempt with the offered settings.
-fn trying(mut agent: Agent, offer: Offers) -> Agent {
+fn start_trial(mut agent: Agent, offer: Offers) -> Agent {
     let hash = offer.hash.clone();
     let status = report(&push(&mut agent, offer)).connection_settings_status.unwrap();
     assert_eq!((status.status(), status.last_connection_settings_hash), (Outcome::Applying, hash));
@@ -59,7 +59,7 @@ fn outcome(outputs: &[Output]) -> Outcome {
 
 #[test]
 fn conn_30_a_candidate_is_committed_only_after_the_server_answers() {
-    let mut agent = trying(online(), move_to("ws://new"));
+    let mut agent = start_trial(online(), move_to("ws://new"));
     assert_eq!(outcome(&agent.input(Input::Connected)), Outcome::Applying);
     assert_eq!(agent.session.connection_state().accepted, Offers::default());
     assert_eq!(outcome(&agent.receive(&ack())), Outcome::Applied);
@@ -77,7 +77,7 @@ fn conn_23_rejection_reverts_immediately_and_outage_after_three_attempts() {
         (status(503, None), 3),
         (status(429, Some(secs(3600))), 1),
     ] {
-        let mut agent = trying(online(), move_to("ws://new"));
+        let mut agent = start_trial(online(), move_to("ws://new"));
         for _ in 1..attempts {
             agent.fail(failure.clone());
             assert_eq!(connects(&agent.advance(agent.next_delay())), 1);
@@ -96,7 +96,7 @@ fn conn_23_rejection_reverts_immediately_and_outage_after_three_attempts() {
 fn a_server_that_upgrades_but_never_accepts_a_report_is_abandoned() {
     let refusal = ServerToAgent::refuse(uid().to_bytes(), wire::ServerErrorResponseType::BadRequest, "no");
     for reply in [None, Some(refusal), Some(unavailable(secs(1)))] {
-        let mut agent = trying(online(), move_to("ws://new"));
+        let mut agent = start_trial(online(), move_to("ws://new"));
         for _ in 0..200 {
             agent.input(Input::Connected);
             if let Some(reply) = &reply {
@@ -210,7 +210,7 @@ fn csr_5_a_csr_goes_once_to_a_capable_server_and_not_again_after_a_bad_certifica
     let mut offer = move_to("ws://old");
     offer.opamp.as_mut().unwrap().certificate =
         Some(wire::TlsCertificate { cert: "bad".into(), ..Default::default() });
-    let mut agent = trying(agent, offer);
+    let mut agent = start_trial(agent, offer);
     agent.fail(status(401, None));
     assert!(matches!(agent.actions()[0], Action::CertificateRefused(_)));
     agent.input(Input::Connected);
@@ -240,7 +240,7 @@ fn refused_stored_credentials_alternate_with_the_local_ones_only_at_startup() {
 #[test]
 fn telemetry_headers_do_not_follow_a_move_to_another_origin() {
     let mut agent = online();
-    for (url, offered, kept) in
+    for (url, offered, expect_headers) in
         [("https://a", true, true), ("https://a/v1/logs", false, true), ("https://b/v1/logs", false, false)]
     {
         let logs = wire::TelemetryConnectionSettings {
@@ -252,7 +252,7 @@ fn telemetry_headers_do_not_follow_a_move_to_another_origin() {
         prepare(&mut agent);
         assert_eq!(
             agent.session.connection_state().accepted.own_logs.as_ref().unwrap().headers.is_some(),
-            kept
+            expect_headers
         );
     }
 }

@@ -252,6 +252,6 @@ pub(crate) fn bare_with(number: u64, change: impl FnOnce(&mut AgentToServer)) ->
     message
 }
 
-pub(crate) fn only(bits: &[Bit]) -> AgentCapabilities {
+pub(crate) fn capabilities_of(bits: &[Bit]) -> AgentCapabilities {
     bits.iter().copied().collect()
 }

@@ -89,8 +89,8 @@ fn repeated_offer_resends_status_with_next_heartbeat() {
     agent.receive(&ack());
     agent.receive(&offer(b"h1", "a"));
     let applied = status_of(b"h1", RemoteConfigStatuses::Applied, "");
-    let reminder = report(&agent.advance(Duration::from_secs(30)));
-    assert_eq!(reminder.remote_config_status, Some(applied));
+    let heartbeat = report(&agent.advance(Duration::from_secs(30)));
+    assert_eq!(heartbeat.remote_config_status, Some(applied));
     agent.receive(&ack());
     assert_eq!(
         report(&agent.advance(Duration::from_secs(30))).remote_config_status,

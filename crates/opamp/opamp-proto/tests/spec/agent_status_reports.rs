@@ -223,14 +223,15 @@ fn cap_3_cap_7_cap_1_capabilities_are_in_every_message_with_reports_status_and_n
 
 #[test]
 fn cap_4_changed_capabilities_are_sent_immediately_and_enable_their_parts() {
-    let mut agent = Agent::online(Settings { capabilities: only(&[]), ..settings(Transport::WebSocket) });
-    let outputs = agent.input(Input::SetCapabilities(only(&[Bit::ReportsHealth])));
+    let mut agent =
+        Agent::online(Settings { capabilities: capabilities_of(&[]), ..settings(Transport::WebSocket) });
+    let outputs = agent.input(Input::SetCapabilities(capabilities_of(&[Bit::ReportsHealth])));
     let expected = bare_with(1, |message| {
         message.capabilities = Bit::ReportsHealth as u64 | 1;
         message.health = Some(health(true));
     });
     assert_eq!(report(&outputs), expected);
-    assert_eq!(agent.input(Input::SetCapabilities(only(&[Bit::ReportsHealth]))), []);
+    assert_eq!(agent.input(Input::SetCapabilities(capabilities_of(&[Bit::ReportsHealth]))), []);
 }
 
 #[test]

@@ -78,11 +78,11 @@ struct Simulation {
     desired: Option<Arc<ConfigOffer>>,
     applying: Option<Bytes>,
     connecting: bool,
-    up: bool,
+    connected: bool,
     closing: bool,
     to_server: VecDeque<Bytes>,
     to_agent: VecDeque<Bytes>,
-    late: Option<Bytes>,
+    late_message: Option<Bytes>,
     reports: Vec<AgentToServer>,
     responses: usize,
 }
@@ -127,11 +127,11 @@ impl Simulation {
             desired: None,
             applying: None,
             connecting: false,
-            up: transport == Transport::Http,
+            connected: transport == Transport::Http,
             closing: false,
             to_server: VecDeque::new(),
             to_agent: VecDeque::new(),
-            late: None,
+            late_message: None,
             reports: Vec::new(),
             responses: 0,
         };
@@ -150,7 +150,7 @@ impl Simulation {
         match output {
             Output::Persist(saved) => self.stored = Some(saved),
             Output::Connect => {
-                assert!(!self.up && !self.connecting, "DUP-1: a second connection");
+                assert!(!self.connected && !self.connecting, "DUP-1: a second connection");
                 self.connecting = true;
             }
             Output::Send { payload, .. } => {
@@ -173,12 +173,12 @@ impl Simulation {
         self.to_agent.clear();
         self.connecting = false;
         self.closing = false;
-        self.up = self.transport == Transport::Http;
+        self.connected = self.transport == Transport::Http;
     }
 
     fn connect(&mut self) {
         if std::mem::take(&mut self.connecting) {
-            self.up = true;
+            self.connected = true;
             self.server.attach(self.now, server_side(self.transport));
             self.input(Input::Connected);
         }
@@ -186,7 +186,7 @@ impl Simulation {
 
     fn deliver_to_server(&mut self) {
         self.connect();
-        if let Some(payload) = self.to_server.pop_front().filter(|_| self.up) {
+        if let Some(payload) = self.to_server.pop_front().filter(|_| self.connected) {
             for answer in self.serve(&payload) {
                 self.to_agent.push_back(answer);
             }
@@ -253,12 +253,12 @@ impl Simulation {
             SimEvent::ToServer(count) => (0..count).for_each(|_| self.deliver_to_server()),
             SimEvent::ToAgent(count) => (0..count).for_each(|_| self.deliver_to_agent()),
             SimEvent::Break { late } => {
-                self.late =
+                self.late_message =
                     self.to_server.back().filter(|_| late && self.transport == Transport::WebSocket).cloned();
                 self.drop_connection();
                 self.input(Input::Failed(broken()));
             }
-            SimEvent::Duplicate => self.repeat(),
+            SimEvent::Duplicate => self.deliver_duplicate(),
             SimEvent::AgentRestarts => {
                 self.drop_connection();
                 self.applying = None;
@@ -268,7 +268,7 @@ impl Simulation {
             SimEvent::ServerRestarts => {
                 self.server = ServerSession::new(uid(), server_side(self.transport));
                 self.server.offer_config(self.desired.clone());
-                self.late = None;
+                self.late_message = None;
                 self.drop_connection();
                 self.input(Input::Failed(broken()));
             }
@@ -280,7 +280,7 @@ impl Simulation {
     fn offer(&mut self, value: u8) {
         self.desired = Some(ConfigOffer::new(config(&format!("wanted {value}"))));
         self.server.offer_config(self.desired.clone());
-        if self.up && self.transport == Transport::WebSocket {
+        if self.connected && self.transport == Transport::WebSocket {
             let pushed = self.push();
             self.to_agent.extend(pushed);
         }
@@ -293,10 +293,10 @@ impl Simulation {
     }
 
     /// Delivers a duplicate (HTTP: from a proxy) or a late message from a closed connection. Its reply is discarded.
-    fn repeat(&mut self) {
+    fn deliver_duplicate(&mut self) {
         let again = match self.transport {
             Transport::Http => self.to_server.front().cloned(),
-            Transport::WebSocket => self.late.take().filter(|_| self.up),
+            Transport::WebSocket => self.late_message.take().filter(|_| self.connected),
         };
         if let Some(payload) = again {
             self.serve(&payload);
@@ -311,7 +311,7 @@ impl Simulation {
                 self.deliver_to_agent();
             }
             self.outcome(ConfigOutcome::Applied);
-            if self.up && self.transport == Transport::WebSocket {
+            if self.connected && self.transport == Transport::WebSocket {
                 let pushed = self.push();
                 self.to_agent.extend(pushed);
             }
@@ -331,8 +331,8 @@ impl Simulation {
         let given_up = matches!(self.server.offered(), Some((_, OfferState::GivenUp)));
         match (&self.desired, self.server.config_hash()) {
             // If every allowed attempt was lost with its connection, the offer is given up and an operator sees that.
-            (Some(wanted), hash) if !given_up && hash != Some(&wanted.hash()[..]) => {
-                Err(format!("{hash:?} is not {wanted:?}"))
+            (Some(desired), hash) if !given_up && hash != Some(&desired.hash()[..]) => {
+                Err(format!("{hash:?} is not {desired:?}"))
             }
             _ if !self.server.is_complete() => Err("the server misses something".to_owned()),
             _ => Ok(()),

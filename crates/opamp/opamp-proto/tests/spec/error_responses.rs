@@ -31,8 +31,8 @@ fn expect_only_error(response: ServerToAgent) -> (Bytes, ServerErrorResponse) {
 fn err_1_only_the_error_is_set_in_an_error_response() {
     let uid = Bytes::from_static(&[1, 2, 3]);
     let response = ServerToAgent::refuse(uid.clone(), ServerErrorResponseType::BadRequest, "too short");
-    let (to, error) = expect_only_error(response);
-    assert_eq!(to, uid);
+    let (recipient, error) = expect_only_error(response);
+    assert_eq!(recipient, uid);
     let expected = ServerErrorResponse { r#type: 1, error_message: "too short".to_owned(), details: None };
     assert_eq!(error, expected);
 }

@@ -115,11 +115,11 @@ proptest! {
 
 #[test]
 fn unknown_fields_inside_a_part_stay_in_its_bytes() {
-    let later = [varint(77 << 3), varint(5)].concat();
-    let message = [varint(5 << 3 | 2), varint(later.len() as u64), later.clone()].concat();
+    let future_field = [varint(77 << 3), varint(5)].concat();
+    let message = [varint(5 << 3 | 2), varint(future_field.len() as u64), future_field.clone()].concat();
     let raw = RawAgentToServer::decode(&message).unwrap();
     assert_eq!(raw.check(Part::Health), Ok(()));
-    assert_eq!(raw.part(Part::Health), Some(&later[..]));
+    assert_eq!(raw.part(Part::Health), Some(&future_field[..]));
 }
 
 #[test]

@@ -69,10 +69,10 @@ fn schema_6_package_and_files_keep_their_names() {
 
 #[test]
 fn schema_10_new_fields_of_known_messages_are_tolerated() {
-    let later = [varint(12 << 3 | 2), varint(2), vec![1, 2], varint(7 << 3), varint(3)].concat();
-    assert_eq!(wire::ServerToAgent::decode(&later[..]).unwrap().capabilities, 3);
-    let later = [varint(9 << 3 | 2), varint(0), varint(1 << 3 | 2), varint(1), vec![b'x']].concat();
-    assert_eq!(wire::AgentConfigFile::decode(&later[..]).unwrap().body[..], *b"x");
+    let future_fields = [varint(12 << 3 | 2), varint(2), vec![1, 2], varint(7 << 3), varint(3)].concat();
+    assert_eq!(wire::ServerToAgent::decode(&future_fields[..]).unwrap().capabilities, 3);
+    let future_fields = [varint(9 << 3 | 2), varint(0), varint(1 << 3 | 2), varint(1), vec![b'x']].concat();
+    assert_eq!(wire::AgentConfigFile::decode(&future_fields[..]).unwrap().body[..], *b"x");
 }
 
 #[test]

@@ -181,7 +181,7 @@ fn queued_messages_keep_their_order_and_errors_and_commands_are_sent_alone() {
         session.restart().unwrap();
         session.send_error("no".into());
         let mut received = Vec::new();
-        for left in (0..66).rev() {
+        for remaining in (0..66).rev() {
             let sent = poll(&mut session, 0).unwrap();
             let parts =
                 [sent.command.is_some(), sent.error_response.is_some(), sent.custom_message.is_some()];
@@ -189,7 +189,7 @@ fn queued_messages_keep_their_order_and_errors_and_commands_are_sent_alone() {
             received.extend(sent.custom_message);
             match transport {
                 Transport::Http => receive(&mut session, Default::default()),
-                Transport::WebSocket => assert_eq!(session.poll_timeout().is_some(), left > 0),
+                Transport::WebSocket => assert_eq!(session.poll_timeout().is_some(), remaining > 0),
             }
         }
         assert_eq!(received, (0..64).map(message).collect::<Vec<_>>());

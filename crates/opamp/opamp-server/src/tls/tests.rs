@@ -2,7 +2,7 @@
 
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
-use testkit::certificates::Authority;
+use testkit::certificates::TestCa;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::net::TcpListener;
 
@@ -19,7 +19,7 @@ async fn sockets() -> (TcpStream, TcpStream) {
 
 /// `fragment` limits the client's records, so that its handshake messages span several.
 async fn connect(version: &'static SupportedProtocolVersion, fragment: Option<usize>) -> (Client, TlsStream) {
-    let (authority, mut roots) = (Authority::new("test"), RootCertStore::empty());
+    let (authority, mut roots) = (TestCa::new("test"), RootCertStore::empty());
     roots.add(authority.der()).unwrap();
     let builder = ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
     let mut config = builder
@@ -51,7 +51,7 @@ async fn data_survives_split_records_a_key_update_and_a_half_close() {
             let (head, body) = all.split_at(100);
             server.write_all_buf(&mut bytes::Buf::chain(head, body)).await.unwrap();
             server.shutdown().await.unwrap();
-            server.partial.capacity() + server.plain.capacity() + server.unsent.capacity()
+            server.partial.capacity() + server.plaintext.capacity() + server.unsent.capacity()
         });
         if version == &TLS13 {
             client.get_mut().1.refresh_traffic_keys().unwrap();

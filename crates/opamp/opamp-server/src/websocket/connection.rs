@@ -39,12 +39,12 @@ pub(super) async fn run<H: Handler>(
     accepted: Accepted,
 ) {
     let Ok(upgraded) = upgrade.await else { return };
-    let (socket, buffered) = Socket::of(upgraded);
+    let (socket, buffered) = Socket::from_upgraded(upgraded);
     let mut stream = Metered::new(socket, buffered, shared.budget.clone());
     let progress = stream.progress();
     let Ok(ws) = accepted.open(stream) else { return };
     let outbox = Arc::new(Outbox::new());
-    shared.opened(&outbox);
+    shared.register_socket(&outbox);
     let channel = Channel::new(shared, principal, peer, Some(outbox.clone()));
     // Spawn a new task, so that the handshake's state is not kept for the lifetime of the connection.
     let mut connection = Box::new(Connection::new(ws, channel, outbox, progress));
@@ -107,14 +107,14 @@ struct Connection<H: Handler> {
     liveness: Liveness,
     timer: Pin<Box<Sleep>>,
     probes: Vec<oneshot::Sender<()>>,
-    listening: bool,
+    waker_registered: bool,
 }
 
 impl<H: Handler> Drop for Connection<H> {
     /// Ends the sessions of its agents, however the task ends.
     fn drop(&mut self) {
         self.channel.detach_all(Disconnect::Broken);
-        self.channel.shared.closed(&self.outbox);
+        self.channel.shared.unregister_socket(&self.outbox);
     }
 }
 
@@ -128,7 +128,7 @@ impl<H: Handler> Connection<H> {
         let liveness = Liveness::new(now, interval, shared.settings.missed_pings);
         let first = coalesce(now + interval, shared.settings.ping_after);
         let timer = Box::pin(tokio::time::sleep_until(shared.clock.instant(first)));
-        Self { ws, channel, outbox, progress, liveness, timer, probes: Vec::new(), listening: false }
+        Self { ws, channel, outbox, progress, liveness, timer, probes: Vec::new(), waker_registered: false }
     }
 
     async fn serve(&mut self) {
@@ -156,11 +156,11 @@ impl<H: Handler> Connection<H> {
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
         // A task's waker never changes, so it is registered once, and again only after the outbox has used it.
-        if !std::mem::replace(&mut self.listening, true) {
+        if !std::mem::replace(&mut self.waker_registered, true) {
             self.outbox.register(cx.waker());
         }
         if let Some(commands) = self.outbox.take() {
-            self.listening = false;
+            self.waker_registered = false;
             return Poll::Ready(Event::Commands(commands));
         }
         if let Poll::Ready(frame) = self.ws.poll_next_frame(cx) {
@@ -173,7 +173,7 @@ impl<H: Handler> Connection<H> {
         let now = self.channel.shared.clock.now();
         match frame.opcode() {
             OpCode::Ping | OpCode::Pong => self.progress.mark_control(frame.payload().len()),
-            _ => self.progress.mark(),
+            _ => self.progress.mark_complete(),
         }
         self.liveness.touch(now);
         for probe in self.probes.drain(..) {
@@ -189,7 +189,7 @@ impl<H: Handler> Connection<H> {
     }
 
     fn on_message(&mut self, now: Moment, payload: Bytes) -> Action {
-        self.channel.flow().received(payload.len());
+        self.channel.counters().received(payload.len());
         let outcome = match frame::data(&payload) {
             Ok(data) => self.channel.try_handle(now, data, None),
             Err(error) => Some(self.channel.malformed(error, None)),
@@ -229,7 +229,7 @@ impl<H: Handler> Connection<H> {
                 let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.ws.next_frame()).await;
                 Err(End { reason: Disconnect::Closed, close: None })
             }
-            SlowEvent::Fault(error) => Err(self.on_fault(&error).await),
+            SlowEvent::Fault(error) => Err(self.on_codec_error(&error).await),
             SlowEvent::Commands(commands) => self.run_commands(commands).await,
             SlowEvent::Timer => self.on_timer().await,
         }
@@ -354,7 +354,7 @@ impl<H: Handler> Connection<H> {
 
     async fn send(&mut self, frame: Frame) -> Result<(), End> {
         if frame.opcode() == OpCode::Binary {
-            self.channel.flow().sent(frame.payload().len());
+            self.channel.counters().sent(frame.payload().len());
         }
         let timeout = self.channel.shared.settings.write_timeout;
         let mut sending = pin!(self.ws.send(frame));
@@ -374,7 +374,7 @@ impl<H: Handler> Connection<H> {
     }
 
     /// Handles a codec error. The codec has queued a close frame with the cause, which the next poll sends.
-    async fn on_fault(&mut self, error: &WebSocketError) -> End {
+    async fn on_codec_error(&mut self, error: &WebSocketError) -> End {
         tracing::debug!(%error, "WebSocket closed");
         let reason = match error {
             WebSocketError::ConnectionClosed => Disconnect::Closed,

@@ -36,7 +36,7 @@ pub(crate) enum Socket {
 
 impl Socket {
     /// Extracts the socket from an upgraded connection, with any bytes read past the handshake.
-    pub(crate) fn of(upgraded: Upgraded) -> (Self, Bytes) {
+    pub(crate) fn from_upgraded(upgraded: Upgraded) -> (Self, Bytes) {
         Self::downcast(upgraded, Self::Tls)
             .or_else(|upgraded| Self::downcast(upgraded, Self::Tcp))
             .unwrap_or_else(|upgraded| (Self::Other(Box::new(TokioIo::new(upgraded))), Bytes::new()))
@@ -76,7 +76,7 @@ struct ProgressState {
 
 impl ReadProgress {
     /// Marks a message as complete.
-    pub(crate) fn mark(&self) {
+    pub(crate) fn mark_complete(&self) {
         self.0.complete.store(true, Ordering::Relaxed);
     }
 
@@ -117,7 +117,7 @@ impl Metered {
         self.progress.get_or_insert_with(|| ReadProgress(Arc::default())).clone()
     }
 
-    fn count(&mut self, bytes: usize) -> io::Result<()> {
+    fn charge(&mut self, bytes: usize) -> io::Result<()> {
         if let Some(ReadProgress(state)) = &self.progress {
             self.received = self.received.saturating_sub(state.control_bytes.swap(0, Ordering::Relaxed));
             if state.complete.swap(false, Ordering::Relaxed) {
@@ -157,7 +157,7 @@ impl AsyncRead for Metered {
             }
             socket => ready!(socket.stream().poll_read(cx, buf))?,
         }
-        Poll::Ready(this.count(buf.filled().len() - before))
+        Poll::Ready(this.charge(buf.filled().len() - before))
     }
 }
 

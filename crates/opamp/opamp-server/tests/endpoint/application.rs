@@ -124,8 +124,8 @@ impl Fixture {
         testkit::until(&format!("{expected:?}"), || self.events().contains(&expected)).await;
     }
 
-    pub(crate) fn configure(&self, wish: impl FnOnce(&mut Overrides)) {
-        wish(&mut self.application.overrides.lock().unwrap());
+    pub(crate) fn configure(&self, change: impl FnOnce(&mut Overrides)) {
+        change(&mut self.application.overrides.lock().unwrap());
     }
 }
 

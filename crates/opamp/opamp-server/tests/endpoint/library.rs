@@ -56,16 +56,16 @@ async fn handler_observes_every_message_of_an_agent() {
     let polled = plain.exchange(&[], &full_report(2, 0)).await.message();
     let observed = fixture.application.messages.lock().unwrap().clone();
     let sent = |message: AgentToServer| (Direction::FromAgent, message.encode_to_vec());
-    let got = |message: &ServerToAgent| (Direction::ToAgent, message.encode_to_vec());
+    let received = |message: &ServerToAgent| (Direction::ToAgent, message.encode_to_vec());
     let messages_of = |number: u8| {
         let matching = observed.iter().filter(|(agent, ..)| *agent == uid(number));
         matching.map(|(_, direction, bytes)| (*direction, bytes.clone())).collect::<Vec<_>>()
     };
     assert_eq!(
         messages_of(1),
-        [sent(full_report(1, 0)), got(&responses[0]), sent(heartbeat(1, 1)), got(&responses[1])]
+        [sent(full_report(1, 0)), received(&responses[0]), sent(heartbeat(1, 1)), received(&responses[1])]
     );
-    assert_eq!(messages_of(2), [sent(full_report(2, 0)), got(&polled)]);
+    assert_eq!(messages_of(2), [sent(full_report(2, 0)), received(&polled)]);
 }
 
 #[tokio::test]
@@ -107,10 +107,10 @@ fn serve_on_thread(server: Server<RecordingHandler>) -> (SocketAddr, Id, oneshot
 async fn agents_are_visited_where_they_are_served_and_pollers_by_the_caller() {
     let fixture = Fixture::new().await;
     let (other_address, id, _stop) = serve_on_thread(fixture.server.clone());
-    let mut here = Connection::websocket(fixture.address, &[]).await;
-    here.round_trip(&full_report(1, 0)).await;
-    let mut elsewhere = Connection::websocket(other_address, &[]).await;
-    elsewhere.round_trip(&full_report(2, 0)).await;
+    let mut local = Connection::websocket(fixture.address, &[]).await;
+    local.round_trip(&full_report(1, 0)).await;
+    let mut remote = Connection::websocket(other_address, &[]).await;
+    remote.round_trip(&full_report(2, 0)).await;
     Connection::to(other_address).await.exchange(&[], &full_report(3, 0)).await;
     let mut agents = Vec::new();
     fixture.server.agents().for_each(|agent| agents.push(agent.clone()));

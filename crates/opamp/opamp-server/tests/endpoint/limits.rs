@@ -15,7 +15,7 @@ use crate::application::{Event, Fixture, full_report, heartbeat, uid};
 
 const LIMIT: usize = 100_000;
 
-fn small() -> Settings {
+fn small_limit_settings() -> Settings {
     Settings { max_message: MessageLimit::try_new(LIMIT).unwrap(), ..Settings::default() }
 }
 
@@ -42,7 +42,7 @@ fn zeros(bytes: usize) -> Vec<u8> {
 
 #[tokio::test]
 async fn s34_a_body_over_the_limit_is_413_and_one_at_the_limit_is_not() {
-    let fixture = Fixture::with(small()).await;
+    let fixture = Fixture::with(small_limit_settings()).await;
     let mut connection = Connection::to(fixture.address).await;
     assert_eq!(connection.exchange(&[], &padded(LIMIT, 0)).await.status, 200);
     assert_eq!(Connection::to(fixture.address).await.exchange(&[], &padded(LIMIT + 1, 1)).await.status, 413);
@@ -71,7 +71,7 @@ async fn s34_a_gzip_bomb_is_413_measured_after_inflation() {
 
 #[tokio::test]
 async fn s34_a_websocket_message_over_the_limit_closes_with_1009() {
-    let fixture = Fixture::with(small()).await;
+    let fixture = Fixture::with(small_limit_settings()).await;
     let mut connection = Connection::websocket(fixture.address, &[]).await;
     // The limit counts the whole payload; its header is one byte of it.
     assert_eq!(connection.round_trip(&padded(LIMIT - 1, 0)).await.error_response, None);
@@ -85,7 +85,7 @@ async fn s34_a_websocket_message_over_the_limit_closes_with_1009() {
 
 #[tokio::test]
 async fn s34_a_message_of_many_fragments_has_the_same_limit() {
-    let fixture = Fixture::with(small()).await;
+    let fixture = Fixture::with(small_limit_settings()).await;
     let mut connection = Connection::websocket(fixture.address, &[]).await;
     let _ = connection.stream.write_all(&frame(2, &vec![0; 60_000])).await;
     let _ = connection.stream.write_all(&frame(0, &vec![0; 60_000])).await;
@@ -195,7 +195,7 @@ async fn deflate_is_opt_in_and_bounded() {
         "only when configured"
     );
 
-    let fixture = Fixture::with(Settings { deflate: true, ..small() }).await;
+    let fixture = Fixture::with(Settings { deflate: true, ..small_limit_settings() }).await;
     let mut connection = Connection::to(fixture.address).await;
     let accepted = connection.upgrade("/v1/opamp", &[offer]).await;
     let agreed = accepted.header("sec-websocket-extensions");

@@ -169,10 +169,10 @@ async fn uid_9_and_uid_11_an_agent_that_wants_an_instance_uid_gets_one_and_keeps
     let fixture = Fixture::new().await;
     let mut connection = Connection::to(fixture.address).await;
     let uid_request = AgentToServer { flags: 1, ..full_report(1, 0) };
-    let new =
+    let assigned_uid =
         |message: ServerToAgent| message.agent_identification.expect("agent_identification").new_instance_uid;
-    let first = new(connection.exchange(&[], &uid_request).await.message());
-    let second = new(connection.exchange(&[], &uid_request).await.message());
+    let first = assigned_uid(connection.exchange(&[], &uid_request).await.message());
+    let second = assigned_uid(connection.exchange(&[], &uid_request).await.message());
     assert_eq!(first, second, "the same value while the old one still arrives");
     assert_eq!(first[6] >> 4, 7, "uid_17: version 7");
     let adopted = AgentToServer { instance_uid: first.clone(), ..full_report(1, 2) };
@@ -182,7 +182,7 @@ async fn uid_9_and_uid_11_an_agent_that_wants_an_instance_uid_gets_one_and_keeps
     assert!(fixture.events().contains(&Event::Admitted(uid)));
     let zero = AgentToServer { instance_uid: vec![0; 16].into(), flags: 1, ..full_report(1, 0) };
     let reply = connection.exchange(&[], &zero).await.message();
-    assert_eq!(new(reply).len(), 16, "uid_16");
+    assert_eq!(assigned_uid(reply).len(), 16, "uid_16");
 }
 
 #[tokio::test]

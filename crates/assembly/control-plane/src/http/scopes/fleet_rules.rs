@@ -1,4 +1,4 @@
-//! The rules of the routes for agents, configurations and their history.
+//! Scope rules of the routes for agents, configurations and their history.
 
 use super::Object::{Agent, Assignment, Config, Token};
 use super::Rule::{self, Filtered, InScope, Open, Unscoped};

@@ -1,4 +1,4 @@
-//! The rules of the routes for hosts and projects.
+//! Scope rules of the routes for hosts and projects.
 
 use super::Object::{Deployment, Domain, Host, Project, Task, WholeHost};
 use super::Rule::{self, ByProject, Filtered, InScope, Open, Unscoped};
@@ -63,7 +63,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("POST", "/projects/{project}/services/{service}/runs", InScope(Project)),
     ("GET", "/projects/{project}/source", InScope(Project)),
     ("GET", "/projects/{project}/variables", InScope(Project)),
-    // A Git source would deploy the new values without a scope. A redeployment checks them against it.
+    // A Git source would deploy the new values without a scope. A redeployment checks them against the caller's scope.
     ("PATCH", "/projects/{project}/variables", Unscoped),
     ("GET PUT", "/registries", Unscoped),
     ("DELETE", "/registries/{registry}", Unscoped),
@@ -91,7 +91,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("GET", "/usage", Unscoped),
     ("GET", "/volumes", ByProject),
     ("DELETE", "/volumes/{id}", Unscoped),
-    // The built-in registry. The host protocol has no caller.
+    // The built-in registry. The host protocol needs no rule, because its requests have no `Caller`.
     ("GET", "/v2", Open),
     ("GET", "/v2/", Open),
     ("GET POST PUT PATCH DELETE", "/v2/{*path}", Filtered),

@@ -1,4 +1,4 @@
-//! The objects that a path can name, and whether one is in a scope.
+//! Kinds of objects that a path can name, and their scope membership checks.
 
 use hosting_model::hosting::DeploymentId;
 use model::{AssignmentId, CredentialId, Scope};
@@ -45,7 +45,9 @@ impl Object {
                 Ok(uid) => scope.allows_agent(&store.labels(uid).await?),
                 Err(_) => false,
             },
-            Self::Assignment => store.assignments_in(scope.clone()).await?.contains(&AssignmentId(number)),
+            Self::Assignment => {
+                store.assignments_in_scope(scope.clone()).await?.contains(&AssignmentId(number))
+            }
             Self::Config => scope.allows_config(name),
             Self::Deployment => {
                 let Some(found) = hosting_store.deployment(DeploymentId(number)).await? else {
@@ -57,7 +59,7 @@ impl Object {
                     .is_some_and(|it| scope.allows_project(&it.project.name))
             }
             Self::Domain => match &context.hosting {
-                Some(hosting) => hosting.has_domain(scope, name).await?,
+                Some(hosting) => hosting.scope_owns_domain(scope, name).await?,
                 None => false,
             },
             Self::Host | Self::WholeHost => {
@@ -66,7 +68,7 @@ impl Object {
                     return Ok(false);
                 };
                 let Some(hosting) = &context.hosting else { return Ok(false) };
-                if self == Self::WholeHost && !hosting.has_whole_host(scope, &host).await? {
+                if self == Self::WholeHost && !hosting.scope_owns_host(scope, &host).await? {
                     return Err(ApiError::forbidden(format!(
                         "{} also runs projects outside your scope; ask an operator without a scope",
                         host.name

@@ -1,4 +1,5 @@
-//! The rules of the routes that both products share. A new route needs a line here or in one of the other two tables.
+//! Scope rules of the routes that fleet management and hosting share. A new route needs an entry here, in `fleet_rules`
+//! or in `hosting_rules`.
 
 use super::Rule::{self, Filtered, Open, Unscoped};
 

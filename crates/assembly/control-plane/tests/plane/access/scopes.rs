@@ -15,7 +15,7 @@ use testkit::{HelloOptions, Machine, Operator};
 use crate::fleet::configs::{GOOD, file};
 use crate::fleet::offers::Poller;
 use crate::hosting::hosts::{RunningHost, start_host_with};
-use crate::world::{PASSWORD, World, attribute, uid};
+use crate::world::{PASSWORD, TestServer, attribute, uid};
 
 struct Team {
     name: &'static str,
@@ -28,7 +28,7 @@ struct Team {
 }
 
 struct Teams {
-    world: World,
+    server: TestServer,
     client: Client,
     admin: Operator,
     ant: Team,
@@ -47,26 +47,31 @@ fn compose(text: &str) -> Value {
 
 impl Team {
     /// Creates a user with a host and an enrolled agent. The agent claims to belong to the team `other`.
-    async fn new(world: &World, admin: &Operator, (name, other): (&'static str, &str), number: u8) -> Self {
+    async fn new(
+        server: &TestServer,
+        admin: &Operator,
+        (name, other): (&'static str, &str),
+        number: u8,
+    ) -> Self {
         let login = format!("{name}-user");
         let new = json!({ "name": login, "role": "operator", "password": PASSWORD, "scope": scope(name) });
         admin.call_ok("POST", "/users", new).await;
-        let user = Operator::log_in(world.console, &login, PASSWORD).await;
+        let user = Operator::log_in(server.console, &login, PASSWORD).await;
 
         let machine = Machine::named(&format!("{name}-host"));
         let join = admin.call_ok("POST", "/join-tokens", json!({})).await;
-        let joined = machine.join(world.console, join["token"].as_str().unwrap()).await.ok().unwrap();
+        let joined = machine.join(server.console, join["token"].as_str().unwrap()).await.ok().unwrap();
         let features = ["builds", "jobs", "backups", "streams"].map(str::to_owned).to_vec();
-        let opening = HelloOptions {
+        let hello_options = HelloOptions {
             features,
             facts: Some(Facts { ingress: true, ..machine.facts() }),
             ..HelloOptions::default()
         };
-        let host = start_host_with(world, &joined, &machine, opening).await;
+        let host = start_host_with(server, &joined, &machine, hello_options).await;
         admin.call_ok("PATCH", &format!("/hosts/{name}-host"), json!({ "labels": { "team": name } })).await;
 
         let mut agent =
-            Poller::new(world, number, "amd64", &[Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig]);
+            Poller::new(server, number, "amd64", &[Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig]);
         let created = user.call_ok("POST", "/tokens", json!({ "label": format!("{name}-token") })).await;
         created["token"].as_str().unwrap().clone_into(&mut agent.token);
         let description = agent.state.agent_description.as_mut().unwrap();
@@ -119,17 +124,18 @@ impl Team {
 impl Teams {
     async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let world = World::start(dir.path()).await;
-        let admin = crate::fleet::first_admin(&world).await;
+        let server = TestServer::start(dir.path()).await;
+        let admin = crate::fleet::first_admin(&server).await;
         admin.call_ok("PATCH", "/ingress", json!({ "acme_directory": "https://ca.invalid/dir" })).await;
-        let ant = Team::new(&world, &admin, ("ant", "other"), 1).await;
-        let zebra = Team::new(&world, &admin, ("zebra", "ant"), 2).await;
-        Self { world, client: Client::new(), admin, ant, zebra, _dir: dir }
+        let ant = Team::new(&server, &admin, ("ant", "other"), 1).await;
+        let zebra = Team::new(&server, &admin, ("zebra", "ant"), 2).await;
+        Self { server, client: Client::new(), admin, ant, zebra, _dir: dir }
     }
 
     /// A request to the built-in registry.
     async fn registry(&self, team: &Team, method: &str, path: &str, body: &str) -> (u16, String) {
-        let request = self.client.request(method.parse().unwrap(), format!("{}/v2/{path}", self.world.url()));
+        let request =
+            self.client.request(method.parse().unwrap(), format!("{}/v2/{path}", self.server.url()));
         let response = request.basic_auth("x", Some(&team.token)).body(body.to_owned()).send().await.unwrap();
         (response.status().as_u16(), response.text().await.unwrap())
     }

@@ -14,9 +14,9 @@ use self::sim::{Bridge, MANAGED, REPORTING, resource};
 use super::configs::{GOOD, assign, config};
 use super::rollout_gates::poller;
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
-const THREE: [&str; 3] = ["ns/a", "ns/b", "ns/c"];
+const RESOURCE_NAMES: [&str; 3] = ["ns/a", "ns/b", "ns/c"];
 const UNTOUCHED: &str = "ns/a=original ns/b=original ns/c=original";
 const ASSIGNMENT: &str = "/assignments/1";
 
@@ -30,18 +30,18 @@ fn files(images: &str) -> Value {
 }
 
 /// A server with the configuration `web` in these revisions, and a connected Bridge with three resources.
-async fn start(dir: &tempfile::TempDir, revisions: &[&str]) -> (World, Operator, Bridge) {
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+async fn start(dir: &tempfile::TempDir, revisions: &[&str]) -> (TestServer, Operator, Bridge) {
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     for (index, images) in revisions.iter().enumerate() {
         match index {
             0 => operator.call_ok("POST", "/configs", json!({ "name": "web", "files": files(images) })).await,
             _ => operator.call_ok("POST", "/configs/web/revisions", json!({ "files": files(images) })).await,
         };
     }
-    let mut bridge = Bridge::new(&world, &THREE);
+    let mut bridge = Bridge::new(&server, &RESOURCE_NAMES);
     bridge.poll().await;
-    (world, operator, bridge)
+    (server, operator, bridge)
 }
 
 /// Polls the Bridge until the API response at `path` satisfies `condition`.
@@ -88,7 +88,7 @@ fn with_rollback(revision: u32) -> Value {
 async fn a_revision_changes_only_the_resources_that_it_names() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
+    let (_server, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
     // These changes are not in the effective configuration that the server has.
     bridge.cluster.insert("ns/b".into(), resource(MANAGED, "edited"));
     bridge.cluster.insert("ns/watched".into(), resource(REPORTING, "theirs"));
@@ -109,8 +109,8 @@ async fn a_revision_changes_only_the_resources_that_it_names() {
 async fn websocket_bridge_is_asked_for_resources_before_offer() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (world, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
-    let mut socket = world.websocket().await;
+    let (server, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
+    let mut socket = server.websocket().await;
     bridge.restart();
     let response = socket.round_trip(&bridge.report()).await;
     bridge.receive(response);
@@ -127,7 +127,7 @@ async fn websocket_bridge_is_asked_for_resources_before_offer() {
 async fn offer_keeps_resources_created_by_unacknowledged_offer() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, mut bridge) = start(&dir, &["ns/new=one", "ns/a=two"]).await;
+    let (_server, operator, mut bridge) = start(&dir, &["ns/new=one", "ns/a=two"]).await;
     let mut in_flight = Vec::new();
     for revision in [1, 2] {
         let pin = json!({ "config": "web", "revision": revision });
@@ -142,7 +142,7 @@ async fn offer_keeps_resources_created_by_unacknowledged_offer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bridge_is_never_offered_a_plain_collector_file() {
     let dir = tempfile::tempdir().unwrap();
-    let (world, operator, mut bridge) = start(&dir, &[]).await;
+    let (server, operator, mut bridge) = start(&dir, &[]).await;
     config(&operator, GOOD).await;
     let request = json!({ "config": "web", "selector": "" });
     let preview = until_some("the Bridge in the preview", async || {
@@ -157,11 +157,11 @@ async fn a_bridge_is_never_offered_a_plain_collector_file() {
     bridge.poll().await;
 
     // After a server restart, the Bridge's first message has no description.
-    let password = world.first.admin_password.clone().unwrap();
-    world.stop().await;
-    let world = World::start(dir.path()).await;
-    let operator = log_in(&world, &password).await;
-    bridge.address = world.opamp;
+    let password = server.first_start.admin_password.clone().unwrap();
+    server.stop().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = log_in(&server, &password).await;
+    bridge.address = server.opamp;
     bridge.capabilities &= !(Bit::ReportsRemoteConfig as u64);
     until_config(&operator, &mut bridge, "not configurable", "").await;
     bridge.restart();
@@ -175,8 +175,8 @@ async fn a_bridge_is_never_offered_a_plain_collector_file() {
 async fn a_collector_is_never_offered_kubernetes_resources() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (world, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
-    let mut collector = poller(&world, 1, &[]).await;
+    let (server, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
+    let mut collector = poller(&server, 1, &[]).await;
     assign(&operator, json!({})).await;
     assert_eq!(collector.poll().await.remote_config, None);
     until_state(&operator, &mut bridge, ASSIGNMENT, "done").await;
@@ -188,7 +188,7 @@ async fn a_collector_is_never_offered_kubernetes_resources() {
 async fn nothing_is_offered_while_the_resources_of_a_bridge_are_not_known() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
+    let (_server, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
     bridge.stale = Some(bridge.cluster.clone());
     bridge.cluster.insert("ns/d".into(), resource(MANAGED, "fourth"));
     assign(&operator, json!({})).await;
@@ -206,10 +206,10 @@ async fn nothing_is_offered_while_the_resources_of_a_bridge_are_not_known() {
 async fn a_first_rollout_that_fails_restores_the_resources_with_their_secrets() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, mut bridge) = start(&dir, &["ns/a=one ns/b=typo ns/c=delete ns/new=one"]).await;
+    let (_server, operator, mut bridge) = start(&dir, &["ns/a=one ns/b=typo ns/c=delete ns/new=one"]).await;
     // The value is "original", so the stored effective configuration has a reference in its place.
     operator.call_ok("PUT", "/config-secrets/image", json!({ "content": "b3JpZ2luYWw=" })).await;
-    // It takes over after the rollback, and has nothing for a Bridge.
+    // This assignment takes over after the rollback, and has no resources for a Bridge.
     operator
         .call_ok("POST", "/configs", json!({ "name": "plain", "files": super::configs::file(GOOD) }))
         .await;
@@ -223,7 +223,7 @@ async fn a_first_rollout_that_fails_restores_the_resources_with_their_secrets() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollback_restores_a_resource_that_the_older_revision_does_not_name() {
     let dir = tempfile::tempdir().unwrap();
-    let (world, operator, mut bridge) =
+    let (server, operator, mut bridge) =
         start(&dir, &["ns/a=one", "ns/a=two ns/b=two", "ns/b=three ns/c=three"]).await;
     assign(&operator, json!({ "revision": 1 })).await;
     for revision in [2, 3] {
@@ -232,11 +232,11 @@ async fn a_rollback_restores_a_resource_that_the_older_revision_does_not_name() 
     }
     until_config(&operator, &mut bridge, "in sync", "").await;
     assert_eq!(bridge.images(), "ns/a=two ns/b=three ns/c=three");
-    let password = world.first.admin_password.clone().unwrap();
-    world.stop().await;
-    let world = World::start(dir.path()).await;
-    let operator = log_in(&world, &password).await;
-    bridge.address = world.opamp;
+    let password = server.first_start.admin_password.clone().unwrap();
+    server.stop().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = log_in(&server, &password).await;
+    bridge.address = server.opamp;
     operator.call_ok("POST", "/assignments/1/revision", json!({ "revision": 1 })).await;
     until_config(&operator, &mut bridge, "in sync", "").await;
     assert_eq!(bridge.images(), "ns/a=one ns/b=original ns/c=original");
@@ -246,7 +246,7 @@ async fn a_rollback_restores_a_resource_that_the_older_revision_does_not_name() 
 async fn each_plan_lists_the_resources_that_are_then_deleted() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, mut bridge) = start(&dir, &["ns/a=one ns/b=delete"]).await;
+    let (_server, operator, mut bridge) = start(&dir, &["ns/a=one ns/b=delete"]).await;
     let request = json!({ "config": "web", "selector": "" });
     until_some("the Bridge in the preview", async || {
         let preview = operator.call_ok("POST", "/assignments/preview", request.clone()).await;

@@ -6,10 +6,10 @@ use opamp_proto::wire::{AgentToServer, ComponentHealth, RemoteConfigStatus, Remo
 use serde_json::{Value, json};
 use testkit::{Operator, SimAgent};
 
-use super::configs::{GOOD, assign, config, file, fleet, path_of, revise, until_config_state};
+use super::configs::{GOOD, agent_path, assign, config, file, fleet, revise, until_config_state};
 use super::rollout_status::{configurable, offer};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{self, World, attribute, simulate, uid};
+use crate::world::{self, TestServer, attribute, simulate, uid};
 
 /// No key here suggests a secret.
 const BODY: &str = "exporters:\n  otlp:\n    authority: ${secret:KEY}\n    endpoint: a:1\n";
@@ -21,7 +21,7 @@ async fn set(operator: &Operator, value: &str) -> Value {
 }
 
 async fn assert_hidden(operator: &Operator, agent: &str) {
-    let own = ["", "/timeline", "/messages"].map(|tail| format!("{agent}{tail}"));
+    let agent_paths = ["", "/timeline", "/messages"].map(|tail| format!("{agent}{tail}"));
     let shared = [
         "/agents",
         "/overview",
@@ -33,16 +33,16 @@ async fn assert_hidden(operator: &Operator, agent: &str) {
         "/assignments",
         "/assignments/1/agents",
     ];
-    for path in own.iter().map(String::as_str).chain(shared) {
+    for path in agent_paths.iter().map(String::as_str).chain(shared) {
         let response = operator.call_ok("GET", path, Value::Null).await.to_string();
         assert!(!response.contains(MARKER), "{path}: {response}");
     }
 }
 
 /// Makes agent 1 report a failure with `text` in every free-text field, and waits until it is stored.
-async fn fail_with(world: &World, operator: &Operator, text: &str) -> String {
+async fn fail_with(server: &TestServer, operator: &Operator, text: &str) -> String {
     let path = format!("/agents/{}", uid(1));
-    let (mut socket, hash) = offer(world, operator, 10).await;
+    let (mut socket, hash) = offer(server, operator, 10).await;
     operator.call_ok("GET", &format!("{path}/messages"), Value::Null).await;
     let inner = ComponentHealth { status: text.into(), last_error: text.into(), ..Default::default() };
     let mut report = AgentToServer {
@@ -68,21 +68,21 @@ async fn fail_with(world: &World, operator: &Operator, text: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_secret_reaches_agents_when_set_or_rotated_and_is_never_shown_or_stored_in_clear() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let agents = fleet(&world, &operator, &world.token(), 1).await;
-    operator.call_ok("GET", &format!("{}/messages", path_of(1)), Value::Null).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let agents = fleet(&server, &operator, &server.token(), 1).await;
+    operator.call_ok("GET", &format!("{}/messages", agent_path(1)), Value::Null).await;
     set(&operator, "Zq8Xw: \"$1\"\n#").await;
     config(&operator, BODY).await;
     assign(&operator, json!({})).await;
-    let before = operator.poll_until("its report", &path_of(1), |agent| agent["drift"] == json!([])).await;
+    let before = operator.poll_until("its report", &agent_path(1), |agent| agent["drift"] == json!([])).await;
     assert_eq!(set(&operator, "Zq8Xw-2").await["used_by"], json!(["web"]));
     assert_eq!(set(&operator, "Zq8Xw-2").await["version"], 2, "the same value is not a new version");
     let hash = until_config_state(&operator, 1, "in sync").await["offered"]["hash"].clone();
     assert_ne!(hash, before["offered"]["hash"]);
     let offers = [r#""Zq8Xw: \"$$1\"\n#""#, r#""Zq8Xw-2""#].map(|value| BODY.replace("${secret:KEY}", value));
     assert_eq!(agents[0].offers(), offers);
-    assert_hidden(&operator, &path_of(1)).await;
+    assert_hidden(&operator, &agent_path(1)).await;
     let import = json!({ "agent": before["instance_uid"], "name": "copy" });
     let copy = operator.call_ok("POST", "/configs/import", import).await.to_string();
     assert!(copy.contains("${secret:KEY}") && !copy.contains(MARKER), "{copy}");
@@ -90,19 +90,19 @@ async fn a_secret_reaches_agents_when_set_or_rotated_and_is_never_shown_or_store
 
     // After a restart the hash is the same, the old value is still recognised, and real drift is found beside it.
     drop(agents);
-    let (token, password) = (world.token(), world.first.admin_password.clone().unwrap());
-    world.stop().await;
-    let world = World::start(dir.path()).await;
-    let operator = log_in(&world, &password).await;
+    let (token, password) = (server.token(), server.first_start.admin_password.clone().unwrap());
+    server.stop().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = log_in(&server, &password).await;
     let (hash, effective) = (hex::decode(hash.as_str().unwrap()).unwrap(), offers[0].replace("a:1", "b:2"));
-    let agent = SimAgent::start(world.opamp, &token, 1, Some((&hash, &effective)));
+    let agent = SimAgent::start(server.opamp, &token, 1, Some((&hash, &effective)));
     assert_eq!(
         until_config_state(&operator, 1, "drifted").await["drift"][0]["path"],
         "exporters.otlp.endpoint"
     );
     assert!(agent.offers().is_empty());
-    assert_hidden(&operator, &path_of(1)).await;
-    world.stop().await;
+    assert_hidden(&operator, &agent_path(1)).await;
+    server.stop().await;
     let wal = std::fs::read(dir.path().join("muster.db-wal")).unwrap_or_default();
     let stored = [std::fs::read(dir.path().join("muster.db")).unwrap(), wal].concat();
     assert!(!String::from_utf8_lossy(&stored).contains(MARKER));
@@ -112,12 +112,12 @@ async fn a_secret_reaches_agents_when_set_or_rotated_and_is_never_shown_or_store
 async fn rotated_and_removed_values_are_hidden_in_errors_health_and_attributes() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     set(&operator, "Zq8Xw-1").await;
     set(&operator, "Zq8Xw-2").await;
     operator.call_ok("DELETE", "/config-secrets/KEY", Value::Null).await;
-    let agent = fail_with(&world, &operator, "tried Zq8Xw-1 and Zq8Xw-2").await;
+    let agent = fail_with(&server, &operator, "tried Zq8Xw-1 and Zq8Xw-2").await;
     assert_hidden(&operator, &agent).await;
 }
 
@@ -125,10 +125,10 @@ async fn rotated_and_removed_values_are_hidden_in_errors_health_and_attributes()
 async fn inline_credentials_are_masked_in_text_from_agents_and_operators() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     let text = "cannot reach postgres://u:Zq8Xw@db or u:Zq8Xw@tcp(db)/x";
-    let agent = fail_with(&world, &operator, text).await;
+    let agent = fail_with(&server, &operator, text).await;
     operator.call_ok("POST", "/assignments/1/abort", json!({ "reason": text })).await;
     operator.call_ok("PATCH", "/configs/web", json!({ "description": text })).await;
     let datadog =
@@ -143,41 +143,47 @@ async fn inline_credentials_are_masked_in_text_from_agents_and_operators() {
 async fn a_secret_that_equals_ordinary_text_causes_no_drift() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let _agents = fleet(&world, &operator, &world.token(), 1).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let _agents = fleet(&server, &operator, &server.token(), 1).await;
     set(&operator, "otlp").await;
     config(&operator, BODY).await;
     assign(&operator, json!({})).await;
-    operator.poll_until("no drift", &path_of(1), |agent| agent["drift"] == json!([])).await;
+    operator.poll_until("no drift", &agent_path(1), |agent| agent["drift"] == json!([])).await;
 }
 
 #[tokio::test]
 async fn a_missing_secret_is_refused_and_one_in_use_cannot_be_removed() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let refused = async |method: &str, path: &str, body: Value, expected: u16, detail: &str| {
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let assert_rejected = async |method: &str, path: &str, body: Value, expected: u16, detail: &str| {
         let (status, problem) = operator.call(method, path, body).await;
         assert!(status == expected && problem["detail"].as_str().unwrap().contains(detail), "{problem}");
     };
     let (missing, path) = ("collector.yaml:3:16: secret \"KEY\" not found", "/config-secrets/KEY");
-    refused("POST", "/configs", json!({ "name": "web", "files": file(BODY) }), 422, missing).await;
-    refused("PUT", path, json!({ "content": "/w==" }), 422, "UTF-8").await;
-    refused("PUT", path, json!({ "content": "" }), 422, "blank").await;
-    refused("PUT", "/config-secrets/a:b", json!({ "content": "YQ==" }), 400, "a secret name").await;
+    assert_rejected("POST", "/configs", json!({ "name": "web", "files": file(BODY) }), 422, missing).await;
+    assert_rejected("PUT", path, json!({ "content": "/w==" }), 422, "UTF-8").await;
+    assert_rejected("PUT", path, json!({ "content": "" }), 422, "blank").await;
+    assert_rejected("PUT", "/config-secrets/a:b", json!({ "content": "YQ==" }), 400, "a secret name").await;
     set(&operator, MARKER).await;
     config(&operator, BODY).await;
-    refused("DELETE", path, Value::Null, 409, "is used by web").await;
+    assert_rejected("DELETE", path, Value::Null, 409, "is used by web").await;
     assign(&operator, json!({})).await;
     revise(&operator, GOOD).await;
-    refused("DELETE", path, Value::Null, 409, "is used by web").await;
+    assert_rejected("DELETE", path, Value::Null, 409, "is used by web").await;
     operator.call_ok("POST", "/assignments/1/revision", json!({ "revision": 2 })).await;
     operator.call_ok("DELETE", path, Value::Null).await;
-    refused("DELETE", path, Value::Null, 404, "not found").await;
-    refused("POST", "/assignments/1/revision", json!({ "revision": 1 }), 409, missing).await;
-    refused("POST", "/assignments", json!({ "config": "web", "revision": 1, "selector": "" }), 409, missing)
-        .await;
+    assert_rejected("DELETE", path, Value::Null, 404, "not found").await;
+    assert_rejected("POST", "/assignments/1/revision", json!({ "revision": 1 }), 409, missing).await;
+    assert_rejected(
+        "POST",
+        "/assignments",
+        json!({ "config": "web", "revision": 1, "selector": "" }),
+        409,
+        missing,
+    )
+    .await;
     assert_eq!(set(&operator, MARKER).await["version"], 2);
 }

@@ -6,7 +6,7 @@ use testkit::sim_agent::{FAILURE, uid};
 use testkit::{Operator, SimAgent};
 
 use crate::fleet::{agent, first_admin, operator as log_in};
-use crate::world::{World, full_report, simulate};
+use crate::world::{TestServer, full_report, simulate};
 
 pub(crate) const GOOD: &str = "receivers: {otlp: {}}\n";
 
@@ -35,27 +35,32 @@ pub(crate) async fn assign(operator: &Operator, overrides: Value) -> String {
 }
 
 /// Starts `count` agents and waits until they are connected.
-pub(crate) async fn fleet(world: &World, operator: &Operator, token: &str, count: u32) -> Vec<SimAgent> {
-    let agents = (1..=count).map(|number| agent(world, token, number)).collect();
+pub(crate) async fn fleet(
+    server: &TestServer,
+    operator: &Operator,
+    token: &str,
+    count: u32,
+) -> Vec<SimAgent> {
+    let agents = (1..=count).map(|number| agent(server, token, number)).collect();
     operator.poll_until("the agents", "/overview", |response| response["agents"]["connected"] == count).await;
     agents
 }
 
-pub(crate) fn path_of(number: u32) -> String {
+pub(crate) fn agent_path(number: u32) -> String {
     format!("/agents/{}", uid(number))
 }
 
 pub(crate) async fn until_config_state(operator: &Operator, number: u32, state: &str) -> Value {
-    operator.poll_until(state, &path_of(number), |agent| agent["config"]["state"] == state).await
+    operator.poll_until(state, &agent_path(number), |agent| agent["config"]["state"] == state).await
 }
 
 #[tokio::test]
 async fn s3_assigned_config_reaches_connected_agent_and_status_is_shown() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let [one] = &fleet(&world, &operator, &world.token(), 1).await[..] else { panic!("one agent") };
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let [one] = &fleet(&server, &operator, &server.token(), 1).await[..] else { panic!("one agent") };
     config(&operator, GOOD).await;
     let id = assign(&operator, json!({})).await;
     let response = until_config_state(&operator, 1, "in sync").await;
@@ -76,20 +81,20 @@ async fn s3_assigned_config_reaches_connected_agent_and_status_is_shown() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s9_assignment_survives_restart_and_is_not_reoffered() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (token, password) = (world.token(), world.first.admin_password.clone().unwrap());
-    let operator = first_admin(&world).await;
-    let before = fleet(&world, &operator, &token, 1).await;
+    let server = TestServer::start(dir.path()).await;
+    let (token, password) = (server.token(), server.first_start.admin_password.clone().unwrap());
+    let operator = first_admin(&server).await;
+    let before = fleet(&server, &operator, &token, 1).await;
     config(&operator, GOOD).await;
     assign(&operator, json!({})).await;
     let response = until_config_state(&operator, 1, "in sync").await;
     let hash = hex::decode(response["offered"]["hash"].as_str().unwrap()).unwrap();
     drop(before);
-    world.stop().await;
-    let world = World::start(dir.path()).await;
-    let operator = log_in(&world, &password).await;
-    let up_to_date = SimAgent::start(world.opamp, &token, 1, Some((&hash, GOOD)));
-    let fresh = agent(&world, &token, 2);
+    server.stop().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = log_in(&server, &password).await;
+    let up_to_date = SimAgent::start(server.opamp, &token, 1, Some((&hash, GOOD)));
+    let fresh = agent(&server, &token, 2);
     until_config_state(&operator, 2, "in sync").await;
     until_config_state(&operator, 1, "in sync").await;
     assert_eq!((up_to_date.offers(), fresh.offers()), (vec![], vec![GOOD.to_owned()]));
@@ -99,9 +104,9 @@ async fn s9_assignment_survives_restart_and_is_not_reoffered() {
 async fn a_bad_revision_touches_only_the_first_batch_and_an_older_one_repairs_it() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let agents = fleet(&world, &operator, &world.token(), 10).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let agents = fleet(&server, &operator, &server.token(), 10).await;
     config(&operator, GOOD).await;
     let id = assign(&operator, json!({})).await;
     let path = format!("/assignments/{id}");
@@ -120,8 +125,9 @@ async fn a_bad_revision_touches_only_the_first_batch_and_an_older_one_repairs_it
     assert!(agent["name"].is_string() && agent["host"].is_string(), "{agent}");
     let paused = operator.poll_until("figures", &path, |one| one["progress"]["failed"] == 2).await;
     assert_eq!((&paused["progress"]["released"], &paused["progress"]["waiting"]), (&json!(2), &json!(8)));
-    let touched = |agents: &[SimAgent]| agents.iter().filter(|agent| agent.offers().len() == 2).count();
-    assert_eq!(touched(&agents), 2);
+    let count_with_two_offers =
+        |agents: &[SimAgent]| agents.iter().filter(|agent| agent.offers().len() == 2).count();
+    assert_eq!(count_with_two_offers(&agents), 2);
     // An offered configuration is not necessarily running, so the preview shows each agent's state.
     let request = json!({ "config": "web", "selector": "", "revision": 1 });
     let preview = operator.call_ok("POST", "/assignments/preview", request).await;
@@ -131,7 +137,7 @@ async fn a_bad_revision_touches_only_the_first_batch_and_an_older_one_repairs_it
     // After a resume, it releases one more batch and pauses again.
     operator.call_ok("POST", &format!("{path}/resume"), json!(null)).await;
     operator.poll_until("the next pause", &path, |one| one["state"] == "paused").await;
-    assert_eq!(touched(&agents), 4);
+    assert_eq!(count_with_two_offers(&agents), 4);
     let failures = operator.call_ok("GET", &format!("{path}/agents?state=failed"), Value::Null).await;
     assert_eq!(failures["total"], 4);
     assert_eq!(failures["items"][0]["error"], FAILURE);
@@ -143,17 +149,17 @@ async fn a_bad_revision_touches_only_the_first_batch_and_an_older_one_repairs_it
     let done = operator.poll_until("the repair", &path, |one| one["state"] == "done").await;
     assert_eq!(done["settled_revision"], 1);
     let repaired = agents.iter().filter(|agent| agent.offers().len() == 3).count();
-    assert_eq!((touched(&agents), repaired), (0, 4));
+    assert_eq!((count_with_two_offers(&agents), repaired), (0, 4));
     operator.poll_until("all in sync", "/overview", |response| response["config"]["in_sync"] == 10).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rollout_pauses_on_lost_health_and_abort_freezes_it() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (token, password) = (world.token(), world.first.admin_password.clone().unwrap());
-    let operator = first_admin(&world).await;
-    let mut agents = fleet(&world, &operator, &token, 5).await;
+    let server = TestServer::start(dir.path()).await;
+    let (token, password) = (server.token(), server.first_start.admin_password.clone().unwrap());
+    let operator = first_admin(&server).await;
+    let mut agents = fleet(&server, &operator, &token, 5).await;
     config(&operator, "poison: {}\n").await;
     let id = assign(&operator, json!({ "batch_percent": 20 })).await;
     let path = format!("/assignments/{id}");
@@ -164,11 +170,11 @@ async fn rollout_pauses_on_lost_health_and_abort_freezes_it() {
     assert_eq!((status, &problem["detail"]), (409, &json!("only a paused rollout can be resumed")));
     // No other agent gets it, even after a restart.
     agents.clear();
-    world.stop().await;
-    let world = World::start(dir.path()).await;
-    let operator = log_in(&world, &password).await;
+    server.stop().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = log_in(&server, &password).await;
     for number in 1..=6 {
-        agents.push(agent(&world, &token, number));
+        agents.push(agent(&server, &token, number));
     }
     operator
         .poll_until("all of them", "/overview", |response| {
@@ -183,9 +189,9 @@ async fn rollout_pauses_on_lost_health_and_abort_freezes_it() {
 async fn offers_follow_selector_and_end_with_assignment() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let [one] = &fleet(&world, &operator, &world.token(), 1).await[..] else { panic!("one agent") };
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let [one] = &fleet(&server, &operator, &server.token(), 1).await[..] else { panic!("one agent") };
     config(&operator, GOOD).await;
     let id = assign(&operator, json!({ "selector": "host.name=host-1" })).await;
     until_config_state(&operator, 1, "in sync").await;
@@ -205,9 +211,9 @@ async fn offers_follow_selector_and_end_with_assignment() {
 async fn cleared_assignment_withdraws_config_and_is_deleted() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let [one] = &fleet(&world, &operator, &world.token(), 1).await[..] else { panic!("one agent") };
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let [one] = &fleet(&server, &operator, &server.token(), 1).await[..] else { panic!("one agent") };
     config(&operator, GOOD).await;
     let id = assign(&operator, json!({})).await;
     operator.poll_until("the rollout", &format!("/assignments/{id}"), |one| one["state"] == "done").await;
@@ -223,9 +229,9 @@ async fn cleared_assignment_withdraws_config_and_is_deleted() {
 async fn s30_agent_without_remote_config_gets_no_offer_and_preview_reports_it() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let mut socket = world.websocket().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let mut socket = server.websocket().await;
     socket.round_trip(&full_report(1)).await;
     config(&operator, GOOD).await;
     let request = json!({ "config": "web", "selector": "" });
@@ -250,23 +256,25 @@ async fn s30_agent_without_remote_config_gets_no_offer_and_preview_reports_it() 
 async fn pinned_agent_keeps_revision_until_unpinned() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let [one] = &fleet(&world, &operator, &world.token(), 1).await[..] else { panic!("one agent") };
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let [one] = &fleet(&server, &operator, &server.token(), 1).await[..] else { panic!("one agent") };
     config(&operator, GOOD).await;
     revise(&operator, "receivers: {}\n").await;
     assign(&operator, json!({})).await;
     until_config_state(&operator, 1, "in sync").await;
-    let path = format!("{}/config", path_of(1));
+    let path = format!("{}/config", agent_path(1));
     operator.call_ok("PUT", &path, json!({ "config": "web", "revision": 1 })).await;
     let pinned =
-        operator.poll_until("the pin", &path_of(1), |response| response["config"]["revision"] == 1).await;
+        operator.poll_until("the pin", &agent_path(1), |response| response["config"]["revision"] == 1).await;
     assert_eq!(pinned["config"]["override"], true);
-    operator.poll_until("its word", &path_of(1), |response| response["config"]["state"] == "in sync").await;
+    operator
+        .poll_until("its word", &agent_path(1), |response| response["config"]["state"] == "in sync")
+        .await;
     assert_eq!(operator.call("DELETE", "/configs/web", Value::Null).await.0, 409);
     operator.call_ok("DELETE", &path, Value::Null).await;
     operator
-        .poll_until("the assignment", &path_of(1), |response| {
+        .poll_until("the assignment", &agent_path(1), |response| {
             response["config"]["revision"] == 2 && response["config"]["state"] == "in sync"
         })
         .await;
@@ -278,14 +286,14 @@ async fn pinned_agent_keeps_revision_until_unpinned() {
 async fn differing_effective_config_is_drift() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     config(&operator, "exporters: {otlp: {endpoint: \"a:1\"}}\n").await;
     let id = assign(&operator, json!({})).await;
     operator
         .poll_until("nobody to wait for", &format!("/assignments/{id}"), |one| one["state"] == "done")
         .await;
-    let mut socket = world.websocket().await;
+    let mut socket = server.websocket().await;
     let bits = Bit::AcceptsRemoteConfig as u64 | Bit::ReportsRemoteConfig as u64;
     let report = AgentToServer { capabilities: full_report(1).capabilities | bits, ..full_report(1) };
     let hash = socket.round_trip(&report).await.remote_config.unwrap().config_hash;
@@ -320,9 +328,9 @@ async fn differing_effective_config_is_drift() {
 async fn s10_failing_config_does_not_block_another_and_deleted_one_is_withdrawn() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let agents = fleet(&world, &operator, &world.token(), 2).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let agents = fleet(&server, &operator, &server.token(), 2).await;
     operator.call_ok("POST", "/configs", json!({ "name": "bad", "files": file("broken: 1\n") })).await;
     config(&operator, GOOD).await;
     let bad = json!({ "config": "bad", "selector": "host.name=host-1" });
@@ -335,9 +343,9 @@ async fn s10_failing_config_does_not_block_another_and_deleted_one_is_withdrawn(
     assert_eq!(agents[1].offers(), [GOOD]);
     // An agent that connects later gets no offer.
     drop(agents);
-    operator.poll_until("its end", &path_of(2), |agent| agent["state"] == "disconnected").await;
-    let later = agent(&world, &world.token(), 2);
-    operator.poll_until("its return", &path_of(2), |agent| agent["state"] == "connected").await;
+    operator.poll_until("its end", &agent_path(2), |agent| agent["state"] == "disconnected").await;
+    let later = agent(&server, &server.token(), 2);
+    operator.poll_until("its return", &agent_path(2), |agent| agent["state"] == "connected").await;
     until_config_state(&operator, 2, "unmanaged").await;
     assert_eq!(later.offers(), Vec::<String>::new());
 }
@@ -346,8 +354,8 @@ async fn s10_failing_config_does_not_block_another_and_deleted_one_is_withdrawn(
 async fn s11_agent_with_changed_attributes_is_offered_matching_config() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     for name in ["prod", "dev"] {
         let files = file(&format!("{name}: 1\n"));
         operator.call_ok("POST", "/configs", json!({ "name": name, "files": files })).await;
@@ -368,10 +376,10 @@ async fn s11_agent_with_changed_attributes_is_offered_matching_config() {
         let files = message.remote_config.unwrap().config.unwrap().config_map;
         String::from_utf8(files["collector.yaml"].body.to_vec()).unwrap()
     };
-    let mut socket = world.websocket().await;
+    let mut socket = server.websocket().await;
     assert_eq!(body(socket.round_trip(&in_env(0, "prod")).await), "prod: 1\n");
     drop(socket);
-    let mut socket = world.websocket().await;
+    let mut socket = server.websocket().await;
     assert_eq!(body(socket.round_trip(&in_env(0, "dev")).await), "dev: 1\n");
     // The same applies within one connection.
     assert_eq!(body(socket.round_trip(&in_env(1, "prod")).await), "prod: 1\n");
@@ -381,11 +389,11 @@ async fn s11_agent_with_changed_attributes_is_offered_matching_config() {
 async fn failure_pauses_rollout_after_disconnect_and_error_is_sanitized() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     let bits = Bit::AcceptsRemoteConfig as u64 | Bit::ReportsRemoteConfig as u64;
     let report = AgentToServer { capabilities: full_report(1).capabilities | bits, ..full_report(1) };
-    let mut socket = world.websocket().await;
+    let mut socket = server.websocket().await;
     socket.round_trip(&report).await;
     operator.poll_until("the agent", "/overview", |response| response["agents"]["connected"] == 1).await;
     config(&operator, GOOD).await;

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use super::offers::{Poller, assign, set_revision, until_state};
 use crate::fleet;
-use crate::world::{World, bearer, simulate};
+use crate::world::{TestServer, bearer, simulate};
 
-const BITS: [Bit; 5] = [
+const CAPABILITIES: [Bit; 5] = [
     Bit::AcceptsOpAmpConnectionSettings,
     Bit::AcceptsOtherConnectionSettings,
     Bit::ReportsOwnMetrics,
@@ -35,8 +35,8 @@ fn header(headers: Option<&wire::Headers>, name: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conn_36_otel_1_proxy_5_invalid_settings_are_refused_by_field() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = fleet::first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = fleet::first_admin(&server).await;
     for (settings, text) in [
         (json!({ "opamp": { "endpoint": "ftp://a" } }), "opamp.endpoint"),
         (json!({ "own_logs": { "endpoint": "https://a:4318" } }), "own_logs.endpoint"),
@@ -58,26 +58,26 @@ async fn conn_36_otel_1_proxy_5_invalid_settings_are_refused_by_field() {
         assert!(status == 422 && problem.contains(text) && !problem.contains("hunter2"), "{text}: {problem}");
     }
     assert_eq!(operator.call_ok("GET", "/connections", Value::Null).await["items"], json!([]));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn conn_37_hb_17_opamp_settings_keep_the_endpoint_and_token_and_roll_back() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = fleet::first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = fleet::first_admin(&server).await;
     let changed = json!({ "heartbeat_interval_seconds": 0, "endpoint": "wss://b.example/v1/opamp",
         "proxy": { "url": "proxy.example:3128", "connect_headers": { "via": "a" } }, "tls": { "min_version": "1.3" } });
     for opamp in [json!({ "headers": { "region": "eu" } }), changed] {
         operator.call_ok("PUT", "/connections/a", json!({ "opamp": opamp })).await;
     }
     let assignment = assign(&operator, "connection/a", 1, 100).await;
-    let mut agent = Poller::new(&world, 1, "amd64", &BITS);
+    let mut agent = Poller::new(&server, 1, "amd64", &CAPABILITIES);
     let first = take_offer(&mut agent, Status::Applied).await.opamp.unwrap();
-    assert_eq!(first.destination_endpoint, format!("http://{}/v1/opamp", world.opamp));
+    assert_eq!(first.destination_endpoint, format!("http://{}/v1/opamp", server.opamp));
     assert_eq!(
         ["Authorization", "region"].map(|name| header(first.headers.as_ref(), name)),
-        [world.bearer().as_str(), "eu"]
+        [server.bearer().as_str(), "eu"]
     );
     assert_eq!((first.heartbeat_interval_seconds, &first.tls), (30, &None));
     set_revision(&operator, &assignment, 2).await;
@@ -99,29 +99,30 @@ async fn conn_37_hb_17_opamp_settings_keep_the_endpoint_and_token_and_roll_back(
     until_state(&operator, &assignment, "done").await;
     assert_eq!(operator.call("DELETE", &format!("{assignment}?clear=true"), Value::Null).await.0, 409);
     assert_eq!(operator.call("DELETE", "/connections/a", Value::Null).await.0, 409);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn otel_11_otel_12_destinations_are_offered_in_first_response_and_after_each_change() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = fleet::first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = fleet::first_admin(&server).await;
     operator.call_ok("PUT", "/config-secrets/key", json!({ "content": "aHVudGVyMg==" })).await;
-    let to = json!({ "endpoint": "https://a.example/v1/metrics", "headers": { "api-key": "${secret:key}" } });
-    operator.call_ok("PUT", "/connections/own", json!({ "own_metrics": to })).await;
-    let other = json!({ "other_connections": { "backend": to } });
+    let destination =
+        json!({ "endpoint": "https://a.example/v1/metrics", "headers": { "api-key": "${secret:key}" } });
+    operator.call_ok("PUT", "/connections/own", json!({ "own_metrics": destination })).await;
+    let other = json!({ "other_connections": { "backend": destination } });
     assert_eq!(operator.call("PUT", "/connections/own", other.clone()).await.0, 409);
     operator.call_ok("PUT", "/connections/other", other).await;
     assert_eq!(operator.call("DELETE", "/config-secrets/key", Value::Null).await.0, 409);
-    let own = assign(&operator, "connection/own", 1, 100).await;
+    let own_assignment = assign(&operator, "connection/own", 1, 100).await;
     assign(&operator, "connection/other", 1, 100).await;
     assert_eq!(
-        Poller::new(&world, 2, "amd64", &[Bit::ReportsOwnLogs]).poll().await.connection_settings,
+        Poller::new(&server, 2, "amd64", &[Bit::ReportsOwnLogs]).poll().await.connection_settings,
         None
     );
-    let mut agent = Poller::new(&world, 1, "amd64", &BITS);
+    let mut agent = Poller::new(&server, 1, "amd64", &CAPABILITIES);
     for secret in ["hunter2", "hunter3"] {
         let offer = take_offer(&mut agent, Status::Applied).await;
         assert_eq!(header(offer.own_metrics.unwrap().headers.as_ref(), "api-key"), secret);
@@ -131,41 +132,43 @@ async fn otel_11_otel_12_destinations_are_offered_in_first_response_and_after_ea
     }
     let path = format!("/agents/{}/assignments", crate::world::uid(1));
     operator
-        .poll_until("both in sync", &path, |list| (0..2).all(|at| list["items"][at]["state"] == "in sync"))
+        .poll_until("both in sync", &path, |list| {
+            (0..2).all(|index| list["items"][index]["state"] == "in sync")
+        })
         .await;
     assert!(!operator.call_ok("GET", "/connections", Value::Null).await.to_string().contains("hunter"));
     let moved = json!({ "own_metrics": { "endpoint": "https://b.example/v1/metrics" } });
     operator.call_ok("PUT", "/connections/own", moved).await;
-    set_revision(&operator, &own, 2).await;
+    set_revision(&operator, &own_assignment, 2).await;
     let headers = take_offer(&mut agent, Status::Applied).await.own_metrics.unwrap().headers;
     assert_eq!(headers, Some(Default::default()), "the old key must not follow to the new endpoint");
-    operator.call_ok("DELETE", &format!("{own}?clear=true"), Value::Null).await;
+    operator.call_ok("DELETE", &format!("{own_assignment}?clear=true"), Value::Null).await;
     assert_eq!(take_offer(&mut agent, Status::Applied).await.own_metrics, Some(Default::default()));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn conn_12_a_rotation_survives_a_restart_and_counts_agents_on_the_old_token() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
+    let server = TestServer::start(dir.path()).await;
     let (operator, password) =
-        (fleet::first_admin(&world).await, world.first.admin_password.clone().unwrap());
-    let mut agent = Poller::new(&world, 1, "amd64", &BITS);
+        (fleet::first_admin(&server).await, server.first_start.admin_password.clone().unwrap());
+    let mut agent = Poller::new(&server, 1, "amd64", &CAPABILITIES);
     agent.poll().await;
-    Poller::new(&world, 2, "amd64", &[]).poll().await;
+    Poller::new(&server, 2, "amd64", &[]).poll().await;
     let new =
         operator.call_ok("POST", "/tokens/1/rotate", Value::Null).await["token"].as_str().unwrap().to_owned();
     assert_eq!(operator.call("POST", "/tokens/1/rotate", Value::Null).await.0, 409);
-    world.stop().await;
+    server.stop().await;
 
-    let world = World::start(dir.path()).await;
-    let operator = fleet::operator(&world, &password).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = fleet::operator(&server, &password).await;
     let counts = async || {
         let list = operator.call_ok("GET", "/token-rotations", Value::Null).await;
         json!(["state", "moved", "remaining", "remaining_incapable"].map(|field| &list["items"][0][field]))
     };
-    agent.address = world.opamp;
+    agent.address = server.opamp;
     assert_eq!(
         header(
             take_offer(&mut agent, Status::Applied).await.opamp.unwrap().headers.as_ref(),
@@ -184,21 +187,21 @@ async fn conn_12_a_rotation_survives_a_restart_and_counts_agents_on_the_old_toke
     operator.call_ok("DELETE", "/tokens/1", Value::Null).await;
     agent.poll().await;
     assert_eq!(counts().await, json!(["done", 1, 1, 1]));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn failing_settings_and_a_failing_credential_do_not_block_each_other() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = fleet::first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = fleet::first_admin(&server).await;
     operator
         .call_ok("PUT", "/connections/a", json!({ "own_logs": { "endpoint": "https://a.example/v1/logs" } }))
         .await;
     assign(&operator, "connection/a", 1, 100).await;
     operator.call_ok("POST", "/tokens/1/rotate", Value::Null).await;
-    let mut agent = Poller::new(&world, 1, "amd64", &BITS);
+    let mut agent = Poller::new(&server, 1, "amd64", &CAPABILITIES);
     for parts in [(true, true), (true, false), (false, true)] {
         let offer = take_offer(&mut agent, Status::Failed).await;
         assert_eq!((offer.opamp.is_some(), offer.own_logs.is_some()), parts);
@@ -209,6 +212,9 @@ async fn failing_settings_and_a_failing_credential_do_not_block_each_other() {
         operator.call_ok("GET", "/token-rotations", Value::Null).await["items"][0]["state"],
         "cancelled"
     );
-    assert_eq!(take_offer(&mut Poller::new(&world, 2, "amd64", &BITS), Status::Applied).await.opamp, None);
-    world.stop().await;
+    assert_eq!(
+        take_offer(&mut Poller::new(&server, 2, "amd64", &CAPABILITIES), Status::Applied).await.opamp,
+        None
+    );
+    server.stop().await;
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testkit::Operator;
 
 use crate::fleet::first_admin;
-use crate::world::{World, attribute, config, full_report, simulate, uid};
+use crate::world::{TestServer, attribute, config, full_report, simulate, uid};
 
 const OFFERED: &str = "exporters: {otlp: {endpoint: \"a:1\"}}\n";
 const MANUALLY_EDITED: &str = "exporters: {otlp: {endpoint: \"b:2\"}}\n";
@@ -29,12 +29,12 @@ fn configurable(sequence_num: u64) -> AgentToServer {
     AgentToServer { sequence_num, capabilities: report.capabilities | bits, ..report }
 }
 
-fn applied(hash: &[u8]) -> Option<RemoteConfigStatus> {
+fn applied_status(hash: &[u8]) -> Option<RemoteConfigStatus> {
     let (status, last_remote_config_hash) = (RemoteConfigStatuses::Applied.into(), hash.to_vec().into());
     Some(RemoteConfigStatus { last_remote_config_hash, status, ..RemoteConfigStatus::default() })
 }
 
-fn path() -> String {
+fn agent_path() -> String {
     format!("/agents/{}", uid(1))
 }
 
@@ -42,8 +42,8 @@ fn path() -> String {
 async fn offers_to_an_agent_with_a_flapping_description_are_throttled() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     assign(&operator, "prod", "env=prod", "prod: 1\n").await;
     assign(&operator, "dev", "env=dev", "dev: 1\n").await;
     let in_env = |sequence_num, env: &str| {
@@ -52,7 +52,7 @@ async fn offers_to_an_agent_with_a_flapping_description_are_throttled() {
         description.non_identifying_attributes.push(attribute("env", env));
         report
     };
-    let mut socket = world.websocket().await;
+    let mut socket = server.websocket().await;
     let mut offers = 0;
     for number in 0..40 {
         let env = ["prod", "dev", "none"][number as usize % 3];
@@ -62,28 +62,28 @@ async fn offers_to_an_agent_with_a_flapping_description_are_throttled() {
     assert!((2..=6).contains(&offers), "{offers} offers for forty flips");
     let is_throttled =
         |agent: &Value| agent["config"]["reason"].as_str().is_some_and(|reason| reason.contains("too often"));
-    operator.poll_until("the reason", &path(), is_throttled).await;
+    operator.poll_until("the reason", &agent_path(), is_throttled).await;
     // Operator actions are not throttled.
     let pin = json!({ "config": "dev", "revision": 1 });
-    operator.call_ok("PUT", &format!("{}/config", path()), pin).await;
-    operator.poll_until("the pin", &path(), |agent| agent["config"]["config"] == "dev").await;
+    operator.call_ok("PUT", &format!("{}/config", agent_path()), pin).await;
+    operator.poll_until("the pin", &agent_path(), |agent| agent["config"]["config"] == "dev").await;
 }
 
 #[tokio::test]
 async fn drift_is_detected_when_the_agent_already_had_the_assigned_configuration() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     assign(&operator, "web", "", OFFERED).await;
-    let mut socket = world.websocket().await;
+    let mut socket = server.websocket().await;
     let hash = socket.round_trip(&configurable(0)).await.remote_config.unwrap().config_hash;
     drop(socket);
-    operator.poll_until("its leave", &path(), |agent| agent["state"] == "disconnected").await;
+    operator.poll_until("its leave", &agent_path(), |agent| agent["state"] == "disconnected").await;
 
     // The file was edited manually while the agent was offline. It reports its effective configuration before its
     // remote configuration status.
-    let mut socket = world.websocket().await;
+    let mut socket = server.websocket().await;
     let report = configurable(0);
     socket
         .round_trip(&AgentToServer { effective_config: Some(config("", MANUALLY_EDITED)), ..report.clone() })
@@ -92,11 +92,12 @@ async fn drift_is_detected_when_the_agent_already_had_the_assigned_configuration
         instance_uid: report.instance_uid.clone(),
         capabilities: report.capabilities,
         sequence_num: 1,
-        remote_config_status: applied(&hash),
+        remote_config_status: applied_status(&hash),
         ..AgentToServer::default()
     };
     socket.round_trip(&status_report).await;
-    let body = operator.poll_until("the drift", &path(), |agent| agent["config"]["state"] == "drifted").await;
+    let body =
+        operator.poll_until("the drift", &agent_path(), |agent| agent["config"]["state"] == "drifted").await;
     let expected = json!([{ "path": "exporters.otlp.endpoint", "offered": "a:1", "effective": "b:2" }]);
     assert_eq!(body["drift"], expected);
 }
@@ -105,46 +106,46 @@ async fn drift_is_detected_when_the_agent_already_had_the_assigned_configuration
 async fn drift_is_detected_after_a_late_assignment_and_after_a_server_restart() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (token, password) = (world.token(), world.first.admin_password.clone().unwrap());
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let (token, password) = (server.token(), server.first_start.admin_password.clone().unwrap());
+    let operator = first_admin(&server).await;
     let files = json!([{ "name": "collector.yaml", "body": OFFERED }]);
     let created = operator.call_ok("POST", "/configs", json!({ "name": "web", "files": files })).await;
     let hash = hex::decode(created["hash"].as_str().unwrap()).unwrap();
     let drifted_report = AgentToServer {
         effective_config: Some(config("", MANUALLY_EDITED)),
-        remote_config_status: applied(&hash),
+        remote_config_status: applied_status(&hash),
         ..configurable(0)
     };
-    let mut socket = world.websocket().await;
+    let mut socket = server.websocket().await;
     socket.round_trip(&drifted_report).await;
-    operator.poll_until("the agent", &path(), |agent| agent["state"] == "connected").await;
+    operator.poll_until("the agent", &agent_path(), |agent| agent["state"] == "connected").await;
     let new = json!({ "config": "web", "selector": "", "batch_percent": 100 });
     operator.call_ok("POST", "/assignments", new).await;
-    operator.poll_until("the drift", &path(), |agent| agent["config"]["state"] == "drifted").await;
+    operator.poll_until("the drift", &agent_path(), |agent| agent["config"]["state"] == "drifted").await;
     drop(socket);
-    world.stop().await;
+    server.stop().await;
 
-    let world = World::start(dir.path()).await;
-    let operator = crate::fleet::operator(&world, &password).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = crate::fleet::operator(&server, &password).await;
     let bearer = crate::world::bearer(&token);
     let headers = [("authorization", bearer.as_str())];
-    let mut socket = testkit::raw::Connection::websocket(world.opamp, &headers).await;
+    let mut socket = testkit::raw::Connection::websocket(server.opamp, &headers).await;
     let repaired = AgentToServer { effective_config: Some(config("", OFFERED)), ..drifted_report.clone() };
     socket.round_trip(&repaired).await;
-    operator.poll_until("the repair", &path(), |agent| agent["config"]["state"] == "in sync").await;
+    operator.poll_until("the repair", &agent_path(), |agent| agent["config"]["state"] == "in sync").await;
     socket.round_trip(&AgentToServer { sequence_num: 1, ..drifted_report }).await;
-    operator.poll_until("the drift", &path(), |agent| agent["config"]["state"] == "drifted").await;
+    operator.poll_until("the drift", &agent_path(), |agent| agent["config"]["state"] == "drifted").await;
 }
 
 #[tokio::test]
 async fn lists_report_outranked_agents_and_recent_failures() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let token = world.token();
-    let agents: Vec<_> = (1..=4).map(|number| crate::fleet::agent(&world, &token, number)).collect();
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let token = server.token();
+    let agents: Vec<_> = (1..=4).map(|number| crate::fleet::agent(&server, &token, number)).collect();
     operator.poll_until("the agents", "/overview", |body| body["agents"]["connected"] == 4).await;
     let files = |body: &str| json!([{ "name": "collector.yaml", "body": body }]);
     for (name, body) in [("web", OFFERED), ("bad", "broken: 1\n")] {
@@ -180,11 +181,11 @@ async fn lists_report_outranked_agents_and_recent_failures() {
     assert_eq!(failures["failures"].as_array().unwrap().len(), 1);
 
     // Failures from before a restart are not recent, but the agents still count as failed.
-    let password = world.first.admin_password.clone().unwrap();
+    let password = server.first_start.admin_password.clone().unwrap();
     drop(agents);
-    world.stop().await;
-    let world = World::start(dir.path()).await;
-    let operator = crate::fleet::operator(&world, &password).await;
+    server.stop().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = crate::fleet::operator(&server, &password).await;
     let body = operator.call_ok("GET", "/overview", Value::Null).await;
     assert_eq!((&body["config"]["failed"], &body["failures"]), (&json!(2), &json!([])));
 

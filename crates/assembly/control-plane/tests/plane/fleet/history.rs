@@ -5,16 +5,16 @@ use serde_json::{Value, json};
 use testkit::Operator;
 
 use crate::fleet::{agent, first_admin};
-use crate::world::{World, agent_when, config, full_report, heartbeat, simulate, uid};
+use crate::world::{TestServer, config, full_report, heartbeat, simulate, uid, wait_for_agent};
 
-const FILES: &str = "receivers: {otlp: {}}\n";
+const CONFIG_BODY: &str = "receivers: {otlp: {}}\n";
 
 fn actions(timeline: &Value) -> Vec<&str> {
     timeline["items"].as_array().unwrap().iter().map(|item| item["action"].as_str().unwrap()).collect()
 }
 
 async fn create_assignment(operator: &Operator) -> String {
-    let files = json!([{ "name": "a.yaml", "body": FILES }]);
+    let files = json!([{ "name": "a.yaml", "body": CONFIG_BODY }]);
     operator.call_ok("POST", "/configs", json!({ "name": "web", "files": files })).await;
     let body = json!({ "config": "web", "selector": "", "batch_percent": 100 });
     operator.call_ok("POST", "/assignments", body).await["id"].as_str().unwrap().to_owned()
@@ -24,9 +24,9 @@ async fn create_assignment(operator: &Operator) -> String {
 async fn timeline_names_actor_of_each_change() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let _agent = agent(&world, &world.token(), 1);
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let _agent = agent(&server, &server.token(), 1);
     let agent_uid = testkit::sim_agent::uid(1).to_string();
     let path = format!("/agents/{agent_uid}");
     operator.poll_until("the agent", &path, |response| response["state"] == "connected").await;
@@ -50,27 +50,31 @@ async fn timeline_names_actor_of_each_change() {
     assert_eq!(create["actor"], json!({ "kind": "user", "name": "admin" }));
     let times: Vec<_> = items.iter().map(|item| item["at"].as_str().unwrap()).collect();
     assert!(times.is_sorted_by(|agent_uid, other| agent_uid >= other), "the newest first: {times:?}");
-    world.stop().await;
+    server.stop().await;
 }
 
 /// A heartbeat with a changed effective configuration.
-fn changed(number: u8, sequence_num: u64, config: EffectiveConfig) -> opamp_proto::wire::AgentToServer {
+fn config_change_report(
+    number: u8,
+    sequence_num: u64,
+    config: EffectiveConfig,
+) -> opamp_proto::wire::AgentToServer {
     opamp_proto::wire::AgentToServer { effective_config: Some(config), ..heartbeat(number, sequence_num) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_are_captured_while_watched_and_secrets_are_masked() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
-    let mut websocket = world.websocket().await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
+    let mut websocket = server.websocket().await;
     websocket.round_trip(&full_report(1)).await;
-    agent_when(&admin, 1, "the agent", |_| true).await;
+    wait_for_agent(&admin, 1, "the agent", |_| true).await;
     let agent_uid = uid(1).to_string();
     assert_eq!(admin.messages(&agent_uid).await.unwrap().items, vec![], "nobody looked before");
 
     let secret = config("", "exporters:\n  a:\n    password: open-sesame\n");
-    websocket.round_trip(&changed(1, 1, secret)).await;
+    websocket.round_trip(&config_change_report(1, 1, secret)).await;
     let response = admin.messages(&agent_uid).await.unwrap().items;
     let directions: Vec<_> = response.iter().map(|message| message.direction.as_str()).collect();
     assert_eq!(directions, ["to agent", "from agent"], "the newest first");
@@ -79,16 +83,16 @@ async fn messages_are_captured_while_watched_and_secrets_are_masked() {
     let file = body["effective_config"][""].as_str().unwrap();
     assert!(file.contains("password") && !file.contains("open-sesame"), "{file}");
     assert_eq!(response[0].body.as_ref().unwrap()["instance_uid"], json!(agent_uid));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn timeline_records_failure_and_recovery() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let mut websocket = world.websocket().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let mut websocket = server.websocket().await;
     websocket.round_trip(&full_report(1)).await;
     let path = format!("/agents/{}/timeline", uid(1));
     let changes = |timeline: &Value| -> Vec<Value> {
@@ -120,5 +124,5 @@ async fn timeline_records_failure_and_recovery() {
         .poll_until("the end", &format!("/agents/{}", uid(1)), |response| response["state"] == "disconnected")
         .await;
     assert_eq!(disconnected["sequence_num"], 3, "a disconnect keeps the last sequence number");
-    world.stop().await;
+    server.stop().await;
 }

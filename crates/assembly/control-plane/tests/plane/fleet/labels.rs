@@ -7,25 +7,25 @@ use api::labels::{LabelChange, LabelOutcome, Labels};
 use api::views::{NewView, ViewQuery};
 use testkit::raw::Connection;
 
-use crate::world::{World, agent_when, full_report, uid};
+use crate::world::{TestServer, full_report, uid, wait_for_agent};
 
 fn labels(list: &[(&str, &str)]) -> BTreeMap<String, String> {
     list.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-async fn with_agents(world: &World, count: u8) -> api::Client {
-    let admin = world.admin().await;
-    let authorization = world.bearer();
-    let mut http = Connection::to(world.opamp).await;
+async fn with_agents(server: &TestServer, count: u8) -> api::Client {
+    let admin = server.admin().await;
+    let authorization = server.bearer();
+    let mut http = Connection::to(server.opamp).await;
     for number in 1..=count {
         let headers = [("authorization", authorization.as_str())];
         assert_eq!(http.exchange(&headers, &full_report(number)).await.status, 200);
-        agent_when(&admin, number, "the agent", |_| true).await;
+        wait_for_agent(&admin, number, "the agent", |_| true).await;
     }
     admin
 }
 
-async fn selected(client: &api::Client, selector: &str) -> Vec<String> {
+async fn select_uids(client: &api::Client, selector: &str) -> Vec<String> {
     let query = AgentQuery { selector: Some(selector.to_owned()), ..Default::default() };
     client.agents(&query).await.unwrap().items.into_iter().map(|agent| agent.instance_uid).collect()
 }
@@ -33,13 +33,13 @@ async fn selected(client: &api::Client, selector: &str) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn labels_are_shown_selectable_and_removable() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = with_agents(&world, 2).await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = with_agents(&server, 2).await;
     let (one, two) = (uid(1).to_string(), uid(2).to_string());
     let set = Labels { labels: labels(&[("team", "a"), ("ring", "0")]) };
     assert_eq!(admin.set_labels(&one, &set).await.unwrap(), set);
     assert_eq!(admin.agent(&one).await.unwrap().summary.labels, set.labels);
-    assert_eq!(selected(&admin, "team=a,ring").await, std::slice::from_ref(&one));
+    assert_eq!(select_uids(&admin, "team=a,ring").await, std::slice::from_ref(&one));
     let change = LabelChange {
         selector: Some(String::new()),
         set: labels(&[("team", "b")]),
@@ -48,24 +48,24 @@ async fn labels_are_shown_selectable_and_removable() {
     };
     let outcome = admin.change_labels(&change).await.unwrap();
     assert_eq!(outcome, LabelOutcome { matched: 2, changed: 2, full: 0 });
-    assert_eq!(selected(&admin, "team=b").await.len(), 2);
-    assert!(selected(&admin, "ring").await.is_empty());
+    assert_eq!(select_uids(&admin, "team=b").await.len(), 2);
+    assert!(select_uids(&admin, "ring").await.is_empty());
     let change = LabelChange {
         agents: Some(vec![two.clone()]),
         remove: vec!["team".to_owned()],
         ..Default::default()
     };
     admin.change_labels(&change).await.unwrap();
-    assert_eq!(selected(&admin, "!team").await, [two]);
-    world.stop().await;
+    assert_eq!(select_uids(&admin, "!team").await, [two]);
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_label_change_is_rejected_with_field() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
-    let refused = async |change: LabelChange, status: u16, field: &str| {
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
+    let assert_rejected = async |change: LabelChange, status: u16, field: &str| {
         let api::ClientError::Problem(problem) = admin.change_labels(&change).await.unwrap_err() else {
             panic!("no problem document");
         };
@@ -73,23 +73,27 @@ async fn invalid_label_change_is_rejected_with_field() {
     };
     let good =
         || LabelChange { selector: Some(String::new()), set: labels(&[("a", "1")]), ..Default::default() };
-    refused(LabelChange { set: labels(&[("-", "1")]), ..good() }, 422, "set").await;
-    refused(LabelChange { set: BTreeMap::new(), ..good() }, 422, "set").await;
-    refused(LabelChange { selector: None, ..good() }, 422, "selector").await;
-    refused(LabelChange { agents: Some(Vec::new()), ..good() }, 422, "selector").await;
-    refused(LabelChange { selector: Some("a=(".to_owned()), ..good() }, 422, "selector").await;
-    refused(LabelChange { selector: None, agents: Some(vec!["x".to_owned()]), ..good() }, 422, "agents")
-        .await;
+    assert_rejected(LabelChange { set: labels(&[("-", "1")]), ..good() }, 422, "set").await;
+    assert_rejected(LabelChange { set: BTreeMap::new(), ..good() }, 422, "set").await;
+    assert_rejected(LabelChange { selector: None, ..good() }, 422, "selector").await;
+    assert_rejected(LabelChange { agents: Some(Vec::new()), ..good() }, 422, "selector").await;
+    assert_rejected(LabelChange { selector: Some("a=(".to_owned()), ..good() }, 422, "selector").await;
+    assert_rejected(
+        LabelChange { selector: None, agents: Some(vec!["x".to_owned()]), ..good() },
+        422,
+        "agents",
+    )
+    .await;
     let unknown = admin.set_labels(&uid(9).to_string(), &Labels::default()).await.unwrap_err();
     assert_eq!(unknown.status(), Some(404));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_view_is_saved_for_everybody_until_it_is_removed() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
     let query = ViewQuery {
         selector: Some("env=prod".to_owned()),
         sort: Some("-last_seen".to_owned()),
@@ -109,15 +113,15 @@ async fn a_view_is_saved_for_everybody_until_it_is_removed() {
     admin.delete_view(&created.id).await.unwrap();
     assert_eq!(admin.delete_view(&created.id).await.unwrap_err().status(), Some(404));
     assert!(admin.views().await.unwrap().items.is_empty());
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn view_rejects_invisible_characters_and_invalid_queries() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let admin = world.admin().await;
-    let refused = async |name: &str, query: ViewQuery, field: &str| {
+    let server = TestServer::start(dir.path()).await;
+    let admin = server.admin().await;
+    let assert_rejected = async |name: &str, query: ViewQuery, field: &str| {
         let new = NewView { name: name.to_owned(), query };
         let api::ClientError::Problem(problem) = admin.create_view(&new).await.unwrap_err() else {
             panic!("no problem document");
@@ -127,12 +131,17 @@ async fn view_rejects_invisible_characters_and_invalid_queries() {
     let text = |text: &str| Some(text.to_owned());
     for invisible in ["a\u{202e}b", "a\u{200b}b", "a\nb", "\u{feff}", "a\u{2066}"] {
         let none = ViewQuery::default;
-        refused(invisible, none(), "name").await;
-        refused("v", ViewQuery { q: text(invisible), ..none() }, "query.q").await;
-        refused("v", ViewQuery { selector: text(&format!("a=\"{invisible}\"")), ..none() }, "query.selector")
+        assert_rejected(invisible, none(), "name").await;
+        assert_rejected("v", ViewQuery { q: text(invisible), ..none() }, "query.q").await;
+        assert_rejected(
+            "v",
+            ViewQuery { selector: text(&format!("a=\"{invisible}\"")), ..none() },
+            "query.selector",
+        )
+        .await;
+        assert_rejected("v", ViewQuery { config: text(invisible), ..none() }, "query.config").await;
+        assert_rejected("v", ViewQuery { columns: vec![invisible.to_owned()], ..none() }, "query.columns")
             .await;
-        refused("v", ViewQuery { config: text(invisible), ..none() }, "query.config").await;
-        refused("v", ViewQuery { columns: vec![invisible.to_owned()], ..none() }, "query.columns").await;
         let set = Labels { labels: labels(&[("a", invisible)]) };
         assert_eq!(admin.set_labels(&uid(1).to_string(), &set).await.unwrap_err().status(), Some(422));
     }
@@ -143,7 +152,7 @@ async fn view_rejects_invisible_characters_and_invalid_queries() {
         ("query.sort", ViewQuery { sort: text("colour"), ..Default::default() }),
         ("query.columns", ViewQuery { columns: vec!["a".to_owned(); 33], ..Default::default() }),
     ] {
-        refused("v", query, field).await;
+        assert_rejected("v", query, field).await;
     }
-    world.stop().await;
+    server.stop().await;
 }

@@ -6,17 +6,17 @@ use serde_json::{Value, json};
 use testkit::sim_agent::uid;
 use testkit::{Operator, SimAgent};
 
-use super::configs::{assign, file, fleet, path_of, until_config_state};
+use super::configs::{agent_path, assign, file, fleet, until_config_state};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 const BASE: &str = "exporters: {otlp: {endpoint: a}}\n";
 
-async fn start(dir: &tempfile::TempDir, agents: u32) -> (World, Operator, Vec<SimAgent>) {
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let agents = fleet(&world, &operator, &world.token(), agents).await;
-    (world, operator, agents)
+async fn start(dir: &tempfile::TempDir, agents: u32) -> (TestServer, Operator, Vec<SimAgent>) {
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let agents = fleet(&server, &operator, &server.token(), agents).await;
+    (server, operator, agents)
 }
 
 /// Creates a configuration with these revisions.
@@ -39,12 +39,12 @@ async fn until_state(operator: &Operator, path: &str, state: &str) -> Value {
 }
 
 async fn roll_out(operator: &Operator, path: &str, revision: u32, percent: u32, strategy: Value) {
-    let to = json!({ "revision": revision, "batch_percent": percent, "strategy": strategy });
-    operator.call_ok("POST", &format!("{path}/revision"), to).await;
+    let request = json!({ "revision": revision, "batch_percent": percent, "strategy": strategy });
+    operator.call_ok("POST", &format!("{path}/revision"), request).await;
 }
 
 async fn label(operator: &Operator, number: u32, labels: Value) {
-    operator.call_ok("PUT", &format!("{}/labels", path_of(number)), json!({ "labels": labels })).await;
+    operator.call_ok("PUT", &format!("{}/labels", agent_path(number)), json!({ "labels": labels })).await;
 }
 
 async fn secret(operator: &Operator, name: &str, value: &str) {
@@ -54,7 +54,7 @@ async fn secret(operator: &Operator, name: &str, value: &str) {
 }
 
 async fn rendered(operator: &Operator, number: u32) -> Value {
-    operator.call_ok("GET", &format!("{}/config/rendered", path_of(number)), Value::Null).await
+    operator.call_ok("GET", &format!("{}/config/rendered", agent_path(number)), Value::Null).await
 }
 
 /// Waits until the last offer to an agent satisfies `condition`, and the agent is in sync.
@@ -66,7 +66,7 @@ async fn until_running(
 ) -> Value {
     let last = || agents[number as usize - 1].offers().pop().unwrap_or_default();
     operator
-        .poll_until("the offer", &path_of(number), |one| {
+        .poll_until("the offer", &agent_path(number), |one| {
             condition(&last()) && one["config"]["state"] == "in sync"
         })
         .await
@@ -76,7 +76,7 @@ async fn until_running(
 async fn layers_merge_by_priority_and_the_preview_shows_their_conflicts() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, agents) = start(&dir, 2).await;
+    let (_server, operator, agents) = start(&dir, 2).await;
     save(&operator, "base", &[BASE]).await;
     save(&operator, "shop", &["receivers: {shop: }\nexporters: {otlp: {endpoint: shop}}\n"]).await;
     save(&operator, "audit", &["exporters: {otlp: {endpoint: audit}}\n"]).await;
@@ -105,14 +105,14 @@ async fn layers_merge_by_priority_and_the_preview_shows_their_conflicts() {
     operator.call_ok("DELETE", &format!("{shop}?clear=true"), Value::Null).await;
     until_running(&operator, &agents, 2, |body| body == BASE).await;
     operator.poll_until("its removal", "/assignments", |all| all["total"] == 2).await;
-    operator.call_ok("PUT", &format!("{}/config", path_of(1)), json!({ "config": "base" })).await;
+    operator.call_ok("PUT", &format!("{}/config", agent_path(1)), json!({ "config": "base" })).await;
     until_running(&operator, &agents, 1, |body| body == BASE).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn labels_select_secrets_and_an_agent_without_a_value_keeps_what_it_has() {
     let dir = tempfile::tempdir().unwrap();
-    let (world, operator, agents) = start(&dir, 3).await;
+    let (server, operator, agents) = start(&dir, 3).await;
     // The agents report service.name, which must not count as a variable.
     let body = "exporters:\n  otlp:\n    a: ${secret:key-${var:service.name}}\n    b: ${attr:host.name}\n    \
                 c: ${var:tier:-low}\n";
@@ -129,31 +129,35 @@ async fn labels_select_secrets_and_an_agent_without_a_value_keeps_what_it_has() 
     assert_eq!(preview["impact"]["withheld"]["items"][0]["instance_uid"], uid(3).to_string());
     roll_out(&operator, &path, 2, 34, json!({})).await;
     until_state(&operator, &path, "done").await;
-    let filled =
+    let rendered_body =
         |key, host, tier| format!("exporters:\n  otlp:\n    a: {key:?}\n    b: {host:?}\n    c: {tier:?}\n");
-    until_running(&operator, &agents, 2, |body| body == filled("Zq8Xw-us", "host-2", "a: b")).await;
-    let lacking = until_config_state(&operator, 3, "not configurable").await;
-    assert!(lacking["config"]["reason"].as_str().unwrap().contains("variable service.name"), "{lacking}");
+    until_running(&operator, &agents, 2, |body| body == rendered_body("Zq8Xw-us", "host-2", "a: b")).await;
+    let missing_variable = until_config_state(&operator, 3, "not configurable").await;
+    assert!(
+        missing_variable["config"]["reason"].as_str().unwrap().contains("variable service.name"),
+        "{missing_variable}"
+    );
     assert_eq!(agents[2].offers(), [BASE]);
     assert_eq!(operator.call("DELETE", "/config-secrets/key-us", Value::Null).await.0, 409);
 
     secret(&operator, "key-eu", "Zq8Xw-new").await;
-    until_running(&operator, &agents, 1, |body| body == filled("Zq8Xw-new", "host-1", "low")).await;
+    until_running(&operator, &agents, 1, |body| body == rendered_body("Zq8Xw-new", "host-1", "low")).await;
     assert_eq!(agents[1].offers().len(), 2, "another region's secret is no change");
     let rendering = rendered(&operator, 1).await;
-    assert_eq!(rendering["files"][0]["body"], filled("${secret:key-eu}", "host-1", "low"));
+    assert_eq!(rendering["files"][0]["body"], rendered_body("${secret:key-eu}", "host-1", "low"));
     assert_eq!(rendering["variables"][1], json!({ "key": "service.name", "value": "eu", "source": "label" }));
     label(&operator, 3, json!({ "service.name": "us" })).await;
-    until_running(&operator, &agents, 3, |body| body == filled("Zq8Xw-us", "host-3", "low")).await;
+    until_running(&operator, &agents, 3, |body| body == rendered_body("Zq8Xw-us", "host-3", "low")).await;
 
     // After a restart the hash is the same, and drift is judged against the agent's own values.
-    let (token, password) = (world.token(), world.first.admin_password.clone().unwrap());
+    let (token, password) = (server.token(), server.first_start.admin_password.clone().unwrap());
     drop(agents);
-    world.stop().await;
-    let world = World::start(dir.path()).await;
-    let operator = log_in(&world, &password).await;
+    server.stop().await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = log_in(&server, &password).await;
     let hash = hex::decode(rendering["hash"].as_str().unwrap()).unwrap();
-    let agent = SimAgent::start(world.opamp, &token, 1, Some((&hash, &filled("Zq8Xw-new", "host-2", "low"))));
+    let agent =
+        SimAgent::start(server.opamp, &token, 1, Some((&hash, &rendered_body("Zq8Xw-new", "host-2", "low"))));
     let drifted = until_config_state(&operator, 1, "drifted").await;
     assert_eq!((&drifted["drift"][0]["path"], agent.offers().len()), (&json!("exporters.otlp.b"), 0));
     assert!(!drifted.to_string().contains("Zq8Xw"), "{drifted}");
@@ -164,7 +168,7 @@ async fn a_failure_stops_only_the_layer_that_changed() {
     simulate();
     for (bad, kind) in [("broken", "failed"), ("poison", "health lost")] {
         let dir = tempfile::tempdir().unwrap();
-        let (_world, operator, agents) = start(&dir, 2).await;
+        let (_server, operator, agents) = start(&dir, 2).await;
         save(&operator, "base", &[BASE, "exporters: {otlp: {endpoint: next}}\n"]).await;
         save(&operator, "shop", &[&format!("receivers: {{{bad}: }}\n")]).await;
         let base = deliver(&operator, "base").await;
@@ -190,7 +194,7 @@ async fn a_failure_stops_only_the_layer_that_changed() {
 async fn a_rollout_waits_for_agents_that_another_layer_is_testing() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, agents) = start(&dir, 1).await;
+    let (_server, operator, agents) = start(&dir, 1).await;
     save(&operator, "base", &[BASE]).await;
     for name in ["shop", "audit"] {
         save(&operator, name, &[&format!("receivers: {{{name}: }}\n")]).await;
@@ -214,16 +218,16 @@ async fn a_rollout_waits_for_agents_that_another_layer_is_testing() {
 async fn a_layer_alone_never_replaces_a_configuration_that_an_agent_runs() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (world, operator, agents) = start(&dir, 1).await;
-    let foreign = SimAgent::start(world.opamp, &world.token(), 2, Some((b"other", BASE)));
+    let (server, operator, agents) = start(&dir, 1).await;
+    let foreign = SimAgent::start(server.opamp, &server.token(), 2, Some((b"other", BASE)));
     operator.poll_until("both agents", "/overview", |overview| overview["agents"]["connected"] == 2).await;
     save(&operator, "shop", &["receivers: {a: }\n", "receivers: {b: }\n"]).await;
     let path = deliver(&operator, "layer/shop").await;
     roll_out(&operator, &path, 2, 50, json!({})).await;
     until_running(&operator, &agents, 1, |body| body == "receivers: {b: }\n").await;
-    let refused =
+    let needs_base =
         |page: &Value| page["items"][0]["error"].as_str().is_some_and(|it| it.contains("assign a base"));
-    operator.poll_until("the reason", &format!("{path}/agents?state=not_configurable"), refused).await;
+    operator.poll_until("the reason", &format!("{path}/agents?state=not_configurable"), needs_base).await;
     operator.call_ok("DELETE", &format!("{path}?clear=true"), Value::Null).await;
     operator.poll_until("its removal", "/assignments", |all| all["total"] == 0).await;
     assert_eq!((agents[0].offers().pop().unwrap().as_str(), foreign.offers().len()), ("{}\n", 0));
@@ -233,7 +237,7 @@ async fn a_layer_alone_never_replaces_a_configuration_that_an_agent_runs() {
 async fn a_new_variable_and_a_new_secret_roll_out_in_stages_and_roll_back() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, agents) = start(&dir, 4).await;
+    let (_server, operator, agents) = start(&dir, 4).await;
     for (name, value) in [("KEY", "Zq8Xw-old"), ("KEY-2", "Zq8Xw-poison"), ("KEY-3", "Zq8Xw-new")] {
         secret(&operator, name, value).await;
     }

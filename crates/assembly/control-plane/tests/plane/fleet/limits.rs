@@ -3,30 +3,30 @@
 use opamp_proto::wire::Message;
 use testkit::raw::Connection;
 
-use crate::world::{World, full_report, heartbeat, settings, simulate};
+use crate::world::{TestServer, full_report, heartbeat, settings, simulate};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s37_beyond_the_cap_new_agents_are_unavailable_and_known_ones_are_served() {
     let dir = tempfile::tempdir().unwrap();
     let raw = control_plane::RawConfig { max_agents: 3, ..settings(dir.path()) };
-    let world = World::with(raw).await;
+    let server = TestServer::start_with(raw).await;
     let mut sockets = Vec::new();
     for number in 1..=3 {
-        let mut socket = world.websocket().await;
+        let mut socket = server.websocket().await;
         assert!(socket.round_trip(&full_report(number)).await.error_response.is_none());
         sockets.push(socket);
     }
-    let mut fourth = world.websocket().await;
+    let mut fourth = server.websocket().await;
     let error = fourth.round_trip(&full_report(4)).await.error_response.expect("an error");
     assert_eq!(error.r#type, 2, "{error:?}");
     assert!(error.details.is_some(), "retry_info is missing");
     // Known agents are still served, and may reconnect.
     assert!(sockets[0].round_trip(&heartbeat(1, 1)).await.error_response.is_none());
     drop(sockets);
-    let mut reconnected = world.websocket().await;
+    let mut reconnected = server.websocket().await;
     assert!(reconnected.round_trip(&full_report(2)).await.error_response.is_none());
-    assert_eq!(world.admin().await.agents(&Default::default()).await.unwrap().total, 3);
-    world.stop().await;
+    assert_eq!(server.admin().await.agents(&Default::default()).await.unwrap().total, 3);
+    server.stop().await;
 }
 
 #[tokio::test]
@@ -34,11 +34,11 @@ async fn s34_a_message_over_max_message_is_refused_with_413() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
     let raw = control_plane::RawConfig { max_message: "2KiB".to_owned(), ..settings(dir.path()) };
-    let world = World::with(raw).await;
+    let server = TestServer::start_with(raw).await;
     let mut message = full_report(1);
     message.health.as_mut().unwrap().status = "x".repeat(4096);
-    let mut http = Connection::to(world.opamp).await;
-    let response = http.post(&[("authorization", &world.bearer())], &message.encode_to_vec()).await;
+    let mut http = Connection::to(server.opamp).await;
+    let response = http.post(&[("authorization", &server.bearer())], &message.encode_to_vec()).await;
     assert_eq!(response.status, 413);
-    world.stop().await;
+    server.stop().await;
 }

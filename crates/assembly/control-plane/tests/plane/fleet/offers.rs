@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use testkit::Operator;
 use testkit::raw::Connection;
 
-use crate::world::{World, attribute, bearer, full_report};
+use crate::world::{TestServer, attribute, bearer, full_report};
 
 /// An agent over HTTP that sends its whole state with each poll.
 pub(crate) struct Poller {
@@ -17,12 +17,12 @@ pub(crate) struct Poller {
 }
 
 impl Poller {
-    pub(crate) fn new(world: &World, number: u8, arch: &str, bits: &[Bit]) -> Self {
+    pub(crate) fn new(server: &TestServer, number: u8, arch: &str, bits: &[Bit]) -> Self {
         let mut state = full_report(number);
         state.capabilities |= bits.iter().map(|bit| *bit as u64).sum::<u64>();
         let platform = [attribute("os.type", "linux"), attribute("host.arch", arch)];
         state.agent_description.as_mut().unwrap().non_identifying_attributes.extend(platform);
-        Self { address: world.opamp, token: world.token(), state }
+        Self { address: server.opamp, token: server.token(), state }
     }
 
     pub(crate) async fn poll(&mut self) -> ServerToAgent {

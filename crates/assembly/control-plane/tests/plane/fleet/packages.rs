@@ -12,26 +12,31 @@ use testkit::{Operator, until, until_some};
 use super::offers::{Poller, assign, set_revision, until_state};
 use crate::archive::{backup, restore};
 use crate::fleet;
-use crate::world::{World, bearer, settings};
+use crate::world::{TestServer, bearer, settings};
 
-const BITS: [Bit; 2] = [Bit::AcceptsPackages, Bit::ReportsPackageStatuses];
+const CAPABILITIES: [Bit; 2] = [Bit::AcceptsPackages, Bit::ReportsPackageStatuses];
 
-struct Server {
-    world: World,
+struct PackageFixture {
+    test_server: TestServer,
     operator: Operator,
     authorization: String,
 }
 
-impl Server {
+impl PackageFixture {
     async fn start(dir: &Path) -> Self {
-        let world = World::start(dir).await;
-        let session = world.session("admin", world.first.admin_password.as_ref().unwrap()).await;
-        Self { operator: fleet::first_admin(&world).await, authorization: bearer(&session), world }
+        let test_server = TestServer::start(dir).await;
+        let session =
+            test_server.session("admin", test_server.first_start.admin_password.as_ref().unwrap()).await;
+        Self {
+            operator: fleet::first_admin(&test_server).await,
+            authorization: bearer(&session),
+            test_server,
+        }
     }
 
     async fn upload(&self, name: &str, version: &str, content: &[u8]) -> u16 {
         let line = format!("PUT /api/v1/packages/{name}/versions/{version}");
-        let mut connection = Connection::to(self.world.console).await;
+        let mut connection = Connection::to(self.test_server.console).await;
         connection.request(&line, &[("authorization", &self.authorization)], content).await.status
     }
 }
@@ -57,26 +62,30 @@ async fn report(agent: &mut Poller, offer: &PackagesAvailable, status: Status) {
     assert_eq!(agent.poll().await.packages_available, None);
 }
 
-async fn download(world: &World, file: &wire::DownloadableFile, extra_headers: &[(&str, &str)]) -> Response {
-    let path = file.download_url.strip_prefix(&format!("http://{}", world.opamp)).unwrap();
+async fn download(
+    test_server: &TestServer,
+    file: &wire::DownloadableFile,
+    extra_headers: &[(&str, &str)],
+) -> Response {
+    let path = file.download_url.strip_prefix(&format!("http://{}", test_server.opamp)).unwrap();
     let offered = file.headers.iter().flat_map(|set| &set.headers).map(|one| (&*one.key, &*one.value));
     let headers: Vec<_> = offered.chain(extra_headers.iter().copied()).collect();
-    Connection::to(world.opamp).await.request(&format!("GET {path}"), &headers, b"").await
+    Connection::to(test_server.opamp).await.request(&format!("GET {path}"), &headers, b"").await
 }
 
-fn files(dir: &Path, folder: &str) -> usize {
+fn count_files(dir: &Path, folder: &str) -> usize {
     std::fs::read_dir(dir.join("blobs").join(folder)).map_or(0, Iterator::count)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dl_25_dl_26_a_download_needs_the_offered_header_and_supports_ranges() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
-    let Server { world, operator, .. } = &server;
+    let server = PackageFixture::start(dir.path()).await;
+    let PackageFixture { test_server, operator, .. } = &server;
     let content: Vec<u8> = (0..150_000_u32).flat_map(u32::to_be_bytes).collect();
     assert_eq!(server.upload("a", "1?type=addon&signature=c2ln", &content).await, 200);
     let assignment = assign(operator, "package/a", 1, 100).await;
-    let package = offer(&mut Poller::new(world, 1, "amd64", &BITS)).await.packages["a"].clone();
+    let package = offer(&mut Poller::new(test_server, 1, "amd64", &CAPABILITIES)).await.packages["a"].clone();
     assert_eq!((package.r#type(), &*package.version), (wire::PackageType::Addon, "1"));
     let file = package.file.unwrap();
     assert_eq!((&file.content_hash[..], &file.signature[..]), (&sha256(&content)[..], &b"sig"[..]));
@@ -89,24 +98,27 @@ async fn dl_25_dl_26_a_download_needs_the_offered_header_and_supports_ranges() {
         ("bytes=9-3", 200, 0..600_000, ""),
         ("bytes=0-1,5-6", 200, 0..600_000, ""),
     ] {
-        let response = download(world, &file, &[("range", range)]).await;
+        let response = download(test_server, &file, &[("range", range)]).await;
         assert_eq!((response.status, response.header("content-range")), (status, header), "{range}");
         assert!(response.body == content[part], "{range}");
     }
-    assert_eq!(download(world, &file, &[("range", "bytes=7-"), ("if-range", "\"other\"")]).await.status, 200);
+    assert_eq!(
+        download(test_server, &file, &[("range", "bytes=7-"), ("if-range", "\"other\"")]).await.status,
+        200
+    );
     let bare = wire::DownloadableFile { headers: None, ..file.clone() };
-    assert_eq!(download(world, &bare, &[]).await.status, 401);
-    assert_eq!(download(world, &bare, &[("authorization", &world.bearer())]).await.status, 401);
+    assert_eq!(download(test_server, &bare, &[]).await.status, 401);
+    assert_eq!(download(test_server, &bare, &[("authorization", &test_server.bearer())]).await.status, 401);
     assert_eq!(operator.call("DELETE", "/packages/a", Value::Null).await.0, 409);
     operator.call_ok("DELETE", &assignment, Value::Null).await;
-    assert_eq!(download(world, &file, &[]).await.status, 401);
-    server.world.stop().await;
+    assert_eq!(download(test_server, &file, &[]).await.status, 401);
+    server.test_server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_upload_stores_nothing_and_deletion_keeps_shared_files() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
+    let server = PackageFixture::start(dir.path()).await;
     for (name, version, content, status) in [
         ("a", "1", "x", 200),
         ("a", "1", "x", 200),
@@ -129,31 +141,31 @@ async fn a_bad_upload_stores_nothing_and_deletion_keeps_shared_files() {
             "PUT /api/v1/packages/a/versions/3 HTTP/1.1\r\nhost: a\r\nauthorization: {authorization}\r\ncontent-length: {length}\r\n\r\ny"
         )
     };
-    let mut oversized = Connection::to(server.world.console).await;
+    let mut oversized = Connection::to(server.test_server.console).await;
     oversized.write(head(5 << 30).as_bytes()).await;
     assert_eq!(oversized.response().await.status, 413);
-    let mut interrupted = Connection::to(server.world.console).await;
+    let mut interrupted = Connection::to(server.test_server.console).await;
     interrupted.write(head(100).as_bytes()).await;
-    until("the temporary file", || files(dir.path(), "uploads") == 1).await;
+    until("the temporary file", || count_files(dir.path(), "uploads") == 1).await;
     drop(interrupted);
-    until("its removal", || files(dir.path(), "uploads") == 0).await;
+    until("its removal", || count_files(dir.path(), "uploads") == 0).await;
     assert_eq!(server.operator.call_ok("GET", "/configs", Value::Null).await["total"], 0);
     assert_eq!(server.operator.call("DELETE", "/configs/package%2Fa", Value::Null).await.0, 404);
     for (version, remaining) in [(1, 1), (2, 0)] {
         server.operator.call_ok("DELETE", &format!("/packages/a/versions/{version}"), Value::Null).await;
-        assert_eq!(files(dir.path(), "sha256"), remaining);
+        assert_eq!(count_files(dir.path(), "sha256"), remaining);
     }
     assert_eq!(server.operator.call_ok("GET", "/packages", Value::Null).await["items"], json!([]));
-    server.world.stop().await;
+    server.test_server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_package_rollout_skips_other_platforms_pauses_on_failure_and_can_be_retried() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
-    let Server { world, operator, .. } = &server;
+    let server = PackageFixture::start(dir.path()).await;
+    let PackageFixture { test_server, operator, .. } = &server;
     let mut agents = [(1, "x86_64"), (2, "arm64"), (3, "s390x")]
-        .map(|(number, arch)| Poller::new(world, number, arch, &BITS));
+        .map(|(number, arch)| Poller::new(test_server, number, arch, &CAPABILITIES));
     for agent in &mut agents {
         agent.poll().await;
     }
@@ -173,7 +185,7 @@ async fn a_package_rollout_skips_other_platforms_pauses_on_failure_and_can_be_re
     let first = usize::from(page["items"][0]["name"] == "agent-2");
     let offered = offer(&mut agents[first]).await;
     assert_eq!(
-        download(world, offered.packages["a"].file.as_ref().unwrap(), &[]).await.text(),
+        download(test_server, offered.packages["a"].file.as_ref().unwrap(), &[]).await.text(),
         builds[first]
     );
     report(&mut agents[first], &offered, Status::InstallFailed).await;
@@ -193,26 +205,26 @@ async fn a_package_rollout_skips_other_platforms_pauses_on_failure_and_can_be_re
         operator.call_ok("GET", &listed, Value::Null).await["items"][2]["error"],
         "no build for linux/s390x"
     );
-    server.world.stop().await;
+    server.test_server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hash_11_pkg_13_an_installed_package_stays_in_the_offer_until_it_is_cleared() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
-    let Server { world, operator, .. } = &server;
-    let mut agent = Poller::new(world, 1, "amd64", &BITS);
+    let server = PackageFixture::start(dir.path()).await;
+    let PackageFixture { test_server, operator, .. } = &server;
+    let mut agent = Poller::new(test_server, 1, "amd64", &CAPABILITIES);
     let local = wire::PackageStatus { agent_has_hash: vec![7; 32].into(), ..Default::default() };
     agent.state.package_statuses.get_or_insert_default().packages.insert("local".into(), local);
     for (name, version) in [("a", "1"), ("a", "2?platform=linux/arm64"), ("b", "1"), ("b", "2")] {
         server.upload(name, version, b"x").await;
     }
-    let mut expect = async |wanted: &[&str]| {
+    let mut expect = async |expected: &[&str]| {
         let offered = offer(&mut agent).await;
         assert_eq!(offered.all_packages_hash.len(), 32);
         assert_eq!(
             offered.packages.iter().map(|(name, one)| format!("{name}{}", one.version)).collect::<Vec<_>>(),
-            wanted
+            expected
         );
         report(&mut agent, &offered, Status::Installed).await;
     };
@@ -229,29 +241,33 @@ async fn hash_11_pkg_13_an_installed_package_stays_in_the_offer_until_it_is_clea
     }
     expect(&[]).await;
     operator.poll_until("the end of clearing", "/assignments", |page| page["total"] == 0).await;
-    server.world.stop().await;
+    server.test_server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_server_serves_its_packages_and_repeats_an_interrupted_offer() {
     let dir = tempfile::tempdir().unwrap();
     let [data, archive, restored] = ["data", "backup", "restored"].map(|name| dir.path().join(name));
-    let server = Server::start(&data).await;
+    let server = PackageFixture::start(&data).await;
     server.upload("a", "1", b"content").await;
     assign(&server.operator, "package/a", 1, 100).await;
-    let mut agent = Poller::new(&server.world, 1, "amd64", &BITS);
+    let mut agent = Poller::new(&server.test_server, 1, "amd64", &CAPABILITIES);
     let before = offer(&mut agent).await;
     report(&mut agent, &before, Status::Downloading).await;
     assert_eq!(backup(&data, &archive, "1").unwrap().counts.configs, 0);
-    server.world.stop().await;
+    server.test_server.stop().await;
     restore(&archive, &restored, None).unwrap();
-    let world =
-        World::with(RawConfig { key_file: Some(data.join("master.key")), ..settings(&restored) }).await;
-    agent.address = world.opamp;
+    let test_server =
+        TestServer::start_with(RawConfig { key_file: Some(data.join("master.key")), ..settings(&restored) })
+            .await;
+    agent.address = test_server.opamp;
     let after = offer(&mut agent).await;
     assert_eq!(after.all_packages_hash, before.all_packages_hash);
-    assert_eq!(download(&world, after.packages["a"].file.as_ref().unwrap(), &[]).await.text(), "content");
-    world.stop().await;
+    assert_eq!(
+        download(&test_server, after.packages["a"].file.as_ref().unwrap(), &[]).await.text(),
+        "content"
+    );
+    test_server.stop().await;
     let blob = std::fs::read_dir(data.join("blobs/sha256")).unwrap().next().unwrap().unwrap();
     std::fs::write(blob.path(), "damaged").unwrap();
     assert!(backup(&data, &dir.path().join("second"), "1").is_err());
@@ -260,20 +276,20 @@ async fn a_restored_server_serves_its_packages_and_repeats_an_interrupted_offer(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn package_that_makes_its_agent_unhealthy_is_rolled_back() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
-    let Server { world, operator, .. } = &server;
+    let server = PackageFixture::start(dir.path()).await;
+    let PackageFixture { test_server, operator, .. } = &server;
     for version in ["1", "2"] {
         assert_eq!(server.upload("a", version, version.as_bytes()).await, 200);
     }
-    let former = assign(operator, "package/a", 1, 100).await;
-    let mut agent = Poller::new(world, 1, "amd64", &BITS);
+    let previous = assign(operator, "package/a", 1, 100).await;
+    let mut agent = Poller::new(test_server, 1, "amd64", &CAPABILITIES);
     let install = async |agent: &mut Poller| {
         let offer = until_some("an offer", async || agent.poll().await.packages_available).await;
         report(agent, &offer, Status::Installed).await;
         offer.packages["a"].version.clone()
     };
     assert_eq!(install(&mut agent).await, "1");
-    operator.call_ok("DELETE", &former, Value::Null).await;
+    operator.call_ok("DELETE", &previous, Value::Null).await;
     let new = json!({ "config": "package/a", "selector": "", "strategy": { "on_failure": "rollback" } });
     operator.call_ok("POST", "/assignments", new).await;
     assert_eq!(install(&mut agent).await, "2");
@@ -285,12 +301,13 @@ async fn package_that_makes_its_agent_unhealthy_is_rolled_back() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signature_as_large_as_a_sigstore_bundle_reaches_the_agent() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path()).await;
+    let server = PackageFixture::start(dir.path()).await;
     let version = |bytes: usize| format!("1?type=addon&signature={}", "c2ln".repeat(bytes / 3));
     assert_eq!(server.upload("a", &version(33_000), b"x").await, 400);
     assert_eq!(server.upload("a", &version(9_000), b"x").await, 200);
     assign(&server.operator, "package/a", 1, 100).await;
-    let package = offer(&mut Poller::new(&server.world, 1, "amd64", &BITS)).await.packages["a"].clone();
+    let package =
+        offer(&mut Poller::new(&server.test_server, 1, "amd64", &CAPABILITIES)).await.packages["a"].clone();
     assert_eq!(package.file.unwrap().signature, b"sig".repeat(3_000));
-    server.world.stop().await;
+    server.test_server.stop().await;
 }

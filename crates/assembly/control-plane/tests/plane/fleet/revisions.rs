@@ -4,16 +4,16 @@
 use serde_json::{Value, json};
 use testkit::sim_agent::uid;
 
-use super::configs::{GOOD, config, file, fleet, path_of};
+use super::configs::{GOOD, agent_path, config, file, fleet};
 use crate::fleet::first_admin;
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 #[tokio::test]
 async fn concurrent_writes_lose_no_update() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     config(&operator, GOOD).await;
     let revision = |body: &str, based_on: u32| json!({ "files": file(body), "based_on": based_on });
     let path = "/configs/web/revisions";
@@ -35,8 +35,8 @@ async fn concurrent_writes_lose_no_update() {
 async fn hostile_files_are_rejected_with_their_location() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     let bomb = (0..30).fold("a0: &a0 [x, x]\n".to_owned(), |text, n| {
         text + &format!("a{0}: &a{0} [*a{n}, *a{n}]\n", n + 1)
     });
@@ -73,10 +73,10 @@ async fn hostile_files_are_rejected_with_their_location() {
 async fn imports_an_agents_effective_configuration() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let _agents = fleet(&world, &operator, &world.token(), 1).await;
-    operator.poll_until("the agent", &path_of(1), |agent| agent["effective_config"].is_object()).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let _agents = fleet(&server, &operator, &server.token(), 1).await;
+    operator.poll_until("the agent", &agent_path(1), |agent| agent["effective_config"].is_object()).await;
     let body = json!({ "agent": uid(1).to_string(), "name": "taken" });
     let created = operator.call_ok("POST", "/configs/import", body).await;
     assert_eq!(created["files"][0]["body"], "receivers: {}\n");

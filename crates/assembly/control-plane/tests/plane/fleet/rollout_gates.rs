@@ -9,7 +9,7 @@ use testkit::{Operator, until_some};
 use super::configs::{GOOD, assign, config, file, fleet, revise};
 use super::offers::{Poller, until_state};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{World, settings, simulate};
+use crate::world::{TestServer, settings, simulate};
 
 const ASSIGNMENT: &str = "/assignments/1";
 const POISON: &str = "poison: {}\n";
@@ -17,14 +17,14 @@ const POISON: &str = "poison: {}\n";
 const SOAK: u64 = 3600;
 
 async fn roll_out(operator: &Operator, revision: u32, percent: u32, strategy: Value) -> Value {
-    let to = json!({ "revision": revision, "batch_percent": percent, "strategy": strategy });
-    operator.call_ok("POST", "/assignments/1/revision", to).await
+    let request = json!({ "revision": revision, "batch_percent": percent, "strategy": strategy });
+    operator.call_ok("POST", "/assignments/1/revision", request).await
 }
 
 /// Returns a polling agent that accepts remote configuration.
-pub(crate) async fn poller(world: &World, number: u8, extra_bits: &[Bit]) -> Poller {
+pub(crate) async fn poller(server: &TestServer, number: u8, extra_bits: &[Bit]) -> Poller {
     let bits = [&[Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig], extra_bits].concat();
-    let mut agent = Poller::new(world, number, "amd64", &bits);
+    let mut agent = Poller::new(server, number, "amd64", &bits);
     agent.state.remote_config_status = Some(Default::default());
     agent.poll().await;
     agent
@@ -56,12 +56,12 @@ async fn until_phase(operator: &Operator, stage: u32, phase: &str) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_soaks_by_default_and_a_late_failure_pauses_it_and_calls_the_webhook() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     let receiver = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let hook = json!({ "name": "ops", "url": format!("http://{}/", receiver.local_addr().unwrap()) });
     operator.call_ok("POST", "/webhooks", hook).await;
-    let mut agent = poller(&world, 1, &[]).await;
+    let mut agent = poller(&server, 1, &[]).await;
     config(&operator, GOOD).await;
     let created = operator.call_ok("POST", "/assignments", json!({ "config": "web", "selector": "" })).await;
     let strategy = &created["rollout_strategy"];
@@ -84,9 +84,9 @@ async fn a_batch_soaks_by_default_and_a_late_failure_pauses_it_and_calls_the_web
 async fn a_canary_and_growing_stages_wait_for_approvals() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let agents = fleet(&world, &operator, &world.token(), 10).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let agents = fleet(&server, &operator, &server.token(), 10).await;
     config(&operator, GOOD).await;
     let mut strategy =
         json!({ "soak_seconds": 0, "stages": [40], "canary": "host.name=host-7", "approval": "every" });
@@ -115,9 +115,10 @@ async fn a_canary_and_growing_stages_wait_for_approvals() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rollback_returns_each_agent_to_its_own_revision_across_server_restarts() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (operator, password) = (first_admin(&world).await, world.first.admin_password.clone().unwrap());
-    let mut agents = [poller(&world, 1, &[]).await, poller(&world, 2, &[]).await];
+    let server = TestServer::start(dir.path()).await;
+    let (operator, password) =
+        (first_admin(&server).await, server.first_start.admin_password.clone().unwrap());
+    let mut agents = [poller(&server, 1, &[]).await, poller(&server, 2, &[]).await];
     config(&operator, GOOD).await;
     assign(&operator, json!({})).await;
     for agent in &mut agents {
@@ -134,17 +135,17 @@ async fn rollback_returns_each_agent_to_its_own_revision_across_server_restarts(
         assert_eq!(apply(agent).await, POISON);
     }
 
-    let restart = async |world: World, agents: &mut [Poller]| {
-        world.stop().await;
-        let world = World::start(dir.path()).await;
-        agents.iter_mut().for_each(|agent| agent.address = world.opamp);
-        let operator = log_in(&world, &password).await;
-        (world, operator)
+    let restart = async |server: TestServer, agents: &mut [Poller]| {
+        server.stop().await;
+        let server = TestServer::start(dir.path()).await;
+        agents.iter_mut().for_each(|agent| agent.address = server.opamp);
+        let operator = log_in(&server, &password).await;
+        (server, operator)
     };
-    let (world, operator) = restart(world, &mut agents).await;
+    let (server, operator) = restart(server, &mut agents).await;
     set_health(&mut agents[1], false).await;
     until_state(&operator, ASSIGNMENT, "rolling back").await;
-    let (_world, operator) = restart(world, &mut agents).await;
+    let (_server, operator) = restart(server, &mut agents).await;
     assert_eq!(apply(&mut agents[0]).await, "second: {}\n");
     assert_eq!(apply(&mut agents[1]).await, GOOD);
     let end = until_state(&operator, ASSIGNMENT, "rolled back").await;
@@ -163,13 +164,13 @@ async fn rollback_returns_each_agent_to_its_own_revision_across_server_restarts(
 async fn first_rollout_rolls_agents_back_to_their_previous_configurations() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     let mut agents = Vec::new();
     for number in 1..=4 {
-        agents.push(poller(&world, number, &[]).await);
+        agents.push(poller(&server, number, &[]).await);
     }
-    // Agent 1 has another assignment, agent 2 had one, agent 3 never did, and agent 4 was another server's.
+    // Agent 1 has another assignment, agent 2 had one, agent 3 never did, and agent 4 was configured by another server.
     for (number, name) in [(1, "weaker"), (2, "former")] {
         operator
             .call_ok("POST", "/configs", json!({ "name": name, "files": file(&format!("{name}: 1\n")) }))
@@ -210,9 +211,9 @@ async fn first_rollout_rolls_agents_back_to_their_previous_configurations() {
 async fn rollback_skips_a_revision_that_failed_on_the_agent() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let agents = fleet(&world, &operator, &world.token(), 1).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let agents = fleet(&server, &operator, &server.token(), 1).await;
     config(&operator, GOOD).await;
     assign(&operator, json!({})).await;
     until_state(&operator, ASSIGNMENT, "done").await;
@@ -232,11 +233,11 @@ async fn restart_loops_and_disconnects_use_up_the_failure_budget() {
     let dir = tempfile::tempdir().unwrap();
     let mut raw = settings(dir.path());
     raw.rollout_patience = "1s".into();
-    let world = World::with(raw).await;
-    let operator = first_admin(&world).await;
-    let mut looping = poller(&world, 9, &[]).await;
+    let server = TestServer::start_with(raw).await;
+    let operator = first_admin(&server).await;
+    let mut looping = poller(&server, 9, &[]).await;
     let mut agents: Vec<_> =
-        (1..=2).map(|number| crate::fleet::agent(&world, &world.token(), number)).collect();
+        (1..=2).map(|number| crate::fleet::agent(&server, &server.token(), number)).collect();
     operator.poll_until("the agents", "/overview", |overview| overview["agents"]["connected"] == 3).await;
     config(&operator, GOOD).await;
     assign(&operator, json!({ "strategy": { "soak_seconds": SOAK, "failure_budget": "1" } })).await;
@@ -271,8 +272,8 @@ async fn restart_loops_and_disconnects_use_up_the_failure_budget() {
 async fn an_invalid_strategy_names_its_field_and_changes_nothing() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     config(&operator, GOOD).await;
     for (field, value) in [
         ("soak_seconds", json!(604_801)),
@@ -310,10 +311,10 @@ async fn graceful_disconnect_is_not_a_failure_and_gate_coverage_outlasts_the_rol
     let dir = tempfile::tempdir().unwrap();
     let mut raw = settings(dir.path());
     raw.rollout_patience = "1s".into();
-    let world = World::with(raw).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start_with(raw).await;
+    let operator = first_admin(&server).await;
     let mut agents =
-        [poller(&world, 1, &[]).await, poller(&world, 2, &[]).await, poller(&world, 3, &[]).await];
+        [poller(&server, 1, &[]).await, poller(&server, 2, &[]).await, poller(&server, 3, &[]).await];
     config(&operator, GOOD).await;
     assign(&operator, json!({ "strategy": { "soak_seconds": SOAK } })).await;
     for agent in &mut agents {
@@ -334,9 +335,9 @@ async fn graceful_disconnect_is_not_a_failure_and_gate_coverage_outlasts_the_rol
 async fn a_component_that_turns_unhealthy_under_a_healthy_root_stops_the_rollout() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let mut agent = poller(&world, 1, &[]).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let mut agent = poller(&server, 1, &[]).await;
     let report = async |agent: &mut Poller, exports: bool| {
         let node = |healthy| wire::ComponentHealth { healthy, ..Default::default() };
         let parts = [("exporter:broken".into(), node(false)), ("exporter:otlp".into(), node(exports))];
@@ -367,9 +368,9 @@ async fn a_revision_that_a_supervisor_rejects_is_offered_to_nobody_until_an_oper
     simulate();
     use wire::Message as _;
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let mut agent = poller(&world, 1, &[]).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let mut agent = poller(&server, 1, &[]).await;
     let check = json!({ "selector": "", "files": file(GOOD) });
     assert_eq!(operator.call("POST", "/agents/validate-config", check).await.0, 409);
     let capabilities = vec![fleet_model::remote_config::VALIDATE_CAPABILITY.to_owned()];

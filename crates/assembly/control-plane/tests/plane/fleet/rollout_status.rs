@@ -9,7 +9,7 @@ use testkit::raw::Connection;
 
 use super::configs::{GOOD, assign, config, fleet, revise};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{World, bearer, full_report, simulate, uid};
+use crate::world::{TestServer, bearer, full_report, simulate, uid};
 
 const ASSIGNMENT: &str = "/assignments/1";
 
@@ -29,8 +29,12 @@ fn status(sequence_num: u64, hash: &[u8], status: RemoteConfigStatuses, error: &
 }
 
 /// Connects agent 1 and rolls a configuration out to it; returns the connection and the offered hash.
-pub(crate) async fn offer(world: &World, operator: &Operator, batch_percent: u8) -> (Connection, Bytes) {
-    let mut socket = world.websocket().await;
+pub(crate) async fn offer(
+    server: &TestServer,
+    operator: &Operator,
+    batch_percent: u8,
+) -> (Connection, Bytes) {
+    let mut socket = server.websocket().await;
     socket.round_trip(&configurable(0)).await;
     config(operator, GOOD).await;
     assign(operator, json!({ "batch_percent": batch_percent })).await;
@@ -42,9 +46,9 @@ pub(crate) async fn offer(world: &World, operator: &Operator, batch_percent: u8)
 async fn an_agent_that_rolls_itself_back_stays_failed_and_is_not_offered_again_until_a_retry() {
     for batch_percent in [10, 100] {
         let dir = tempfile::tempdir().unwrap();
-        let world = World::start(dir.path()).await;
-        let operator = first_admin(&world).await;
-        let (mut socket, hash) = offer(&world, &operator, batch_percent).await;
+        let server = TestServer::start(dir.path()).await;
+        let operator = first_admin(&server).await;
+        let (mut socket, hash) = offer(&server, &operator, batch_percent).await;
         let path = format!("/agents/{}", uid(1));
         let rolled_back = async |socket: &mut Connection, operator: &Operator, sequence_num| {
             assert_eq!(
@@ -64,11 +68,11 @@ async fn an_agent_that_rolls_itself_back_stays_failed_and_is_not_offered_again_u
 
         // A new session would receive a pending offer immediately.
         drop(socket);
-        let (token, password) = (world.token(), world.first.admin_password.clone().unwrap());
-        world.stop().await;
-        let world = World::start(dir.path()).await;
-        let operator = log_in(&world, &password).await;
-        let mut socket = Connection::websocket(world.opamp, &[("authorization", &bearer(&token))]).await;
+        let (token, password) = (server.token(), server.first_start.admin_password.clone().unwrap());
+        server.stop().await;
+        let server = TestServer::start(dir.path()).await;
+        let operator = log_in(&server, &password).await;
+        let mut socket = Connection::websocket(server.opamp, &[("authorization", &bearer(&token))]).await;
         rolled_back(&mut socket, &operator, 3).await;
 
         operator.call_ok("POST", "/assignments/1/revision", json!({ "revision": 1 })).await;
@@ -86,9 +90,9 @@ async fn an_agent_that_rolls_itself_back_stays_failed_and_is_not_offered_again_u
 async fn a_long_error_keeps_its_head_and_tail_in_every_view() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let (mut socket, hash) = offer(&world, &operator, 10).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let (mut socket, hash) = offer(&server, &operator, 10).await;
     let error = format!("cannot start: {}port in use", "pg://u:ZZZZZZZZZZZZZZZZZZZZZZZZ@db ".repeat(120));
     socket.round_trip(&status(1, &hash, Failed, &error)).await;
     for (path, pointer) in [
@@ -108,9 +112,9 @@ async fn a_long_error_keeps_its_head_and_tail_in_every_view() {
 async fn unhealthy_agents_are_counted_and_pause_a_single_batch_rollout() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let _agents = fleet(&world, &operator, &world.token(), 5).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let _agents = fleet(&server, &operator, &server.token(), 5).await;
     config(&operator, "poison: {}\n").await;
     assign(&operator, json!({})).await;
     operator
@@ -124,9 +128,9 @@ async fn unhealthy_agents_are_counted_and_pause_a_single_batch_rollout() {
 async fn new_assignment_counts_its_agents_immediately_including_offline_ones() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let mut agents = fleet(&world, &operator, &world.token(), 2).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let mut agents = fleet(&server, &operator, &server.token(), 2).await;
     agents.pop();
     operator.poll_until("one to leave", "/overview", |body| body["agents"]["connected"] == 1).await;
     config(&operator, GOOD).await;
@@ -142,9 +146,9 @@ async fn new_assignment_counts_its_agents_immediately_including_offline_ones() {
 async fn a_rollout_reports_and_keeps_its_own_batch_size() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    let _agents = fleet(&world, &operator, &world.token(), 4).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    let _agents = fleet(&server, &operator, &server.token(), 4).await;
     config(&operator, GOOD).await;
     assign(&operator, json!({})).await;
     revise(&operator, "broken: {}\n").await;

@@ -12,7 +12,7 @@ use super::configs::{config, revise};
 use super::offers::{Poller, assign, until_state};
 use super::rollout_gates::set_health;
 use crate::fleet::first_admin;
-use crate::world::{World, simulate, uid};
+use crate::world::{TestServer, simulate, uid};
 
 const COLLECTOR: &str = "
 receivers: {otlp: {}}
@@ -58,8 +58,8 @@ pub(crate) async fn own_metrics(agent: &mut Poller) -> wire::TelemetryConnection
 pub(crate) async fn own_metrics_need_the_agents_own_credential_and_feed_its_graph() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     for invalid in [
         json!({ "own_logs": { "this_server": true } }),
         json!({ "own_metrics": { "this_server": true, "endpoint": "http://127.0.0.1/v1/metrics" } }),
@@ -68,19 +68,19 @@ pub(crate) async fn own_metrics_need_the_agents_own_credential_and_feed_its_grap
     }
     operator.call_ok("PUT", "/connections/metrics", json!({ "own_metrics": { "this_server": true } })).await;
     let assignment = assign(&operator, "connection/metrics", 1, 100).await;
-    let mut agent = Poller::new(&world, 1, "amd64", &[Bit::ReportsOwnMetrics]);
+    let mut agent = Poller::new(&server, 1, "amd64", &[Bit::ReportsOwnMetrics]);
     agent.state.effective_config = Some(crate::world::config("", COLLECTOR));
     let offer = own_metrics(&mut agent).await;
-    assert_eq!(offer.destination_endpoint, format!("http://{}/v1/opamp/metrics", world.opamp));
+    assert_eq!(offer.destination_endpoint, format!("http://{}/v1/opamp/metrics", server.opamp));
     let credential = offer.headers.unwrap().headers.remove(0).value;
-    Poller::new(&world, 2, "amd64", &[Bit::ReportsOwnMetrics]).poll().await;
+    Poller::new(&server, 2, "amd64", &[Bit::ReportsOwnMetrics]).poll().await;
 
     let post = async |credential: &str, kind: &str, body: &[u8]| {
         let headers = [("authorization", credential), ("content-type", kind)];
-        Connection::to(world.opamp).await.request("POST /v1/opamp/metrics", &headers, body).await.status
+        Connection::to(server.opamp).await.request("POST /v1/opamp/metrics", &headers, body).await.status
     };
     let (protobuf, export) = ("application/x-protobuf", export());
-    assert_eq!(post(&world.bearer(), protobuf, &export).await, 401);
+    assert_eq!(post(&server.bearer(), protobuf, &export).await, 401);
     assert_eq!(
         post(&credential.replace(&uid(1).to_string(), &uid(2).to_string()), protobuf, &export).await,
         401
@@ -102,10 +102,10 @@ pub(crate) async fn own_metrics_need_the_agents_own_credential_and_feed_its_grap
 async fn connection_settings_are_rolled_back_like_configurations() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     let mut agent =
-        Poller::new(&world, 1, "amd64", &[Bit::ReportsOwnMetrics, Bit::ReportsConnectionSettingsStatus]);
+        Poller::new(&server, 1, "amd64", &[Bit::ReportsOwnMetrics, Bit::ReportsConnectionSettingsStatus]);
     agent.poll().await;
     operator.call_ok("PUT", "/connections/metrics", json!({ "own_metrics": { "this_server": true } })).await;
     let new =
@@ -121,8 +121,8 @@ async fn connection_settings_are_rolled_back_like_configurations() {
 async fn a_revisions_graph_marks_what_it_changes() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     config(&operator, COLLECTOR).await;
     revise(&operator, &COLLECTOR.replace("endpoint: a", "endpoint: b")).await;
     for (query, change) in [("", json!("changed")), ("?from=0", Value::Null), ("?revision=1", Value::Null)] {

@@ -1,5 +1,5 @@
-//! Approvals, per-agent credentials, commands and components, on the wire. This file has the TLS server and polling
-//! agent that the tests share.
+//! Wire-level tests of approvals, per-agent credentials, commands and components. This file has the TLS server and
+//! polling agent that the tests share.
 
 mod approval;
 mod commands;
@@ -23,30 +23,30 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::world::{World, full_report, settings, uid};
+use crate::world::{TestServer, full_report, settings, uid};
 
 struct Server {
-    world: World,
+    test_server: TestServer,
     admin: Client,
     session: String,
     bearer: String,
     dir: tempfile::TempDir,
 }
 
-async fn serve(dir: &tempfile::TempDir) -> (World, Client) {
-    let world = World::with(RawConfig { insecure_http: false, ..settings(dir.path()) }).await;
-    let pin = hex::decode(world.ca_fingerprint.as_ref().unwrap()).unwrap().try_into().unwrap();
-    let client = Client::new(&format!("https://{}", world.console), &Trust::Pinned(pin), None).unwrap();
-    (world, client)
+async fn serve(dir: &tempfile::TempDir) -> (TestServer, Client) {
+    let test_server =
+        TestServer::start_with(RawConfig { insecure_http: false, ..settings(dir.path()) }).await;
+    let pin = hex::decode(test_server.ca_fingerprint.as_ref().unwrap()).unwrap().try_into().unwrap();
+    let client = Client::new(&format!("https://{}", test_server.console), &Trust::Pinned(pin), None).unwrap();
+    (test_server, client)
 }
 
 impl Server {
     /// A server with this policy and a configuration that is assigned to every agent.
     async fn start(policy: Value) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (world, client) = serve(&dir).await;
-        let login =
-            json!({ "username": "admin", "password": world.first.admin_password, "want_token": true });
+        let (test_server, client) = serve(&dir).await;
+        let login = json!({ "username": "admin", "password": test_server.first_start.admin_password, "want_token": true });
         let session = client.login(&from_value(login).unwrap()).await.unwrap().token.unwrap();
         let admin = client.with_token(Some(session.clone()));
         let body = "receivers: {otlp/a: {}, kafka/b: {}}\n";
@@ -54,19 +54,19 @@ impl Server {
         admin.create_config(&from_value(config).unwrap()).await.unwrap();
         let assignment = json!({ "config": "all", "selector": "", "batch_percent": 100 });
         admin.create_assignment(&from_value(assignment).unwrap()).await.unwrap();
-        let server = Self { bearer: world.bearer(), world, admin, session, dir };
-        server.policy(policy).await;
+        let server = Self { bearer: test_server.bearer(), test_server, admin, session, dir };
+        server.set_policy(policy).await;
         server
     }
 
     async fn restart(self) -> Self {
         drop(self.admin);
-        self.world.stop().await;
-        let (world, client) = serve(&self.dir).await;
-        Self { world, admin: client.with_token(Some(self.session.clone())), ..self }
+        self.test_server.stop().await;
+        let (test_server, client) = serve(&self.dir).await;
+        Self { test_server, admin: client.with_token(Some(self.session.clone())), ..self }
     }
 
-    async fn policy(&self, change: Value) {
+    async fn set_policy(&self, change: Value) {
         self.admin.change_trust_policy(&from_value(change).unwrap()).await.unwrap();
     }
 
@@ -75,7 +75,7 @@ impl Server {
         assert_eq!(self.admin.decide_trust(&decision).await.unwrap().changed, 1, "{action}");
     }
 
-    async fn when(&self, number: u8, predicate: impl Fn(&AgentTrust) -> bool) -> AgentTrust {
+    async fn wait_for_trust(&self, number: u8, predicate: impl Fn(&AgentTrust) -> bool) -> AgentTrust {
         let uid = uid(number).to_string();
         until_some("the agent's record", async || self.admin.agent_trust(&uid).await.ok().filter(&predicate))
             .await
@@ -89,9 +89,9 @@ impl Server {
     /// Switches an agent to its offered credential and waits until the server has recorded that.
     async fn register(&self, number: u8, mut agent: Agent) -> Agent {
         let offer = agent.offer(self).await;
-        let mut agent = agent.with(&offer);
+        let mut agent = agent.with_credential(&offer);
         assert_eq!(agent.poll(self).await.status, 200);
-        self.when(number, |one| one.credential.is_some() && one.offered.is_none()).await;
+        self.wait_for_trust(number, |one| one.credential.is_some() && one.offered.is_none()).await;
         agent
     }
 }
@@ -113,7 +113,7 @@ impl Agent {
     }
 
     /// The same agent with only the offered certificate, or else the offered token.
-    fn with(&self, offer: &OpAmpConnectionSettings) -> Self {
+    fn with_credential(&self, offer: &OpAmpConnectionSettings) -> Self {
         let Some(offered) = offer.certificate.as_ref().filter(|offered| !offered.cert.is_empty()) else {
             let headers = &offer.headers.as_ref().unwrap().headers;
             return Self { authorization: Some(headers[0].value.clone()), ..self.clone() };
@@ -133,7 +133,7 @@ impl Agent {
             let pair = CertifiedKey::new(vec![CertificateDer::from_pem_slice(pem).unwrap()], key);
             config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(pair));
         }
-        let stream = TcpStream::connect(server.world.opamp).await.unwrap();
+        let stream = TcpStream::connect(server.test_server.opamp).await.unwrap();
         stream.set_nodelay(true).unwrap();
         let name = "127.0.0.1".try_into().unwrap();
         Connection::over(TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap())

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, until_async};
 
 use super::hosts::{Api, RunningHost, deploy_ok};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 const NAMED: &str =
     "{services: {db: {image: 'db:1', volumes: ['data:/data']}}, volumes: {data: {name: shop_data}}}";
@@ -29,13 +29,19 @@ fn compose_project() -> Value {
 }
 
 /// A host that has reported this inventory.
-async fn host(world: &World, api: &Api<'_>, name: &str, inventory: Value, host_access: bool) -> RunningHost {
+async fn host(
+    server: &TestServer,
+    api: &Api<'_>,
+    name: &str,
+    inventory: Value,
+    host_access: bool,
+) -> RunningHost {
     let machine = Machine::named(name);
     let mut facts = machine.facts();
     facts.docker = facts.docker.map(|it| DockerFacts { host_access: Some(host_access), ..it });
-    let (joined, opening) =
+    let (joined, hello_options) =
         (api.join(&machine).await, HelloOptions { facts: Some(facts), ..HelloOptions::default() });
-    let host = SimHost::connect(world.console, joined.host_token.expose(), &machine, opening).await;
+    let host = SimHost::connect(server.console, joined.host_token.expose(), &machine, hello_options).await;
     let observed = host.state.clone();
     observed.lock().unwrap().inventory = serde_json::from_value::<Inventory>(inventory).unwrap();
     let host = RunningHost { observed, task: tokio::spawn(host.run()) };
@@ -74,9 +80,9 @@ fn assert_contains(line: &Value, text: &str) {
 async fn a_volume_that_a_foreign_container_writes_is_refused_unless_it_is_external() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let _host = host(&world, &api, "h1", compose_project(), false).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = host(&server, &api, "h1", compose_project(), false).await;
     let (status, refused) = api.deploy(NAMED).await;
     assert_eq!(status, StatusCode::CONFLICT, "{refused}");
     assert_contains(
@@ -102,17 +108,17 @@ async fn a_volume_that_a_foreign_container_writes_is_refused_unless_it_is_extern
         &unchanged["destructive"][1],
         "db (`data`) starts on a new, empty volume; it does not use shop_data on h1",
     );
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn service_is_placed_with_its_volume_or_plan_explains_why_not() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let _h1 = host(&world, &api, "h1", json!({}), false).await;
-    let h2 = host(&world, &api, "h2", json!({"volumes": ["shop_data"]}), false).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _h1 = host(&server, &api, "h1", json!({}), false).await;
+    let h2 = host(&server, &api, "h2", json!({"volumes": ["shop_data"]}), false).await;
     let planned = plan(&api, request(NAMED)).await;
     assert_eq!(
         (&planned["services"][0]["hosts"], &planned["destructive"]),
@@ -126,7 +132,7 @@ async fn service_is_placed_with_its_volume_or_plan_explains_why_not() {
         "shop_data on h2 is not used, because the placement excludes",
     );
 
-    let _h3 = host(&world, &api, "h3", json!({"volumes": ["shop_data"]}), false).await;
+    let _h3 = host(&server, &api, "h3", json!({"volumes": ["shop_data"]}), false).await;
     api.disconnect("h2", h2).await;
     assert_contains(
         &plan(&api, request(NAMED)).await["refusals"][0],
@@ -134,15 +140,15 @@ async fn service_is_placed_with_its_volume_or_plan_explains_why_not() {
     );
     deploy_ok(&api, &pinned("h3")).await;
     assert_eq!(api.service("db").await.replicas[0].host, "h3");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plan_lists_empty_volumes_and_deleted_files_first() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&world).await, world.admin().await);
-    let _host = host(&world, &api, "h1", json!({}), false).await;
+    let server = TestServer::start(dir.path()).await;
+    let (api, admin) = (Api::admin(&server).await, server.admin().await);
+    let _host = host(&server, &api, "h1", json!({}), false).await;
     let mut archive = tar::Builder::new(Vec::new());
     for name in ["root/kept.txt", "root/photos/a.jpg"] {
         let mut header = tar::Header::new_gnu();
@@ -176,7 +182,7 @@ async fn plan_lists_empty_volumes_and_deleted_files_first() {
         &plan(&api, other).await["text"][0],
         "! ./files: deletes 1 file of the previous upload, unless changed on the host: photos/a.jpg;",
     );
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
@@ -184,11 +190,11 @@ async fn a_renamed_service_keeps_its_port_and_its_host_path() {
     simulate();
     const WEB: &str = "{x-muster: {allow_host_paths: true}, services: {web: {image: 'web:1', ports: ['80:80'], volumes: ['/srv/web:/d']}}}";
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let mut hosts = Vec::new();
     for name in ["h1", "h2"] {
-        hosts.push(host(&world, &api, name, json!({}), false).await);
+        hosts.push(host(&server, &api, name, json!({}), false).await);
         api.call("PATCH", &format!("/hosts/{name}"), Some(json!({"allowed_paths": ["/srv"]}))).await;
     }
     assert_contains(
@@ -200,16 +206,16 @@ async fn a_renamed_service_keeps_its_port_and_its_host_path() {
     assert_eq!(plan(&api, request(&renamed)).await["destructive"], json!([]));
     deploy_ok(&api, &renamed).await;
     assert_eq!(api.service("site").await.replicas[0].host, "h2");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn a_service_does_not_roll_back_onto_a_volume_that_another_has_taken_over() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let _host = host(&world, &api, "h1", json!({}), false).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = host(&server, &api, "h1", json!({}), false).await;
     deploy_ok(&api, NAMED).await;
     deploy_ok(&api, &NAMED.replace("{db: {", "{db: {image: 'proxy:1'}, postgres: {")).await;
     let (status, refused) = api.call("POST", "/services/shop/db/rollback", Some(json!({}))).await;
@@ -218,21 +224,21 @@ async fn a_service_does_not_roll_back_onto_a_volume_that_another_has_taken_over(
         &refused["detail"],
         "release 1 writes to volume shop_data, which now belongs to postgres",
     );
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn bind_volume_counts_as_host_path_and_exited_service_is_not_silently_rerun() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let mut inventory = compose_project();
     inventory["containers"][0]["mounts"][1] = json!({"storage": {"path": "/srv/pg"}, "target": "/data"});
     inventory["containers"][1]["running"] = false.into();
     inventory["containers"][1]["compose"]["restart"] = "no".into();
 
-    let _host = host(&world, &api, "h2", inventory, true).await;
+    let _host = host(&server, &api, "h2", inventory, true).await;
     let bound = STACK.replace("{data: {}}", "{data: {driver_opts: {type: none, o: bind, device: /srv/pg}}}");
     let planned = async |mut request: Value| {
         request["allow_host_access"] = true.into();
@@ -251,18 +257,18 @@ async fn bind_volume_counts_as_host_path_and_exited_service_is_not_silently_reru
     assert_contains(&init["destructive"][1], "shop-app-1 has exited; app runs again");
     let once = planned(adopt(&bound.replace("depends_on", "restart: 'no', depends_on"))).await;
     assert_eq!((&once["refusals"], once["destructive"].as_array().unwrap().len()), (&json!([]), 1), "{once}");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn an_adoption_that_does_not_match_or_lacks_host_access_is_refused() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let _hosts = [
-        host(&world, &api, "h1", compose_project(), false).await,
-        host(&world, &api, "h2", compose_project(), true).await,
+        host(&server, &api, "h1", compose_project(), false).await,
+        host(&server, &api, "h2", compose_project(), true).await,
     ];
     let refusal = async |request: Value| plan(&api, request).await["refusals"][0].clone();
     let mut other = adopt(STACK);
@@ -279,17 +285,17 @@ async fn an_adoption_that_does_not_match_or_lacks_host_access_is_refused() {
         &refusal(adopt(&wrong)).await,
         "shop-db-1 mounts volume shop_data at /data, but the files mount something else",
     );
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_containers() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let _h1 = host(&world, &api, "h1", json!({}), true).await;
-    let h2 = host(&world, &api, "h2", compose_project(), true).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _h1 = host(&server, &api, "h1", json!({}), true).await;
+    let h2 = host(&server, &api, "h2", compose_project(), true).await;
     let listed = async || api.call("GET", "/hosts/h2/compose-projects", None).await.1["items"][0].clone();
     h2.observed
         .lock()
@@ -342,5 +348,5 @@ async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_contai
     );
     assert_eq!(replica_of("db").inherited_volumes["/logs"], "a".repeat(64));
     assert!(last.volumes.iter().any(|it| it.name == "shop_data") && last.takeovers.is_empty(), "{last:?}");
-    world.stop().await;
+    server.stop().await;
 }

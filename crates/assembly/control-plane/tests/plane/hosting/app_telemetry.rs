@@ -6,7 +6,7 @@ use serde_json::json;
 use testkit::{HelloOptions, Machine, until_async};
 
 use super::hosts::{Api, deploy_ok, start_host_with};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 fn app(host: &str) -> String {
     let env = "{OTEL_EXPORTER_OTLP_PROTOCOL: grpc, OTEL_RESOURCE_ATTRIBUTES: 'service.name=till,team=a%2Cb'}";
@@ -19,15 +19,15 @@ fn app(host: &str) -> String {
 async fn the_collector_follows_its_project_and_its_credentials_stay_secret() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_outdated, mut hosts) = (api.live_host("old").await, Vec::new());
     for machine in ["h1", "h2"].map(Machine::named) {
-        let opening = HelloOptions {
+        let hello_options = HelloOptions {
             facts: Some(Facts { telemetry: true, ..machine.facts() }),
             ..HelloOptions::default()
         };
-        hosts.push(start_host_with(&world, &api.join(&machine).await, &machine, opening).await);
+        hosts.push(start_host_with(&server, &api.join(&machine).await, &machine, hello_options).await);
     }
     assert!(api.deploy(&app("h2")).await.1.to_string().contains("muster telemetry set"));
     for (change, expected) in [
@@ -67,5 +67,5 @@ async fn the_collector_follows_its_project_and_its_credentials_stay_secret() {
     until_async("the Collector to move", async || counts() == [2, 0]).await;
     deploy_ok(&api, &app("h1").replace("true", "false")).await;
     until_async("the Collector to go", async || counts() == [1, 0]).await;
-    world.stop().await;
+    server.stop().await;
 }

@@ -29,29 +29,29 @@ fn paths_and_links_cannot_escape_checkout_and_modes_ignore_umask() {
             .unwrap();
         Project::open(&origin, &app, &options)?.read(BTreeMap::new())?.pack(&origin, &options, &[])
     };
-    let refuses = |service: &str, top: &str| {
+    let assert_rejected = |service: &str, top: &str| {
         let error = pack(service, top).map(drop).expect_err(service).to_string();
         assert!(error.contains("leads out of the repository"), "{service} {top}: {error}");
     };
     let absolute = outer.join("outside").display().to_string();
     for out in ["../../outside", "./absolute", "./relative", "./inside/../../../outside", &absolute] {
-        refuses(&format!("image: a, env_file: [{out}/file]"), "");
-        refuses(&format!("image: a, env_file: [{{path: {out}/missing, required: false}}]"), "");
-        refuses(&format!("extends: {{file: {out}/file, service: a}}"), "");
-        refuses("image: a", &format!("include: [{out}/file]"));
-        refuses("image: a, secrets: [a]", &format!("secrets: {{a: {{file: {out}/file}}}}"));
-        refuses("image: a, configs: [a]", &format!("configs: {{a: {{file: {out}/file}}}}"));
-        refuses(&format!("build: {out}"), "");
-        refuses(&format!("build: {{context: ., dockerfile: {out}/Dockerfile}}"), "");
-        refuses(
+        assert_rejected(&format!("image: a, env_file: [{out}/file]"), "");
+        assert_rejected(&format!("image: a, env_file: [{{path: {out}/missing, required: false}}]"), "");
+        assert_rejected(&format!("extends: {{file: {out}/file, service: a}}"), "");
+        assert_rejected("image: a", &format!("include: [{out}/file]"));
+        assert_rejected("image: a, secrets: [a]", &format!("secrets: {{a: {{file: {out}/file}}}}"));
+        assert_rejected("image: a, configs: [a]", &format!("configs: {{a: {{file: {out}/file}}}}"));
+        assert_rejected(&format!("build: {out}"), "");
+        assert_rejected(&format!("build: {{context: ., dockerfile: {out}/Dockerfile}}"), "");
+        assert_rejected(
             &format!("build: {{context: ., dockerfile_inline: x, additional_contexts: {{a: {out}}}}}"),
             "",
         );
     }
     for out in ["../../outside", "./absolute", "./relative/file"] {
-        refuses(&format!("image: a, volumes: ['{out}:/a']"), "");
+        assert_rejected(&format!("image: a, volumes: ['{out}:/a']"), "");
     }
-    refuses("build: ignoring", "");
+    assert_rejected("build: ignoring", "");
 
     let inside = || pack("image: a, env_file: [inside/file], volumes: ['./inside:/a']", "").unwrap();
     let (request, blobs) = inside();
@@ -59,5 +59,5 @@ fn paths_and_links_cannot_escape_checkout_and_modes_ignore_umask() {
     fs::set_permissions(root.join("shared/file"), fs::Permissions::from_mode(0o600)).unwrap();
     assert_eq!(inside().1, blobs);
     symlink("relative/file", app.join(".env")).unwrap();
-    refuses("image: a", "");
+    assert_rejected("image: a", "");
 }

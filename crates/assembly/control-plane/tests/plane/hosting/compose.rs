@@ -9,11 +9,11 @@ use sha2::{Digest, Sha256};
 use testkit::{HelloOptions, Machine, SimHost, until_async};
 
 use super::hosts::{Api, deploy_ok};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 const BIND: &str = "services: {web: {image: 'web:1', volumes: ['./a:/a:ro']}}";
 
-fn engine(facts: Option<DockerFacts>) -> ToServer {
+fn engine_metrics(facts: Option<DockerFacts>) -> ToServer {
     let engine = EngineMetrics { containers: 0, up: facts.is_some(), facts };
     ToServer::Metrics(Box::new(Metrics { engine, ..Metrics::default() }))
 }
@@ -21,14 +21,14 @@ fn engine(facts: Option<DockerFacts>) -> ToServer {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upload_is_verified_sealed_and_served_only_to_a_capable_host_that_needs_it() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&world).await, world.admin().await);
+    let server = TestServer::start(dir.path()).await;
+    let (api, admin) = (Api::admin(&server).await, server.admin().await);
     let machine = Machine::named("released");
     let released = api.join(&machine).await;
     let mut host =
-        SimHost::connect(world.console, released.host_token.expose(), &machine, HelloOptions::default())
+        SimHost::connect(server.console, released.host_token.expose(), &machine, HelloOptions::default())
             .await;
-    host.send(engine(Some(DockerFacts::default()))).await;
+    host.send(engine_metrics(Some(DockerFacts::default()))).await;
     tokio::spawn(host.run());
     let plan = json!({ "files": [{ "name": "compose.yaml", "text": BIND }] });
     let plan = async || api.call("POST", "/projects/shop/plan", Some(plan.clone())).await.1.to_string();
@@ -50,12 +50,12 @@ async fn an_upload_is_verified_sealed_and_served_only_to_a_capable_host_that_nee
     admin.put_blob(&hash, content.to_vec()).await.unwrap();
     assert_eq!(api.outcome(&deploy().await["id"]).await.state, "done");
 
-    let (client, url) = (reqwest::Client::new(), format!("{}/api/agent/v1/blobs/{hash}", world.url()));
+    let (client, url) = (reqwest::Client::new(), format!("{}/api/agent/v1/blobs/{hash}", server.url()));
     let get = async |token: &str| client.get(&url).bearer_auth(token).send().await.unwrap();
     assert_eq!(get(current.host_token.expose()).await.bytes().await.unwrap().as_ref(), content);
     assert_eq!(get(released.host_token.expose()).await.status(), StatusCode::NOT_FOUND);
     assert_eq!(get("unknown").await.status(), StatusCode::UNAUTHORIZED);
-    world.stop().await;
+    server.stop().await;
     for file in std::fs::read_dir(dir.path()).unwrap() {
         let bytes = std::fs::read(file.unwrap().path()).unwrap_or_default();
         assert!(!bytes.windows(content.len()).any(|it| it == content));
@@ -67,8 +67,8 @@ async fn unchanged_files_replace_a_failed_service_and_unknown_replicas_do_not_co
     simulate();
     const WEB: &str = "services: {web: {image: 'web:1'}}";
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (machine, joined, host) = api.live_host("h1").await;
     deploy_ok(&api, WEB).await;
     let spec = host.observed.lock().unwrap().last().replicas[0].clone();
@@ -80,7 +80,7 @@ async fn unchanged_files_replace_a_failed_service_and_unknown_replicas_do_not_co
         })
     };
     let mut host =
-        SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
+        SimHost::connect(server.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
     host.send(status(ReplicaState::Restarting)).await;
     until_async("the failure", async || api.service("web").await.state == "failed").await;
     assert_eq!(api.deploy(WEB).await.0, StatusCode::CREATED);
@@ -89,17 +89,17 @@ async fn unchanged_files_replace_a_failed_service_and_unknown_replicas_do_not_co
         async || api.call("GET", "/deployments/2", None).await.1["services"][0]["old_ready"].clone();
     host.send(status(ReplicaState::Running)).await;
     until_async("the old release to serve", async || old_ready().await == 1).await;
-    host.send(engine(None)).await;
+    host.send(engine_metrics(None)).await;
     until_async("that to be unknown", async || old_ready().await == 0).await;
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn a_global_service_moves_neither_the_data_nor_the_other_services_of_its_project() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let _hosts = [api.live_host("h1").await, api.live_host("h2").await];
     let mut hosts = std::collections::BTreeSet::new();
     for version in 1..=2 {
@@ -117,5 +117,5 @@ async fn a_global_service_moves_neither_the_data_nor_the_other_services_of_its_p
     api.call("PATCH", &format!("/hosts/{}", hosts.first().unwrap()), Some(json!({"mode": "cordoned"}))).await;
     let (_, refused) = api.deploy("services: {db: {image: 'db:3', volumes: ['./db:/db']}}").await;
     assert!(refused.to_string().contains("does not have the volume"), "{refused}");
-    world.stop().await;
+    server.stop().await;
 }

@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use testkit::{HelloOptions, ImageBehavior, Machine, until_some};
 
 use super::hosts::{Api, RunningHost, deploy_ok, start_host_with};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 /// A service that is ready as soon as it runs.
 const WEB: &str = "image: 'web:1', healthcheck: {test: 'true'}";
 
-fn state(host: &RunningHost) -> DesiredState {
+fn desired_state(host: &RunningHost) -> DesiredState {
     host.observed.lock().unwrap().last().clone()
 }
 
@@ -28,8 +28,8 @@ async fn post(api: &Api<'_>, path: &str, text: &str) -> Value {
 async fn a_service_without_restart_completes_unless_it_replaces_one_that_kept_running() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     host.observed
         .lock()
@@ -40,7 +40,9 @@ async fn a_service_without_restart_completes_unless_it_replaces_one_that_kept_ru
     deploy_ok(&api, &text).await;
     let data = json!(api.service("data").await);
     assert_eq!((&data["state"], &data["replicas"][0]["state"]), (&json!("completed"), &json!("completed")));
-    assert!(state(&host).replicas.iter().all(|it| it.restart.policy == RestartPolicy::UnlessCompleted));
+    assert!(
+        desired_state(&host).replicas.iter().all(|it| it.restart.policy == RestartPolicy::UnlessCompleted)
+    );
     assert_eq!(api.deploy(&text).await.0, StatusCode::NO_CONTENT);
 
     let (_, started) = api.deploy(&text.replace("web:1", "init:1")).await;
@@ -49,27 +51,27 @@ async fn a_service_without_restart_completes_unless_it_replaces_one_that_kept_ru
         reason.starts_with("web: it exited with code 0, but the previous release kept running"),
         "{reason}"
     );
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn a_release_that_always_restarts_is_not_replaced_by_the_new_default() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let _host = api.live_host("h1").await;
     deploy_ok(&api, &format!("services: {{web: {{{WEB}, restart: always}}}}")).await;
     assert_eq!(api.deploy(&format!("services: {{web: {{{WEB}}}}}")).await.0, StatusCode::NO_CONTENT);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn the_plan_refuses_more_replicas_than_the_hosts_have_addresses_for() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let _h1 = api.live_host("h1").await;
     let plan = async |text: &str| post(&api, "/projects/shop/plan", text).await;
     let two = |a: u32, b: u32| format!("services: {{a: {{{WEB}, scale: {a}}}, b: {{{WEB}, scale: {b}}}}}");
@@ -81,7 +83,7 @@ async fn the_plan_refuses_more_replicas_than_the_hosts_have_addresses_for() {
         assert!(refusal.contains(&expected), "{refusal}");
     }
 
-    // A /29 holds five.
+    // A /29 has room for five containers.
     let full = two(4, 1) + "\nnetworks: {default: {ipam: {config: [{subnet: 172.29.0.0/29}]}}}";
     deploy_ok(&api, &full).await;
     let (status, refused) = api.call("POST", "/services/shop/a/scale", Some(json!({"replicas": 5}))).await;
@@ -96,19 +98,19 @@ async fn the_plan_refuses_more_replicas_than_the_hosts_have_addresses_for() {
     let _h2 = api.live_host("h2").await;
     let spread = post(&api, "/projects/other/plan", &two(300, 0)).await;
     assert_eq!((&spread["refusals"], &spread["services"][0]["hosts"]), (&json!([]), &json!(["h1", "h2"])));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn an_adopting_host_gets_no_address_that_an_unknown_container_has_and_no_stop_first_update() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (machine, joined_host, host) = api.live_host("h1").await;
     let text = format!("services: {{web: {{{WEB}}}}}");
     deploy_ok(&api, &text).await;
-    let [a, b, c, d] = state(&host).replicas[0].networks[0].ip.octets();
+    let [a, b, c, d] = desired_state(&host).replicas[0].networks[0].ip.octets();
     api.disconnect("h1", host).await;
     // Addresses that were assigned to deployments after the backup.
     let later = [1, 2].map(|step| IpAddr::from([a, b, c, d + step]));
@@ -119,12 +121,12 @@ async fn an_adopting_host_gets_no_address_that_an_unknown_container_has_and_no_s
         other_ips: vec![later[1]],
         ..ReplicaReport::new(ids, "h", ReplicaState::Running)
     };
-    let opening = HelloOptions {
+    let hello_options = HelloOptions {
         applied: Some(("another".to_owned(), 3)),
         replicas: vec![unknown],
         ..HelloOptions::default()
     };
-    let host = start_host_with(&world, &joined_host, &machine, opening).await;
+    let host = start_host_with(&server, &joined_host, &machine, hello_options).await;
 
     let update = text.replace("web:1", "web:2");
     let stop_first = update.replace("image:", "x-muster: {update_order: stop_first}, image:");
@@ -132,27 +134,27 @@ async fn an_adopting_host_gets_no_address_that_an_unknown_container_has_and_no_s
     assert!(refusal.contains("muster hosts set h1 --adopting=false"), "{refusal}");
     assert_eq!(api.deploy(&update).await.0, StatusCode::CREATED);
     let new = until_some("the new replica", async || {
-        state(&host).replicas.into_iter().find(|it| it.image.reference.ends_with("web:2"))
+        desired_state(&host).replicas.into_iter().find(|it| it.image.reference.ends_with("web:2"))
     })
     .await;
     assert_eq!(new.networks[0].ip.octets(), [a, b, c, d + 3]);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn replicas_have_the_labels_and_names_of_compose_and_other_projects_can_join_them() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let mut facts = machine.facts();
     facts.docker = facts.docker.map(|it| DockerFacts { host_access: Some(true), ..it });
-    let opening = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
-    let host = start_host_with(&world, &api.join(&machine).await, &machine, opening).await;
+    let hello_options = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
+    let host = start_host_with(&server, &api.join(&machine).await, &machine, hello_options).await;
     let text = format!("services: {{vpn: {{{WEB}, container_name: tunnel}}}}");
     deploy_ok(&api, &text).await;
-    let first = state(&host);
+    let first = desired_state(&host);
     let labels = json!({"com.docker.compose.project": "shop", "com.docker.compose.service": "vpn", "com.docker.compose.container-number": "1"});
     assert_eq!(json!(first.replicas[0].labels), labels);
     let names: Vec<_> = first.dns.records.iter().map(|it| it.name.as_str()).collect();
@@ -167,7 +169,7 @@ async fn replicas_have_the_labels_and_names_of_compose_and_other_projects_can_jo
     let started = post(&api, "/projects/media/deployments", &guests).await;
     assert_eq!(api.outcome(&started["id"]).await.state, "done");
     let joined = |image: &str| {
-        let replicas = state(&host).replicas;
+        let replicas = desired_state(&host).replicas;
         let owner = replicas.iter().find(|it| it.service == "vpn" && it.image.reference.ends_with(image))?;
         let mode = format!("container:{}", owner.name);
         let guests: Vec<_> = replicas.iter().filter(|it| it.engine.network_mode() == Some(&mode)).collect();
@@ -177,15 +179,15 @@ async fn replicas_have_the_labels_and_names_of_compose_and_other_projects_can_jo
     assert_eq!(post(&api, "/projects/media/plan", &guests).await["services"][0]["change"], "unchanged");
     assert_eq!(api.deploy(&text.replace("web:1", "web:2")).await.0, StatusCode::CREATED);
     assert_ne!(until_some("the guests to follow", async || joined("web:2")).await, before);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn a_deployment_onto_a_network_that_another_project_has_filled_ends_at_its_deadline() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let _host = api.live_host("h1").await;
     let network = "networks: {default: {name: both, ipam: {config: [{subnet: 172.29.0.0/29}]}}}";
     deploy_ok(&api, &format!("services: {{web: {{{WEB}, scale: 5}}}}\n{network}")).await;
@@ -195,5 +197,5 @@ async fn a_deployment_onto_a_network_that_another_project_has_filled_ends_at_its
     let started = post(&api, "/projects/guest/deployments", &guest).await;
     let reason = api.outcome(&started["id"]).await.reason.unwrap();
     assert_eq!(reason, "web: timed out after 1 s waiting for a free address on its networks");
-    world.stop().await;
+    server.stop().await;
 }

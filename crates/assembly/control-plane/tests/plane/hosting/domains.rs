@@ -9,13 +9,13 @@ use host_proto::desired::{AcmeOrder, DesiredState};
 use host_proto::message::{CertFailed, CertFailure, CertIssued, Facts, IngressStatus};
 use host_proto::{Secret, ToServer};
 use serde_json::{Value, json};
-use testkit::certificates::Authority;
+use testkit::certificates::TestCa;
 use testkit::sim_host::SimHostState;
 use testkit::{HelloOptions, Machine, SimHost, until_async, until_some};
 use tokio::sync::mpsc;
 
 use super::hosts::{Api, deploy_ok};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 const NAME: &str = "shop.test";
 
@@ -24,22 +24,22 @@ fn web(version: u32, domains: &str) -> String {
 }
 
 struct IngressHost {
-    seen: Arc<Mutex<SimHostState>>,
+    observed: Arc<Mutex<SimHostState>>,
     outbox: mpsc::UnboundedSender<ToServer>,
 }
 
 impl IngressHost {
-    async fn join(world: &World, api: &Api<'_>, name: &str) -> Self {
+    async fn join(server: &TestServer, api: &Api<'_>, name: &str) -> Self {
         api.call("PATCH", "/ingress", Some(json!({"acme_directory": "https://ca.invalid/dir"}))).await;
         let machine = Machine::named(name);
         let token = api.join(&machine).await.host_token;
-        let opening = HelloOptions {
+        let hello_options = HelloOptions {
             facts: Some(Facts { ingress: true, ..machine.facts() }),
             ..HelloOptions::default()
         };
-        let mut host = SimHost::connect(world.console, token.expose(), &machine, opening).await;
+        let mut host = SimHost::connect(server.console, token.expose(), &machine, hello_options).await;
         let (outbox, mut queue) = mpsc::unbounded_channel();
-        let this = Self { seen: host.state.clone(), outbox };
+        let this = Self { observed: host.state.clone(), outbox };
         tokio::spawn(async move {
             loop {
                 tokio::select! {
@@ -54,7 +54,8 @@ impl IngressHost {
     }
 
     async fn state<T>(&self, find: impl Fn(DesiredState) -> Option<T>) -> T {
-        until_some("a desired state", async || find(self.seen.lock().unwrap().states.last()?.clone())).await
+        until_some("a desired state", async || find(self.observed.lock().unwrap().states.last()?.clone()))
+            .await
     }
 
     async fn order(&self) -> AcmeOrder {
@@ -63,7 +64,7 @@ impl IngressHost {
 
     /// Sends `cert_issued`, and returns the key.
     fn issue(&self, order: &AcmeOrder, name: &str) -> Secret {
-        let (chain_pem, key) = Authority::new("CA").issue_pem(&[name]);
+        let (chain_pem, key) = TestCa::new("CA").issue_pem(&[name]);
         let issued = CertIssued { cert_id: order.cert_id.clone(), chain_pem, key_pem: Secret::new(&key) };
         self.outbox.send(ToServer::CertIssued(issued)).unwrap();
         Secret::new(key)
@@ -82,11 +83,11 @@ fn assert_refused((status, body): (reqwest::StatusCode, Value), reason: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_hosts() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (first, second) =
-        (IngressHost::join(&world, &api, "h1").await, IngressHost::join(&world, &api, "h2").await);
-    let third = IngressHost::join(&world, &api, "h3").await;
+        (IngressHost::join(&server, &api, "h1").await, IngressHost::join(&server, &api, "h2").await);
+    let third = IngressHost::join(&server, &api, "h3").await;
     let (_, _, old_agent) = api.live_host("h4").await;
     deploy_ok(&api, &web(1, NAME)).await;
     let lost = first.order().await;
@@ -105,7 +106,7 @@ async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_host
     };
     second.outbox.send(ToServer::CertFailed(failure)).unwrap();
     until_response_contains(&api, "/domains", "wrong record").await;
-    world.admin().await.retry_domain(NAME).await.unwrap();
+    server.admin().await.retry_domain(NAME).await.unwrap();
     let next = second.state(|it| it.ingress?.acme?.orders.pop().filter(|it| *it != order)).await;
     let key = second.issue(&next, NAME);
     assert_eq!(third.state(|mut it| it.certificates.pop()).await.key_pem, key);
@@ -120,7 +121,7 @@ async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_host
             .all(|it| it.ingress.is_none() && it.certificates.is_empty())
     );
 
-    world.stop().await;
+    server.stop().await;
     let files =
         std::fs::read_dir(dir.path()).unwrap().filter_map(|it| std::fs::read(it.unwrap().path()).ok());
     let stored = String::from_utf8_lossy(&files.collect::<Vec<_>>().concat()).into_owned();
@@ -131,9 +132,9 @@ async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_host
 async fn bad_domains_and_certificates_are_refused_and_change_nothing() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let host = IngressHost::join(&world, &api, "h1").await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
     deploy_ok(&api, &web(1, NAME)).await;
     host.issue(&host.order().await, "other.test");
     until_response_contains(&api, "/domains", "it is not valid for shop.test").await;
@@ -158,7 +159,7 @@ async fn bad_domains_and_certificates_are_refused_and_change_nothing() {
         let body = json!({"files": [{"name": "compose.yaml", "text": compose}]});
         assert_refused(api.call("POST", "/projects/blog/deployments", Some(body)).await, reason);
     }
-    let ca = Authority::new("CA");
+    let ca = TestCa::new("CA");
     let mismatched = json!({"chain_pem": ca.issue_pem(&[NAME]).0, "key_pem": ca.issue_pem(&[NAME]).1});
     for (method, path, body, reason) in [
         (
@@ -178,18 +179,18 @@ async fn bad_domains_and_certificates_are_refused_and_change_nothing() {
         assert_refused(api.call(method, path, body).await, reason);
     }
     assert_eq!(api.call("GET", "/domains", None).await, before);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn a_replica_runs_until_every_ingress_host_has_released_it() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let first = IngressHost::join(&world, &api, "h1").await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let first = IngressHost::join(&server, &api, "h1").await;
     deploy_ok(&api, &web(1, NAME)).await;
-    let silent = IngressHost::join(&world, &api, "h2").await;
+    let silent = IngressHost::join(&server, &api, "h2").await;
     let old = first.state(|it| it.ingress?.routes.pop()?.upstreams.pop()).await.replica_id;
     first
         .outbox
@@ -209,35 +210,35 @@ async fn a_replica_runs_until_every_ingress_host_has_released_it() {
         host.outbox.send(ToServer::IngressStatus(IngressStatus::default())).unwrap();
     }
     assert_eq!(api.outcome(&deployment["id"]).await.state, "done");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn a_domain_that_the_hosts_cannot_serve_is_not_added() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let _old_agent = api.live_host("h1").await;
     deploy_ok(&api, &web(1, "[]")).await;
     let new = Some(json!({"name": NAME, "project": "shop", "service": "web"}));
     assert_refused(api.call("POST", "/domains", new.clone()).await, "no host can serve domains");
-    let _host = IngressHost::join(&world, &api, "h2").await;
+    let _host = IngressHost::join(&server, &api, "h2").await;
     assert_refused(api.call("POST", "/domains", new.clone()).await, "too old");
     deploy_ok(&api, "services: {web: {image: web, ports: ['80:80'], x-muster: {placement: {host: h2}}}}")
         .await;
     assert_refused(api.call("POST", "/domains", new).await, "the ingress on h2 needs port 80");
-    world.stop().await;
+    server.stop().await;
 }
 
 /// Starts a CA that asks for immediate renewal of every certificate. Returns its directory URL.
-async fn early_renewal_ca(authority: &Authority) -> String {
+async fn early_renewal_ca(test_ca: &TestCa) -> String {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}/acme", listener.local_addr().unwrap());
     let window = json!({"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"});
     let body = json!({"renewalInfo": url, "suggestedWindow": window}).to_string();
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(authority.server_config(&["127.0.0.1"])));
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(test_ca.server_config(&["127.0.0.1"])));
     tokio::spawn(async move {
         loop {
             let mut stream = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
@@ -253,12 +254,14 @@ async fn early_renewal_ca(authority: &Authority) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificates_expiry_is_a_metric_and_it_is_renewed_when_the_ca_asks() {
     let dir = tempfile::tempdir().unwrap();
-    let world =
-        World::with(control_plane::RawConfig { public_metrics: true, ..crate::world::settings(dir.path()) })
-            .await;
-    let (api, authority) = (Api::admin(&world).await, Authority::new("CA"));
-    let host = IngressHost::join(&world, &api, "h1").await;
-    let ca = json!({"acme_directory": early_renewal_ca(&authority).await, "acme_ca_pem": authority.pem()});
+    let server = TestServer::start_with(control_plane::RawConfig {
+        public_metrics: true,
+        ..crate::world::settings(dir.path())
+    })
+    .await;
+    let (api, test_ca) = (Api::admin(&server).await, TestCa::new("CA"));
+    let host = IngressHost::join(&server, &api, "h1").await;
+    let ca = json!({"acme_directory": early_renewal_ca(&test_ca).await, "acme_ca_pem": test_ca.pem()});
     assert!(api.call("PATCH", "/ingress", Some(ca)).await.0.is_success());
     deploy_ok(&api, &web(1, NAME)).await;
     let (first, key) = (host.order().await, rcgen::KeyPair::generate().unwrap());
@@ -273,7 +276,7 @@ async fn a_certificates_expiry_is_a_metric_and_it_is_renewed_when_the_ca_asks() 
         .unwrap();
 
     assert_eq!(host.state(|it| it.ingress?.acme?.orders.pop()?.replaces).await, "AQID.AIc");
-    let page = reqwest::get(world.url() + "/metrics").await.unwrap().text().await.unwrap();
+    let page = reqwest::get(server.url() + "/metrics").await.unwrap().text().await.unwrap();
     assert!(page.contains("muster_domain_certificate_end_seconds{source=\"acme\"} 4102444800"), "{page}");
-    world.stop().await;
+    server.stop().await;
 }

@@ -14,7 +14,7 @@ use testkit::{HelloOptions, Machine, SimHost, until_some, with_deadline, within}
 use tokio::time::Instant;
 
 use super::hosts::Api;
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 async fn get_host(api: &Api<'_>) -> Value {
     let (status, body) = api.call("GET", "/hosts/h1", None).await;
@@ -26,14 +26,15 @@ async fn get_host(api: &Api<'_>) -> Value {
 async fn host_facts_are_truncated_and_free_memory_is_capped() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
     let mut facts = machine.facts();
     facts.os_release = "\u{1b}]0;owned\u{7}".repeat(100_000);
-    let opening = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
-    let mut host = SimHost::connect(world.console, joined.host_token.expose(), &machine, opening).await;
+    let hello_options = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
+    let mut host =
+        SimHost::connect(server.console, joined.host_token.expose(), &machine, hello_options).await;
     let host_metrics =
         HostMetrics { mem_total_bytes: 64 << 30, mem_available_bytes: 64 << 30, ..HostMetrics::default() };
     host.send(ToServer::Metrics(Box::new(Metrics { host: host_metrics, ..Metrics::default() }))).await;
@@ -43,18 +44,18 @@ async fn host_facts_are_truncated_and_free_memory_is_capped() {
     })
     .await;
     assert_eq!(reported["memory_available_bytes"], reported["memory_bytes"]);
-    let system = reported["os"].as_str().unwrap();
-    assert_eq!(system.chars().count(), MAX_NAME_CHARS);
-    assert!(!system.chars().any(char::is_control), "{system:?}");
-    world.stop().await;
+    let os = reported["os"].as_str().unwrap();
+    assert_eq!(os.chars().count(), MAX_NAME_CHARS);
+    assert!(!os.chars().any(char::is_control), "{os:?}");
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn req_9_excess_host_log_lines_are_dropped_with_notice() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let mut host = api.sim_host("h1").await;
     let mut number = 0;
     let mut tail = |count: usize| {
@@ -83,19 +84,19 @@ async fn req_9_excess_host_log_lines_are_dropped_with_notice() {
     assert_eq!(lines.len(), HOST_LOG_LINES);
     let notice = lines.iter().filter_map(|it| it["text"].as_str()).find(|it| it.contains("dropped")).unwrap();
     assert!(notice.ends_with(" lines dropped: log rate too high"), "{notice}");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn flooding_host_is_throttled_without_loss() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
     let mut host =
-        SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
+        SimHost::connect(server.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
     let started = Instant::now();
     let surplus = 3 * MESSAGES_PER_SECOND;
     let last = u64::from(MESSAGE_BURST + surplus);
@@ -113,37 +114,37 @@ async fn flooding_host_is_throttled_without_loss() {
     };
     within(Duration::from_secs(60), "every answer", all).await;
     assert!(started.elapsed() >= Duration::from_millis(2_900), "{:?}", started.elapsed());
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn host_removed_between_upgrade_and_hello_is_notified() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
-    let connection = SimHost::dial(world.console, joined.host_token.expose()).await.ok().unwrap();
+    let connection = SimHost::dial(server.console, joined.host_token.expose()).await.ok().unwrap();
     let (status, body) = api.call("DELETE", "/hosts/h1", None).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
     let mut host = SimHost::send_hello(connection, &machine, HelloOptions::default()).await;
     let frame = with_deadline("a word", host.next()).await.unwrap();
     assert!(matches!(frame.body, ToAgent::HostRemoved(_)), "{frame:?}");
     assert_eq!(with_deadline("the end", host.next()).await.unwrap_err(), 4003);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn req_11_oversized_message_gets_error_and_close_code() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
     let mut host =
-        SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
+        SimHost::connect(server.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
     host.send_text(&" ".repeat(MAX_MESSAGE + 1)).await;
     let error = within(Duration::from_secs(20), "an error", async {
         loop {
@@ -157,7 +158,7 @@ async fn req_11_oversized_message_gets_error_and_close_code() {
     assert_eq!(with_deadline("the end", host.next()).await.unwrap_err(), 1009);
 
     // A frame that declares a much larger size is not read, and gets only the close code.
-    let mut connection = SimHost::dial(world.console, joined.host_token.expose()).await.ok().unwrap();
+    let mut connection = SimHost::dial(server.console, joined.host_token.expose()).await.ok().unwrap();
     let head = [0x81, 0xff, 0, 0, 0, 0, 0x40, 0, 0, 0, 1, 2, 3, 4];
     connection.write(&head).await;
     let close = loop {
@@ -167,15 +168,15 @@ async fn req_11_oversized_message_gets_error_and_close_code() {
         }
     };
     assert_eq!(close, Some(1009));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn rejects_credential_with_invalid_registry_or_empty_password() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let set = async |registry: &str, password: &str| {
         let body = json!({ "registry": registry, "username": "robot", "password": password });
         api.call("PUT", "/registries", Some(body)).await
@@ -208,5 +209,5 @@ async fn rejects_credential_with_invalid_registry_or_empty_password() {
         (StatusCode::UNPROCESSABLE_ENTITY, &"password".into()),
         "{problem}"
     );
-    world.stop().await;
+    server.stop().await;
 }

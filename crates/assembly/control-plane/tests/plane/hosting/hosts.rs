@@ -16,19 +16,20 @@ use testkit::{
 };
 use tokio::task::JoinHandle;
 
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 /// An API client logged in as the administrator.
 pub(crate) struct Api<'a> {
-    world: &'a World,
+    server: &'a TestServer,
     operator: Operator,
 }
 
 impl<'a> Api<'a> {
-    pub(crate) async fn admin(world: &'a World) -> Self {
+    pub(crate) async fn admin(server: &'a TestServer) -> Self {
         let operator =
-            Operator::log_in(world.console, "admin", world.first.admin_password.as_ref().unwrap()).await;
-        Self { world, operator }
+            Operator::log_in(server.console, "admin", server.first_start.admin_password.as_ref().unwrap())
+                .await;
+        Self { server, operator }
     }
 
     pub(crate) async fn call(&self, method: &str, path: &str, body: Option<Value>) -> (StatusCode, Value) {
@@ -45,7 +46,7 @@ impl<'a> Api<'a> {
     pub(crate) async fn join(&self, machine: &Machine) -> JoinResponse {
         let token = self.join_token().await.token;
         machine
-            .join(self.world.console, &token)
+            .join(self.server.console, &token)
             .await
             .unwrap_or_else(|response| panic!("{}", response.text()))
     }
@@ -55,14 +56,14 @@ impl<'a> Api<'a> {
         let machine = Machine::named(name);
         let joined = self.join(&machine).await;
         let token = joined.host_token.expose();
-        SimHost::connect(self.world.console, token, &machine, HelloOptions::default()).await
+        SimHost::connect(self.server.console, token, &machine, HelloOptions::default()).await
     }
 
     /// Joins a machine and runs it in the background as the host of that name.
     pub(crate) async fn live_host(&self, name: &str) -> (Machine, JoinResponse, RunningHost) {
         let machine = Machine::named(name);
         let joined = self.join(&machine).await;
-        let host = start_host(self.world, &joined, &machine).await;
+        let host = start_host(self.server, &joined, &machine).await;
         (machine, joined, host)
     }
 
@@ -120,18 +121,18 @@ pub(crate) struct RunningHost {
 }
 
 /// Connects a host and waits for its first desired state.
-pub(crate) async fn start_host(world: &World, joined: &JoinResponse, machine: &Machine) -> RunningHost {
-    start_host_with(world, joined, machine, HelloOptions::default()).await
+pub(crate) async fn start_host(server: &TestServer, joined: &JoinResponse, machine: &Machine) -> RunningHost {
+    start_host_with(server, joined, machine, HelloOptions::default()).await
 }
 
 /// Like `start_host`, with custom hello options.
 pub(crate) async fn start_host_with(
-    world: &World,
+    server: &TestServer,
     joined: &JoinResponse,
     machine: &Machine,
-    opening: HelloOptions,
+    hello_options: HelloOptions,
 ) -> RunningHost {
-    let host = SimHost::connect(world.console, joined.host_token.expose(), machine, opening).await;
+    let host = SimHost::connect(server.console, joined.host_token.expose(), machine, hello_options).await;
     let observed = host.state.clone();
     let host = RunningHost { observed, task: tokio::spawn(host.run()) };
     testkit::until("a state", || !host.observed.lock().unwrap().states.is_empty()).await;
@@ -144,59 +145,59 @@ const WEB: &str = "services:\n  web:\n    image: web:1\n    ports: ['8080:80']\n
 async fn join_3_connect_4_machine_joins_once_sends_hello_and_gets_desired_state() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let created = api.join_token().await;
     assert!(created.command.contains("/api/agent/v1/install.sh") && created.command.contains(&created.token));
     let machine = Machine::named("h1");
     let joined = machine
-        .join(world.console, &created.token)
+        .join(server.console, &created.token)
         .await
         .unwrap_or_else(|response| panic!("{}", response.text()));
-    let second = Machine::named("h2").join(world.console, &created.token).await.unwrap_err();
+    let second = Machine::named("h2").join(server.console, &created.token).await.unwrap_err();
     assert_eq!(second.status, 409, "{}", second.text());
     assert!(second.text().contains("duplicate_host"));
     let mut host =
-        SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
+        SimHost::connect(server.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
     let ack = with_deadline("hello_ack", host.next()).await.unwrap();
     assert!(matches!(ack.body, ToAgent::HelloAck(_)), "{ack:?}");
     let state = with_deadline("desired_state", host.next()).await.unwrap();
     let ToAgent::DesiredState(state) = state.body else { panic!("{state:?}") };
     assert!(state.generation >= 1 && state.replicas.is_empty());
     assert_eq!(api.host("h1").await.state, "online");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn connect_8_rejects_unknown_token_and_token_of_removed_host() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let refused = SimHost::dial(world.console, "mst_host_nonsense").await.err().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let refused = SimHost::dial(server.console, "mst_host_nonsense").await.err().unwrap();
     assert_eq!(refused.status, 401);
     let (_, joined, host) = api.live_host("h1").await;
     let (status, body) = api.call("DELETE", "/hosts/h1", None).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
     assert_eq!(with_deadline("the end of the connection", host.task).await.unwrap(), 4003);
-    let refused = SimHost::dial(world.console, joined.host_token.expose()).await.err().unwrap();
+    let refused = SimHost::dial(server.console, joined.host_token.expose()).await.err().unwrap();
     assert_eq!(refused.status, 401);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn connect_7_another_machine_with_the_token_is_refused_and_the_first_stays() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (machine, joined, first) = api.live_host("h1").await;
     for impostor in [
         Machine { machine_id: "another-machine".to_owned(), ..machine.clone() },
-        Machine { key: "another-key".to_owned(), ..machine.clone() },
+        Machine { wg_public_key: "another-key".to_owned(), ..machine.clone() },
     ] {
         let mut other =
-            SimHost::connect(world.console, joined.host_token.expose(), &impostor, HelloOptions::default())
+            SimHost::connect(server.console, joined.host_token.expose(), &impostor, HelloOptions::default())
                 .await;
         let code = loop {
             match with_deadline("the refusal", other.next()).await {
@@ -210,34 +211,35 @@ async fn connect_7_another_machine_with_the_token_is_refused_and_the_first_stays
     let host = api.host("h1").await;
     assert_eq!(host.state, "online");
     assert!(host.problems.iter().any(|it| it.contains("another machine")), "{:?}", host.problems);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn replacement_machine_takes_over_and_old_one_is_disconnected() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (old, old_join, before) = api.live_host("h1").await;
     let (status, token) = api.call("POST", "/join-tokens", Some(json!({"for_host": "h1"}))).await;
     assert_eq!(status, StatusCode::CREATED, "{token}");
-    let new = Machine { machine_id: "made-anew".to_owned(), key: "made-anew".to_owned(), ..old.clone() };
-    let joined = new.join(world.console, token["token"].as_str().unwrap()).await;
+    let new =
+        Machine { machine_id: "made-anew".to_owned(), wg_public_key: "made-anew".to_owned(), ..old.clone() };
+    let joined = new.join(server.console, token["token"].as_str().unwrap()).await;
     let joined = joined.unwrap_or_else(|response| panic!("{}", response.text()));
     assert_eq!(joined.host_id, old_join.host_id);
     assert_eq!(with_deadline("the end of the old connection", before.task).await.unwrap(), 4003);
-    let _after = start_host(&world, &joined, &new).await;
+    let _after = start_host(&server, &joined, &new).await;
     assert_eq!(api.host("h1").await.state, "online");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn many_new_replicas_get_distinct_addresses() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     let compose = "name: shop\nservices:\n  web:\n    image: nginx\n    deploy: {replicas: 230}\n";
     let (status, body) = api.deploy(compose).await;
@@ -250,15 +252,15 @@ async fn many_new_replicas_get_distinct_addresses() {
     testkit::until("all of them", || addresses().len() == 230).await;
     let distinct: std::collections::BTreeSet<_> = addresses().into_iter().collect();
     assert_eq!(distinct.len(), 230);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn host_gets_only_credentials_for_its_images() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     for registry in ["r.example:5000", "other.example", "index.docker.io"] {
         let body = json!({"registry": registry, "username": "robot", "password": format!("of {registry}")});
@@ -277,68 +279,70 @@ async fn host_gets_only_credentials_for_its_images() {
         assert_eq!(api.outcome(&body["id"]).await.state, "done");
         testkit::until("its credential", || registries() == [registry]).await;
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn state_13_generations_and_epoch_survive_a_restart_of_the_server() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
+    let server = TestServer::start(dir.path()).await;
     let machine = Machine::named("h1");
-    let joined = Api::admin(&world).await.join(&machine).await;
-    let host = start_host(&world, &joined, &machine).await;
+    let joined = Api::admin(&server).await.join(&machine).await;
+    let host = start_host(&server, &joined, &machine).await;
     let before = host.observed.lock().unwrap().last().clone();
-    let password = world.first.admin_password.clone();
-    world.stop().await;
+    let password = server.first_start.admin_password.clone();
+    server.stop().await;
     assert_eq!(with_deadline("the end", host.task).await.unwrap(), 1012, "come back later");
-    let mut world = World::start(dir.path()).await;
-    world.first.admin_password = password;
-    let opening =
+    let mut server = TestServer::start(dir.path()).await;
+    server.first_start.admin_password = password;
+    let hello_options =
         HelloOptions { applied: Some((before.epoch.clone(), before.generation)), ..HelloOptions::default() };
-    let again = start_host_with(&world, &joined, &machine, opening).await;
+    let again = start_host_with(&server, &joined, &machine, hello_options).await;
     let after = again.observed.lock().unwrap().last().clone();
     assert_eq!(after.epoch, before.epoch);
     assert!(after.generation > before.generation);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn r26_only_host_with_future_generation_enters_adoption() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, other) = api.live_host("h2").await;
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
-    let host = start_host(&world, &joined, &machine).await;
+    let host = start_host(&server, &joined, &machine).await;
     let before = host.observed.lock().unwrap().last().clone();
     api.disconnect("h1", host).await;
     let applied = Some((before.epoch.clone(), before.generation + 40));
     let again =
-        start_host_with(&world, &joined, &machine, HelloOptions { applied, ..HelloOptions::default() }).await;
+        start_host_with(&server, &joined, &machine, HelloOptions { applied, ..HelloOptions::default() })
+            .await;
     let after = again.observed.lock().unwrap().last().clone();
     assert!(after.adopt && after.epoch != before.epoch && after.generation == 1, "{after:?}");
     // Adoption persists across connections until an operator ends it.
     let applied = Some((after.epoch.clone(), after.generation));
     api.disconnect("h1", again).await;
     let again =
-        start_host_with(&world, &joined, &machine, HelloOptions { applied, ..HelloOptions::default() }).await;
+        start_host_with(&server, &joined, &machine, HelloOptions { applied, ..HelloOptions::default() })
+            .await;
     let later = again.observed.lock().unwrap().last().clone();
     assert!(later.adopt && later.epoch == after.epoch && later.generation == 2, "{later:?}");
     assert_eq!((api.host("h1").await.adopting, api.host("h2").await.adopting), (true, false));
     let states = other.observed.lock().unwrap().states.clone();
     assert!(states.iter().all(|state| state.epoch == before.epoch && !(state.adopt && state.generation > 1)));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn deployment_completes_on_host_and_bad_one_rolls_back() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (status, plan) = api.call("POST", "/projects/shop/plan", Some(files(WEB))).await;
     assert_eq!(status, StatusCode::OK, "{plan}");
     let plan: Plan = serde_json::from_value(plan).unwrap();
@@ -395,15 +399,15 @@ async fn deployment_completes_on_host_and_bad_one_rolls_back() {
     );
     let failed = audit["items"].as_array().unwrap().iter().find(|it| it["action"] == "deployment.fail");
     assert_eq!(failed.unwrap()["after"]["reason"], reason.as_str());
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn secret_is_sealed_and_reaches_only_the_host_as_a_file() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     let compose = "services: {db: {image: 'db:1', secrets: [pw]}}\nsecrets: {pw: {external: true}}\n";
     let (status, body) = api.deploy(compose).await;
@@ -423,7 +427,7 @@ async fn secret_is_sealed_and_reaches_only_the_host_as_a_file() {
     assert_eq!(list["items"][0]["used_by"], json!(["db"]), "{list}");
     let (_, audit) = api.call("GET", "/audit", None).await;
     assert!(!audit.to_string().contains("Y29ycm"));
-    world.stop().await;
+    server.stop().await;
     let database = std::fs::read(dir.path().join("muster.db")).unwrap();
     let contains = |needle: &[u8]| database.windows(needle.len()).any(|window| window == needle);
     assert!(!contains(b"correct horse battery") && !contains(b"Y29ycmVjdCBob3Jz"));
@@ -433,12 +437,12 @@ async fn secret_is_sealed_and_reaches_only_the_host_as_a_file() {
 async fn join_9_tokens_are_listed_and_revocable_and_guessing_is_limited() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let created = api.join_token().await;
     let (status, _) = api.call("DELETE", &format!("/join-tokens/{}", created.item.id), None).await;
     assert_eq!(status, StatusCode::NO_CONTENT);
-    let refused = Machine::named("h1").join(world.console, &created.token).await.unwrap_err();
+    let refused = Machine::named("h1").join(server.console, &created.token).await.unwrap_err();
     assert_eq!(refused.status, 401, "{}", refused.text());
     let (_, list) = api.call("GET", "/join-tokens", None).await;
     assert_eq!(list["items"][0]["state"], "revoked", "{list}");
@@ -446,13 +450,13 @@ async fn join_9_tokens_are_listed_and_revocable_and_guessing_is_limited() {
     let mut limited = false;
     for guess in 0..50 {
         let response =
-            Machine::named("h1").join(world.console, &format!("mst_join_{guess}")).await.unwrap_err();
+            Machine::named("h1").join(server.console, &format!("mst_join_{guess}")).await.unwrap_err();
         limited |= response.status == 429;
     }
     assert!(limited, "fifty guesses and nobody minds");
     let (_, hosts) = api.call("GET", "/hosts", None).await;
     assert_eq!(serde_json::from_value::<HostList>(hosts).unwrap().items, []);
-    world.stop().await;
+    server.stop().await;
 }
 
 pub(crate) fn files(compose: &str) -> Value {

@@ -10,7 +10,7 @@ use serde_json::json;
 use testkit::{HelloOptions, Machine, SimHost};
 
 use super::hosts::{Api, RunningHost, deploy_ok, files, start_host_with};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 fn web(version: u32, replicas: u32) -> String {
     format!("services: {{web: {{image: 'web:{version}', deploy: {{replicas: {replicas}}}}}}}\n")
@@ -22,8 +22,8 @@ fn web(version: u32, replicas: u32) -> String {
 async fn lost_replica_is_deleted_once_host_applies_state_without_it() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (machine, join_response, host) = api.live_host("h1").await;
     deploy_ok(&api, &web(1, 2)).await;
     let last = host.observed.lock().unwrap().last().clone();
@@ -34,7 +34,7 @@ async fn lost_replica_is_deleted_once_host_applies_state_without_it() {
     testkit::until_async("the second one to go", is_removing).await;
     let applied = Some((last.epoch, last.generation));
     let _host = start_host_with(
-        &world,
+        &server,
         &join_response,
         &machine,
         HelloOptions { applied, replicas_unknown: true, ..HelloOptions::default() },
@@ -42,39 +42,39 @@ async fn lost_replica_is_deleted_once_host_applies_state_without_it() {
     .await;
     assert_eq!(api.outcome(&started["id"]).await.state, "done");
     testkit::until_async("one replica", async || api.service("web").await.replicas.len() == 1).await;
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn new_host_is_joining_without_problems() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let join_response = api.join(&machine).await;
     let joined = api.host("h1").await;
     assert_eq!((&*joined.state, joined.problems, joined.since), ("joining", Vec::new(), None));
-    let host = start_host_with(&world, &join_response, &machine, HelloOptions::default()).await;
+    let host = start_host_with(&server, &join_response, &machine, HelloOptions::default()).await;
     assert_eq!(api.host("h1").await.state, "online");
     api.disconnect("h1", host).await;
     // A host that has connected once is no longer joining.
     assert_ne!(api.host("h1").await.state, "joining");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn r26_host_with_unknown_epoch_adopts_until_operator_decides() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (machine, join_response, host) = api.live_host("h1").await;
     assert!(!api.host("h1").await.adopting);
     api.disconnect("h1", host).await;
     let applied = Some(("another".to_owned(), 3));
     let host = start_host_with(
-        &world,
+        &server,
         &join_response,
         &machine,
         HelloOptions { applied, ..HelloOptions::default() },
@@ -83,15 +83,15 @@ async fn r26_host_with_unknown_epoch_adopts_until_operator_decides() {
     deploy_ok(&api, &web(1, 1)).await;
     assert!(api.host("h1").await.adopting);
     assert!(host.observed.lock().unwrap().states.iter().all(|state| state.adopt && state.epoch != "another"));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn replicas_of_lost_host_wait_with_reason_and_are_rescheduled() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, _host) = api.live_host("h1").await;
     deploy_ok(&api, &web(1, 2)).await;
     let (status, body) = api.call("DELETE", "/hosts/h1?force=true", None).await;
@@ -126,15 +126,15 @@ async fn replicas_of_lost_host_wait_with_reason_and_are_rescheduled() {
     .await;
     api.call("PATCH", "/hosts/h3", Some(json!({ "mode": "normal" }))).await;
     testkit::until_async("its replicas", async || api.service("web").await.ready == 2).await;
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn rollback_skips_release_without_replicas() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, _host) = api.live_host("h1").await;
     deploy_ok(&api, &web(1, 1)).await;
     deploy_ok(&api, &web(1, 0)).await;
@@ -148,16 +148,16 @@ async fn rollback_skips_release_without_replicas() {
     assert_eq!(api.outcome(&body["id"]).await.state, "done");
     let service = api.service("web").await;
     assert_eq!((service.image.as_str(), service.wanted, service.ready), ("web:1", 1, 1));
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn disconnect_is_shown_immediately_and_last_seen_survives_restart() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let password = world.first.admin_password.clone();
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let password = server.first_start.admin_password.clone();
+    let api = Api::admin(&server).await;
     let (_, _, lost) = api.live_host("h1").await;
     let (_, _, _host) = api.live_host("h2").await;
     deploy_ok(&api, &web(1, 2)).await;
@@ -171,13 +171,13 @@ async fn disconnect_is_shown_immediately_and_last_seen_survives_restart() {
     );
     let before = (host.last_seen, api.host("h2").await.last_seen);
     drop(api);
-    world.stop().await;
-    let mut world = World::start(dir.path()).await;
-    world.first.admin_password = password;
-    let api = Api::admin(&world).await;
+    server.stop().await;
+    let mut server = TestServer::start(dir.path()).await;
+    server.first_start.admin_password = password;
+    let api = Api::admin(&server).await;
     let after = (api.host("h1").await.last_seen, api.host("h2").await.last_seen);
     assert!(after.0 == before.0 && after.1 >= before.1, "{after:?}, before {before:?}");
-    world.stop().await;
+    server.stop().await;
 }
 
 /// A container that was created after its replica was deleted is known only to its host. It is still removed, and it
@@ -186,8 +186,8 @@ async fn disconnect_is_shown_immediately_and_last_seen_survives_restart() {
 async fn r33_unknown_replica_may_be_removed_once_host_reports_it() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let mut host = api.sim_host("h1").await;
     let mut report_state = async |state: Option<ReplicaState>| {
         if let Some(state) = state {
@@ -208,7 +208,7 @@ async fn r33_unknown_replica_may_be_removed_once_host_reports_it() {
     assert_eq!((report_state(None).await, report_state(None).await), (0, 0));
     assert_eq!(report_state(Some(ReplicaState::Running)).await, 1);
     assert_eq!(report_state(Some(ReplicaState::Removed)).await, 0);
-    world.stop().await;
+    server.stop().await;
 }
 
 fn unknown_replica() -> ReplicaReport {
@@ -226,7 +226,7 @@ fn leftover_volume(seed: u8) -> OrphanedVolume {
 
 /// Connects a host with an unknown epoch, these leftover volumes and an unknown replica.
 async fn host_with_unknown_state(
-    world: &World,
+    server: &TestServer,
     api: &Api<'_>,
     name: &str,
     volumes: Vec<OrphanedVolume>,
@@ -238,16 +238,17 @@ async fn host_with_unknown_state(
         container_id: Some("c0ffee".to_owned()),
         ..ReplicaReport::new(ids, "h", ReplicaState::Running)
     };
-    let opening = HelloOptions {
+    let hello_options = HelloOptions {
         applied: Some(("another".to_owned(), 3)),
         replicas: vec![report.clone()],
         ..HelloOptions::default()
     };
-    let host = SimHost::connect(world.console, join_response.host_token.expose(), &machine, opening).await;
+    let host =
+        SimHost::connect(server.console, join_response.host_token.expose(), &machine, hello_options).await;
     let observed = host.state.clone();
     {
         let mut observed = observed.lock().unwrap();
-        observed.left_volumes = volumes;
+        observed.orphaned_volumes = volumes;
         observed.replicas.insert(report.replica_id.to_string(), report);
     }
     let host = RunningHost { observed, task: tokio::spawn(host.run()) };
@@ -263,11 +264,11 @@ const WITH_VOLUME: &str = "services: {web: {image: 'web:1', volumes: ['data:/dat
 async fn r26_restored_server_takes_over_unknown_volume_in_place() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, first) = api.live_host("h1").await;
     let volume = leftover_volume(7);
-    let host = host_with_unknown_state(&world, &api, "h2", vec![volume.clone()]).await;
+    let host = host_with_unknown_state(&server, &api, "h2", vec![volume.clone()]).await;
     testkit::until_async("its volume to be told", async || {
         let (_, host) = api.call("GET", "/hosts/h2", None).await;
         host["problems"].to_string().contains(&volume.name)
@@ -298,7 +299,7 @@ async fn r26_restored_server_takes_over_unknown_volume_in_place() {
         !api.host("h2").await.problems.iter().any(|it| it.contains("unknown to this server"))
     })
     .await;
-    world.stop().await;
+    server.stop().await;
 }
 
 /// A host's claim to a volume that already belongs to a project is ignored.
@@ -306,15 +307,15 @@ async fn r26_restored_server_takes_over_unknown_volume_in_place() {
 async fn host_cannot_claim_volume_of_a_project() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, first) = api.live_host("h1").await;
     deploy_ok(&api, WITH_VOLUME).await;
     let known = first.observed.lock().unwrap().last().volumes[0].clone();
     let claimed =
         OrphanedVolume { volume_id: known.id, name: "muster-other-data-1".to_owned(), host_id: None };
     let own_volume = leftover_volume(7);
-    let host = host_with_unknown_state(&world, &api, "h2", vec![claimed, own_volume.clone()]).await;
+    let host = host_with_unknown_state(&server, &api, "h2", vec![claimed, own_volume.clone()]).await;
     testkit::until_async("what it says to be told", async || {
         let problems = api.host("h2").await.problems.join("; ");
         problems.contains(&format!("it has the volume {}, unknown", own_volume.name))
@@ -324,7 +325,7 @@ async fn host_cannot_claim_volume_of_a_project() {
     deploy_ok(&api, &WITH_VOLUME.replace("web:1", "web:2")).await;
     assert_eq!(api.service("web").await.replicas[0].host, "h1");
     drop(host);
-    world.stop().await;
+    server.stop().await;
 }
 
 /// A machine that rejoined as a different host gets a new, empty volume, and the server reports where the old data may
@@ -333,11 +334,11 @@ async fn host_cannot_claim_volume_of_a_project() {
 async fn volume_of_previous_host_is_retained_and_not_reused() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let other = OrphanedVolume { host_id: Some(HostId::generate(1, [9; 10])), ..leftover_volume(7) };
     let (_, _, host) = api.live_host("h1").await;
-    host.observed.lock().unwrap().left_volumes = vec![other.clone()];
+    host.observed.lock().unwrap().orphaned_volumes = vec![other.clone()];
     deploy_ok(&api, "services: {front: {image: 'front:1'}}\n").await;
     let both = WITH_VOLUME.replace("services: {", "services: {front: {image: 'front:1'}, ");
     let mut plan = serde_json::Value::Null;
@@ -356,5 +357,5 @@ async fn volume_of_previous_host_is_retained_and_not_reused() {
             .any(|it| it.contains(&format!("was created empty; the data may be in {}", other.name)))
     })
     .await;
-    world.stop().await;
+    server.stop().await;
 }

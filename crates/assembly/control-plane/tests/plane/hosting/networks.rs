@@ -6,7 +6,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::hosts::{Api, RunningHost, deploy_ok};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 fn compose_with_back_network(options: &str) -> String {
     format!("services: {{web: {{image: 'web:1', networks: [back]}}}}\nnetworks: {{back: {{{options}}}}}\n")
@@ -36,8 +36,8 @@ async fn roll_back(api: &Api<'_>, to: u32) {
 async fn making_a_network_internal_is_planned_and_applied_without_replacing_replicas() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     deploy_ok(&api, &compose_with_back_network("")).await;
     let before = host.observed.lock().unwrap().last().clone();
@@ -56,15 +56,15 @@ async fn making_a_network_internal_is_planned_and_applied_without_replacing_repl
     assert_eq!(after.replicas[0].spec_hash, before.replicas[0].spec_hash);
     let (status, body) = api.deploy(&compose_with_back_network("internal: true")).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "nothing is to be done: {body}");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn rollback_restores_network_and_volume_removed_from_the_files() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     let first = "services: {web: {image: 'web:1', networks: [back], volumes: ['d:/d']}}\n\
                  networks: {back: {internal: true}}\nvolumes: {d: {}}\n";
@@ -86,15 +86,15 @@ async fn rollback_restores_network_and_volume_removed_from_the_files() {
     assert_eq!(egress(&state)[0].1, Egress::Deny);
     let MountSource::Volume { volume_id } = &state.replicas[0].mounts[0].source else { panic!("{state:?}") };
     assert_eq!(state.volumes.iter().map(|it| &it.id).collect::<Vec<_>>(), [volume_id]);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn rollback_with_conflicting_internal_network_is_rejected_with_a_hint() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, _host) = api.live_host("h1").await;
     let both = |options: &str| {
         format!(
@@ -109,7 +109,7 @@ async fn rollback_with_conflicting_internal_network_is_rejected_with_a_hint() {
     let expected_error = "web: release 1 would make network back internal for web but not for db; deploy files that \
          define it consistently";
     assert!(body["detail"].as_str().unwrap().contains(expected_error), "{body}");
-    world.stop().await;
+    server.stop().await;
 }
 
 /// Volumes are never recreated: an existing volume keeps its options, and the plan warns about it.
@@ -117,19 +117,19 @@ async fn rollback_with_conflicting_internal_network_is_rejected_with_a_hint() {
 async fn changed_options_of_an_existing_volume_are_ignored_with_a_warning() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
-    let with = |options: &str| {
+    let compose_with_volume = |options: &str| {
         format!("services: {{web: {{image: 'web:1', volumes: ['d:/d']}}}}\nvolumes: {{d: {{{options}}}}}\n")
     };
-    deploy_ok(&api, &with("")).await;
-    let tmpfs = with("driver_opts: {type: tmpfs, device: tmpfs, o: size=1m}");
+    deploy_ok(&api, &compose_with_volume("")).await;
+    let tmpfs = compose_with_volume("driver_opts: {type: tmpfs, device: tmpfs, o: size=1m}");
     let files = json!({ "files": [{ "name": "compose.yaml", "text": tmpfs }] });
     let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files)).await;
     let warning = "web: volume d already exists and keeps its options; use a new volume name to apply these";
     assert!(plan["warnings"].to_string().contains(warning), "{plan}");
     deploy_ok(&api, &tmpfs).await;
     assert!(host.observed.lock().unwrap().last().volumes[0].options.is_empty());
-    world.stop().await;
+    server.stop().await;
 }

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 use testkit::{ImageBehavior, Operator};
 
 use super::hosts::{Api, RunningHost, deploy_ok};
-use crate::world::{PASSWORD, World, simulate};
+use crate::world::{PASSWORD, TestServer, simulate};
 
 const SHOP: &str = "# comment-in-the-file
 services:
@@ -21,9 +21,9 @@ secrets: {token: {environment: TOKEN}}
 ";
 
 /// Deploys [`SHOP`] with one upload, and returns the request and the deployment's number.
-async fn deploy_shop(world: &World, api: &Api<'_>) -> (Value, String) {
+async fn deploy_shop(server: &TestServer, api: &Api<'_>) -> (Value, String) {
     let blob = hex::encode(Sha256::digest(b"archive"));
-    world.admin().await.put_blob(&blob, b"archive".to_vec()).await.unwrap();
+    server.admin().await.put_blob(&blob, b"archive".to_vec()).await.unwrap();
     let request = json!({
         "files": [{ "name": "compose.yaml", "text": SHOP }],
         "variables": { "TAG": "1", "KEY": "key-value", "TOKEN": "token-value" },
@@ -41,18 +41,18 @@ async fn post_and_expect_state(api: &Api<'_>, path: &str, body: Option<Value>, s
     finished.id
 }
 
-fn level(host: &RunningHost) -> Vec<String> {
-    let seen = host.observed.lock().unwrap();
-    seen.last().replicas.iter().filter_map(|it| Some(it.env.get("LEVEL")?.expose().to_owned())).collect()
+fn level_values(host: &RunningHost) -> Vec<String> {
+    let observed = host.observed.lock().unwrap();
+    observed.last().replicas.iter().filter_map(|it| Some(it.env.get("LEVEL")?.expose().to_owned())).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
-    let (mut request, first) = deploy_shop(&world, &api).await;
+    let (mut request, first) = deploy_shop(&server, &api).await;
 
     let change = Some(json!({ "redeploy": { "variables": { "LEVEL": "debug-value" } } }));
     let (_, plan) = api.call("POST", "/projects/shop/plan", change.clone()).await;
@@ -64,7 +64,7 @@ async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text
     );
     assert_eq!(api.call("GET", "/projects/shop/variables", None).await.1["items"], json!([]));
     post_and_expect_state(&api, "/projects/shop/deployments", change, "done").await;
-    assert_eq!(level(&host), ["debug-value"]);
+    assert_eq!(level_values(&host), ["debug-value"]);
 
     request["variables"]["LEVEL"] = json!("stale");
     let (_, plan) = api.call("POST", "/projects/shop/plan", Some(request.clone())).await;
@@ -82,14 +82,14 @@ async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text
     let (status, _) = api.call("GET", "/projects/shop/source?deployment=99", None).await;
     assert_eq!(status, StatusCode::NOT_FOUND);
 
-    world.user(&world.admin().await, "vera", "viewer").await;
-    let viewer = Operator::log_in(world.console, "vera", PASSWORD).await;
+    server.user(&server.admin().await, "vera", "viewer").await;
+    let viewer = Operator::log_in(server.console, "vera", PASSWORD).await;
     let listed = viewer.call_ok("GET", "/projects/shop/variables", Value::Null).await;
     assert_eq!((&listed["items"][0]["name"], &listed["items"][0]["value"]), (&json!("LEVEL"), &Value::Null));
     let audit = api.call("GET", "/audit", None).await.1.to_string();
     assert!(audit.contains("project.set-variables") && audit.contains("project.export"), "{audit}");
 
-    world.stop().await;
+    server.stop().await;
     let files = std::fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().path()).filter(|it| it.is_file());
     let stored: String =
         files.map(|it| String::from_utf8_lossy(&std::fs::read(it).unwrap()).into_owned()).collect();
@@ -102,15 +102,15 @@ async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_redeployment_skips_files_that_were_rolled_back_and_gets_no_new_host_access() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     host.observed
         .lock()
         .unwrap()
         .image_behaviors
         .insert("docker.io/library/web:2".to_owned(), ImageBehavior::NoImage);
-    let (mut request, _) = deploy_shop(&world, &api).await;
+    let (mut request, _) = deploy_shop(&server, &api).await;
     request["variables"]["TAG"] = json!("2");
     post_and_expect_state(&api, "/projects/shop/deployments", Some(request), "rolled back").await;
     let (status, _) = api.call("POST", "/projects/shop/deployments", Some(json!({ "redeploy": {} }))).await;
@@ -128,7 +128,7 @@ async fn a_redeployment_skips_files_that_were_rolled_back_and_gets_no_new_host_a
         api.call("PATCH", "/projects/shop/variables", invalid).await.0,
         StatusCode::UNPROCESSABLE_ENTITY
     );
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
@@ -139,8 +139,8 @@ async fn restart_stop_and_start_keep_the_volume_and_the_replica_count() {
   agent: {image: 'agent:1', deploy: {mode: global}}
 volumes: {data: {}}";
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     deploy_ok(&api, APP).await;
     let volumes = || host.observed.lock().unwrap().last().volumes.clone();
@@ -163,5 +163,5 @@ volumes: {data: {}}";
     post_and_expect_state(&api, "/services/shop/db/stop", None, "done").await;
     deploy_ok(&api, APP).await;
     assert_eq!((api.service("db").await.ready, volumes()), (2, before));
-    world.stop().await;
+    server.stop().await;
 }

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use testkit::{HelloOptions, Machine, SimHost, until_async, until_some};
 
 use super::hosts::{Api, deploy_ok, start_host_with};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 #[tokio::test]
 async fn wait_for_server_service_runs_only_on_agents_that_support_it() {
@@ -19,15 +19,15 @@ async fn wait_for_server_service_runs_only_on_agents_that_support_it() {
     const SERVICE: &str =
         "services: {cron: {image: cron, x-muster: {singleton: true, wait_for_server: true}}}";
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let _outdated = api.live_host("h1").await;
     let (_, error) = api.deploy(SERVICE).await;
     assert!(error.to_string().contains("too old for this service"), "{error}");
     let machine = Machine::named("h2");
     let facts = Some(Facts { wait_for_server: true, ..machine.facts() });
     let host = start_host_with(
-        &world,
+        &server,
         &api.join(&machine).await,
         &machine,
         HelloOptions { facts, ..HelloOptions::default() },
@@ -35,10 +35,10 @@ async fn wait_for_server_service_runs_only_on_agents_that_support_it() {
     .await;
     deploy_ok(&api, SERVICE).await;
     assert!(host.observed.lock().unwrap().last().replicas[0].wait_for_server);
-    world.stop().await;
+    server.stop().await;
 }
 
-fn opening(features: &[&str]) -> HelloOptions {
+fn hello_options(features: &[&str]) -> HelloOptions {
     HelloOptions { features: features.iter().map(|it| (*it).to_owned()).collect(), ..HelloOptions::default() }
 }
 
@@ -48,11 +48,11 @@ async fn until_backup(api: &Api<'_>, id: &str, state: &str) -> Value {
 }
 
 /// Deploys a volume on h1, backs it up on the server and returns the backup's ID. An outdated agent sends one request.
-async fn back_up(world: &World, api: &Api<'_>, xattrs: bool) -> String {
+async fn back_up(server: &TestServer, api: &Api<'_>, xattrs: bool) -> String {
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
     let token = joined.host_token.expose();
-    let mut host = SimHost::connect(world.console, token, &machine, opening(&[JOBS, XATTRS])).await;
+    let mut host = SimHost::connect(server.console, token, &machine, hello_options(&[JOBS, XATTRS])).await;
     let (uploaded, upload_done) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {
         let job = loop {
@@ -73,7 +73,7 @@ async fn back_up(world: &World, api: &Api<'_>, xattrs: bool) -> String {
     let (_, backup) =
         api.call("POST", "/backups", Some(json!({ "project": "shop", "volume": "db.data" }))).await;
     let id = backup["id"].as_str().unwrap();
-    let (client, url) = (reqwest::Client::new(), format!("{}{BACKUPS_PATH}/{id}", world.url()));
+    let (client, url) = (reqwest::Client::new(), format!("{}{BACKUPS_PATH}/{id}", server.url()));
     let part =
         |offset: u64, bytes: &'static str| client.patch(&url).header(OFFSET_HEADER, offset).body(bytes);
     let last = || part(5, "ve").header(LAST_HEADER, "true");
@@ -102,24 +102,25 @@ async fn back_up(world: &World, api: &Api<'_>, xattrs: bool) -> String {
 async fn agent_without_xattr_support_restores_only_backups_without_xattrs() {
     for xattrs in [true, false] {
         let dir = tempfile::tempdir().unwrap();
-        let world = World::start(dir.path()).await;
-        let api = Api::admin(&world).await;
-        let (id, outdated) = (back_up(&world, &api, xattrs).await, Machine::named("h2"));
-        let _host = start_host_with(&world, &api.join(&outdated).await, &outdated, opening(&[JOBS])).await;
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let (id, outdated) = (back_up(&server, &api, xattrs).await, Machine::named("h2"));
+        let _host =
+            start_host_with(&server, &api.join(&outdated).await, &outdated, hello_options(&[JOBS])).await;
         let restore = json!({ "backups": [id], "host": "h2", "dry_run": true });
         let (status, response) = api.call("POST", "/restores", Some(restore)).await;
         assert_eq!(response.to_string().contains("extended attributes"), xattrs, "{response}");
         assert_eq!(status, if xattrs { StatusCode::CONFLICT } else { StatusCode::CREATED });
-        world.stop().await;
+        server.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scan_imports_unknown_backups_and_tracks_missing_ones() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&world).await, world.admin().await);
-    let id = back_up(&world, &api, false).await;
+    let server = TestServer::start(dir.path()).await;
+    let (api, admin) = (Api::admin(&server).await, server.admin().await);
+    let id = back_up(&server, &api, false).await;
     let known = admin.backup(&id).await.unwrap();
     let other = known.location.replace(&id, "bak_1");
     std::fs::rename(&known.location, &other).unwrap();
@@ -134,17 +135,17 @@ async fn scan_imports_unknown_backups_and_tracks_missing_ones() {
     std::fs::copy(&other, &known.location).unwrap();
     admin.scan_backup_target("server").await.unwrap();
     until_backup(&api, &id, "succeeded").await;
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_token_is_reported_as_duplicate_only_while_its_host_is_connected() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, joined, host) = api.live_host("h1").await;
     let is_duplicate = async || {
-        let request = reqwest::Client::new().get(format!("{}{CONNECT_PATH}", world.url()));
+        let request = reqwest::Client::new().get(format!("{}{CONNECT_PATH}", server.url()));
         let response = request
             .bearer_auth("expired")
             .header(HOST_ID_HEADER, joined.host_id.as_str())
@@ -159,35 +160,35 @@ async fn invalid_token_is_reported_as_duplicate_only_while_its_host_is_connected
     assert!(mesh["hosts"][0]["problems"].to_string().contains("a clone at 127.0.0.1"), "{mesh}");
     api.disconnect("h1", host).await;
     assert!(!is_duplicate().await);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_uploaded_in_parts_downloads_from_any_offset() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let (id, machine) = (back_up(&world, &api, true).await, Machine::named("h2"));
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (id, machine) = (back_up(&server, &api, true).await, Machine::named("h2"));
     let joined = api.join(&machine).await;
-    let _host = start_host_with(&world, &joined, &machine, opening(&[JOBS, XATTRS])).await;
+    let _host = start_host_with(&server, &joined, &machine, hello_options(&[JOBS, XATTRS])).await;
     let (status, response) =
         api.call("POST", "/restores", Some(json!({ "backups": [id], "host": "h2" }))).await;
     assert!(status.is_success(), "{response}");
     for (offset, rest) in [("0", "archive"), ("4", "ive"), ("7", "")] {
-        let request = reqwest::Client::new().get(format!("{}{BACKUPS_PATH}/{id}", world.url()));
+        let request = reqwest::Client::new().get(format!("{}{BACKUPS_PATH}/{id}", server.url()));
         let request = request.header(OFFSET_HEADER, offset).bearer_auth(joined.host_token.expose());
         let response = request.send().await.unwrap().error_for_status().unwrap();
         assert_eq!(response.headers()[OFFSET_HEADER], offset);
         assert_eq!(response.text().await.unwrap(), rest);
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_endpoint_with_a_bucket_placeholder_is_addressed_by_host_name() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{{bucket}}.0.0.1:{}", listener.local_addr().unwrap().port());
     let target = json!({ "location": "s3://127/prefix", "endpoint": endpoint, "access_key_id": "a", "secret_access_key": "b" });
@@ -201,5 +202,5 @@ async fn an_endpoint_with_a_bucket_placeholder_is_addressed_by_host_name() {
         line = first_line => assert!(line.starts_with("PUT /prefix/muster-test-"), "{line}"),
         answer = api.call("PUT", "/backup-targets/offsite", Some(target)) => panic!("{answer:?}"),
     }
-    world.stop().await;
+    server.stop().await;
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, until, until_some};
 
 use super::hosts::{Api, RunningHost, start_host};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 const STORE: &str = "services: {db: {image: 'db:1', volumes: ['data:/data']}}\nvolumes: {data: {}}\n";
 
@@ -45,8 +45,8 @@ async fn volume_to_delete(host: &RunningHost) -> String {
 async fn volume_is_tracked_until_host_confirms_deletion() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (machine, joined, host) = api.live_host("h1").await;
     let (_, body) = api.deploy(STORE).await;
     let done = api.outcome(&body["id"]).await;
@@ -70,7 +70,7 @@ async fn volume_is_tracked_until_host_confirms_deletion() {
 
     // After the host reconnects, nothing blocks the deletion.
     host.task.abort();
-    let host = start_host(&world, &joined, &machine).await;
+    let host = start_host(&server, &joined, &machine).await;
     assert_eq!(volume_to_delete(&host).await, id);
     let is_removed = async || {
         remove(&api).await;
@@ -80,15 +80,15 @@ async fn volume_is_tracked_until_host_confirms_deletion() {
     until_some("the end of the project", is_removed).await;
     let (status, body) = api.call("DELETE", "/hosts/h1", None).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "nothing is meant to be there: {body}");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn host_lost_during_deployment_and_its_project_can_be_removed() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (_, _, host) = api.live_host("h1").await;
     host.observed
         .lock()
@@ -121,7 +121,7 @@ async fn host_lost_during_deployment_and_its_project_can_be_removed() {
     assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
     let (status, _) = api.call("GET", "/projects/shop", None).await;
     assert_eq!(status, StatusCode::NOT_FOUND);
-    world.stop().await;
+    server.stop().await;
 }
 
 /// Waits until the host's API response contains `text`.
@@ -137,8 +137,8 @@ async fn until_host_shows(api: &Api<'_>, text: &str) {
 async fn req_9_host_logs_are_deduplicated_and_available_offline() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
     let line = |number: u64| HostLogLine {
@@ -152,7 +152,7 @@ async fn req_9_host_logs_are_deduplicated_and_available_offline() {
     // A new connection resends all lines that the host still has.
     for lines in [vec![line(1), line(2)], vec![line(1), line(2), line(3)]] {
         let mut host =
-            SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default())
+            SimHost::connect(server.console, joined.host_token.expose(), &machine, HelloOptions::default())
                 .await;
         let count = lines.len();
         host.send(ToServer::HostLogsTail(HostLogsTail { seq: 1, lines })).await;
@@ -167,7 +167,7 @@ async fn req_9_host_logs_are_deduplicated_and_available_offline() {
     .await;
     let lines = host_log(&api).await;
     assert_eq!((lines.len(), &lines[2]["text"]), (3, &"the disk is full".into()), "{lines:?}");
-    world.stop().await;
+    server.stop().await;
 }
 
 async fn host_log(api: &Api<'_>) -> Vec<Value> {
@@ -180,13 +180,13 @@ async fn host_log(api: &Api<'_>) -> Vec<Value> {
 async fn join_6_the_data_directory_holds_no_token_of_a_host() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let join_token = api.join_token().await.token;
-    let joined = machine.join(world.console, &join_token).await.unwrap_or_else(|it| panic!("{}", it.text()));
-    let _host = start_host(&world, &joined, &machine).await;
-    world.stop().await;
+    let joined = machine.join(server.console, &join_token).await.unwrap_or_else(|it| panic!("{}", it.text()));
+    let _host = start_host(&server, &joined, &machine).await;
+    server.stop().await;
     let files: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert!(files.iter().any(|file| file.ends_with("muster.db")), "{files:?}");
     for file in files.iter().filter(|file| file.is_file()) {
@@ -210,8 +210,8 @@ fn engine_metrics(version: Option<&str>) -> ToServer {
 async fn image_disk_usage_and_warnings_update_while_connected() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let mut host = api.sim_host("h1").await;
     let facts = DockerFacts {
         root_dir: "/var/lib/docker".to_owned(),
@@ -243,7 +243,7 @@ async fn image_disk_usage_and_warnings_update_while_connected() {
         let problems = host_view["problems"].as_array().unwrap().iter().filter_map(Value::as_str);
         assert_eq!(problems.filter(|it| it.contains("/srv")).collect::<Vec<_>>(), expected);
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 /// Waits until the host reports this engine version, or an unresponsive engine, and returns it.
@@ -259,8 +259,8 @@ async fn until_engine(api: &Api<'_>, version: Option<&str>) -> Value {
 async fn host_metrics_update_last_seen_and_track_engine_restarts() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let mut host = api.sim_host("h1").await;
     let first = until_some("a host that is connected", async || {
         let (_, host) = api.call("GET", "/hosts/h1", None).await;
@@ -287,5 +287,5 @@ async fn host_metrics_update_last_seen_and_track_engine_restarts() {
     })
     .await;
     until_engine(&api, Some("29.1.0")).await;
-    world.stop().await;
+    server.stop().await;
 }

@@ -5,7 +5,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::hosts::Api;
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 const WEB: &str =
     "services: {web: {image: 'web:1', deploy: {replicas: 3}, x-muster: {placement: {spread: zone}}}}\n";
@@ -14,8 +14,8 @@ const WEB: &str =
 async fn replicas_are_spread_over_the_values_of_a_label_as_the_plan_says() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let mut hosts = Vec::new();
     for (name, zone) in [("h1", "a"), ("h2", "b"), ("h3", "b")] {
         hosts.push(api.live_host(name).await);
@@ -24,7 +24,7 @@ async fn replicas_are_spread_over_the_values_of_a_label_as_the_plan_says() {
         assert_eq!(status, StatusCode::OK, "{body}");
     }
     let request = |compose: &str| json!({ "files": [{ "name": "compose.yaml", "text": compose }] });
-    let planned = async |compose: &str| {
+    let plan_for = async |compose: &str| {
         let (_, plan) = api.call("POST", "/projects/shop/plan", Some(request(compose))).await;
         serde_json::from_value::<Plan>(plan).unwrap()
     };
@@ -34,25 +34,25 @@ async fn replicas_are_spread_over_the_values_of_a_label_as_the_plan_says() {
         };
         hosts.iter().map(running).collect()
     };
-    let deployed = async |compose: &str| {
+    let deploy_and_wait = async |compose: &str| {
         let (_, body) = api.deploy(compose).await;
         let done = api.outcome(&body["id"]).await;
         assert_eq!(done.state, "done", "{done:?}");
     };
 
-    let plan = planned(WEB).await;
+    let plan = plan_for(WEB).await;
     assert_eq!(plan.services[0].hosts, ["h1", "h2"]);
     assert!(plan.text.contains(&"    spread over zone: 2 in a, 1 in b".to_owned()), "{:?}", plan.text);
-    deployed(WEB).await;
+    deploy_and_wait(WEB).await;
     assert_eq!(replica_counts(), [2, 1, 0]);
 
     let more = WEB.replace("replicas: 3", "replicas: 4");
-    let plan = planned(&more).await;
+    let plan = plan_for(&more).await;
     assert_eq!(plan.services[0].changes, ["replicas 3 → 4", "spread over zone: 2 in a, 2 in b"]);
-    deployed(&more).await;
+    deploy_and_wait(&more).await;
     assert_eq!(replica_counts(), [2, 2, 0]);
 
-    let fewer = planned(&WEB.replace("replicas: 3", "replicas: 2")).await;
+    let fewer = plan_for(&WEB.replace("replicas: 3", "replicas: 2")).await;
     assert_eq!(fewer.services[0].changes, ["replicas 4 → 2", "spread over zone: 1 in a, 1 in b"]);
-    world.stop().await;
+    server.stop().await;
 }

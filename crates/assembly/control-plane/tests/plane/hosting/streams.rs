@@ -4,13 +4,13 @@ use api::streams::StreamRequest;
 use serde_json::json;
 
 use super::hosts::{Api, deploy_ok};
-use crate::world::World;
+use crate::world::TestServer;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stream_errors_name_their_cause_and_a_protocol_1_0_host_stays_connected() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (api, admin) = (Api::admin(&world).await, world.admin().await);
+    let server = TestServer::start(dir.path()).await;
+    let (api, admin) = (Api::admin(&server).await, server.admin().await);
     let (_, _, host) = api.live_host("old").await;
     deploy_ok(&api, "services: {web: {image: 'web:1'}}").await;
     let open_error = async |service: &str, request| {
@@ -38,5 +38,5 @@ async fn stream_errors_name_their_cause_and_a_protocol_1_0_host_stays_connected(
         open_error("web", json!({ "type": "exec" })).await,
         (503, "host old is not connected".to_owned())
     );
-    world.stop().await;
+    server.stop().await;
 }

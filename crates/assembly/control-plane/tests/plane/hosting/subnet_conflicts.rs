@@ -4,7 +4,7 @@ use host_proto::message::{SubnetUser, UsedSubnet};
 use testkit::{HelloOptions, Machine, SimHost, until};
 
 use super::hosts::Api;
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 const WEB: &str = "services: {web: {image: 'web:1', deploy: {replicas: 2}}}\n";
 
@@ -16,20 +16,20 @@ fn corp() -> UsedSubnet {
 /// response to the failing state, or not at all. Returns the requested subnets in order.
 async fn requested_subnets(in_hello: bool, in_responses: bool) -> Vec<String> {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let machine = Machine::named("h1");
     let joined = api.join(&machine).await;
-    let opening =
+    let hello_options =
         HelloOptions { blocks: if in_hello { vec![corp()] } else { Vec::new() }, ..HelloOptions::default() };
-    let host = SimHost::connect(world.console, joined.host_token.expose(), &machine, opening).await;
+    let host = SimHost::connect(server.console, joined.host_token.expose(), &machine, hello_options).await;
     let observed = host.state.clone();
     let host_task = tokio::spawn(host.run());
     until("a state", || !observed.lock().unwrap().states.is_empty()).await;
     {
         let mut observed = observed.lock().unwrap();
-        observed.taken = vec![corp()];
-        observed.reports_taken = in_responses;
+        observed.used_subnets = vec![corp()];
+        observed.reports_used_subnets = in_responses;
     }
 
     let (_, body) = api.deploy(WEB).await;
@@ -46,7 +46,7 @@ async fn requested_subnets(in_hello: bool, in_responses: bool) -> Vec<String> {
             requested.push(network.subnet.clone());
         }
     }
-    world.stop().await;
+    server.stop().await;
     host_task.abort();
     requested
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testkit::{HelloOptions, Machine, SimHost, until_some};
 
 use super::hosts::Api;
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 fn request(context: &str, ids: &[&str]) -> Option<Value> {
     let text = format!("x-muster: {{build: {{host: h1}}}}\nservices: {{web: {{build: '{context}'}}}}");
@@ -18,14 +18,14 @@ fn request(context: &str, ids: &[&str]) -> Option<Value> {
 const GIT: &str = "https://git.example/shop.git";
 
 async fn connect(
-    world: &World,
+    server: &TestServer,
     name: &str,
     joined: &JoinResponse,
     session_secret: Option<Secret>,
 ) -> SimHost {
     let features = ["builds", "jobs"].map(str::to_owned).to_vec();
-    let opening = HelloOptions { features, session_secret, ..HelloOptions::default() };
-    SimHost::connect(world.console, joined.host_token.expose(), &Machine::named(name), opening).await
+    let hello_options = HelloOptions { features, session_secret, ..HelloOptions::default() };
+    SimHost::connect(server.console, joined.host_token.expose(), &Machine::named(name), hello_options).await
 }
 
 /// Handles frames until the next task message, and returns it.
@@ -50,15 +50,15 @@ async fn next_build(host: &mut SimHost) -> Build {
 async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_whole_log_and_the_result() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
     let (joined, other) = (api.join(&Machine::named("h1")).await, api.join(&Machine::named("h2")).await);
     let (status, refused) = api.call("POST", "/projects/shop/builds", request(GIT, &[])).await;
     assert!(
         status == StatusCode::CONFLICT && refused.to_string().contains("host h1 cannot build"),
         "{refused}"
     );
-    let mut host = connect(&world, "h1", &joined, None).await;
+    let mut host = connect(&server, "h1", &joined, None).await;
     let start = async || {
         Some(api.call("POST", "/projects/shop/builds", request(GIT, &[])).await)
             .filter(|it| it.0.is_success())
@@ -71,7 +71,7 @@ async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_
     let (status, early) = api.call("POST", "/projects/shop/deployments", request(GIT, &[id.as_str()])).await;
     assert!(status == StatusCode::CONFLICT && early.to_string().contains("not built"), "{early}");
 
-    let mut other_host = connect(&world, "h2", &other, None).await;
+    let mut other_host = connect(&server, "h2", &other, None).await;
     while other_host.state.lock().unwrap().states.is_empty() {
         let frame = other_host.next().await.unwrap();
         other_host.handle(frame).await;
@@ -85,7 +85,7 @@ async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_
         host.send(message).await;
     }
     assert_eq!(next_build(&mut host).await.log_offset, 4);
-    let mut host = connect(&world, "h1", &joined, host.session_secret.clone()).await;
+    let mut host = connect(&server, "h1", &joined, host.session_secret.clone()).await;
     assert_eq!(next_build(&mut host).await.log_offset, 4, "a new connection gets the request too");
     for message in [log(0, "one\ntwo\n"), log(8, "three\n"), result(14, Outcome::failed("no"))] {
         host.send(message).await;
@@ -96,19 +96,19 @@ async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_
     assert_eq!((&read["task"]["state"], &read["task"]["error"]), (&json!("failed"), &json!("no")));
     let (status, local) = api.call("POST", "/projects/shop/builds", request("/etc", &[])).await;
     assert!(status == StatusCode::CONFLICT && local.to_string().contains("was not uploaded"), "{local}");
-    world.stop().await;
+    server.stop().await;
 }
 
 /// An amd64 host and an arm64 host that can build, with their names and platforms.
-async fn mixed_fleet(world: &World, api: &Api<'_>) -> Vec<(&'static str, &'static str, SimHost)> {
+async fn mixed_fleet(server: &TestServer, api: &Api<'_>) -> Vec<(&'static str, &'static str, SimHost)> {
     let mut hosts = Vec::new();
     for (name, arch, platform) in [("h1", "x86_64", "linux/amd64"), ("h2", "aarch64", "linux/arm64")] {
         let machine = Machine::named(name);
         let facts = Some(host_proto::message::Facts { arch: arch.to_owned(), ..machine.facts() });
         let features = ["builds", "jobs"].map(str::to_owned).to_vec();
-        let opening = HelloOptions { features, facts, ..HelloOptions::default() };
+        let hello_options = HelloOptions { features, facts, ..HelloOptions::default() };
         let token = api.join(&machine).await.host_token;
-        let mut host = SimHost::connect(world.console, token.expose(), &machine, opening).await;
+        let mut host = SimHost::connect(server.console, token.expose(), &machine, hello_options).await;
         while host.state.lock().unwrap().states.is_empty() {
             let frame = host.next().await.unwrap();
             host.handle(frame).await;
@@ -122,9 +122,9 @@ async fn mixed_fleet(world: &World, api: &Api<'_>) -> Vec<(&'static str, &'stati
 async fn an_image_is_built_for_the_platform_of_its_host_and_on_a_host_of_that_platform() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let mut hosts = mixed_fleet(&world, &api).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let mut hosts = mixed_fleet(&server, &api).await;
     let mut ids = Vec::new();
     for (name, platform, host) in &mut hosts {
         let text =
@@ -137,16 +137,16 @@ async fn an_image_is_built_for_the_platform_of_its_host_and_on_a_host_of_that_pl
         assert_eq!(build.recipe.platform.as_deref(), Some(*platform));
         ids.push(build.id.to_string());
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_runs_its_own() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let hosts = mixed_fleet(&world, &api).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let hosts = mixed_fleet(&server, &api).await;
     let text = format!(
         "x-muster: {{build: {{registry: r.example/acme}}}}\nservices:\n  \
          web: {{build: '{GIT}', image: app, deploy: {{mode: global}}}}\n  \
@@ -174,8 +174,8 @@ async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_ru
     let (status, deployment) = api.call("POST", "/projects/shop/deployments", body(&ids)).await;
     assert_eq!(status, StatusCode::CREATED, "{deployment}");
     assert_eq!(api.outcome(&deployment["id"]).await.state, "done");
-    for ((digest, seen, _), count) in running.iter().zip([1, 2]) {
-        let replicas = seen.lock().unwrap().last().replicas.clone();
+    for ((digest, observed, _), count) in running.iter().zip([1, 2]) {
+        let replicas = observed.lock().unwrap().last().replicas.clone();
         let images: Vec<_> = replicas.into_iter().map(|it| (it.image.reference, it.image.digest)).collect();
         assert_eq!(images, vec![(format!("r.example/acme/shop-web@{digest}"), Some(digest.clone())); count]);
     }
@@ -187,16 +187,16 @@ async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_ru
     running[1].2.abort();
     testkit::until_async("the end", async || api.host("h2").await.address.is_none()).await;
     assert_eq!(api.call("POST", "/projects/shop/deployments", body(&ids)).await.0, StatusCode::NO_CONTENT);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn only_the_platforms_that_a_service_can_run_on_are_built() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let _hosts = mixed_fleet(&world, &api).await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _hosts = mixed_fleet(&server, &api).await;
     let (amd, arm, both) = ("linux/amd64", "linux/arm64", "platforms: [linux/amd64, linux/arm64]");
     for (builder, build, service, expected) in [
         ("", "", "", vec![amd, arm]),
@@ -217,5 +217,5 @@ async fn only_the_platforms_that_a_service_can_run_on_are_built() {
         let built: Vec<_> = lines.filter_map(|it| it.as_str()?.strip_prefix(prefix)).collect();
         assert_eq!(built, expected, "{text}: {plan}");
     }
-    world.stop().await;
+    server.stop().await;
 }

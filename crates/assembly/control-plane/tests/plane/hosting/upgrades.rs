@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testkit::{HelloOptions, Machine, SimHost, poll_until_some, with_deadline};
 
 use super::hosts::Api;
-use crate::world::World;
+use crate::world::TestServer;
 
 /// SHA-256 of "abc".
 const SHA256: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
@@ -27,18 +27,18 @@ async fn upload(admin: &Client, dir: &std::path::Path, content: &str) -> Result<
     admin.upload_agent_binary(SHA256, tokio::fs::File::open(dir.join("binary")).await.unwrap()).await
 }
 
-async fn connect(world: &World, token: &str, machine: &Machine) -> SimHost {
-    let opening = HelloOptions { features: vec!["upgrade".to_owned()], ..HelloOptions::default() };
-    let mut host = SimHost::connect(world.console, token, machine, opening).await;
+async fn connect(server: &TestServer, token: &str, machine: &Machine) -> SimHost {
+    let hello_options = HelloOptions { features: vec!["upgrade".to_owned()], ..HelloOptions::default() };
+    let mut host = SimHost::connect(server.console, token, machine, hello_options).await;
     host.next().await.unwrap();
     host
 }
 
-async fn next_order(host: &mut SimHost) -> String {
+async fn next_upgrade_id(host: &mut SimHost) -> String {
     loop {
         let frame = host.next().await.unwrap();
         match frame.body {
-            ToAgent::Upgrade(order) => return order.upgrade_id,
+            ToAgent::Upgrade(upgrade) => return upgrade.upgrade_id,
             _ => host.handle(frame).await,
         }
     }
@@ -47,11 +47,11 @@ async fn next_order(host: &mut SimHost) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn req_5_an_upgrade_is_validated_skips_old_agents_and_resumes_after_a_server_restart() {
     let (dir, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let world = World::start(dir.path()).await;
-    let (api, admin, machine) = (Api::admin(&world).await, world.admin().await, Machine::named("new"));
+    let server = TestServer::start(dir.path()).await;
+    let (api, admin, machine) = (Api::admin(&server).await, server.admin().await, Machine::named("new"));
     let _old = api.live_host("old").await;
     let token = api.join(&machine).await.host_token;
-    let mut host = connect(&world, token.expose(), &machine).await;
+    let mut host = connect(&server, token.expose(), &machine).await;
 
     let upgrade_error = async |new: NewHostUpgrade| admin.upgrade_hosts(&new).await.unwrap_err().to_string();
     assert!(upload(&admin, files.path(), "abd").await.unwrap_err().to_string().contains("checksum mismatch"));
@@ -59,20 +59,21 @@ async fn req_5_an_upgrade_is_validated_skips_old_agents_and_resumes_after_a_serv
     upload(&admin, files.path(), "abc").await.unwrap();
     assert!(upgrade_error(request(&["old"])).await.contains("upgrade this host"));
     assert!(upgrade_error(request(&["nobody"])).await.contains("no host nobody"));
-    let download = reqwest::Client::new().get(format!("{}/api/agent/v1/upgrades/{SHA256}", world.url()));
+    let download = reqwest::Client::new().get(format!("{}/api/agent/v1/upgrades/{SHA256}", server.url()));
     assert_eq!(download.send().await.unwrap().status(), 401);
 
     let id = admin.upgrade_hosts(&request(&[])).await.unwrap().id;
-    let first = with_deadline("the order", next_order(&mut host)).await;
+    let first = with_deadline("the order", next_upgrade_id(&mut host)).await;
     drop(host);
-    let password = world.first.admin_password.clone().unwrap();
-    world.stop().await;
+    let password = server.first_start.admin_password.clone().unwrap();
+    server.stop().await;
 
-    let world = World::start(dir.path()).await;
-    let (admin, mut host) = (world.log_in(&password).await, connect(&world, token.expose(), &machine).await);
+    let server = TestServer::start(dir.path()).await;
+    let (admin, mut host) =
+        (server.log_in(&password).await, connect(&server, token.expose(), &machine).await);
     let responder = tokio::spawn(async move {
         loop {
-            let upgrade_id = next_order(&mut host).await;
+            let upgrade_id = next_upgrade_id(&mut host).await;
             assert_eq!(upgrade_id, first);
             let status =
                 UpgradeStatus { upgrade_id, phase: UpgradePhase::Upgraded, version: None, error: None };
@@ -87,5 +88,5 @@ async fn req_5_an_upgrade_is_validated_skips_old_agents_and_resumes_after_a_serv
     assert_eq!((ended.state.as_str(), states), ("done", json!([["new", "upgraded"], ["old", "skipped"]])));
     assert_eq!(admin.cancel_host_upgrade(id).await.unwrap_err().status(), Some(409));
     responder.abort();
-    world.stop().await;
+    server.stop().await;
 }

@@ -15,12 +15,12 @@ use reqwest::{Response, Url};
 use serde_json::{Value, from_value, json};
 use testkit::until_async;
 
-use crate::world::World;
+use crate::world::TestServer;
 use provider::{Provider, key, now};
 
 struct Setup {
     dir: tempfile::TempDir,
-    world: World,
+    server: TestServer,
     admin: Client,
     provider: Arc<Provider>,
     browser: reqwest::Client,
@@ -30,9 +30,9 @@ impl Setup {
     /// The provider signs in `ada` of the group `shop`.
     async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (world, provider) = (World::start(dir.path()).await, Provider::start().await);
+        let (server, provider) = (TestServer::start(dir.path()).await, Provider::start().await);
         let browser = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().unwrap();
-        let setup = Self { admin: world.admin().await, dir, world, provider, browser };
+        let setup = Self { admin: server.admin().await, dir, server, provider, browser };
         setup.configure("5m", "1h").await;
         for group in [
             json!({"name": "admins", "role": "admin"}),
@@ -56,7 +56,7 @@ impl Setup {
     }
 
     async fn get(&self, path: &str, cookie: &str) -> Response {
-        let url = format!("{}/api/v1{path}", self.world.url());
+        let url = format!("{}/api/v1{path}", self.server.url());
         self.browser.get(url).header("cookie", cookie).send().await.unwrap()
     }
 
@@ -75,12 +75,12 @@ impl Setup {
     async fn sign_in(&self) -> Client {
         let (callback, sso_cookie) = self.begin("").await;
         let session = cookie(&self.get(&callback, &sso_cookie).await, "muster_session").unwrap();
-        self.world.anonymous_client().with_token(session.split('=').nth(1).map(str::to_owned))
+        self.server.anonymous_client().with_token(session.split('=').nth(1).map(str::to_owned))
     }
 
     async fn api_token(&self, user: &Client) -> Client {
         let new = NewApiToken { label: "script".to_owned(), role: "viewer".to_owned(), expires_in: None };
-        self.world.anonymous_client().with_token(Some(user.create_api_token(&new).await.unwrap().token))
+        self.server.anonymous_client().with_token(Some(user.create_api_token(&new).await.unwrap().token))
     }
 }
 
@@ -108,7 +108,7 @@ async fn is_signed_out(client: &Client) -> bool {
 }
 
 /// The caller's role and projects.
-async fn rights(client: &Client) -> Value {
+async fn permissions(client: &Client) -> Value {
     let role = client.session().await.unwrap().user.role;
     json!([role, client.session_scope().await.unwrap().scope.map(|it| it.projects)])
 }
@@ -136,7 +136,7 @@ async fn a_token_that_fails_a_check_gets_a_clear_error_and_no_account() {
         setup.provider.script.lock().unwrap().claims = valid.clone();
     }
     let (callback, sso_cookie) = setup.begin("").await;
-    setup.provider.script.lock().unwrap().forger = Some(key());
+    setup.provider.script.lock().unwrap().forged_key = Some(key());
     assert_refused(setup.get(&callback, &sso_cookie).await, 401, "signature matches none").await;
 
     let (callback, sso_cookie) = setup.begin("").await;
@@ -149,7 +149,7 @@ async fn a_token_that_fails_a_check_gets_a_clear_error_and_no_account() {
     assert_refused(setup.get("/sign-in/sso/start", "").await, 503, "cannot reach the identity provider")
         .await;
     assert_eq!(setup.admin.users().await.unwrap().items.len(), 1);
-    setup.world.stop().await;
+    setup.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -157,8 +157,8 @@ async fn sign_in_completes_once_in_its_own_browser_even_after_restart() {
     let mut setup = Setup::start().await;
     let (_, foreign) = setup.begin("").await;
     let (callback, sso_cookie) = setup.begin("next=/agents").await;
-    setup.world.stop().await;
-    setup.world = World::start(setup.dir.path()).await;
+    setup.server.stop().await;
+    setup.server = TestServer::start(setup.dir.path()).await;
     for other in ["", foreign.as_str()] {
         assert_refused(setup.get(&callback, other).await, 401, "did not start in this browser").await;
     }
@@ -178,14 +178,14 @@ async fn sign_in_completes_once_in_its_own_browser_even_after_restart() {
     assert_eq!(cookie(&response, "muster_session"), None);
     let code =
         response.headers()["location"].to_str().unwrap().strip_prefix("http://127.0.0.1:9/?code=").unwrap();
-    let (cli, code) = (setup.world.anonymous_client(), |verifier: &str| SsoCode {
+    let (cli, code) = (setup.server.anonymous_client(), |verifier: &str| SsoCode {
         code: code.into(),
         verifier: verifier.into(),
     });
     assert_fails(cli.login_with_sso(&code("other")).await, 401, "another login");
     assert_eq!(cli.login_with_sso(&code("verifier")).await.unwrap().user.name, "ada");
     assert_fails(cli.login_with_sso(&code("verifier")).await, 401, "the code is wrong");
-    setup.world.stop().await;
+    setup.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -197,11 +197,11 @@ async fn identity_is_keyed_by_subject_and_never_takes_existing_name() {
         setup.provider.set("preferred_username", json!(name));
         setup.provider.set("email", json!("same@example.test"));
         let user = setup.sign_in().await;
-        assert_eq!(rights(&user).await, json!(["operator", ["shop"]]));
+        assert_eq!(permissions(&user).await, json!(["operator", ["shop"]]));
         names.push(user.session().await.unwrap().user.name);
     }
     assert!(names[0].starts_with("admin-") && names[0] != names[1] && names[0] == names[2], "{names:?}");
-    assert_eq!(rights(&setup.admin).await, json!(["admin", null]));
+    assert_eq!(permissions(&setup.admin).await, json!(["admin", null]));
 
     for change in [json!({"password": true}), json!({"role": "viewer"})] {
         let change: AccountChange = from_value(change).unwrap();
@@ -210,7 +210,7 @@ async fn identity_is_keyed_by_subject_and_never_takes_existing_name() {
     setup.admin.change_user(&names[0], &from_value(json!({"disabled": true})).unwrap()).await.unwrap();
     let (callback, sso_cookie) = setup.begin("").await;
     assert_refused(setup.get(&callback, &sso_cookie).await, 403, "is disabled").await;
-    setup.world.stop().await;
+    setup.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -219,13 +219,13 @@ async fn sessions_and_api_tokens_follow_the_groups_and_the_provider() {
     setup.provider.set("groups", json!(["staff", "shop", "/teams/blog"]));
     let ada = setup.sign_in().await;
     let script = setup.api_token(&ada).await;
-    assert_eq!(rights(&ada).await, json!(["operator", ["blog", "shop"]]));
+    assert_eq!(permissions(&ada).await, json!(["operator", ["blog", "shop"]]));
     setup.admin.delete_sso_group("/teams/blog").await.unwrap();
-    assert_eq!(rights(&script).await, json!(["viewer", ["shop"]]));
+    assert_eq!(permissions(&script).await, json!(["viewer", ["shop"]]));
 
     setup.configure("1s", "1h").await;
     setup.provider.set("groups", json!(["staff"]));
-    until_async("the lesser role", async || rights(&ada).await == json!(["viewer", null])).await;
+    until_async("the lesser role", async || permissions(&ada).await == json!(["viewer", null])).await;
     setup.provider.set("groups", json!([]));
     until_async("the end of the session", async || is_signed_out(&ada).await).await;
     assert!(is_signed_out(&script).await);
@@ -236,7 +236,7 @@ async fn sessions_and_api_tokens_follow_the_groups_and_the_provider() {
     setup.provider.script.lock().unwrap().error = Some("invalid_grant");
     until_async("the end of the new session", async || is_signed_out(&again).await).await;
     assert!(is_signed_out(&script).await);
-    setup.world.stop().await;
+    setup.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -259,7 +259,7 @@ async fn an_outage_suspends_access_only_after_the_limit() {
         .await;
     setup.admin.delete_sso_provider().await.unwrap();
     assert!(is_signed_out(&ada).await && is_signed_out(&script).await);
-    setup.world.stop().await;
+    setup.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -279,7 +279,7 @@ async fn a_provider_that_cannot_work_is_refused_and_its_secret_is_never_shown() 
     ] {
         assert_fails(setup.admin.set_sso_provider(&change).await, 422, message);
     }
-    setup.world.stop().await;
+    setup.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -292,20 +292,20 @@ async fn disabling_password_login_needs_sso_admin_and_local_reset_restores_it() 
     let provider = ada.set_password_login(false).await.unwrap().provider.unwrap();
 
     assert!(is_signed_out(&setup.admin).await);
-    let password = setup.world.first.admin_password.clone().unwrap();
+    let password = setup.server.first_start.admin_password.clone().unwrap();
     let login = Login { username: "admin".to_owned(), password, want_token: true };
-    assert_fails(setup.world.anonymous_client().login(&login).await, 403, "password login is off");
+    assert_fails(setup.server.anonymous_client().login(&login).await, 403, "password login is off");
     assert_fails(ada.delete_sso_provider().await, 409, "lock every administrator out");
     assert_fails(ada.delete_sso_group("admins").await, 409, "lock every administrator out");
     assert_fails(ada.delete_user("ada").await, 409, "last administrator");
     let other = SsoProvider { client_id: "other".to_owned(), ..provider };
     assert_fails(ada.set_sso_provider(&other).await, 409, "lock every administrator out");
-    assert_eq!(rights(&ada).await, json!(["admin", null]));
+    assert_eq!(permissions(&ada).await, json!(["admin", null]));
 
     let database = testkit::postgres::requested_url(setup.dir.path()).map(Into::into);
     let storage = control_plane::config::Storage::new(setup.dir.path(), database, None).unwrap();
     control_plane::admin::reset_login(&storage, Some("ada"), "0.0.0-test").await.unwrap_err();
     let password = control_plane::admin::reset_login(&storage, None, "0.0.0-test").await.unwrap();
-    assert_eq!(rights(&setup.world.log_in(&password).await).await, json!(["admin", null]));
-    setup.world.stop().await;
+    assert_eq!(permissions(&setup.server.log_in(&password).await).await, json!(["admin", null]));
+    setup.server.stop().await;
 }

@@ -15,16 +15,16 @@ use crate::fleet::first_admin;
 use crate::fleet::offers::{Poller, assign};
 use crate::fleet::telemetry_gate::{counter_export, own_metrics};
 use crate::hosting::hosts::{Api, deploy_ok, start_host};
-use crate::world::{World, bearer, full_report, settings, simulate, uid};
+use crate::world::{TestServer, bearer, full_report, settings, simulate, uid};
 
-async fn without_delay(operator: &Operator, rules: &[&str]) {
+async fn disable_delays(operator: &Operator, rules: &[&str]) {
     for rule in rules {
         let times = json!({"delay_seconds": 0, "resolve_after_seconds": 0});
         operator.call_ok("PATCH", &format!("/alert-rules/{rule}"), times).await;
     }
 }
 
-async fn channel(operator: &Operator, name: &str, kind: &str, route: Value) -> Arc<Receiver> {
+async fn create_channel(operator: &Operator, name: &str, kind: &str, route: Value) -> Arc<Receiver> {
     let receiver = Receiver::start(200).await;
     let secret = matches!(kind, "pagerduty" | "ntfy").then_some("hidden-key");
     let new = json!({"name": name, "kind": kind, "route": route, "destination": {"url": receiver.url, "secret": secret}});
@@ -41,30 +41,30 @@ async fn titles(receiver: &Receiver, count: usize) -> Vec<Value> {
 }
 
 /// Waits until exactly these alerts fire, as `rule subject count`.
-async fn wait_for_firing(operator: &Operator, wanted: &[&str]) -> Value {
+async fn wait_for_firing(operator: &Operator, expected: &[&str]) -> Value {
     let is_expected = |list: &Value| {
         let items = list["items"].as_array().unwrap().iter().filter(|it| it["state"] == "firing");
         let text = |it: &Value| format!("{} {} {}", it["rule"], it["subject"], it["count"]).replace('"', "");
         let mut all: Vec<_> = items.map(text).collect();
         all.sort();
-        all == wanted
+        all == expected
     };
-    operator.poll_until(&format!("the alerts {wanted:?}"), "/alerts", is_expected).await
+    operator.poll_until(&format!("the alerts {expected:?}"), "/alerts", is_expected).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_offline_host_is_one_message_with_its_services_across_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let raw = || RawConfig { host_offline_after: "3s".to_owned(), ..settings(dir.path()) };
-    let world = World::with(raw()).await;
-    let (api, operator) = (Api::admin(&world).await, first_admin(&world).await);
-    let (password, events) = (world.first.admin_password.clone().unwrap(), Receiver::start(200).await);
+    let server = TestServer::start_with(raw()).await;
+    let (api, operator) = (Api::admin(&server).await, first_admin(&server).await);
+    let (password, events) = (server.first_start.admin_password.clone().unwrap(), Receiver::start(200).await);
     events.subscribe(&api, "ops", &[]).await;
-    let all = channel(&operator, "ops", "webhook", json!({})).await;
-    let shop = channel(&operator, "shop", "slack", json!({"scope": {"projects": ["shop"]}})).await;
+    let all = create_channel(&operator, "ops", "webhook", json!({})).await;
+    let shop = create_channel(&operator, "shop", "slack", json!({"scope": {"projects": ["shop"]}})).await;
     let (machine, joined, host) = api.live_host("h1").await;
     deploy_ok(&api, "services: {web: {image: 'web:1'}, db: {image: 'db:1'}}").await;
-    without_delay(&operator, &["host_offline", "service_down"]).await;
+    disable_delays(&operator, &["host_offline", "service_down"]).await;
     api.disconnect("h1", host).await;
     let list = wait_for_firing(
         &operator,
@@ -80,10 +80,10 @@ async fn an_offline_host_is_one_message_with_its_services_across_a_restart() {
     assert_eq!(titles(&shop, 1).await, ["[CRITICAL] service_down: shop/db and 1 more"]);
     let is_delivered = |list: &Value| list["items"].as_array().unwrap().iter().all(|it| it["pending"] == 0);
     operator.poll_until("the deliveries", "/alert-channels", is_delivered).await;
-    world.stop().await;
+    server.stop().await;
 
-    let world = World::with(raw()).await;
-    let admin = world.log_in(&password).await;
+    let server = TestServer::start_with(raw()).await;
+    let admin = server.log_in(&password).await;
     let last = admin.alerts().await.unwrap().items;
     let history_is_empty = async || admin.alert_history(9).await.unwrap().items.is_empty();
     // The first evaluation comes before the host counts as offline again.
@@ -92,7 +92,7 @@ async fn an_offline_host_is_one_message_with_its_services_across_a_restart() {
         history_is_empty().await && admin.alerts().await.unwrap().items == last && last.len() == 3,
         "{last:?}"
     );
-    let _host = start_host(&world, &joined, &machine).await;
+    let _host = start_host(&server, &joined, &machine).await;
     let about_host = || {
         let titles = all.received().into_iter().map(|it| it.json()["text"].as_str().unwrap().to_owned());
         Some(titles.filter(|it| it.contains("host_offline")).collect::<Vec<_>>()).filter(|it| it.len() > 1)
@@ -102,44 +102,44 @@ async fn an_offline_host_is_one_message_with_its_services_across_a_restart() {
     assert!(titles(&shop, 2).await[1].as_str().unwrap().starts_with("[RESOLVED] service_down"));
     assert!(events.received().iter().all(|it| it.json()["type"] == "host.offline"));
     assert_eq!(admin.webhooks().await.unwrap().items.len(), 1);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agents_gone_counts_only_unexpected_disconnects_and_scopes_limit_alerts_and_silences() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     let team = json!({"label": "team", "agent_labels": {"team": "a"}});
     let pods = json!({"label": "pods", "agent_expiry_seconds": 3600});
-    let mut tokens = vec![world.token()];
+    let mut tokens = vec![server.token()];
     for new in [team, pods] {
         tokens.push(operator.call_ok("POST", "/tokens", new).await["token"].as_str().unwrap().to_owned());
     }
     // Agent 2 disconnects gracefully, and agent 5 is ephemeral.
     for (number, token) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)] {
         let mut agent =
-            Connection::websocket(world.opamp, &[("authorization", &bearer(&tokens[token]))]).await;
+            Connection::websocket(server.opamp, &[("authorization", &bearer(&tokens[token]))]).await;
         agent.round_trip(&full_report(number)).await;
         if number == 2 {
-            let goodbye = AgentToServer {
+            let disconnect = AgentToServer {
                 sequence_num: 1,
                 agent_disconnect: Some(Default::default()),
                 ..full_report(2)
             };
-            agent.send_message(&goodbye).await;
+            agent.send_message(&disconnect).await;
             operator
                 .poll_until("the goodbye", &format!("/agents/{}", uid(2)), |it| it["state"] == "disconnected")
                 .await;
         }
     }
     operator.poll_until("the end", "/agents?state=disconnected", |page| page["total"] == 5).await;
-    without_delay(&operator, &["agents_gone"]).await;
+    disable_delays(&operator, &["agents_gone"]).await;
     wait_for_firing(&operator, &["agents_gone team=a 2", "agents_gone unlabelled 1"]).await;
 
     let new = json!({"label": "a", "role": "operator", "scope": {"agents": ["team=a"]}});
     let token = operator.call_ok("POST", "/api-tokens", new).await["token"].as_str().unwrap().to_owned();
-    let scoped = world.anonymous_client().with_token(Some(token));
+    let scoped = server.anonymous_client().with_token(Some(token));
     let silence = |value| serde_json::from_value(value).unwrap();
     let other =
         operator.call_ok("POST", "/alert-silences", json!({"subject": "x", "duration_seconds": 600})).await;
@@ -154,12 +154,12 @@ async fn agents_gone_counts_only_unexpected_disconnects_and_scopes_limit_alerts_
         visible.iter().map(|it| (&*it.subject, it.silenced_until.is_some())).collect::<Vec<_>>(),
         [("team=a", true)]
     );
-    let receiver = channel(&operator, "ops", "slack", json!({})).await;
+    let receiver = create_channel(&operator, "ops", "slack", json!({})).await;
     assert_eq!(titles(&receiver, 1).await, ["[WARNING] agents_gone: unlabelled"]);
     scoped.delete_silence(own.id).await.unwrap();
     assert_eq!(titles(&receiver, 2).await[1], "[WARNING] agents_gone: team=a");
 
-    let mut agent = world.websocket().await;
+    let mut agent = server.websocket().await;
     agent.round_trip(&full_report(1)).await;
     wait_for_firing(&operator, &["agents_gone team=a 2"]).await;
     assert_eq!(
@@ -167,26 +167,26 @@ async fn agents_gone_counts_only_unexpected_disconnects_and_scopes_limit_alerts_
         "unlabelled"
     );
     assert_eq!(scoped.alert_history(9).await.unwrap().items, []);
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test]
 async fn an_exporter_that_keeps_failing_is_an_alert() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
-    without_delay(&operator, &["agents_not_delivering"]).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
+    disable_delays(&operator, &["agents_not_delivering"]).await;
     operator.call_ok("PUT", "/connections/metrics", json!({"own_metrics": {"this_server": true}})).await;
     assign(&operator, "connection/metrics", 1, 100).await;
     for (number, counter) in [(1, "sent"), (2, "send_failed")] {
-        let mut agent = Poller::new(&world, number, "amd64", &[Bit::ReportsOwnMetrics]);
+        let mut agent = Poller::new(&server, number, "amd64", &[Bit::ReportsOwnMetrics]);
         let credential = own_metrics(&mut agent).await.headers.unwrap().headers.remove(0).value;
         let headers = [("authorization", &*credential), ("content-type", "application/x-protobuf")];
         for interval in 1..=3 {
             let export = counter_export(&format!("otelcol_exporter_{counter}_log_records"), interval);
             let post = async || {
-                Connection::to(world.opamp).await.request("POST /v1/opamp/metrics", &headers, &export).await
+                Connection::to(server.opamp).await.request("POST /v1/opamp/metrics", &headers, &export).await
             };
             assert_eq!(post().await.status, 200);
             // The server ignores reports that follow each other too closely.
@@ -194,7 +194,7 @@ async fn an_exporter_that_keeps_failing_is_an_alert() {
         }
     }
     wait_for_firing(&operator, &["agents_not_delivering unlabelled 1"]).await;
-    world.stop().await;
+    server.stop().await;
 }
 
 const HOSTILE: &str = "<!channel> @everyone ``` [a](b) {{DATE(0)}}\r\nBcc: x";
@@ -246,11 +246,11 @@ fn check_payload(kind: &str, request: &Request) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_service_gets_its_format_and_an_outage_keeps_messages_in_order() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     let mut agents = Vec::new();
     for number in 1..=25 {
-        let (mut agent, mut report) = (world.websocket().await, full_report(number));
+        let (mut agent, mut report) = (server.websocket().await, full_report(number));
         let name = crate::world::attribute("service.name", &format!("{HOSTILE}{}", "&".repeat(200)));
         report.agent_description.as_mut().unwrap().identifying_attributes[0] = name;
         report.health.as_mut().unwrap().healthy = false;
@@ -262,12 +262,12 @@ async fn each_service_gets_its_format_and_an_outage_keeps_messages_in_order() {
     operator.poll_until("the reports", "/agents?health=unhealthy", |page| page["total"] == 25).await;
     let mut receivers = Vec::new();
     for kind in ["slack", "teams", "discord", "ntfy", "pagerduty"] {
-        receivers.push((kind, channel(&operator, kind, kind, json!({})).await));
+        receivers.push((kind, create_channel(&operator, kind, kind, json!({})).await));
     }
     let (pager, critical) =
-        (&receivers[4].1, channel(&operator, "x", "slack", json!({"min_severity": "critical"})).await);
+        (&receivers[4].1, create_channel(&operator, "x", "slack", json!({"min_severity": "critical"})).await);
     pager.status.store(503, SeqCst);
-    without_delay(&operator, &["agents_unhealthy"]).await;
+    disable_delays(&operator, &["agents_unhealthy"]).await;
     for (kind, receiver) in &receivers {
         check_payload(kind, &requests(receiver, 1).await[0]);
     }
@@ -276,9 +276,11 @@ async fn each_service_gets_its_format_and_an_outage_keeps_messages_in_order() {
     let list =
         operator.poll_until("the error", "/alert-channels", |list| is_waiting(&list["items"][2])).await;
     let audit = operator.call_ok("GET", "/audit", Value::Null).await;
-    let shown = format!("{list}{audit}");
+    let response_text = format!("{list}{audit}");
     assert!(
-        shown.contains("alert-channel.create") && !shown.contains("hidden-key") && !shown.contains("in-path")
+        response_text.contains("alert-channel.create")
+            && !response_text.contains("hidden-key")
+            && !response_text.contains("in-path")
     );
     assert!(pager.received().iter().all(|it| it.json()["event_action"] == "trigger"));
 
@@ -288,14 +290,14 @@ async fn each_service_gets_its_format_and_an_outage_keeps_messages_in_order() {
     let sent: Vec<_> = requests(&working, 2).await.iter().map(Request::json).collect();
     assert_eq!((&sent[1]["event_action"], &sent[1]["dedup_key"]), (&json!("resolve"), &sent[0]["dedup_key"]));
     assert!(critical.received().is_empty());
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_destination_is_validated_and_a_test_is_signed() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let (operator, receiver) = (first_admin(&world).await, Receiver::start(200).await);
+    let server = TestServer::start(dir.path()).await;
+    let (operator, receiver) = (first_admin(&server).await, Receiver::start(200).await);
     let mail = |url: &str, to: &str| json!({"url": url, "from": "a@example.com", "to": [to], "username": "u", "secret": "p"});
     for (kind, field, destination) in [
         ("mail", "url", mail("smtp+insecure://127.0.0.1", "b@example.com")),
@@ -317,5 +319,5 @@ async fn a_destination_is_validated_and_a_test_is_signed() {
     assert!(receiver.received()[0].is_signed_with(created["secret"].as_str().unwrap()));
     operator.call_ok("DELETE", "/alert-channels/a", Value::Null).await;
     assert_eq!(operator.call_ok("GET", "/alert-channels", Value::Null).await["items"], json!([]));
-    world.stop().await;
+    server.stop().await;
 }

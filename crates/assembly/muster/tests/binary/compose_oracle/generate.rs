@@ -13,7 +13,7 @@ const TEMPLATES: &[&str] = &[
     "${SET:-{a}}", "${UNSET:-{{.Name}}}", "${UNSET:-a:-b}", "${A}", "${B:-none}", "${INNER}", "${COMPOSE_PROJECT_NAME}",
 ];
 
-/// Ways to write each key. `%t` is a template, `%d` a duration, `%s` a size and `%p` the prefix of a free port.
+/// Value syntaxes for each key. `%t` is a template, `%d` a duration, `%s` a size and `%p` the prefix of a free port.
 #[rustfmt::skip]
 const KEYS: &[(&str, &[&str])] = &[
     ("environment", &[
@@ -67,33 +67,33 @@ struct Generator {
 
 /// The files of a project by path. `compose.yaml` and `override.yaml` are the ones to load.
 pub(crate) fn project(seed: u64) -> BTreeMap<String, String> {
-    let mut it = Generator { rng: Rng::with_seed(seed), port: 100 };
+    let mut generator = Generator { rng: Rng::with_seed(seed), port: 100 };
     let mut base =
-        format!("name: {}\ninclude: [sub/compose.yaml]\n", it.pick(&["shop", "My.Shop", "_a-${SET}"]));
+        format!("name: {}\ninclude: [sub/compose.yaml]\n", generator.pick(&["shop", "My.Shop", "_a-${SET}"]));
     base += "volumes: {Data.1: }\nnetworks: {Back: }\nsecrets: {key: {file: ./key}}\n";
-    base += &it.services(&["web", "initContainer", "a.b", "plain"]);
-    base += &(it.service("child") + "    extends: {file: lib/base.yaml, service: base}\n---\n");
-    base += &it.services(&["a.b"]);
+    base += &generator.services(&["web", "initContainer", "a.b", "plain"]);
+    base += &(generator.service("child") + "    extends: {file: lib/base.yaml, service: base}\n---\n");
+    base += &generator.services(&["a.b"]);
     // `root` is fixed: Compose 5.5.1 drops a service's own value when it equals the one two links up the chain.
-    let library = it.services(&["base"])
+    let library = generator.services(&["base"])
         + "    extends: root\n  root: {environment: [A=root, ROOT=1], volumes: [./root:/data]}\n";
     let mut files = BTreeMap::from(
         [
             ("compose.yaml", base),
-            ("override.yaml", it.services(&["web", "initContainer", "included"])),
+            ("override.yaml", generator.services(&["web", "initContainer", "included"])),
             ("lib/base.yaml", library),
-            ("sub/compose.yaml", it.services(&["included", "other"])),
+            ("sub/compose.yaml", generator.services(&["included", "other"])),
             ("sub/.env", "INNER=inner\nSET=loses\n".to_owned()),
         ]
         .map(|(path, text)| (path.to_owned(), text)),
     );
     for directory in ["", "lib/", "sub/"] {
-        files.insert(format!("{directory}a.env"), it.env_file());
-        files.insert(format!("{directory}b.env"), it.env_file());
-        files.insert(format!("{directory}raw.env"), format!("R='{}' # kept\n", it.template()));
+        files.insert(format!("{directory}a.env"), generator.env_file());
+        files.insert(format!("{directory}b.env"), generator.env_file());
+        files.insert(format!("{directory}raw.env"), format!("R='{}' # kept\n", generator.template()));
         files.insert(format!("{directory}labels"), format!("a=in {directory}\nfile=${{a}}${{SET}}\n"));
     }
-    for text in files.values_mut().filter(|_| it.rng.u8(..5) == 0) {
+    for text in files.values_mut().filter(|_| generator.rng.u8(..5) == 0) {
         *text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     }
     files

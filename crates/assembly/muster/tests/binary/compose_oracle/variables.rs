@@ -48,7 +48,7 @@ fn predefined_variables_work_as_in_docker_compose() {
         let directory = root.path().join(directory);
         let env: Vec<_> = env.split(' ').filter_map(|pair| pair.split_once('=')).collect();
         let args: Vec<_> = args.split_whitespace().collect();
-        let theirs = super::config(&directory, &args, &env).expect(&case);
+        let expected = super::config(&directory, &args, &env).expect(&case);
         let output = sandbox
             .command(&["diff", "-o", "json"])
             .args(args)
@@ -58,8 +58,8 @@ fn predefined_variables_work_as_in_docker_compose() {
             .unwrap();
         let plan: Value = serde_json::from_slice(&output.stdout)
             .unwrap_or_else(|_| panic!("{case}: {}", text(&output.stderr)));
-        let services = theirs["services"].as_object().unwrap();
-        assert_eq!(plan["project"], theirs["name"], "{case}");
+        let services = expected["services"].as_object().unwrap();
+        assert_eq!(plan["project"], expected["name"], "{case}");
         assert_eq!(plan["services"].as_array().unwrap().len(), services.len(), "{case}");
         let lines = plan["text"].to_string();
         for image in services.values().map(|service| &service["image"]) {

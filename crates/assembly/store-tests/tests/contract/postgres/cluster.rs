@@ -9,7 +9,7 @@ use opamp_proto::Part;
 use store::{OpenOptions, StoreError};
 use testkit::{Postgres, with_deadline};
 
-use crate::world::{NOW, World, entry, health, join, uid, with_part};
+use crate::world::{Fixture, NOW, entry, health, join, uid, with_part};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -17,12 +17,12 @@ fn at(offset: i64) -> UnixMillis {
     UnixMillis(NOW.0 + offset)
 }
 
-async fn written(world: &World, write: AgentWrite) -> bool {
-    world.store.write_agents(vec![write]).await.unwrap().written == 1
+async fn is_written(fixture: &Fixture, write: AgentWrite) -> bool {
+    fixture.store.write_agents(vec![write]).await.unwrap().written == 1
 }
 
-async fn owner(world: &World) -> Option<u64> {
-    world.store.agent_owners(vec![uid(1)]).await.unwrap()[0]
+async fn owner(fixture: &Fixture) -> Option<u64> {
+    fixture.store.agent_owners(vec![uid(1)]).await.unwrap()[0]
 }
 
 #[tokio::test]
@@ -49,9 +49,9 @@ async fn an_evicted_server_can_neither_write_nor_renew_and_its_agents_are_discon
     two.store.leave().await.unwrap();
     let options =
         OpenOptions { database_url: Some(postgres.url()), ..OpenOptions::administer("unused", "test") };
-    let administrator = Store::open(options, NOW).unwrap();
-    administrator.record_action(entry()).await.unwrap();
-    assert_eq!(administrator.members().await.unwrap(), []);
+    let admin_store = Store::open(options, NOW).unwrap();
+    admin_store.record_action(entry()).await.unwrap();
+    assert_eq!(admin_store.members().await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -105,9 +105,9 @@ async fn an_agent_moves_in_both_directions_and_late_writes_change_nothing() {
         mark: Some(Mark::Disconnected(at(400))),
         ..AgentWrite::new(uid(1), two.epoch(4), at(400))
     };
-    assert!(written(&two, disconnect).await);
+    assert!(is_written(&two, disconnect).await);
     assert_eq!(owner(&one).await, None);
-    assert!(written(&one, one.session(1, 9, at(0))).await);
+    assert!(is_written(&one, one.session(1, 9, at(0))).await);
     assert_eq!(owner(&two).await, Some(1));
 }
 
@@ -115,19 +115,19 @@ async fn an_agent_moves_in_both_directions_and_late_writes_change_nothing() {
 async fn servers_share_the_attribute_index_and_survive_each_others_sweeps() {
     let postgres = Postgres::start();
     let (one, two) = (join(&postgres.url()).await, join(&postgres.url()).await);
-    let enrol = async |world: &World, first: u8| {
+    let enrol = async |fixture: &Fixture, first: u8| {
         for n in (first..40).step_by(2) {
-            world.enrol(n, &[("team", "a")]).await;
+            fixture.enrol(n, &[("team", "a")]).await;
         }
     };
     tokio::join!(enrol(&one, 0), enrol(&two, 1));
     let query = AgentQuery { selector: Selector::parse("team=a").unwrap(), ..AgentQuery::default() };
     assert_eq!(one.store.list_agents(query).await.unwrap().total, 40);
     for config in [b"first", b"other"] {
-        assert!(written(&one, with_part(one.write(0), Part::EffectiveConfig, config)).await);
+        assert!(is_written(&one, with_part(one.write(0), Part::EffectiveConfig, config)).await);
     }
     assert_eq!(two.store.sweep_blobs(10).await.unwrap(), 1);
-    assert!(written(&one, with_part(one.write(2), Part::EffectiveConfig, b"first")).await);
+    assert!(is_written(&one, with_part(one.write(2), Part::EffectiveConfig, b"first")).await);
     assert_eq!(two.store.effective_config(uid(2)).await.unwrap().unwrap(), &b"first"[..]);
 }
 

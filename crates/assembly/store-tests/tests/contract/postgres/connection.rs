@@ -4,9 +4,9 @@ use std::process::Command;
 
 use store::{AuditQuery, StoreError};
 use testkit::postgres::psql;
-use testkit::{Authority, Postgres, with_deadline};
+use testkit::{Postgres, TestCa, with_deadline};
 
-use super::{chain, try_open};
+use super::{error_chain, try_open};
 use crate::world::{entry, join};
 
 #[tokio::test]
@@ -46,7 +46,10 @@ fn sockets_host_lists_and_passwords_work() {
     assert!(store.is_shared() && !format!("{store:?} {}", store.location()).contains("word"));
     let error = store::inspect(&as_app("hunter2")).unwrap_err();
     assert!(matches!(error, StoreError::Refused(_)), "{error:?}");
-    assert!(chain(&error).contains("password authentication failed") && !chain(&error).contains("hunter2"));
+    assert!(
+        error_chain(&error).contains("password authentication failed")
+            && !error_chain(&error).contains("hunter2")
+    );
     assert!(store::inspect(&postgres.socket_url()).unwrap().local);
     let second = postgres.url().replace('@', "@%2Fno%2Fsuch%2Fdirectory,");
     assert_eq!(store::inspect(&second).unwrap().schema, 0);
@@ -58,15 +61,15 @@ fn each_sslmode_checks_what_libpq_checks() {
     let tls = |parameters: &str| {
         store::inspect(&format!("{}?{parameters}", postgres.url()))
             .map(|it| it.tls)
-            .map_err(|error| chain(&error))
+            .map_err(|error| error_chain(&error))
     };
     assert_eq!(tls("sslmode=prefer"), Ok(false));
     assert!(tls("sslmode=require").unwrap_err().contains("does not support TLS"));
 
-    let (ca, directory) = (Authority::new("database"), tempfile::tempdir().unwrap());
+    let (ca, directory) = (TestCa::new("database"), tempfile::tempdir().unwrap());
     let (right, wrong) = (directory.path().join("right.pem"), directory.path().join("wrong.pem"));
     std::fs::write(&right, ca.pem()).unwrap();
-    std::fs::write(&wrong, Authority::new("other").pem()).unwrap();
+    std::fs::write(&wrong, TestCa::new("other").pem()).unwrap();
     let (right, wrong) =
         (format!("sslrootcert={}", right.display()), format!("sslrootcert={}", wrong.display()));
     postgres.enable_tls(&ca.issue_pem(&["another.example"]));
@@ -85,11 +88,11 @@ fn each_sslmode_checks_what_libpq_checks() {
 #[test]
 fn pgsslmode_and_pgsslrootcert_apply_when_the_url_has_neither() {
     if let Ok(url) = std::env::var("INSPECT_URL") {
-        return assert!(store::inspect(&url).map_err(|error| chain(&error)).unwrap().tls);
+        return assert!(store::inspect(&url).map_err(|error| error_chain(&error)).unwrap().tls);
     }
-    let (postgres, ca) = (Postgres::start(), Authority::new("database"));
+    let (postgres, ca) = (Postgres::start(), TestCa::new("database"));
     postgres.enable_tls(&ca.issue_pem(&[postgres.host()]));
-    let inspect = |root: &Authority| {
+    let inspect = |root: &TestCa| {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, root.pem()).unwrap();
         let output = Command::new(std::env::current_exe().unwrap())
@@ -100,7 +103,7 @@ fn pgsslmode_and_pgsslrootcert_apply_when_the_url_has_neither() {
         String::from_utf8(output.unwrap().stdout).unwrap()
     };
     assert!(inspect(&ca).contains("1 passed"));
-    assert!(inspect(&Authority::new("other")).contains("invalid peer certificate"));
+    assert!(inspect(&TestCa::new("other")).contains("invalid peer certificate"));
 }
 
 #[test]
@@ -115,7 +118,7 @@ fn version_1_certificates_with_only_a_common_name_work_as_in_libpq() {
     assert!(generated.as_ref().unwrap().status.success(), "{generated:?}");
     let path = |name: &str| directory.path().join(name).display().to_string();
     let read = |name| std::fs::read_to_string(path(name)).unwrap();
-    let tls = |url: &str| store::inspect(url).map(|it| it.tls).map_err(|error| chain(&error));
+    let tls = |url: &str| store::inspect(url).map(|it| it.tls).map_err(|error| error_chain(&error));
     let (url, root) = (postgres.url(), format!("sslrootcert={}", path("root.crt")));
     let client = format!("sslcert={}&sslkey={}", path("server.crt"), path("server.key"));
     for version in ["TLSv1.2", "TLSv1.3"] {
@@ -144,7 +147,7 @@ fn pgbouncer_works_in_session_mode_and_is_refused_unharmed_in_the_others() {
     let pooler = postgres.pgbouncer();
     for mode in ["transaction", "statement"] {
         let url = format!("{pooler}/{mode}");
-        let error = chain(&try_open(&url).unwrap_err());
+        let error = error_chain(&try_open(&url).unwrap_err());
         assert!(error.contains("pool_mode = session"), "{error}");
         assert_eq!(
             psql(

@@ -81,13 +81,13 @@ fn collect_statements(path: &Path, statements: &mut Vec<String>) {
         // An escaped quote does not end a literal.
         let source = std::fs::read_to_string(path).unwrap().replace("\\\"", "\0");
         let pieces = source.split("#[cfg(test)]").next().unwrap().split('"');
-        let is_whole = |text: &&str| match text.split(' ').next() {
+        let is_statement = |text: &&str| match text.split(' ').next() {
             Some("SELECT") => text.contains("FROM"),
             word => matches!(word, Some("INSERT" | "UPDATE" | "DELETE" | "WITH")),
         };
         // A statement that ends in a column name is completed elsewhere.
         let constant = pieces
-            .filter(is_whole)
+            .filter(is_statement)
             .filter(|text| !text.contains('{') && !text.ends_with("AND credential_id"));
         let hints = [" NOT INDEXED", " INDEXED BY agent_report_by_status"];
         statements.extend(constant.map(|text| {

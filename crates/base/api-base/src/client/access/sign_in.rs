@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 
-use crate::client::{Client, ClientError, Trust, path_part, unreachable};
+use crate::client::{Client, ClientError, Trust, percent_encode, unreachable};
 use crate::session::Session;
 use crate::session::sign_in::{
     CiLogin, CiRule, CiRuleList, CiToken, PasswordLogin, RecoveryCodes, SignInMethods, SignInSettings,
@@ -54,7 +54,7 @@ impl Client {
 
     /// `DELETE /sign-in/groups/{name}`.
     pub async fn delete_sso_group(&self, name: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/sign-in/groups/{}", path_part(name))).await
+        self.delete(&format!("/sign-in/groups/{}", percent_encode(name))).await
     }
 
     /// `PUT /sign-in/password`.
@@ -74,7 +74,7 @@ impl Client {
 
     /// `DELETE /sign-in/ci-rules/{name}`.
     pub async fn delete_ci_rule(&self, name: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/sign-in/ci-rules/{}", path_part(name))).await
+        self.delete(&format!("/sign-in/ci-rules/{}", percent_encode(name))).await
     }
 
     /// `GET /session/totp`.
@@ -99,7 +99,7 @@ impl Client {
 
     /// `DELETE /users/{name}/totp`.
     pub async fn reset_totp(&self, user: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/users/{}/totp", path_part(user))).await
+        self.delete(&format!("/users/{}/totp", percent_encode(user))).await
     }
 
     /// Asks GitHub Actions for the job's OIDC token. `url` and `bearer` are what the runner passes in
@@ -108,7 +108,7 @@ impl Client {
         let client = Self::new(url, &Trust::System, None)?;
         let display_url = url.split('?').next().unwrap_or_default();
         let separator = if url.contains('?') { '&' } else { '?' };
-        let request = client.http.get(format!("{url}{separator}audience={}", path_part(audience)));
+        let request = client.http.get(format!("{url}{separator}audience={}", percent_encode(audience)));
         let sent = request.bearer_auth(bearer).timeout(Duration::from_secs(30)).send().await;
         let response = sent.map_err(|error| unreachable(display_url, &error))?;
         let status = response.status();

@@ -6,9 +6,9 @@ use api_base::session::sign_in::{CiLogin, CiToken};
 use crate::failure::Failure;
 
 pub(super) async fn log_in(client: &Client, rule: &str, audience: Option<&str>) -> Result<CiToken, Failure> {
-    let set = |name| std::env::var(name).ok().filter(|it| !it.is_empty());
-    let github = set("ACTIONS_ID_TOKEN_REQUEST_URL").zip(set("ACTIONS_ID_TOKEN_REQUEST_TOKEN"));
-    let token = match (set("MUSTER_ID_TOKEN"), github) {
+    let env_var = |name| std::env::var(name).ok().filter(|it| !it.is_empty());
+    let github = env_var("ACTIONS_ID_TOKEN_REQUEST_URL").zip(env_var("ACTIONS_ID_TOKEN_REQUEST_TOKEN"));
+    let token = match (env_var("MUSTER_ID_TOKEN"), github) {
         (Some(token), _) => token,
         (None, Some((url, bearer))) => {
             Client::github_id_token(&url, &bearer, audience.unwrap_or(client.base())).await?

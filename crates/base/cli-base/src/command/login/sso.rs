@@ -1,5 +1,5 @@
-//! `muster login --sso`. The browser ends up with a one-time code, which it delivers to a loopback port or the user
-//! pastes. The code is worthless without the verifier, which never leaves this process before it is redeemed.
+//! `muster login --sso`. The browser receives a one-time code and delivers it to a loopback port, or the user pastes
+//! it. The code cannot be redeemed without the verifier, which stays in this process until then.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -21,12 +21,12 @@ const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) async fn log_in(client: &Client, no_browser: bool) -> Result<Session, Failure> {
     let missing = || Failure::new(Kind::Refused, "single sign-on is not configured on this server");
-    let start = client.sign_in_methods().await?.sso.ok_or_else(missing)?.url;
+    let start_url = client.sign_in_methods().await?.sso.ok_or_else(missing)?.url;
     let mut random = [0; 32];
     let source = rustls::crypto::aws_lc_rs::default_provider().secure_random;
     source.fill(&mut random).map_err(|_| Failure::new(Kind::Failed, "the system has no random numbers"))?;
     let verifier = hex::encode(random);
-    let url = format!("{}?challenge={}", sanitize(&start), hex::encode(Sha256::digest(&verifier)));
+    let url = format!("{}?challenge={}", sanitize(&start_url), hex::encode(Sha256::digest(&verifier)));
     let listener = if no_browser { None } else { open_browser(&url).await };
     let code = match listener {
         Some(listener) => tokio::time::timeout(SIGN_IN_TIMEOUT, receive(listener)).await.map_err(|_| {
@@ -40,14 +40,14 @@ pub(super) async fn log_in(client: &Client, no_browser: bool) -> Result<Session,
     Ok(client.login_with_sso(&SsoCode { code, verifier }).await?)
 }
 
-/// Starts a local browser, if there is one, and returns the listener that it will be sent to.
+/// Opens a local browser, if there is one, and returns the loopback listener that it will be redirected to.
 async fn open_browser(url: &str) -> Option<TcpListener> {
-    let set = |name| std::env::var(name).ok().filter(|it| !it.is_empty());
-    let program = match set("BROWSER") {
+    let env_var = |name| std::env::var(name).ok().filter(|it| !it.is_empty());
+    let program = match env_var("BROWSER") {
         Some(program) => program,
-        None if set("SSH_CONNECTION").is_some() => return None,
+        None if env_var("SSH_CONNECTION").is_some() => return None,
         None if cfg!(target_os = "macos") => "open".to_owned(),
-        None => set("DISPLAY").or_else(|| set("WAYLAND_DISPLAY")).map(|_| "xdg-open".to_owned())?,
+        None => env_var("DISPLAY").or_else(|| env_var("WAYLAND_DISPLAY")).map(|_| "xdg-open".to_owned())?,
     };
     // An opener would also run files and other schemes, and the URL comes from the server.
     if !url.starts_with("https://") && !url.starts_with("http://") {
@@ -72,7 +72,7 @@ async fn receive(listener: TcpListener) -> String {
     loop {
         tokio::select! {
             Ok((stream, _)) = listener.accept() => drop(requests.spawn(handle_callback(stream))),
-            Some(done) = requests.join_next() => if let Ok(Some(code)) = done {
+            Some(result) = requests.join_next() => if let Ok(Some(code)) = result {
                 return code;
             },
             else => tokio::time::sleep(Duration::from_millis(100)).await,

@@ -21,7 +21,7 @@ fn error(text: &str) -> (u32, u32, String) {
 fn scalars_keep_how_they_were_written() {
     let root = read("a: 017\nb: \"17\"\nc: |\n  x\n  y\nd: !!str 1\ne:\n");
     let scalar = |key: &str| match &root.get(key).unwrap().value {
-        Value::Scalar(scalar) => (scalar.text.clone(), scalar.is_text),
+        Value::Scalar(scalar) => (scalar.text.clone(), scalar.is_string),
         other => panic!("{other:?}"),
     };
     assert_eq!(scalar("a"), ("017".to_owned(), false));
@@ -61,7 +61,7 @@ fn errors_have_positions() {
 fn a_second_document_is_noticed_and_checked() {
     let yaml = try_parse("a: 1\n---\nb: 2\n", 3).unwrap();
     assert!(yaml.root.unwrap().is_equivalent(&read("a: 1")));
-    assert_eq!(yaml.second, Some(Position { file: 3, line: 2, column: 1 }));
+    assert_eq!(yaml.second_document, Some(Position { file: 3, line: 2, column: 1 }));
     assert!(try_parse("a: 1\n---\nb: [\n", 0).is_err());
     assert!(try_parse("# nothing\n", 0).unwrap().root.is_none());
 }
@@ -200,9 +200,9 @@ proptest! {
     fn any_input_yields_a_tree_or_an_in_range_error(text in prop_oneof![pieces(), ".{0,60}", "(?s).{0,60}"]) {
         match try_parse(&text, 1) {
             Ok(Yaml { root, .. }) => prop_assert!(root.is_none_or(|root| root.weight() <= MAX_NODES)),
-            Err(ParseError { position: place, reason }) => {
+            Err(ParseError { position, reason }) => {
                 prop_assert!(!reason.is_empty());
-                prop_assert!(place.line as usize <= text.split(['\n', '\r', '\u{85}']).count() + 1, "{:?}", place);
+                prop_assert!(position.line as usize <= text.split(['\n', '\r', '\u{85}']).count() + 1, "{:?}", position);
             }
         }
     }

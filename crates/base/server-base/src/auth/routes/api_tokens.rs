@@ -9,12 +9,12 @@ use model::{ApiTokenId, ApiTokenText, Role};
 use serde_json::json;
 
 use super::scope::{check_role, scope_from_api, scope_to_api};
-use super::users::role;
+use super::users::parse_role;
 use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
-use crate::http::request::{Body, PathPart, label};
+use crate::http::request::{Body, PathParam, label};
 
 /// Lists the caller's API tokens, or all tokens for administrators.
 #[utoipa::path(get, path = "/api-tokens", operation_id = "list_api_tokens", tag = "access",
@@ -26,7 +26,7 @@ pub(super) async fn list(
     let owner = (caller.role() < Role::Admin).then(|| caller.user_name().to_owned());
     let mut tokens = context.store.api_tokens(owner).await?;
     tokens.retain(|token| is_visible(&caller, token));
-    Ok(Json(ApiTokenList { items: tokens.into_iter().map(item).collect() }))
+    Ok(Json(ApiTokenList { items: tokens.into_iter().map(token_to_api).collect() }))
 }
 
 /// Creates an API token with at most the caller's role and scope. Requires a login session, not an API token.
@@ -41,13 +41,17 @@ pub(super) async fn create(
 ) -> Result<(StatusCode, Json<CreatedApiToken>), ApiError> {
     caller.require_session()?;
     let NewApiToken { label: raw_label, role: raw_role, expires_in, scope, .. } = new;
-    let (label, role) = (label("label", &raw_label)?, role("role", &raw_role)?);
+    let (label, role) = (label("label", &raw_label)?, parse_role("role", &raw_role)?);
     if role > caller.role() {
         let detail = format!("a token's role cannot exceed that of its creator ({})", caller.role());
         return Err(ApiError::unprocessable(Some("role".to_owned()), detail));
     }
     let scope = scope.as_ref().map(scope_from_api).transpose()?.or_else(|| caller.scope().cloned());
-    if caller.scope().zip(scope.as_ref()).is_some_and(|(own, requested)| !own.contains(requested)) {
+    if caller
+        .scope()
+        .zip(scope.as_ref())
+        .is_some_and(|(caller_scope, requested)| !caller_scope.contains(requested))
+    {
         let detail = "a token's scope cannot exceed that of its creator; `muster whoami` shows yours";
         return Err(ApiError::unprocessable(Some("scope".to_owned()), detail));
     }
@@ -73,7 +77,10 @@ pub(super) async fn create(
     let new = store::NewApiToken { label, role, scope, owner, hash: text.hash(), created_at, expires_at };
     let token = context.store.create_api_token(new, entry).await?;
     tracing::info!(token = token.id.0, by = %caller.name(), "API token {} created", token.id);
-    Ok((StatusCode::CREATED, Json(CreatedApiToken { item: item(token), token: text.as_str().to_owned() })))
+    Ok((
+        StatusCode::CREATED,
+        Json(CreatedApiToken { item: token_to_api(token), token: text.as_str().to_owned() }),
+    ))
 }
 
 /// Revokes an API token immediately. Only administrators can revoke other users' tokens.
@@ -83,7 +90,7 @@ pub(super) async fn create(
 pub(super) async fn revoke(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<StatusCode, ApiError> {
     let number = id.parse().map_err(|_| ApiError::parameter("id", "the token ID must be a number"))?;
     let id = ApiTokenId(number);
@@ -98,7 +105,8 @@ pub(super) async fn revoke(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A token with a scope sees no other token of its owner, which may be for another team.
+/// Whether the caller can see a token. A scoped API token sees only itself, because its owner's other tokens may belong
+/// to another team.
 fn is_visible(caller: &Caller, token: &model::ApiToken) -> bool {
     match caller.api_token().filter(|own| own.scope.is_some()) {
         Some(own) => own.id == token.id,
@@ -106,7 +114,7 @@ fn is_visible(caller: &Caller, token: &model::ApiToken) -> bool {
     }
 }
 
-fn item(token: model::ApiToken) -> ApiToken {
+fn token_to_api(token: model::ApiToken) -> ApiToken {
     let model::ApiToken { id, label, role, scope, owner, created_at, expires_at, revoked_at, last_used_at } =
         token;
     ApiToken {

@@ -25,7 +25,7 @@ pub(super) async fn validate_and_hash(
     }
     match context.passwords.hash(password).await {
         HashOutcome::Done(hash) => Ok(hash),
-        HashOutcome::Busy => Err(ApiError::too_many(std::time::Duration::from_secs(2))),
+        HashOutcome::Busy => Err(ApiError::too_many_attempts(std::time::Duration::from_secs(2))),
         HashOutcome::Failed(error) => Err(ApiError::internal(&error)),
     }
 }

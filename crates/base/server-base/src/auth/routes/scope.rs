@@ -28,13 +28,13 @@ pub fn scope_to_api(scope: &Scope) -> api_base::scopes::Scope {
     }
 }
 
-/// Reads the field `scope` of a body.
+/// Parses the `scope` field of a request body.
 pub fn scope_from_api(scope: &api_base::scopes::Scope) -> Result<Scope, ApiError> {
     Scope::parse(&scope.projects, &scope.hosts, &scope.agents, &scope.configs)
         .map_err(|error| ApiError::unprocessable(Some("scope".to_owned()), error.to_string()))
 }
 
-/// Refuses a role that cannot be held within a scope.
+/// Rejects a role that cannot have a scope.
 pub(crate) fn check_role(role: Role, scope: Option<&Scope>) -> Result<(), ApiError> {
     if Scope::cap(role, scope) == role {
         return Ok(());

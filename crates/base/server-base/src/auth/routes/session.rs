@@ -28,7 +28,7 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 /// Maximum username length, in bytes.
 const MAX_NAME: usize = 256;
 
-/// Logs in. For a user with a second factor, answers 401 `totp-required`; continue with `POST /sign-in/totp`.
+/// Logs in. For a user with a second factor, returns 401 `totp-required`; continue with `POST /sign-in/totp`.
 #[utoipa::path(post, path = "/session", operation_id = "log_in", tag = "access", request_body = Login, security(()),
     responses((status = OK, description = "The session. Sets the cookie unless a token was requested.",
         body = Session)))]
@@ -120,7 +120,8 @@ async fn verify(
     password: Zeroizing<String>,
 ) -> Result<model::User, ApiError> {
     let address = client.address.ip();
-    let attempt = context.throttle.take(address, username, clock::now()).map_err(ApiError::too_many)?;
+    let attempt =
+        context.throttle.take(address, username, clock::now()).map_err(ApiError::too_many_attempts)?;
     let user = context.store.user_by_name(username).await?.filter(model::User::is_local);
     let hash = user.as_ref().map(|user| user.password_hash.clone());
     match (context.passwords.verify(password, hash).await, user) {
@@ -129,18 +130,18 @@ async fn verify(
             context.throttle.succeeded(attempt, clock::now());
             Ok(user)
         }
-        (PasswordCheck::Busy, _) => Err(ApiError::too_many(Duration::from_secs(2))),
+        (PasswordCheck::Busy, _) => Err(ApiError::too_many_attempts(Duration::from_secs(2))),
         _ => {
-            // The name that was tried may be a password typed into the wrong field.
+            // Do not log the username: it may be a password typed into the wrong field.
             context.logins_failed.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(%address, "failed login from {address}");
-            Err(ApiError::wrong_login())
+            Err(ApiError::invalid_credentials())
         }
     }
 }
 
 /// Checks the caller's own password, sent in `field`.
-pub(crate) async fn verify_own(
+pub(crate) async fn verify_caller_password(
     context: &Context,
     client: Client,
     caller: &Caller,
@@ -214,7 +215,7 @@ pub(super) async fn change_password(
     let (session, name) = (caller.session()?, caller.user_name());
     let PasswordChange { current, new } = change;
     let (current, new) = (Zeroizing::new(current), Zeroizing::new(new));
-    verify_own(&context, client, &caller, "current", current).await?;
+    verify_caller_password(&context, client, &caller, "current", current).await?;
     let change = UserChange {
         password_hash: Some(validate_and_hash(&context, "new", new).await?),
         keep_session: Some(session.hash),

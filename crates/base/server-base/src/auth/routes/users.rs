@@ -16,8 +16,8 @@ use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
-use crate::http::request::{Body, PathPart};
-use crate::http::version::{IfMatch, Tagged};
+use crate::http::request::{Body, PathParam};
+use crate::http::version::{IfMatch, WithEtag};
 
 /// Lists users. Requires the admin role.
 #[utoipa::path(get, path = "/users", operation_id = "list_users", tag = "access",
@@ -28,7 +28,7 @@ pub(super) async fn list(
 ) -> Result<Json<AccountList>, ApiError> {
     caller.require(Role::Admin)?;
     let users = context.store.users().await?;
-    Ok(Json(AccountList { items: users.into_iter().map(|user| account(user, None)).collect() }))
+    Ok(Json(AccountList { items: users.into_iter().map(|user| user_to_api(user, None)).collect() }))
 }
 
 /// Shows a user. Requires the admin role.
@@ -38,11 +38,11 @@ pub(super) async fn list(
 pub(super) async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
-) -> Result<Tagged<Json<Account>>, ApiError> {
+    PathParam(name): PathParam,
+) -> Result<WithEtag<Json<Account>>, ApiError> {
     caller.require(Role::Admin)?;
     let user = context.store.user_by_name(name).await?.ok_or_else(user_not_found)?;
-    Ok(Tagged(user.version, Json(account(user, None))))
+    Ok(WithEtag(user.version, Json(user_to_api(user, None))))
 }
 
 /// Creates a user. Requires an admin login session.
@@ -53,11 +53,12 @@ pub(super) async fn create(
     State(context): State<Context>,
     caller: Caller,
     Body(new): Body<NewAccount>,
-) -> Result<(StatusCode, Tagged<Json<Account>>), ApiError> {
+) -> Result<(StatusCode, WithEtag<Json<Account>>), ApiError> {
     caller.require(Role::Admin)?;
     caller.require_session()?;
     let NewAccount { name, role: requested_role, password, scope, .. } = new;
-    let (role, scope) = (role("role", &requested_role)?, scope.as_ref().map(scope_from_api).transpose()?);
+    let (role, scope) =
+        (parse_role("role", &requested_role)?, scope.as_ref().map(scope_from_api).transpose()?);
     check_role(role, scope.as_ref())?;
     if !model::name::is_user_name(&name) {
         let detail = "name must have 1 to 63 characters of a-z, 0-9, dot, underscore, @ and hyphen, \
@@ -72,7 +73,7 @@ pub(super) async fn create(
     let new = NewUser { name, role, scope, password_hash, created_at: clock::now() };
     let user = context.store.create_user(new, entry).await?;
     tracing::info!(user = %user.name, by = %caller.name(), "user {} created", user.name);
-    Ok((StatusCode::CREATED, Tagged(user.version, Json(account(user, generated_password)))))
+    Ok((StatusCode::CREATED, WithEtag(user.version, Json(user_to_api(user, generated_password)))))
 }
 
 /// Updates a user. Requires an admin login session; an API token can only disable.
@@ -84,10 +85,10 @@ pub(super) async fn create(
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     IfMatch(expected): IfMatch,
     Body(change): Body<AccountChange>,
-) -> Result<Tagged<Json<Account>>, ApiError> {
+) -> Result<WithEtag<Json<Account>>, ApiError> {
     caller.require(Role::Admin)?;
     let AccountChange { role: requested_role, disabled, password, scope, unscoped, .. } = change;
     if unscoped && scope.is_some() {
@@ -97,7 +98,7 @@ pub(super) async fn change(
     if requested_role.is_some() || scope.is_some() || password.is_some() || disabled == Some(false) {
         caller.require_session()?;
     }
-    let role = requested_role.map(|requested_role| role("role", &requested_role)).transpose()?;
+    let role = requested_role.map(|requested_role| parse_role("role", &requested_role)).transpose()?;
     if let Some(before) = context.store.user_by_name(&name).await? {
         if !before.is_local() && (role.is_some() || scope.is_some() || password.is_some()) {
             return Err(ApiError::conflict(
@@ -122,7 +123,7 @@ pub(super) async fn change(
     let user = changed.map_err(map_missing_user)?;
     context.notify_access_changed();
     tracing::info!(user = %user.name, by = %caller.name(), "user {} updated", user.name);
-    Ok(Tagged(user.version, Json(account(user, generated_password))))
+    Ok(WithEtag(user.version, Json(user_to_api(user, generated_password))))
 }
 
 /// Removes a user. The user's sessions end, and API tokens and unused join tokens are revoked. Requires the admin role.
@@ -132,7 +133,7 @@ pub(super) async fn change(
 pub(super) async fn delete(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     IfMatch(expected): IfMatch,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
@@ -143,15 +144,15 @@ pub(super) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Lists what a user created that gives access and stays when the user is removed. Also works for a removed user.
-/// Requires the admin role.
+/// Lists the resources created by a user that grant access and remain after the user is removed. Also works for a
+/// removed user. Requires the admin role.
 #[utoipa::path(get, path = "/users/{name}/access", operation_id = "list_created_access", tag = "access",
     params(("name" = String, Path, description = "The user's name.")),
     responses((status = OK, description = "What to review.", body = CreatedAccessList)))]
 pub(super) async fn created_access(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<CreatedAccessList>, ApiError> {
     caller.require(Role::Admin)?;
     let mut list = CreatedAccessList::default();
@@ -175,13 +176,13 @@ fn map_missing_user(error: StoreError) -> ApiError {
 }
 
 /// Parses a role from a request body.
-pub(super) fn role(field: &str, text: &str) -> Result<Role, ApiError> {
+pub(super) fn parse_role(field: &str, text: &str) -> Result<Role, ApiError> {
     let unprocessable =
         |error: model::user::UnknownRole| ApiError::unprocessable(Some(field.to_owned()), error.to_string());
     text.parse().map_err(unprocessable)
 }
 
-fn account(user: User, password: Option<String>) -> Account {
+fn user_to_api(user: User, password: Option<String>) -> Account {
     let User { id: _, name, role, scope, password_hash: _, created_at, disabled_at, version: _ } = user;
     Account {
         name,

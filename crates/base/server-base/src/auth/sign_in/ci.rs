@@ -16,19 +16,22 @@ use store::accounts::sign_in as stored;
 
 use super::issuer::{Issuers, secure_url};
 use super::settings::require_admin_session;
-use super::{duration, duration_text, grant, invalid, line, quoted, refused};
+use super::{
+    duration_text, invalid, parse_duration_field, parse_grant, parse_line_field, quoted, sign_in_failed,
+};
 use crate::Context;
 use crate::auth::scope_to_api;
 use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
 use crate::http::client_address::Client;
 use crate::http::problem::ApiError;
-use crate::http::request::{Body, PathPart};
+use crate::http::request::{Body, PathParam};
 
 const MAX_LIFETIME: Duration = Duration::from_secs(12 * 3600);
-/// Issuers at which anybody can create a repository and run a job.
+/// Issuers at which anyone can create a repository and run a job.
 const PUBLIC_ISSUERS: [&str; 2] = ["https://token.actions.githubusercontent.com", "https://gitlab.com"];
-/// Their claims that name an owner or a repository. `job_workflow_ref` does not: anybody can call a public workflow.
+/// Claims of the public issuers that identify an owner or a repository. `job_workflow_ref` does not, because anyone can
+/// call a public workflow.
 const OWNER_CLAIMS: [&str; 10] = [
     "sub",
     "repository",
@@ -42,7 +45,7 @@ const OWNER_CLAIMS: [&str; 10] = [
     "namespace_id",
 ];
 
-/// Trades a CI job's OIDC token for an API token.
+/// Exchanges a CI job's OIDC token for an API token.
 #[utoipa::path(post, path = "/sign-in/ci", operation_id = "log_in_from_ci", tag = "access", security(()),
     request_body = CiLogin, responses((status = OK, description = "The API token.", body = CiToken)))]
 pub(super) async fn exchange(
@@ -57,7 +60,7 @@ pub(super) async fn exchange(
         tracing::warn!(%address, "failed CI login from {address}: {}", error.detail());
     })?;
     let text = ApiTokenText::from_random(crate::random::bytes().map_err(|error| ApiError::internal(&error))?);
-    let mut entry = AuditEntry::of_system(clock::now(), "api-token.create", "api-token");
+    let mut entry = AuditEntry::system(clock::now(), "api-token.create", "api-token");
     let expires_at = rfc3339(entry.at.after(rule.lifetime));
     entry.address = address.to_string();
     entry.after = Some(json!({
@@ -65,7 +68,9 @@ pub(super) async fn exchange(
         "scope": rule.scope, "expires_at": expires_at,
     }));
     if !context.store.issue_ci_token(rule, text.hash(), entry).await? {
-        return Err(refused("the user who created this rule has no access; an admin must create it again"));
+        return Err(sign_in_failed(
+            "the user who created this rule has no access; an admin must create it again",
+        ));
     }
     Ok(Json(CiToken { token: text.as_str().to_owned(), expires_at }))
 }
@@ -78,7 +83,7 @@ async fn verify(
 ) -> Result<(stored::CiRule, Value), ApiError> {
     let rule = context.store.ci_rules().await?.into_iter().find(|it| it.name == login.rule);
     let unknown =
-        || refused(format!("there is no CI rule {}; see muster ci-rules list", quoted(&login.rule)));
+        || sign_in_failed(format!("there is no CI rule {}; see muster ci-rules list", quoted(&login.rule)));
     let rule = rule.ok_or_else(unknown)?;
     let claims = issuers.verify(&rule.issuer, &rule.audience, login.token.trim()).await?;
     for (name, pattern) in &rule.claims {
@@ -86,7 +91,7 @@ async fn verify(
             Value::String(text) => text.clone(),
             scalar @ (Value::Bool(_) | Value::Number(_)) => scalar.to_string(),
             _ => {
-                return Err(refused(format!(
+                return Err(sign_in_failed(format!(
                     "the token has no claim {name}, which rule {} requires",
                     rule.name
                 )));
@@ -94,7 +99,7 @@ async fn verify(
         };
         if !matches(pattern, &value) {
             let (value, rule) = (quoted(&value), &rule.name);
-            return Err(refused(format!(
+            return Err(sign_in_failed(format!(
                 "the token's claim {name} is {value}, which rule {rule} does not allow"
             )));
         }
@@ -115,7 +120,7 @@ fn matches(pattern: &str, text: &str) -> bool {
 /// Rejects conditions that every job of the issuer, or a third party's job, could satisfy.
 fn check_claims(issuer: &str, claims: &BTreeMap<String, String>) -> Result<(), ApiError> {
     let is_public = PUBLIC_ISSUERS.contains(&issuer.trim_end_matches('/'));
-    let narrows = |(name, pattern): (&String, &String)| {
+    let is_restrictive = |(name, pattern): (&String, &String)| {
         if is_public {
             let has_owner = pattern.split_once('*').is_none_or(|(prefix, _)| prefix.contains('/'));
             return OWNER_CLAIMS.contains(&name.as_str()) && has_owner;
@@ -123,9 +128,9 @@ fn check_claims(issuer: &str, claims: &BTreeMap<String, String>) -> Result<(), A
         !matches!(name.as_str(), "iss" | "aud") && pattern.contains(|c| c != '*')
     };
     for (name, pattern) in claims {
-        line("claims", name).and(line("claims", pattern))?;
+        parse_line_field("claims", name).and(parse_line_field("claims", pattern))?;
     }
-    if claims.iter().any(narrows) {
+    if claims.iter().any(is_restrictive) {
         return Ok(());
     }
     Err(invalid(
@@ -143,7 +148,7 @@ pub(super) async fn list(
     caller: Caller,
 ) -> Result<Json<CiRuleList>, ApiError> {
     caller.require(Role::Admin)?;
-    Ok(Json(CiRuleList { items: context.store.ci_rules().await?.into_iter().map(item).collect() }))
+    Ok(Json(CiRuleList { items: context.store.ci_rules().await?.into_iter().map(rule_to_api).collect() }))
 }
 
 /// Creates a CI rule. Its tokens belong to the caller. Requires an admin login session.
@@ -160,21 +165,21 @@ pub(super) async fn create(
     }
     secure_url(&new.issuer).map_err(|error| invalid("issuer", error.to_string()))?;
     check_claims(&new.issuer, &new.claims)?;
-    let (role, scope) = grant(&new.role, new.scope.as_ref())?;
+    let (role, scope) = parse_grant(&new.role, new.scope.as_ref())?;
     let rule = stored::CiRule {
         name: new.name,
-        issuer: line("issuer", &new.issuer)?,
-        audience: line(
+        issuer: parse_line_field("issuer", &new.issuer)?,
+        audience: parse_line_field(
             "audience",
             new.audience.as_deref().unwrap_or(context.info.public_url.trim_end_matches('/')),
         )?,
         claims: new.claims,
         role,
         scope,
-        lifetime: duration("lifetime", new.lifetime.as_deref().unwrap_or("1h"), MAX_LIFETIME)?,
+        lifetime: parse_duration_field("lifetime", new.lifetime.as_deref().unwrap_or("1h"), MAX_LIFETIME)?,
         owner: caller.user_name().to_owned(),
     };
-    let response = item(rule.clone());
+    let response = rule_to_api(rule.clone());
     let entry =
         caller.entry("ci-rule.create", format!("ci-rule/{}", rule.name)).with(None, Some(json!(response)));
     context.store.create_ci_rule(rule, entry).await?;
@@ -188,7 +193,7 @@ pub(super) async fn create(
 pub(super) async fn delete(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     let entry = caller.entry("ci-rule.delete", format!("ci-rule/{name}"));
@@ -197,7 +202,7 @@ pub(super) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn item(rule: stored::CiRule) -> CiRule {
+fn rule_to_api(rule: stored::CiRule) -> CiRule {
     CiRule {
         name: rule.name,
         issuer: rule.issuer,

@@ -22,7 +22,7 @@ use store::accounts::sign_in::SignIn;
 
 use super::issuer::{Issuers, secure_url};
 use super::provider::{Expect, OidcClient, REFRESH_TOKEN, UserInfo};
-use super::{quoted, refused};
+use super::{quoted, sign_in_failed};
 use crate::auth::routes::session::begin_session;
 use crate::http::client_address::Client;
 use crate::http::openapi::BASE;
@@ -50,7 +50,7 @@ enum Pending {
     },
 }
 
-/// Lists the ways to sign in.
+/// Lists the available sign-in methods.
 #[utoipa::path(get, path = "/sign-in", operation_id = "list_sign_in_methods", tag = "access", security(()),
     responses((status = OK, description = "The methods.", body = SignInMethods)))]
 pub(super) async fn methods(State(context): State<Context>) -> Result<Json<SignInMethods>, ApiError> {
@@ -59,7 +59,7 @@ pub(super) async fn methods(State(context): State<Context>) -> Result<Json<SignI
     Ok(Json(SignInMethods { password: context.store.password_login().await?, sso }))
 }
 
-/// Sends a browser to the identity provider. Errors are HTML pages.
+/// Redirects the browser to the identity provider. Errors are HTML pages.
 #[utoipa::path(get, path = "/sign-in/sso/start", operation_id = "start_sso", tag = "access", security(()),
     params(("next" = Option<String>, Query, description = "The console path to return to."),
         ("challenge" = Option<String>, Query, description = "For the CLI: the SHA-256 of a verifier, in hex."),
@@ -95,7 +95,7 @@ async fn redirect_to_provider(
     let secret = hex::encode(random::bytes::<32>().map_err(|error| ApiError::internal(&error))?);
     let state = derive_value(context, "state", &secret);
     store_pending(context, client, &state, &pending).await?;
-    // Never cached: an outage is explained here, not by the browser.
+    // Bypass the cache, so that a provider outage produces our error page instead of a browser error.
     let issuer = issuers.get(&provider.issuer, Duration::ZERO).await?;
     let mut target = secure_url(issuer.metadata.authorization_endpoint.as_deref().unwrap_or_default())?;
     let challenge = URL_SAFE_NO_PAD.encode(sha256(derive_value(context, "verifier", &secret).as_bytes()));
@@ -112,7 +112,7 @@ async fn redirect_to_provider(
     Ok(with_cookie(Redirect::to(target.as_str()).into_response(), cookie(context, client, &state, &secret)))
 }
 
-/// Receives a browser from the identity provider and starts its session. Errors are HTML pages.
+/// Handles the redirect from the identity provider and starts a session. Errors are HTML pages.
 #[utoipa::path(get, path = "/sign-in/sso/callback", operation_id = "finish_sso", tag = "access", security(()),
     responses((status = SEE_OTHER, description = "To the console or the CLI."),
         (status = OK, description = "A page with the code for the CLI.")))]
@@ -140,14 +140,14 @@ async fn handle_callback(
 ) -> Result<Response, ApiError> {
     let oidc = OidcClient::load(context, issuers).await?.ok_or_else(not_configured)?;
     let state = query.get("state").unwrap_or_default();
-    let secret = secret_of(context, headers, state).ok_or_else(|| {
+    let secret = find_cookie_secret(context, headers, state).ok_or_else(|| {
         let public_url = &context.info.public_url;
-        refused(format!(
+        sign_in_failed(format!(
             "this sign-in has expired or did not start in this browser; start again at {public_url}"
         ))
     })?;
     let pending = take_pending(context, state).await?;
-    let expired = || refused("this sign-in has expired or was already used; start again");
+    let expired = || sign_in_failed("this sign-in has expired or was already used; start again");
     let pending = pending.ok_or_else(expired)?;
     let user = identify(context, &oidc, secret, query).await?;
     match pending {
@@ -183,11 +183,11 @@ async fn identify(
     let issuer = &oidc.provider.issuer;
     // RFC 9207.
     if let Some(found) = query.get("iss").filter(|found| found != issuer) {
-        return Err(refused(format!("the response's issuer is {}, not {issuer:?}", quoted(found))));
+        return Err(sign_in_failed(format!("the response's issuer is {}, not {issuer:?}", quoted(found))));
     }
     let Some(code) = query.get("code") else {
         let reason = ["error", "error_description"].map(|name| query.get(name).unwrap_or_default()).join(" ");
-        return Err(refused(format!("the provider refused the sign-in: {}", quoted(reason.trim()))));
+        return Err(sign_in_failed(format!("the provider refused the sign-in: {}", quoted(reason.trim()))));
     };
     let (redirect, verifier) = (url(context, "callback"), derive_value(context, "verifier", secret));
     let grant = [
@@ -197,19 +197,19 @@ async fn identify(
         ("code_verifier", verifier.as_str()),
     ];
     let tokens = oidc.request_tokens(&grant).await?;
-    let person = oidc.user_info(&tokens, Expect::Nonce(&derive_value(context, "nonce", secret))).await?;
+    let user_info = oidc.user_info(&tokens, Expect::Nonce(&derive_value(context, "nonce", secret))).await?;
     let sealed = tokens.refresh_token.map(|it| context.sealer.seal(REFRESH_TOKEN, it.as_bytes())).transpose();
     let new = SignIn {
         issuer: issuer.clone(),
-        subject: person.subject.clone(),
-        names: account_names(issuer, &person),
-        groups: person.groups.clone().unwrap_or_default(),
+        subject: user_info.subject.clone(),
+        names: account_names(issuer, &user_info),
+        groups: user_info.groups.clone().unwrap_or_default(),
         refresh_token: sealed.map_err(|error| ApiError::internal(&error))?.map(|it| it.ciphertext),
     };
     let user =
-        context.store.sso_sign_in(new, AuditEntry::of_system(clock::now(), "user.change", "user")).await?;
+        context.store.sso_sign_in(new, AuditEntry::system(clock::now(), "user.change", "user")).await?;
     context.notify_access_changed();
-    match (user, person.groups) {
+    match (user, user_info.groups) {
         (Some(user), _) if user.disabled_at.is_none() => Ok(user),
         (Some(user), _) => Err(ApiError::forbidden(format!("user {} is disabled in Muster", user.name))),
         (None, Some(groups)) => Err(ApiError::forbidden(format!(
@@ -223,7 +223,7 @@ async fn identify(
     }
 }
 
-/// Trades the code of a sign-in that the CLI began for a bearer token.
+/// Exchanges the one-time code of a CLI sign-in for a bearer token.
 #[utoipa::path(post, path = "/sign-in/sso/token", operation_id = "redeem_sso_code", tag = "access", security(()),
     request_body = SsoCode, responses((status = OK, description = "The session, with its token.", body = Session)))]
 pub(super) async fn redeem(
@@ -231,10 +231,13 @@ pub(super) async fn redeem(
     client: Client,
     Body(SsoCode { code, verifier }): Body<SsoCode>,
 ) -> Result<Json<Session>, ApiError> {
-    let invalid_code =
-        || refused("the code is wrong, has expired or belongs to another login; run muster login again");
-    let attempt =
-        context.throttle.take(client.address.ip(), "sso:cli", clock::now()).map_err(ApiError::too_many)?;
+    let invalid_code = || {
+        sign_in_failed("the code is wrong, has expired or belongs to another login; run muster login again")
+    };
+    let attempt = context
+        .throttle
+        .take(client.address.ip(), "sso:cli", clock::now())
+        .map_err(ApiError::too_many_attempts)?;
     let key = format!("{} {}", code.trim(), hex::encode(sha256(verifier.as_bytes())));
     let Some(Pending::Confirmed { user, id }) = take_pending(&context, &key).await? else {
         return Err(invalid_code());
@@ -254,7 +257,7 @@ async fn store_pending(
     let detail = (client.address.ip().to_string(), json!(pending).to_string());
     match context.store.begin_sign_in(TokenHash::of(key), detail, clock::now(), SIGN_IN_TIMEOUT).await? {
         true => Ok(()),
-        false => Err(ApiError::too_many(SIGN_IN_TIMEOUT)),
+        false => Err(ApiError::too_many_attempts(SIGN_IN_TIMEOUT)),
     }
 }
 
@@ -263,12 +266,12 @@ async fn take_pending(context: &Context, key: &str) -> Result<Option<Pending>, A
     Ok(detail.and_then(|it| serde_json::from_str(&it).ok()))
 }
 
-/// The provider's name for a user, and one with a suffix in case that is taken.
-fn account_names(issuer: &str, person: &UserInfo) -> Vec<String> {
+/// Returns candidate account names: the provider's name for the user, and a suffixed one in case that is taken.
+fn account_names(issuer: &str, user_info: &UserInfo) -> Vec<String> {
     let allowed = |c: char| if c.is_ascii_alphanumeric() || "._@".contains(c) { c } else { '-' };
-    let name: String = person.name.to_ascii_lowercase().chars().map(allowed).take(54).collect();
+    let name: String = user_info.name.to_ascii_lowercase().chars().map(allowed).take(54).collect();
     let name = name.trim_start_matches(|c: char| !c.is_ascii_alphanumeric());
-    let suffix = hex::encode(&sha256(format!("{issuer} {}", person.subject).as_bytes())[..4]);
+    let suffix = hex::encode(&sha256(format!("{issuer} {}", user_info.subject).as_bytes())[..4]);
     match name {
         "" => vec![format!("user-{suffix}")],
         name => vec![name.to_owned(), format!("{name}-{suffix}")],
@@ -289,8 +292,8 @@ fn derive_value(context: &Context, purpose: &str, secret: &str) -> String {
     URL_SAFE_NO_PAD.encode(context.sealer.fingerprint(&format!("sso/{purpose}"), secret.as_bytes()))
 }
 
-/// Named after the state, so that sign-ins in several tabs do not collide. Lax, because the provider sends the
-/// browser back from another site. An empty secret removes it.
+/// Builds the sign-in cookie. It is named after the state, so that sign-ins in several tabs do not collide. It uses
+/// `SameSite=Lax`, because the provider redirects back from another site. An empty secret deletes the cookie.
 fn cookie(context: &Context, client: Client, state: &str, secret: &str) -> String {
     let name = hex::encode(&sha256(state.as_bytes())[..4]);
     let secure = if context.info.secure || client.secure { "; Secure" } else { "" };
@@ -300,8 +303,8 @@ fn cookie(context: &Context, client: Client, state: &str, secret: &str) -> Strin
     )
 }
 
-/// The cookie from which a state derives.
-fn secret_of<'h>(context: &Context, headers: &'h HeaderMap, state: &str) -> Option<&'h str> {
+/// Returns the cookie secret from which `state` was derived.
+fn find_cookie_secret<'h>(context: &Context, headers: &'h HeaderMap, state: &str) -> Option<&'h str> {
     let lines = headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
     let mut values = lines.flat_map(|line| line.split(';')).filter_map(|pair| Some(pair.split_once('=')?.1));
     values.find(|secret| derive_value(context, "state", secret) == state)

@@ -38,7 +38,7 @@ pub(super) struct Metadata {
 pub(super) struct Issuer {
     pub(super) metadata: Metadata,
     keys: Vec<Jwk>,
-    fetched: Instant,
+    fetched_at: Instant,
 }
 
 /// A cache of the configured issuers.
@@ -46,9 +46,9 @@ pub(super) struct Issuer {
 pub(super) struct Issuers(Mutex<HashMap<String, Arc<Issuer>>>);
 
 impl Issuers {
-    /// An issuer, fetched again if the cached one is older than `max_age`.
+    /// Returns an issuer, refetching it if the cached entry is older than `max_age`.
     pub(super) async fn get(&self, url: &str, max_age: Duration) -> Result<Arc<Issuer>, OidcError> {
-        let cached = lock(&self.0).get(url).filter(|it| it.fetched.elapsed() < max_age).cloned();
+        let cached = lock(&self.0).get(url).filter(|it| it.fetched_at.elapsed() < max_age).cloned();
         if let Some(issuer) = cached {
             return Ok(issuer);
         }
@@ -57,7 +57,7 @@ impl Issuers {
         Ok(issuer)
     }
 
-    /// The claims of a token that the issuer signed for this audience and that is valid now.
+    /// Verifies that the issuer signed the token for this audience and that it is currently valid. Returns its claims.
     pub(super) async fn verify(&self, url: &str, audience: &str, token: &str) -> Result<Value, OidcError> {
         let jwt = Jwt::parse(token)?;
         jwt.check(url, audience, clock::now())?;
@@ -87,10 +87,11 @@ async fn discover(url: &str) -> Result<Issuer, OidcError> {
     // A key of an unknown type must not hide the others.
     let keys =
         set["keys"].as_array().into_iter().flatten().filter_map(|it| Jwk::deserialize(it).ok()).collect();
-    Ok(Issuer { metadata, keys, fetched: Instant::now() })
+    Ok(Issuer { metadata, keys, fetched_at: Instant::now() })
 }
 
-/// Parses a URL of the provider. Without TLS, anybody on the path could forge identities.
+/// Parses a provider URL. Requires HTTPS except on loopback, because an on-path attacker could otherwise forge
+/// identities.
 pub(super) fn secure_url(text: &str) -> Result<Url, OidcError> {
     let is_local = |url: &Url| match url.host() {
         Some(Host::Domain(name)) => name == "localhost",

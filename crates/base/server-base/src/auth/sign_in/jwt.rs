@@ -37,7 +37,7 @@ impl<'t> Jwt<'t> {
             return Err(OidcError::Invalid("the token requires an unsupported JWT extension".to_owned()));
         }
         let name = header["alg"].as_str().unwrap_or_default();
-        // The key of an HMAC would have to be secret, and an issuer's keys are public.
+        // Reject HMAC algorithms: their key would have to be secret, and an issuer's keys are public.
         let algorithm = name.parse().ok().filter(|_| !name.starts_with("HS")).ok_or_else(|| {
             OidcError::Invalid(format!(
                 "the token's signature algorithm {} is not accepted; configure the provider to use RS256 or ES256",
@@ -65,7 +65,7 @@ impl<'t> Jwt<'t> {
         if found != issuer {
             return fail(format!("the token's issuer is {}, not {issuer:?}", quoted(found)));
         }
-        let audiences = texts(&self.claims["aud"]);
+        let audiences = claim_strings(&self.claims["aud"]);
         if !audiences.iter().any(|it| it == audience) {
             return fail(format!(
                 "the token's audience is {}, not {audience:?}",
@@ -82,19 +82,19 @@ impl<'t> Jwt<'t> {
             return fail("the token lacks the time of issue or of expiry".to_owned());
         };
         let valid_from = issued.max(time("nbf").unwrap_or(issued));
-        let clocks = format!("this server's time is {}; check the clocks of both", rfc3339(now));
+        let clock_hint = format!("this server's time is {}; check the clocks of both", rfc3339(now));
         if expires.0 < now.0 - MAX_SKEW_MS {
-            return fail(format!("the token expired at {}, and {clocks}", rfc3339(expires)));
+            return fail(format!("the token expired at {}, and {clock_hint}", rfc3339(expires)));
         }
         if valid_from.0 > now.0 + MAX_SKEW_MS {
-            return fail(format!("the token is not valid before {}, and {clocks}", rfc3339(valid_from)));
+            return fail(format!("the token is not valid before {}, and {clock_hint}", rfc3339(valid_from)));
         }
         Ok(())
     }
 }
 
 /// The values of a claim that is a string or an array of strings.
-pub(super) fn texts(claim: &Value) -> Vec<String> {
+pub(super) fn claim_strings(claim: &Value) -> Vec<String> {
     let values = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
     values.iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -96,7 +96,7 @@ impl<'i> OidcClient<'i> {
         }
     }
 
-    /// Verifies the ID token, and asks the UserInfo endpoint if it lacks the groups.
+    /// Verifies the ID token, and queries the UserInfo endpoint if the token has no groups claim.
     pub(super) async fn user_info(&self, tokens: &Tokens, expect: Expect<'_>) -> Result<UserInfo, OidcError> {
         let Provider { issuer, client_id, groups_claim, .. } = &self.provider;
         let fail = |detail: &str| Err(OidcError::Invalid(detail.to_owned()));
@@ -135,8 +135,8 @@ impl<'i> OidcClient<'i> {
     }
 }
 
-/// The claim of this name, or else the one at this dotted path.
+/// Returns the groups from the claim with this name, or else from the nested claim at this dotted path.
 fn groups(claims: &Value, name: &str) -> Option<Vec<String>> {
     let nested = || name.split('.').try_fold(claims, |value, key| value.get(key));
-    claims.get(name).or_else(nested).map(jwt::texts)
+    claims.get(name).or_else(nested).map(jwt::claim_strings)
 }

@@ -15,18 +15,18 @@ use store::StoreError;
 use store::accounts::sign_in::{CLIENT_SECRET, Identity, Provider};
 
 use super::issuer::{Issuers, secure_url};
-use super::{OidcError, duration, duration_text, flow, grant, invalid, line};
+use super::{OidcError, duration_text, flow, invalid, parse_duration_field, parse_grant, parse_line_field};
 use crate::Context;
 use crate::auth::scope_to_api;
 use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
 use crate::http::problem::ApiError;
-use crate::http::request::{Body, PathPart};
+use crate::http::request::{Body, PathParam};
 
 const DAY: Duration = Duration::from_secs(86_400);
-const SCOPES: [&str; 4] = ["profile", "email", "groups", "offline_access"];
+const DEFAULT_SCOPES: [&str; 4] = ["profile", "email", "groups", "offline_access"];
 /// Parameters of the authorization request that the flow depends on.
-const RESERVED: [&str; 9] = [
+const RESERVED_PARAMETERS: [&str; 9] = [
     "response_type",
     "response_mode",
     "client_id",
@@ -93,7 +93,7 @@ pub(super) async fn delete_provider(
     finish_change(&context, context.store.put_sso_provider(None, None, entry).await)
 }
 
-/// Sets what the members of a group may do, with immediate effect. Requires an admin login session.
+/// Sets the role and scope of a group's members, with immediate effect. Requires an admin login session.
 #[utoipa::path(put, path = "/sign-in/groups", operation_id = "set_sso_group", tag = "access",
     request_body = SsoGroup, responses((status = OK, description = "The settings.", body = SignInSettings)))]
 pub(super) async fn set_group(
@@ -102,7 +102,8 @@ pub(super) async fn set_group(
     Body(group): Body<SsoGroup>,
 ) -> Result<Json<SignInSettings>, ApiError> {
     require_admin_session(&caller)?;
-    let (name, grant) = (line("name", &group.name)?, grant(&group.role, group.scope.as_ref())?);
+    let (name, grant) =
+        (parse_line_field("name", &group.name)?, parse_grant(&group.role, group.scope.as_ref())?);
     let entry = caller.entry("sso-group.set", format!("sso-group/{name}"));
     finish_change(&context, context.store.put_sso_group(name, Some(grant), entry).await)?;
     settings(&context).await
@@ -115,7 +116,7 @@ pub(super) async fn set_group(
 pub(super) async fn delete_group(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     require_admin_session(&caller)?;
     let entry = caller.entry("sso-group.delete", format!("sso-group/{name}"));
@@ -166,19 +167,23 @@ async fn validate(issuers: &Issuers, new: &SsoProvider) -> Result<Provider, ApiE
     let unusable = |error: OidcError| invalid("issuer", error.to_string());
     let host = secure_url(&new.issuer).map_err(unusable)?.host_str().unwrap_or_default().to_owned();
     let mut provider = Provider {
-        issuer: line("issuer", &new.issuer)?,
-        client_id: line("client_id", &new.client_id)?,
-        label: line("label", new.label.as_ref().unwrap_or(&host))?,
+        issuer: parse_line_field("issuer", &new.issuer)?,
+        client_id: parse_line_field("client_id", &new.client_id)?,
+        label: parse_line_field("label", new.label.as_ref().unwrap_or(&host))?,
         scopes: new.oauth_scopes.clone(),
-        groups_claim: line("groups_claim", new.groups_claim.as_deref().unwrap_or("groups"))?,
+        groups_claim: parse_line_field("groups_claim", new.groups_claim.as_deref().unwrap_or("groups"))?,
         parameters: new.parameters.clone(),
-        check_every: duration("check_every", new.check_every.as_deref().unwrap_or("5m"), DAY)?,
-        outage_limit: duration("outage_limit", new.outage_limit.as_deref().unwrap_or("1h"), 7 * DAY)?,
+        check_every: parse_duration_field("check_every", new.check_every.as_deref().unwrap_or("5m"), DAY)?,
+        outage_limit: parse_duration_field(
+            "outage_limit",
+            new.outage_limit.as_deref().unwrap_or("1h"),
+            7 * DAY,
+        )?,
     };
     if provider.outage_limit < 2 * provider.check_every {
         return Err(invalid("outage_limit", "outage_limit must be at least twice check_every"));
     }
-    if let Some(name) = RESERVED.iter().find(|name| new.parameters.contains_key(**name)) {
+    if let Some(name) = RESERVED_PARAMETERS.iter().find(|name| new.parameters.contains_key(**name)) {
         return Err(invalid("parameters", format!("the parameter {name} is set by the server; remove it")));
     }
     let issuer = issuers.get(&new.issuer, Duration::ZERO).await.map_err(unusable)?;
@@ -189,7 +194,8 @@ async fn validate(issuers: &Issuers, new: &SsoProvider) -> Result<Provider, ApiE
     }
     if provider.scopes.is_empty() {
         let supported = issuer.metadata.scopes_supported.clone().unwrap_or_default();
-        provider.scopes = SCOPES.map(str::to_owned).into_iter().filter(|it| supported.contains(it)).collect();
+        provider.scopes =
+            DEFAULT_SCOPES.map(str::to_owned).into_iter().filter(|it| supported.contains(it)).collect();
     }
     provider.scopes.retain(|it| it != "openid");
     provider.scopes.insert(0, "openid".to_owned());
@@ -217,7 +223,7 @@ async fn settings(context: &Context) -> Result<Json<SignInSettings>, ApiError> {
     let (identities, with_totp) = (store.sso_identities().await?, store.totp_users().await?);
     let user = |user: model::User| SignInUser {
         totp: with_totp.contains(&user.id),
-        sso: identities.iter().find(|it| it.user == user.id).cloned().map(identity),
+        sso: identities.iter().find(|it| it.user == user.id).cloned().map(identity_to_api),
         name: user.name,
     };
     let users = store.users().await?.into_iter().map(user).collect();
@@ -226,14 +232,14 @@ async fn settings(context: &Context) -> Result<Json<SignInSettings>, ApiError> {
     Ok(Json(SignInSettings { password_login, redirect_uri, provider, groups, users }))
 }
 
-fn identity(it: Identity) -> SsoIdentity {
+fn identity_to_api(identity: Identity) -> SsoIdentity {
     let no_refresh = "the provider issued no refresh token, so the user must sign in again when access ends";
     SsoIdentity {
-        issuer: it.issuer,
-        subject: it.subject,
-        groups: it.groups,
-        confirmed_at: rfc3339(it.confirmed_at),
-        access_until: (it.access_until > clock::now()).then(|| rfc3339(it.access_until)),
-        error: it.error.or_else(|| it.refresh_token.is_none().then(|| no_refresh.to_owned())),
+        issuer: identity.issuer,
+        subject: identity.subject,
+        groups: identity.groups,
+        confirmed_at: rfc3339(identity.confirmed_at),
+        access_until: (identity.access_until > clock::now()).then(|| rfc3339(identity.access_until)),
+        error: identity.error.or_else(|| identity.refresh_token.is_none().then(|| no_refresh.to_owned())),
     }
 }

@@ -10,21 +10,21 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use model::{TokenHash, UserId};
-use store::accounts::sign_in::{Proof, Totp, TotpVerdict};
+use store::accounts::sign_in::{Totp, TotpProof, TotpVerdict};
 use subtle::ConstantTimeEq;
 use url::form_urlencoded::byte_serialize;
 use zeroize::Zeroizing;
 
 use super::invalid;
 use super::settings::require_admin_session;
-use crate::auth::routes::session::{log_in_locally, verify_own};
+use crate::auth::routes::session::{log_in_locally, verify_caller_password};
 use crate::http::caller::Caller;
 use crate::http::client_address::Client;
 use crate::http::problem::ApiError;
-use crate::http::request::{Body, PathPart};
+use crate::http::request::{Body, PathParam};
 use crate::{Context, clock, random};
 
-const RECOVERY_CODES: usize = 10;
+const RECOVERY_CODE_COUNT: usize = 10;
 const INVALID_CODE: &str =
     "the code is incorrect or was already used; wait for the next one, and check your device's clock";
 
@@ -79,15 +79,15 @@ pub(super) async fn begin(
     Body(TotpRequest { password }): Body<TotpRequest>,
 ) -> Result<Json<TotpSecret>, ApiError> {
     let user = caller.session()?.user;
-    verify_own(&context, client, &caller, "password", Zeroizing::new(password)).await?;
+    verify_caller_password(&context, client, &caller, "password", Zeroizing::new(password)).await?;
     let key = random::bytes::<20>().map_err(|error| ApiError::internal(&error))?;
     let sealed = context.sealer.seal(&seal_name(user), &key).map_err(|error| ApiError::internal(&error))?;
     context.store.begin_totp(user, sealed.ciphertext).await?;
-    let public = url::Url::parse(&context.info.public_url).ok();
+    let public_url = url::Url::parse(&context.info.public_url).ok();
     let account = format!(
         "{}@{}",
         caller.user_name(),
-        public.as_ref().and_then(url::Url::host_str).unwrap_or("muster")
+        public_url.as_ref().and_then(url::Url::host_str).unwrap_or("muster")
     );
     let (secret, account) = (base32(&key), byte_serialize(account.as_bytes()).collect::<String>());
     Ok(Json(TotpSecret {
@@ -109,8 +109,9 @@ pub(super) async fn confirm(
     let totp = context.store.totp(session.user).await?.filter(|it| !it.enabled);
     let totp = totp
         .ok_or_else(|| ApiError::conflict("there is no second factor to confirm; create a secret first"))?;
-    let step = step_of(&context, session.user, &totp, &code)?.ok_or_else(|| invalid("code", INVALID_CODE))?;
-    let codes: Result<Vec<_>, _> = (0..RECOVERY_CODES).map(|_| random::password()).collect();
+    let step =
+        matching_step(&context, session.user, &totp, &code)?.ok_or_else(|| invalid("code", INVALID_CODE))?;
+    let codes: Result<Vec<_>, _> = (0..RECOVERY_CODE_COUNT).map(|_| random::password()).collect();
     let recovery_codes = codes.map_err(|error| ApiError::internal(&error))?;
     let hashes = recovery_codes.iter().map(|it| recovery_hash(it)).collect();
     let entry = caller.entry("user.enable-totp", format!("user/{}", caller.user_name()));
@@ -153,7 +154,7 @@ pub(super) async fn disable(
 pub(super) async fn reset(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     require_admin_session(&caller)?;
     let user = context
@@ -167,11 +168,11 @@ pub(super) async fn reset(
 
 /// Verifies and consumes a TOTP code or a recovery code.
 async fn consume_code(context: &Context, user: UserId, totp: &Totp, code: &str) -> Result<bool, ApiError> {
-    let proof =
-        step_of(context, user, totp, code)?.map_or_else(|| Proof::Other(recovery_hash(code)), Proof::Step);
+    let proof = matching_step(context, user, totp, code)?
+        .map_or_else(|| TotpProof::Other(recovery_hash(code)), TotpProof::Step);
     match context.store.verify_totp(user, proof, clock::now()).await? {
         TotpVerdict::Accepted => Ok(true),
-        TotpVerdict::Locked(wait) => Err(ApiError::too_many(wait)),
+        TotpVerdict::Locked(wait) => Err(ApiError::too_many_attempts(wait)),
         TotpVerdict::Rejected => {
             context.logins_failed.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(user = user.0, "wrong second factor");
@@ -181,8 +182,8 @@ async fn consume_code(context: &Context, user: UserId, totp: &Totp, code: &str) 
 }
 
 /// Returns the time step that a code matches: the current one or an adjacent one.
-fn step_of(context: &Context, user: UserId, totp: &Totp, code: &str) -> Result<Option<i64>, ApiError> {
-    let key = context.sealer.open_own(&seal_name(user), totp.secret.clone());
+fn matching_step(context: &Context, user: UserId, totp: &Totp, code: &str) -> Result<Option<i64>, ApiError> {
+    let key = context.sealer.open_ciphertext(&seal_name(user), totp.secret.clone());
     let key = hmac::Key::new(
         hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
         &key.map_err(|error| ApiError::internal(&error))?,
@@ -191,7 +192,7 @@ fn step_of(context: &Context, user: UserId, totp: &Totp, code: &str) -> Result<O
     Ok((now - 1..=now + 1).rev().find(|step| code_at(&key, *step).as_bytes().ct_eq(code.as_bytes()).into()))
 }
 
-/// RFC 4226, 5.3.
+/// Computes the code for a time step (RFC 4226, section 5.3).
 fn code_at(key: &hmac::Key, step: i64) -> String {
     let tag = hmac::sign(key, &step.to_be_bytes());
     let offset = usize::from(tag.as_ref()[19] & 0x0f);
@@ -201,8 +202,8 @@ fn code_at(key: &hmac::Key, step: i64) -> String {
 
 fn base32(bytes: &[u8; 20]) -> String {
     let bit = |index: usize| usize::from(bytes[index / 8] >> (7 - index % 8) & 1);
-    let digit = |place: usize| (0..5).fold(0, |all, index| all << 1 | bit(place * 5 + index));
-    (0..32).map(|place| char::from(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"[digit(place)])).collect()
+    let digit = |position: usize| (0..5).fold(0, |all, index| all << 1 | bit(position * 5 + index));
+    (0..32).map(|position| char::from(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"[digit(position)])).collect()
 }
 
 fn recovery_hash(code: &str) -> TokenHash {

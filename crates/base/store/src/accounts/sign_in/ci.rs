@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::{Role, Scope, TokenHash};
 use serde_json::json;
 
-use crate::accounts::{role, scope, scope_text};
+use crate::accounts::{parse_role, parse_scope, scope_text};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::sql::OptionalExtension;
@@ -20,7 +20,7 @@ const EXPIRED_TOKEN_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 /// Which CI jobs get a token, and what it allows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CiRule {
-    /// The name that jobs ask for.
+    /// The rule name that CI jobs request.
     pub name: String,
     /// The CI system's issuer URL.
     pub issuer: String,
@@ -30,11 +30,11 @@ pub struct CiRule {
     pub claims: BTreeMap<String, String>,
     /// The role of issued tokens.
     pub role: Role,
-    /// Their scope.
+    /// The scope of issued tokens.
     pub scope: Option<Scope>,
-    /// Their lifetime.
+    /// The lifetime of issued tokens.
     pub lifetime: Duration,
-    /// The user that they belong to.
+    /// The user who owns issued tokens.
     pub owner: String,
 }
 
@@ -53,8 +53,8 @@ impl Store {
                     issuer: row.get(1)?,
                     audience: row.get(2)?,
                     claims: claims.map_err(|_| StoreError::Corrupt("CI rule"))?,
-                    role: role(&row.get::<_, String>(4)?)?,
-                    scope: scope(row.get(5)?)?,
+                    role: parse_role(&row.get::<_, String>(4)?)?,
+                    scope: parse_scope(row.get(5)?)?,
                     lifetime: Duration::from_secs(value::unsigned(row.get(6)?)),
                     owner: row.get(7)?,
                 })

@@ -23,7 +23,7 @@ pub struct Identity {
     pub subject: String,
     /// The groups at the last confirmation.
     pub groups: Vec<String>,
-    /// Sealed.
+    /// The sealed refresh token.
     pub refresh_token: Option<Vec<u8>>,
     /// The last sign-in.
     pub signed_in_at: UnixMillis,
@@ -44,13 +44,13 @@ pub struct SignIn {
     /// Names for a new account; the first free one is used.
     pub names: Vec<String>,
     pub groups: Vec<String>,
-    /// Sealed.
+    /// The sealed refresh token.
     pub refresh_token: Option<Vec<u8>>,
 }
 
 /// The result of checking a user with the provider.
 #[derive(Debug, Clone)]
-pub enum Check {
+pub enum IdentityCheck {
     /// The provider replaced the refresh token with this sealed one.
     Rotated(Vec<u8>),
     /// The user is active and has these groups.
@@ -107,29 +107,31 @@ impl Store {
 
     /// Records a check that began at `entry.at`, unless the user has signed in again or lost access since `checked`
     /// was read. Returns whether the user's rights changed. Durable.
-    pub async fn sso_checked(
+    pub async fn record_sso_check(
         &self,
         checked: &Identity,
-        check: Check,
+        check: IdentityCheck,
         entry: AuditEntry,
     ) -> Result<bool, StoreError> {
         let (id, signed_in_at) = (checked.user.0, checked.signed_in_at.0);
         self.write(Durability::Durable, 1, move |db| {
-            let same = "a.id = ?1 AND i.signed_in_at = ?2 AND a.access_until > 0";
-            let Some(identity) = select(db.conn, same, (id, signed_in_at))?.pop() else { return Ok(false) };
+            let condition = "a.id = ?1 AND i.signed_in_at = ?2 AND a.access_until > 0";
+            let Some(identity) = select(db.conn, condition, (id, signed_in_at))?.pop() else {
+                return Ok(false);
+            };
             let version = || accounts::get(db.conn, &identity.name).map(|it| it.map(|it| it.version));
             let before = version()?;
             let update =
                 |set: &str| format!("UPDATE sso_identity SET checked_at = ?2, {set} WHERE account_id = ?1");
             match &check {
-                Check::Rotated(token) => {
+                IdentityCheck::Rotated(token) => {
                     db.conn.execute(&update("refresh_token = ?3"), (id, entry.at.0, token))?;
                 }
-                Check::Failed(error) => {
+                IdentityCheck::Failed(error) => {
                     db.conn.execute(&update("error = ?3"), (id, entry.at.0, error))?;
                 }
-                Check::Refused(reason) => end_access(db, &identity, reason, &entry)?,
-                Check::Confirmed(names) => {
+                IdentityCheck::Refused(reason) => end_access(db, &identity, reason, &entry)?,
+                IdentityCheck::Confirmed(names) => {
                     let sql = update("confirmed_at = ?2, group_names = ?3, error = NULL");
                     db.conn.execute(&sql, (id, entry.at.0, json!(names).to_string()))?;
                     let identity =
@@ -154,9 +156,9 @@ pub(super) fn apply_to_all(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreE
 
 /// The highest role among a user's groups, within the scopes of the groups that give it.
 fn grant(mapped: &[Group], names: &[String]) -> Option<(Role, Option<Scope>)> {
-    let own = || mapped.iter().filter(|group| names.contains(&group.name));
-    let role = own().map(|group| group.role).max()?;
-    let mut best = own().filter(|group| group.role == role);
+    let user_groups = || mapped.iter().filter(|group| names.contains(&group.name));
+    let role = user_groups().map(|group| group.role).max()?;
+    let mut best = user_groups().filter(|group| group.role == role);
     Some((role, best.try_fold(Scope::default(), |all, group| Some(all.union(group.scope.as_ref()?)))))
 }
 

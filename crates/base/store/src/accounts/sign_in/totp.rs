@@ -16,7 +16,7 @@ const LOCKOUT_THRESHOLD: i64 = 5;
 /// A user's second factor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Totp {
-    /// Sealed.
+    /// The sealed TOTP secret.
     pub secret: Vec<u8>,
     /// Whether the user has confirmed it.
     pub enabled: bool,
@@ -24,12 +24,12 @@ pub struct Totp {
     pub recovery_codes: u32,
 }
 
-/// What a user entered.
+/// A code that a user entered.
 #[derive(Debug, Clone, Copy)]
-pub enum Proof {
-    /// The code of this time step.
+pub enum TotpProof {
+    /// A valid TOTP code for this time step.
     Step(i64),
-    /// Anything else, which may be a recovery code.
+    /// The hash of any other input, which may be a recovery code.
     Other(TokenHash),
 }
 
@@ -116,7 +116,7 @@ impl Store {
     pub async fn verify_totp(
         &self,
         user: UserId,
-        proof: Proof,
+        proof: TotpProof,
         now: UnixMillis,
     ) -> Result<TotpVerdict, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
@@ -128,11 +128,11 @@ impl Store {
                 return Ok(TotpVerdict::Locked(locked_until.since(now)));
             }
             let used = match proof {
-                Proof::Step(step) => db.conn.execute(
+                TotpProof::Step(step) => db.conn.execute(
                     "UPDATE totp SET last_step = ?2 WHERE account_id = ?1 AND last_step < ?2",
                     (user.0, step),
                 )?,
-                Proof::Other(hash) => db.conn.execute(
+                TotpProof::Other(hash) => db.conn.execute(
                     "DELETE FROM totp_recovery_code WHERE account_id = ?1 AND sha256 = ?2",
                     (user.0, hash.0),
                 )?,

@@ -76,17 +76,19 @@ pub(crate) fn warn_of_uncovered_gates(gates: &GateCoverage) {
 }
 
 /// What the current stage waits for, or what a rollback did.
-pub(crate) fn stage(one: &Assignment) -> Option<String> {
-    let stage = &one.stage;
-    if one.state.ends_with(" back") {
-        let returned = pluralize(stage.reverted, "agent", "agents");
-        let stuck =
-            super::note(stage.not_reverted, "not reverted: the server does not have what they ran before");
-        return Some(format!("stage {} failed, {returned} reverted{stuck}", stage.number));
+pub(crate) fn stage(assignment: &Assignment) -> Option<String> {
+    let stage = &assignment.stage;
+    if assignment.state.ends_with(" back") {
+        let reverted = pluralize(stage.reverted, "agent", "agents");
+        let not_reverted = super::count_suffix(
+            stage.not_reverted,
+            "not reverted: the server does not have what they ran before",
+        );
+        return Some(format!("stage {} failed, {reverted} reverted{not_reverted}", stage.number));
     }
     let phase = stage.phase.as_deref().filter(|_| stage.number > 0)?;
     let detail = match (phase, &stage.soak_ends_at) {
-        ("awaiting approval", _) => format!(": muster assignments approve {}", one.id),
+        ("awaiting approval", _) => format!(": muster assignments approve {}", assignment.id),
         (_, Some(until)) => format!(" until {until}"),
         _ => String::new(),
     };

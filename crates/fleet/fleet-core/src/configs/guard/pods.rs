@@ -10,7 +10,7 @@ use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{self, Message as _};
 use opamp_server::StatusReport;
 
-use super::{AWAITING_REPORT, Verdict, Withheld};
+use super::{AWAITING_REPORT, GuardResult, Withheld};
 use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::LiveAgent;
 
@@ -26,14 +26,14 @@ pub(crate) struct Pods {
     before: Option<BTreeSet<String>>,
     /// A standalone workload's files. The Bridge reports every change to them.
     files: Option<Files>,
-    asked: bool,
+    is_config_requested: bool,
 }
 
 impl Pods {
     /// Processes a report. `is_sent` means that the Bridge has the desired offer or was sent it.
     pub(super) fn observe(&mut self, report: Option<&StatusReport<'_>>, is_sent: bool) {
         if let Some(health) = report.and_then(|report| report.part::<wire::ComponentHealth>(Part::Health)) {
-            let unready = health.component_health_map.into_iter().filter(|(_, one)| !one.healthy);
+            let unready = health.component_health_map.into_iter().filter(|(_, component)| !component.healthy);
             let own = (!health.healthy).then(|| "the workload".to_owned());
             self.unready = unready.map(|(name, _)| name).chain(own).collect();
             self.before.get_or_insert_with(|| self.unready.clone());
@@ -49,41 +49,41 @@ impl Pods {
         Some(sanitize_text(&format!("not all pods of {name} are ready")))
     }
 
-    /// The offer for a standalone workload: `wanted` under the names of its files.
-    pub(super) fn fit(
+    /// Returns the offer for a standalone workload: `desired`, mapped onto the workload's file names.
+    pub(super) fn adapt_offer(
         &mut self,
         agent: &LiveAgent,
-        wanted: Option<Arc<ConfigOffer>>,
+        desired: Option<Arc<ConfigOffer>>,
         report: Option<&StatusReport<'_>>,
-    ) -> Verdict {
+    ) -> GuardResult {
         let effective = report.and_then(|report| report.part::<wire::EffectiveConfig>(Part::EffectiveConfig));
         let has_new_files = effective.is_some();
         if let Some(effective) = effective {
             self.files = Some(effective.config_map.unwrap_or_default().config_map);
         }
-        let Some(wanted) = wanted else { return Ok(None) };
+        let Some(desired) = desired else { return Ok(None) };
         let (is_applied, reports, offered) = agent.read(|session| {
             let offered = session
                 .offered()
                 .map(|(offered, _)| offered.clone())
-                .filter(|offered| offered.hash() == wanted.hash());
+                .filter(|offered| offered.hash() == desired.hash());
             let reports = session.capabilities().has(wire::AgentCapabilities::ReportsEffectiveConfig);
-            (session.config_hash() == Some(&wanted.hash()[..]), reports, offered)
+            (session.config_hash() == Some(&desired.hash()[..]), reports, offered)
         });
         if is_applied || !reports || (offered.is_some() && !has_new_files) {
-            return Ok(offered.or(Some(wanted)));
+            return Ok(offered.or(Some(desired)));
         }
         let Some(files) = &self.files else {
-            if !std::mem::replace(&mut self.asked, true) {
+            if !std::mem::replace(&mut self.is_config_requested, true) {
                 agent.request_effective_config();
             }
             return Err(Withheld::Pending(AWAITING_REPORT.to_owned()));
         };
-        let offer = wire::AgentRemoteConfig::decode(wanted.encode()).unwrap_or_default();
+        let offer = wire::AgentRemoteConfig::decode(desired.encode()).unwrap_or_default();
         let fitted = standalone::offer(offer.config.unwrap_or_default().config_map, files);
         let config_map = fitted
             .and_then(|files| files.ok_or_else(|| CANNOT_CLEAR.to_owned()))
             .map_err(|reason| Withheld::Unsuitable(sanitize_text(&reason)))?;
-        Ok(Some(ConfigOffer::with_hash(wire::AgentConfigMap { config_map }, wanted.hash().clone())))
+        Ok(Some(ConfigOffer::with_hash(wire::AgentConfigMap { config_map }, desired.hash().clone())))
     }
 }

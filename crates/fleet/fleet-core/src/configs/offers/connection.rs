@@ -12,7 +12,7 @@ use opamp_proto::AgentCapabilities;
 use opamp_proto::server::ConnectionOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, ConnectionSettingsStatuses as Statuses, Message};
 
-use super::{Common, Offers, Outcome};
+use super::{Offers, Outcome, SharedOfferState};
 use crate::configs::config_tracker::sanitize_text;
 use crate::configs::{Plan, own_metrics};
 use crate::opamp::{LiveAgent, OfferedCredential};
@@ -23,7 +23,7 @@ const SLOTS: [Slot; 3] = [Slot::Opamp, Slot::Telemetry, Slot::Other];
 
 /// The hash of an offer. A segment is 0 if empty, and inverted if it was deliberately omitted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Hash {
+struct SettingsHash {
     slots: [u64; 3],
     credential: u64,
 }
@@ -31,7 +31,7 @@ struct Hash {
 /// An agent's last ConnectionSettingsStatus.
 #[derive(Debug, Default)]
 pub(super) struct Status {
-    hash: Hash,
+    hash: SettingsHash,
     outcome: Outcome,
 }
 
@@ -44,12 +44,12 @@ impl Status {
         let outcome = match status.status() {
             Statuses::Applied => Outcome::Applied,
             Statuses::Failed => {
-                Outcome::Failed(sanitize_text(&plan.secrets.scrubber.text(&status.error_message)))
+                Outcome::Failed(sanitize_text(&plan.secrets.scrubber.scrub_text(&status.error_message)))
             }
             Statuses::Applying | Statuses::Unset => Outcome::Applying(String::new()),
         };
         Self {
-            hash: Hash {
+            hash: SettingsHash {
                 slots: [a, b, c].map(u64::from_be_bytes),
                 credential: u64::from_be_bytes(credential),
             },
@@ -81,16 +81,18 @@ impl Status {
 
     /// The hash to offer next. An agent applies an offer as a whole, so after a failure the credential is tried alone,
     /// and then the settings are: neither blocks the other.
-    fn next(&self, slots: [u64; 3], pending: Option<u64>) -> Hash {
+    fn next(&self, slots: [u64; 3], pending: Option<u64>) -> SettingsHash {
         // Keeping the reported segment means that no offer follows once a credential is in use.
-        let Some(credential) = pending else { return Hash { slots, credential: self.hash.credential } };
-        let both = Hash { slots, credential };
-        let credential_only = Hash { slots: slots.map(|segment| !segment), credential };
+        let Some(credential) = pending else {
+            return SettingsHash { slots, credential: self.hash.credential };
+        };
+        let both = SettingsHash { slots, credential };
+        let credential_only = SettingsHash { slots: slots.map(|segment| !segment), credential };
         let failed = matches!(self.outcome, Outcome::Failed(_));
         if slots == [0; 3] {
             both
         } else if self.hash.credential == !credential || (failed && self.hash == credential_only) {
-            Hash { slots, credential: !credential }
+            SettingsHash { slots, credential: !credential }
         } else if self.hash == credential_only || (failed && self.hash == both) {
             credential_only
         } else {
@@ -100,7 +102,7 @@ impl Status {
 }
 
 /// Gives the session the agent's connection settings.
-pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &Common) {
+pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &SharedOfferState) {
     let offer = compose(agent, offers, plan, common).map(ConnectionOffer::new);
     if agent.read(|session| session.offered_connection_settings().map(|(offer, _)| offer) != offer.as_ref()) {
         agent.offer_connection_settings(offer.map(|offer| common.connections.intern(offer)));
@@ -111,11 +113,12 @@ fn compose(
     agent: &LiveAgent,
     offers: &Offers,
     plan: &Plan,
-    common: &Common,
+    common: &SharedOfferState,
 ) -> Option<wire::ConnectionSettingsOffers> {
     let capabilities = agent.read(|session| session.capabilities());
-    let profiles =
-        SLOTS.map(|slot| plan.profile(offers.slots.iter().find(|one| one.slot == slot)?.tracked.desired));
+    let profiles = SLOTS.map(|slot| {
+        plan.profile(offers.slots.iter().find(|assigned| assigned.slot == slot)?.tracked.desired)
+    });
     let slots = profiles.map(|profile| profile.map_or(0, |profile| profile.segment(capabilities)));
     let mut credential = credential(agent, offers, plan);
     let pending = (credential.pending && Slot::Opamp.accepted_by(capabilities)).then(|| {
@@ -144,7 +147,7 @@ fn compose(
         credential = OfferedCredential::default();
     }
     if let Some(opamp) = &mut settings.opamp {
-        complete(opamp, credential, agent, common.tls);
+        fill_defaults(opamp, credential, agent, common.tls);
         if !capabilities.has(Bit::ReportsConnectionSettingsStatus) {
             let is_direct = !agent.principal().origin.forwarded_tls;
             keep_verification(opamp, common.server_ca.as_deref().filter(|_| is_direct));
@@ -172,7 +175,7 @@ fn uses_enrolment_token(agent: &LiveAgent) -> bool {
     agent.principal().presented == Presented::Shared(Origin::Token)
 }
 
-/// The certificate that the agent authenticated with. It has the key.
+/// Returns the certificate that the agent authenticated with. The agent already has its private key.
 fn presented_certificate(agent: &LiveAgent) -> Option<wire::TlsCertificate> {
     let der = agent.peer().certificate.as_deref().filter(|_| !uses_enrolment_token(agent))?;
     let lines: Vec<_> = der.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
@@ -181,7 +184,7 @@ fn presented_certificate(agent: &LiveAgent) -> Option<wire::TlsCertificate> {
 }
 
 /// Fills in what the agent would otherwise lose: offered settings replace its endpoint, headers and certificate.
-fn complete(
+fn fill_defaults(
     opamp: &mut wire::OpAmpConnectionSettings,
     credential: OfferedCredential,
     agent: &LiveAgent,

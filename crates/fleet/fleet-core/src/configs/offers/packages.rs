@@ -1,4 +1,4 @@
-//! The set of packages that one agent is offered, and what its statuses say about each.
+//! Builds the package offer for one agent, and tracks each package's reported status.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use opamp_proto::server::PackagesOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message, PackageStatusEnum as Status};
 use opamp_server::Transport;
 
-use super::{Common, Offers, Outcome};
+use super::{Offers, Outcome, SharedOfferState};
 use crate::configs::Plan;
 use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::LiveAgent;
@@ -20,7 +20,7 @@ use crate::plan::catalogue::platform;
 /// Maximum number of package statuses stored per agent.
 const MAX_STATUSES: usize = 1024;
 /// Longer than any package name or version that the server accepts.
-const MAX_NAME: usize = 128;
+const MAX_NAME_LEN: usize = 128;
 
 type Hash = Option<[u8; 32]>;
 
@@ -29,13 +29,13 @@ type Hash = Option<[u8; 32]>;
 pub(super) struct Statuses {
     platform: Box<str>,
     /// `None` before the first report of this session.
-    packages: Option<Box<[Reported]>>,
+    packages: Option<Box<[ReportedPackage]>>,
     /// The error with which the agent rejected the whole current offer.
-    refusal: Option<Box<str>>,
+    offer_error: Option<Box<str>>,
 }
 
 #[derive(Debug)]
-struct Reported {
+struct ReportedPackage {
     name: Box<str>,
     version: Box<str>,
     installed: Hash,
@@ -54,16 +54,16 @@ impl Statuses {
 
     pub(super) fn update(&mut self, encoded: &[u8], agent: &LiveAgent, plan: &Plan) {
         let statuses = wire::PackageStatuses::decode(encoded).unwrap_or_default();
-        let clean = |text: &str| sanitize_text(&plan.secrets.scrubber.text(text));
-        let packages = statuses.packages.iter().take(MAX_STATUSES).map(|(name, package)| Reported {
-            name: name.chars().take(MAX_NAME).collect(),
-            version: package.agent_has_version.chars().take(MAX_NAME).collect(),
+        let sanitize = |text: &str| sanitize_text(&plan.secrets.scrubber.scrub_text(text));
+        let packages = statuses.packages.iter().take(MAX_STATUSES).map(|(name, package)| ReportedPackage {
+            name: name.chars().take(MAX_NAME_LEN).collect(),
+            version: package.agent_has_version.chars().take(MAX_NAME_LEN).collect(),
             installed: package.agent_has_hash[..].try_into().ok(),
             offered: package.server_offered_hash[..].try_into().ok(),
             outcome: match (package.status(), &package.download_details) {
                 (Status::Installed, _) if package.agent_has_hash.is_empty() => Outcome::Applied,
                 (Status::Installed, _) => Outcome::Offered,
-                (Status::InstallFailed, _) => Outcome::Failed(clean(&package.error_message)),
+                (Status::InstallFailed, _) => Outcome::Failed(sanitize(&package.error_message)),
                 (Status::Downloading, Some(details)) => Outcome::Applying(format!(
                     "downloading, {:.0}%",
                     details.download_percent.clamp(0.0, 100.0)
@@ -80,32 +80,32 @@ impl Statuses {
             None => (false, true),
         });
         let refused = !statuses.error_message.is_empty();
-        self.refusal = (refused && is_current).then(|| clean(&statuses.error_message).into());
+        self.offer_error = (refused && is_current).then(|| sanitize(&statuses.error_message).into());
         // An agent that restarted during an installation has acknowledged the offer, but may no longer have it.
         if is_first
             && was_never_sent
-            && (refused || self.iter().any(|one| matches!(one.outcome, Outcome::Applying(_))))
+            && (refused || self.iter().any(|package| matches!(package.outcome, Outcome::Applying(_))))
         {
             agent.retry_packages();
         }
     }
 
-    fn iter(&self) -> impl Iterator<Item = &Reported> {
+    fn iter(&self) -> impl Iterator<Item = &ReportedPackage> {
         self.packages.iter().flatten()
     }
 
     /// The installed packages that came from an offer, as entries that leave them unchanged. Agents compare the hash
     /// first, so a version that was deleted from the server needs no file.
     fn installed(&self, plan: &Plan, endpoint: &str) -> BTreeMap<String, wire::PackageAvailable> {
-        let entry = |one: &Reported| {
-            let hash = one.installed?;
+        let entry = |package: &ReportedPackage| {
+            let hash = package.installed?;
             let known = plan.catalogue.by_hash(&hash).map(|build| build.available(endpoint, false));
-            let deleted = one.offered.map(|_| wire::PackageAvailable {
-                version: one.version.to_string(),
+            let deleted = package.offered.map(|_| wire::PackageAvailable {
+                version: package.version.to_string(),
                 hash: hash.to_vec().into(),
                 ..Default::default()
             });
-            Some((one.name.to_string(), known.or(deleted)?))
+            Some((package.name.to_string(), known.or(deleted)?))
         };
         self.iter().filter_map(entry).collect()
     }
@@ -119,8 +119,9 @@ impl Statuses {
         capabilities: AgentCapabilities,
     ) -> Outcome {
         if let Desired::Clear(id) = desired {
-            let remains =
-                self.iter().any(|one| one.installed.is_some() && Some(&*one.name) == package_name(plan, id));
+            let remains = self
+                .iter()
+                .any(|package| package.installed.is_some() && Some(&*package.name) == package_name(plan, id));
             return if remains { Outcome::Offered } else { Outcome::Applied };
         }
         let build = |revision: Option<RevisionId>| plan.catalogue.build(revision?, &self.platform);
@@ -134,11 +135,11 @@ impl Statuses {
             return Outcome::Unreported;
         }
         // After a rollback, opamp-go keeps reporting the failure of the newer version beside the hash that it has.
-        if self.iter().any(|one| one.installed == hash) {
+        if self.iter().any(|package| package.installed == hash) {
             return Outcome::Applied;
         }
-        match (self.iter().find(|one| one.offered == hash), &self.refusal) {
-            (Some(one), _) => one.outcome.clone(),
+        match (self.iter().find(|package| package.offered == hash), &self.offer_error) {
+            (Some(package), _) => package.outcome.clone(),
             (None, Some(error)) => Outcome::Failed(error.to_string()),
             (None, None) => Outcome::Offered,
         }
@@ -146,10 +147,10 @@ impl Statuses {
 
     /// The version of an assignment's package that the agent has installed.
     pub(super) fn installed_version(&self, plan: &Plan, id: AssignmentId) -> SlotContent {
-        let status = self.iter().find(|one| Some(&*one.name) == package_name(plan, id));
-        match status.filter(|one| one.installed.is_some() || !one.version.is_empty()) {
-            Some(one) => {
-                let build = one.installed.and_then(|hash| plan.catalogue.by_hash(&hash));
+        let status = self.iter().find(|package| Some(&*package.name) == package_name(plan, id));
+        match status.filter(|package| package.installed.is_some() || !package.version.is_empty()) {
+            Some(package) => {
+                let build = package.installed.and_then(|hash| plan.catalogue.by_hash(&hash));
                 build.map_or(SlotContent::Unknown, |build| SlotContent::Revision(build.row.revision))
             }
             // An agent need not report the executable that it was installed with.
@@ -166,12 +167,12 @@ impl Statuses {
     }
 
     /// Clears a failure to install this version. Returns whether there was one.
-    pub(super) fn forget_failure(&mut self, plan: &Plan, revision: RevisionId) -> bool {
+    pub(super) fn clear_failure(&mut self, plan: &Plan, revision: RevisionId) -> bool {
         let Some(build) = plan.catalogue.build(revision, &self.platform) else { return false };
-        let mut failed = self.refusal.take().is_some();
-        for one in self.packages.iter_mut().flatten() {
-            if one.offered == Some(build.hash) && matches!(one.outcome, Outcome::Failed(_)) {
-                one.outcome = Outcome::Offered;
+        let mut failed = self.offer_error.take().is_some();
+        for package in self.packages.iter_mut().flatten() {
+            if package.offered == Some(build.hash) && matches!(package.outcome, Outcome::Failed(_)) {
+                package.outcome = Outcome::Offered;
                 failed = true;
             }
         }
@@ -180,7 +181,7 @@ impl Statuses {
 }
 
 /// Gives the session the agent's set of packages.
-pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &Common) {
+pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &SharedOfferState) {
     let offer = compose(agent, offers, plan, common.tls).map(PackagesOffer::new);
     if agent.read(|session| session.offered_packages().map(|(offer, _)| offer) != offer.as_ref()) {
         agent.offer_packages(offer.map(|offer| common.packages.intern(offer)));
@@ -194,12 +195,13 @@ fn compose(
     plan: &Plan,
     tls: bool,
 ) -> Option<BTreeMap<String, wire::PackageAvailable>> {
-    let mut slots = offers.slots.iter().filter(|one| matches!(one.slot, Slot::Package(_))).peekable();
+    let mut slots =
+        offers.slots.iter().filter(|assigned| matches!(assigned.slot, Slot::Package(_))).peekable();
     slots.peek()?;
     let endpoint = agent.principal().origin.endpoint(Transport::Http, tls);
     // Agents delete what an offer omits, so a package stays in it until an assignment replaces or clears it.
     let (mut packages, mut managed) = (offers.packages.installed(plan, &endpoint), false);
-    for desired in slots.map(|one| one.tracked.desired) {
+    for desired in slots.map(|assigned| assigned.tracked.desired) {
         let build =
             desired.revision().and_then(|revision| plan.catalogue.build(revision, &offers.packages.platform));
         match (build, desired) {

@@ -8,15 +8,15 @@ const CAPACITY: usize = 64;
 
 /// The most recently used offers.
 #[derive(Debug)]
-pub(super) struct Shared<T>(Mutex<VecDeque<Weak<T>>>);
+pub(super) struct OfferInterner<T>(Mutex<VecDeque<Weak<T>>>);
 
-impl<T> Default for Shared<T> {
+impl<T> Default for OfferInterner<T> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<T: PartialEq> Shared<T> {
+impl<T: PartialEq> OfferInterner<T> {
     /// Returns an equal offer that another agent already holds, or else this one.
     pub(super) fn intern(&self, offer: Arc<T>) -> Arc<T> {
         let mut recent = server_base::lock(&self.0);

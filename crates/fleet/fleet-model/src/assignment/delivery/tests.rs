@@ -7,7 +7,7 @@ use super::*;
 /// Accepted, sent, lost, stalled.
 type Counts = (u32, u32, u32, bool);
 
-const FINE: Counts = (100, 100, 0, false);
+const HEALTHY: Counts = (100, 100, 0, false);
 const QUIET: Counts = (0, 0, 0, false);
 const DEAD_ENDPOINT: Counts = (100, 0, 0, true);
 const LOGS: Scope = Scope::Signal(2);
@@ -39,7 +39,7 @@ fn update(hold: u64) -> Update {
 
 /// The verdict after each report. `shape` gets every sample with its number; the first after the update is 0.
 fn verdicts(reports: usize, hold: u64, shape: impl Fn(&mut Sample, i64)) -> Vec<Verdict> {
-    let mut all = samples(vec![FINE; 5 + reports]);
+    let mut all = samples(vec![HEALTHY; 5 + reports]);
     all.iter_mut().zip(-5..).for_each(|(sample, number)| shape(sample, number));
     let baseline = Baseline::of(&all[..5], UPDATED).unwrap();
     let evaluate =
@@ -48,7 +48,7 @@ fn verdicts(reports: usize, hold: u64, shape: impl Fn(&mut Sample, i64)) -> Vec<
 }
 
 fn verdict(before: Counts, after: &[Counts]) -> Verdict {
-    verdict_at([before; 5], after, FINE, 0)
+    verdict_at([before; 5], after, HEALTHY, 0)
 }
 
 #[test]
@@ -61,21 +61,25 @@ fn each_symptom_fails_once_confirmed() {
         ((100, 5, 0, false), Symptom::Undelivered, LOGS),
         (QUIET, Symptom::Idle, LOGS),
     ] {
-        assert_eq!(verdict(FINE, &[after; 2]), Verdict::Pending, "{symptom:?}");
-        assert_eq!(verdict(FINE, &[after; 3]), Verdict::Failing(symptom, scope));
+        assert_eq!(verdict(HEALTHY, &[after; 2]), Verdict::Pending, "{symptom:?}");
+        assert_eq!(verdict(HEALTHY, &[after; 3]), Verdict::Failing(symptom, scope));
         assert_eq!(
-            verdict(FINE, &[FINE, FINE, after, after, after]),
+            verdict(HEALTHY, &[HEALTHY, HEALTHY, after, after, after]),
             Verdict::Failing(symptom, scope),
             "late"
         );
-        assert_eq!(verdict(FINE, &[after, after, FINE]), Verdict::Delivering, "a slow start: {symptom:?}");
+        assert_eq!(
+            verdict(HEALTHY, &[after, after, HEALTHY]),
+            Verdict::Delivering,
+            "a slow start: {symptom:?}"
+        );
     }
 }
 
 #[test]
 fn filtering_and_less_traffic_are_not_failures() {
-    assert_eq!(verdict(FINE, &[(100, 20, 0, false); 6]), Verdict::Delivering);
-    assert_eq!(verdict(FINE, &[(1, 1, 0, false); 6]), Verdict::Delivering);
+    assert_eq!(verdict(HEALTHY, &[(100, 20, 0, false); 6]), Verdict::Delivering);
+    assert_eq!(verdict(HEALTHY, &[(1, 1, 0, false); 6]), Verdict::Delivering);
     assert_eq!(verdict(QUIET, &[QUIET]), Verdict::Delivering);
 }
 
@@ -88,30 +92,30 @@ fn preexisting_failures_are_ignored() {
 
 #[test]
 fn sporadic_traffic_is_waited_for_and_gaps_do_not_hide_a_failure() {
-    let (before, dropped) = ([FINE, QUIET, QUIET, FINE, QUIET], (100, 0, 100, false));
-    assert_eq!(verdict_at(before, &[QUIET; 2], FINE, 0), Verdict::Pending);
-    assert_eq!(verdict_at(before, &[QUIET; 3], FINE, 0), Verdict::Delivering);
+    let (before, dropped) = ([HEALTHY, QUIET, QUIET, HEALTHY, QUIET], (100, 0, 100, false));
+    assert_eq!(verdict_at(before, &[QUIET; 2], HEALTHY, 0), Verdict::Pending);
+    assert_eq!(verdict_at(before, &[QUIET; 3], HEALTHY, 0), Verdict::Delivering);
     assert_eq!(
-        verdict_at(before, &[dropped, QUIET, dropped], FINE, 0),
+        verdict_at(before, &[dropped, QUIET, dropped], HEALTHY, 0),
         Verdict::Failing(Symptom::Loss, LOGS)
     );
 }
 
 #[test]
 fn shared_outage_holds_the_rollout_and_shared_idleness_does_not() {
-    assert_eq!(verdict_at([FINE; 5], &[DEAD_ENDPOINT; 20], (100, 0, 100, false), 0), Verdict::Pending);
-    assert_eq!(verdict_at([FINE; 5], &[QUIET; 20], QUIET, 0), Verdict::Delivering);
+    assert_eq!(verdict_at([HEALTHY; 5], &[DEAD_ENDPOINT; 20], (100, 0, 100, false), 0), Verdict::Pending);
+    assert_eq!(verdict_at([HEALTHY; 5], &[QUIET; 20], QUIET, 0), Verdict::Delivering);
     assert_eq!(
-        verdict_at([FINE; 5], &[DEAD_ENDPOINT; 3], QUIET, 0),
+        verdict_at([HEALTHY; 5], &[DEAD_ENDPOINT; 3], QUIET, 0),
         Verdict::Failing(Symptom::Stalled, EXPORTER)
     );
 }
 
 #[test]
 fn reports_from_before_the_update_prove_nothing_and_silence_fails() {
-    assert_eq!(verdict_at([FINE; 5], &[], FINE, 45), Verdict::Pending);
-    assert_eq!(verdict_at([FINE; 5], &[], FINE, 46), Verdict::Failing(Symptom::Silent, Scope::Agent));
-    assert_eq!(Baseline::of(&samples([FINE]), UnixMillis(56_000)), None);
+    assert_eq!(verdict_at([HEALTHY; 5], &[], HEALTHY, 45), Verdict::Pending);
+    assert_eq!(verdict_at([HEALTHY; 5], &[], HEALTHY, 46), Verdict::Failing(Symptom::Silent, Scope::Agent));
+    assert_eq!(Baseline::of(&samples([HEALTHY]), UnixMillis(56_000)), None);
     assert_eq!(Baseline::of(&[], UPDATED), None);
 }
 
@@ -195,7 +199,7 @@ fn a_symptom_is_shared_in_the_scope_in_which_the_others_have_it() {
 
 #[test]
 fn long_batches_are_waited_for_and_do_not_hide_a_dead_endpoint() {
-    let held = |is_dead: bool| {
+    let run_with_hold = |is_dead: bool| {
         verdicts(40, 120, move |sample, number| {
             // The two signals are flushed at different times.
             for (index, phase) in [(0, 7), (2, 11)] {
@@ -205,8 +209,8 @@ fn long_batches_are_waited_for_and_do_not_hide_a_dead_endpoint() {
             }
         })
     };
-    assert_eq!(held(false), [&[Verdict::Pending; 11][..], &[Verdict::Delivering; 29]].concat());
-    assert_eq!(held(true)[13..15], [Verdict::Pending, Verdict::Failing(Symptom::Stalled, EXPORTER)]);
+    assert_eq!(run_with_hold(false), [&[Verdict::Pending; 11][..], &[Verdict::Delivering; 29]].concat());
+    assert_eq!(run_with_hold(true)[13..15], [Verdict::Pending, Verdict::Failing(Symptom::Stalled, EXPORTER)]);
 }
 
 #[test]
@@ -218,7 +222,7 @@ fn legacy_baseline_with_only_a_total_is_supported() {
     };
     assert_eq!(evaluate((100, 100, 0, true)), Verdict::Delivering);
     assert_eq!(evaluate(DEAD_ENDPOINT), Verdict::Failing(Symptom::Undelivered, Scope::Agent));
-    let new = Baseline::with_components(Baseline::of(&samples([FINE; 5]), UPDATED), u64::MAX);
+    let new = Baseline::with_components(Baseline::of(&samples([HEALTHY; 5]), UPDATED), u64::MAX);
     assert_eq!(serde_json::from_str(&serde_json::to_string(&new).unwrap()).ok(), new);
 }
 
@@ -232,6 +236,6 @@ proptest! {
 
     #[test]
     fn extreme_counts_do_not_fail_on_one_sample(before in any::<[Counts; 5]>(), after in prop::collection::vec(any::<Counts>(), 0..2)) {
-        prop_assert!(!matches!(verdict_at(before, &after, FINE, 0), Verdict::Failing(..)), "one sample is never enough");
+        prop_assert!(!matches!(verdict_at(before, &after, HEALTHY, 0), Verdict::Failing(..)), "one sample is never enough");
     }
 }

@@ -45,10 +45,15 @@ fn roll_out(
         }
         rollout.set_others_departed(others);
         for (uid, age) in pods.iter().filter_map(|(number, at)| Some((uid(*number), second - (*at)?))) {
-            let is = |wanted| effect == wanted && age >= 10;
-            rollout.update_status(uid, ApplyStatus::Applied, Some(!is(Effect::Unhealthy)));
-            rollout.update_presence(uid, !is(Effect::Crashes) && !is(Effect::ShutsDown), None, now);
-            rollout.set_departed(uid, is(Effect::ShutsDown));
+            let has_effect = |expected| effect == expected && age >= 10;
+            rollout.update_status(uid, ApplyStatus::Applied, Some(!has_effect(Effect::Unhealthy)));
+            rollout.update_presence(
+                uid,
+                !has_effect(Effect::Crashes) && !has_effect(Effect::ShutsDown),
+                None,
+                now,
+            );
+            rollout.set_departed(uid, has_effect(Effect::ShutsDown));
         }
         rollout.evaluate(now);
         let candidates = pods.iter().filter(|(_, released)| released.is_none()).count() as u64;
@@ -56,7 +61,7 @@ fn roll_out(
             Step::Wait(_) => {}
             Step::Release(size) => {
                 config.rollout_strategy.record =
-                    Some(Record { fleet: rollout.fleet(candidates), ..Record::default() });
+                    Some(Record { fleet: rollout.fleet_size(candidates), ..Record::default() });
                 config.batches += 1;
                 stages.push(size);
                 for (number, released) in pods.iter_mut().filter(|pod| pod.1.is_none()).take(size as usize) {

@@ -88,26 +88,28 @@ impl Simulation {
             .failure
             .map(|(failure, after)| (failure, self.second - granted - after))
             .filter(|(_, age)| *age >= 0);
-        let is = |wanted| failure.is_some_and(|(failure, _)| failure == wanted);
-        let healthy =
-            agent.was_healthy && !is(FailureMode::Unhealthy) && failure != Some((FailureMode::Flaps, 0));
+        let has_failure = |expected| failure.is_some_and(|(failure, _)| failure == expected);
+        let healthy = agent.was_healthy
+            && !has_failure(FailureMode::Unhealthy)
+            && failure != Some((FailureMode::Flaps, 0));
         self.rollout.update_status(
             uid,
-            if is(FailureMode::Fails) { ApplyStatus::Failed } else { ApplyStatus::Applied },
+            if has_failure(FailureMode::Fails) { ApplyStatus::Failed } else { ApplyStatus::Applied },
             Some(healthy),
         );
-        self.rollout.update_presence(uid, !is(FailureMode::Disconnects), None, now);
+        self.rollout.update_presence(uid, !has_failure(FailureMode::Disconnects), None, now);
         let restarts =
             if let Some((FailureMode::RestartsEvery(period), age)) = failure { 1 + age / period } else { 0 };
         self.rollout.observe(uid, Incarnation { started: 1 + restarts as u64, session: 1 }, now);
-        if !is(FailureMode::Disconnects) {
+        if !has_failure(FailureMode::Disconnects) {
             self.rollout.check_components(
                 uid,
-                Some(1 | (u64::from(is(FailureMode::LosesComponent)) * 2)),
+                Some(1 | (u64::from(has_failure(FailureMode::LosesComponent)) * 2)),
                 now,
             );
-            let stopped_at =
-                failure.filter(|_| is(FailureMode::StopsDelivering)).map(|(_, age)| self.second - age);
+            let stopped_at = failure
+                .filter(|_| has_failure(FailureMode::StopsDelivering))
+                .map(|(_, age)| self.second - age);
             self.rollout.measure(uid, Some(&samples(self.second, stopped_at)), &ControlGroup::default(), now);
         }
     }
@@ -369,34 +371,34 @@ proptest! {
 
     #[test]
     fn a_failure_within_the_soak_never_leaves_the_first_stage(
-        (harm, after, count) in (any_failure(), 1..18i64, 2..30usize),
+        (failure, after, count) in (any_failure(), 1..18i64, 2..30usize),
         (percent, stages, allowed) in (1..50u8, any_stages(), 0..40u32),
         crashes in prop::collection::vec(1..25i64, 0..4),
     ) {
         let strategy = Strategy { soak_seconds: Some(20), stages: Some(stages), ..budget(Budget::Agents(allowed)) };
-        let mut world = Simulation::new(vec![failing(harm, after); count], percent, strategy);
+        let mut sim = Simulation::new(vec![failing(failure, after); count], percent, strategy);
         let early = crashes.into_iter().find_map(|seconds| {
-            let end = world.run(seconds);
-            world.restart();
+            let end = sim.run(seconds);
+            sim.restart();
             end
         });
-        prop_assert!(matches!(early.or_else(|| world.run(600)), Some(Step::Stop(_))));
-        prop_assert_eq!(world.stages.len(), 1);
+        prop_assert!(matches!(early.or_else(|| sim.run(600)), Some(Step::Stop(_))));
+        prop_assert_eq!(sim.stages.len(), 1);
     }
 
     #[test]
     fn a_rollout_finishes_in_the_previewed_stages_exactly_if_the_budget_holds(
-        harms in prop::collection::vec(prop::option::weighted(0.15, (any_failure(), 1..4i64)), 1..16),
+        failures in prop::collection::vec(prop::option::weighted(0.15, (any_failure(), 1..4i64)), 1..16),
         (percent, stages, allowed) in (10..=100u8, any_stages(), 0..4u32),
     ) {
         let strategy = Strategy { soak_seconds: Some(10), later_soak_seconds: Some(10), stages: Some(stages), ..budget(Budget::Agents(allowed)) };
-        let agents = [None].iter().chain(&harms).map(|harm| Agent { failure: *harm, ..HEALTHY }).collect::<Vec<_>>();
+        let agents = [None].iter().chain(&failures).map(|failure| Agent { failure: *failure, ..HEALTHY }).collect::<Vec<_>>();
         let previewed = strategy.stage_sizes(percent, agents.len() as u64, 0);
-        let mut world = Simulation::new(agents, percent, strategy);
-        let end = world.run(3600);
-        if harms.iter().flatten().count() <= allowed as usize {
+        let mut sim = Simulation::new(agents, percent, strategy);
+        let end = sim.run(3600);
+        if failures.iter().flatten().count() <= allowed as usize {
             prop_assert_eq!(end, Some(Step::Finish));
-            prop_assert_eq!(world.stages.iter().map(|(_, size)| *size).collect::<Vec<_>>(), previewed);
+            prop_assert_eq!(sim.stages.iter().map(|(_, size)| *size).collect::<Vec<_>>(), previewed);
         } else {
             prop_assert!(matches!(end, Some(Step::Stop(_))), "{:?}", end);
         }

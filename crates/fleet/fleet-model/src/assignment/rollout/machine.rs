@@ -38,10 +38,10 @@ pub struct Rollout {
 }
 
 impl Rollout {
-    /// Creates a rollout with no soak and no released agents. `absence` is how long to wait for agents that disconnect
-    /// before responding; `None` waits indefinitely if the whole batch did.
-    pub fn new(batch_size: u64, absence: Option<Duration>) -> Self {
-        Self { batch_size: batch_size.max(1), absence_timeout: absence, ..Self::default() }
+    /// Creates a rollout with no soak and no released agents. `absence_timeout` is how long to wait for agents that
+    /// disconnect before responding; `None` waits indefinitely if the whole batch did.
+    pub fn new(batch_size: u64, absence_timeout: Option<Duration>) -> Self {
+        Self { batch_size: batch_size.max(1), absence_timeout, ..Self::default() }
     }
 
     /// Copies the assignment's strategy and stage, which can change at any time.
@@ -80,9 +80,9 @@ impl Rollout {
         let soaks = self.gates().soaks;
         let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
         let new = unhealthy.unwrap_or(0) & !agent.baseline.map_or(0, |baseline| baseline.unhealthy);
-        let counts = soaks && agent.was_healthy && agent.apply_status == ApplyStatus::Applied;
-        agent.has_components = unhealthy.is_some() && counts;
-        agent.degraded_since = agent.degraded_since.or(Some(now)).filter(|_| counts && new != 0);
+        let is_checked = soaks && agent.was_healthy && agent.apply_status == ApplyStatus::Applied;
+        agent.has_components = unhealthy.is_some() && is_checked;
+        agent.degraded_since = agent.degraded_since.or(Some(now)).filter(|_| is_checked && new != 0);
     }
 
     fn departed(&self) -> u64 {
@@ -90,7 +90,7 @@ impl Rollout {
     }
 
     /// The number of agents that stages are sized for: as at the first stage, unless the fleet has grown by half.
-    pub fn fleet(&self, candidates: u64) -> u64 {
+    pub fn fleet_size(&self, candidates: u64) -> u64 {
         let live = self.released.len() as u64 - self.departed() + candidates;
         if live * 2 <= self.record.fleet * 3 { self.record.fleet } else { live }
     }
@@ -256,7 +256,7 @@ impl Rollout {
     }
 
     /// Returns the agents that disconnected before responding and timed out, sorted.
-    pub fn left(&self, now: UnixMillis) -> Vec<InstanceUid> {
+    pub fn timed_out_disconnects(&self, now: UnixMillis) -> Vec<InstanceUid> {
         let mut left = self.matching(|agent| agent.has_left(self.gates(), now));
         left.sort_unstable();
         left
@@ -307,9 +307,11 @@ impl Rollout {
         if let Some(Phase::Applying(due)) = status.phase {
             return Step::Wait(Some(due));
         }
-        let left = self.left(now);
+        let left = self.timed_out_disconnects(now);
         let may_return = |agent: &Released| {
-            agent.disconnected_at.is_some_and(|gone| now < gone.after(agent.absence_timeout))
+            agent
+                .disconnected_at
+                .is_some_and(|disconnected_at| now < disconnected_at.after(agent.absence_timeout))
         };
         match left.first().filter(|_| !self.last_batch_applied()) {
             Some(_) if self.absence_timeout.is_none() => return Step::Wait(None),
@@ -332,7 +334,7 @@ impl Rollout {
         {
             return stop((*uid, FaultKind::Left));
         }
-        // Agents that replace departed ones are new candidates after every soak, but no growth of the fleet.
+        // Agents that replace departed ones are new candidates after every soak, but do not count as fleet growth.
         let joined = candidates.saturating_sub(self.departed());
         if candidates == 0 || (gates.soaks && self.drained && !all_departed && joined * 10 <= status.released)
         {
@@ -344,7 +346,7 @@ impl Rollout {
         } else if self.strategy.stages().is_empty() && joined <= self.batch_size {
             Step::Release(candidates)
         } else {
-            let fleet = self.fleet(candidates);
+            let fleet = self.fleet_size(candidates);
             Step::Release(self.strategy.next_stage(self.batch_size, fleet, status.released, candidates))
         }
     }
@@ -406,7 +408,7 @@ impl Rollout {
         }
         // Only problems that began during the soak block the stage: a large fleet always has a newer one.
         let is_unverified = |agent: &Released| match agent.disconnected_at {
-            Some(gone) => gone <= until && !(agent.departed && now >= agent.due()),
+            Some(disconnected_at) => disconnected_at <= until && !(agent.departed && now >= agent.due()),
             None if agent.degraded_since.is_some_and(|since| since <= until) => true,
             None => {
                 agent.is_measured(gates)

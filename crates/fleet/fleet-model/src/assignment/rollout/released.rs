@@ -81,7 +81,7 @@ pub(super) struct Released {
 }
 
 impl Released {
-    pub(super) fn new(grant: &Grant, absence: Duration) -> Self {
+    pub(super) fn new(grant: &Grant, absence_timeout: Duration) -> Self {
         Self {
             apply_status: ApplyStatus::Waiting,
             was_healthy: grant.was_healthy,
@@ -94,7 +94,7 @@ impl Released {
             granted: grant.at,
             since: grant.at,
             response_timeout: APPLY_TIMEOUT,
-            absence_timeout: absence,
+            absence_timeout,
             disconnected_at: None,
             departed: false,
             has_components: false,

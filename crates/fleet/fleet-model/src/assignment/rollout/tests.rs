@@ -22,7 +22,7 @@ fn released(count: u64, size: u64) -> Rollout {
     rollout
 }
 
-fn pause(step: Step) -> Fault {
+fn expect_fault(step: Step) -> Fault {
     match step {
         Step::Stop(fault) => fault,
         other => panic!("{other:?}"),
@@ -56,7 +56,7 @@ fn the_first_failure_stops_it() {
     let mut rollout = released(3, 3);
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
     rollout.update_status(uid(1), ApplyStatus::Failed, Some(true));
-    let fault = pause(rollout.step(UnixMillis(5), 8));
+    let fault = expect_fault(rollout.step(UnixMillis(5), 8));
     assert_eq!((fault.kind, fault.agent), (FaultKind::Failed, Some(uid(1))));
 }
 
@@ -66,7 +66,7 @@ fn lost_health_stops_rollout_but_preexisting_unhealthiness_does_not() {
     rollout.update_status(uid(0), ApplyStatus::Applying, Some(false));
     assert!(matches!(rollout.step(UnixMillis(5), 8), Step::Wait(_)), "it restarts while it applies");
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(false));
-    assert_eq!(pause(rollout.step(UnixMillis(5), 8)).kind, FaultKind::HealthLost);
+    assert_eq!(expect_fault(rollout.step(UnixMillis(5), 8)).kind, FaultKind::HealthLost);
     let mut unhealthy = Rollout::new(1, Some(APPLY_TIMEOUT));
     unhealthy.release(uid(0), &Grant { was_healthy: false, ..grant(0) });
     unhealthy.update_status(uid(0), ApplyStatus::Applied, Some(false));
@@ -79,7 +79,7 @@ fn health_that_is_lost_later_stops_it_too() {
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
     rollout.release(uid(1), &grant(1000));
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(false));
-    let fault = pause(rollout.step(UnixMillis(2000), 8));
+    let fault = expect_fault(rollout.step(UnixMillis(2000), 8));
     assert_eq!((fault.kind, fault.agent), (FaultKind::HealthLost, Some(uid(0))));
 }
 
@@ -87,10 +87,10 @@ fn health_that_is_lost_later_stops_it_too() {
 fn unresponsive_connected_agent_stops_rollout_after_five_minutes() {
     let rollout = released(1, 1);
     assert!(matches!(rollout.step(UnixMillis(299_999), 8), Step::Wait(_)));
-    assert_eq!(pause(rollout.step(UnixMillis(300_000), 8)).kind, FaultKind::NoAnswer);
+    assert_eq!(expect_fault(rollout.step(UnixMillis(300_000), 8)).kind, FaultKind::NoAnswer);
     let mut unanswered = released(1, 1);
     unanswered.update_status(uid(0), ApplyStatus::Unanswered, None);
-    assert_eq!(pause(unanswered.step(UnixMillis(5), 8)).kind, FaultKind::NoAnswer);
+    assert_eq!(expect_fault(unanswered.step(UnixMillis(5), 8)).kind, FaultKind::NoAnswer);
 }
 
 const MINUTE: i64 = 60_000;
@@ -102,7 +102,7 @@ fn slow_poller_gets_three_poll_intervals() {
     rollout.update_presence(uid(1), true, Some(Duration::from_secs(30)), UnixMillis(0));
     rollout.update_status(uid(1), ApplyStatus::Applied, None);
     assert_eq!(rollout.step(UnixMillis(6 * MINUTE), 8), Step::Wait(Some(UnixMillis(30 * MINUTE))));
-    assert_eq!(pause(rollout.step(UnixMillis(30 * MINUTE), 8)).agent, Some(uid(0)));
+    assert_eq!(expect_fault(rollout.step(UnixMillis(30 * MINUTE), 8)).agent, Some(uid(0)));
     assert_eq!(rollout.response_timeout(uid(0)), Duration::from_secs(1800));
     assert_eq!(rollout.response_timeout(uid(1)), APPLY_TIMEOUT);
 }
@@ -118,7 +118,7 @@ fn disconnect_before_response_is_no_fault_and_reconnect_resets_timeout() {
     rollout.update_presence(uid(0), true, None, UnixMillis(7 * MINUTE));
     rollout.update_status(uid(0), ApplyStatus::Waiting, None);
     assert_eq!(rollout.step(UnixMillis(8 * MINUTE), 8), Step::Wait(Some(UnixMillis(12 * MINUTE))));
-    assert_eq!(pause(rollout.step(UnixMillis(12 * MINUTE), 8)).kind, FaultKind::NoAnswer);
+    assert_eq!(expect_fault(rollout.step(UnixMillis(12 * MINUTE), 8)).kind, FaultKind::NoAnswer);
 }
 
 #[test]
@@ -126,17 +126,17 @@ fn fully_disconnected_batch_blocks_the_next() {
     let mut rollout = released(2, 2);
     (0..2).for_each(|number| rollout.update_presence(uid(number), false, None, UnixMillis(MINUTE)));
     for candidates in [8, 0] {
-        let fault = pause(rollout.step(UnixMillis(100 * MINUTE), candidates));
+        let fault = expect_fault(rollout.step(UnixMillis(100 * MINUTE), candidates));
         assert_eq!((fault.kind, fault.agent), (FaultKind::Left, Some(uid(0))), "nor is it settled for all");
     }
-    assert_eq!(rollout.left(UnixMillis(100 * MINUTE)), [uid(0), uid(1)]);
+    assert_eq!(rollout.timed_out_disconnects(UnixMillis(100 * MINUTE)), [uid(0), uid(1)]);
     rollout.update_presence(uid(1), true, None, UnixMillis(100 * MINUTE));
     rollout.update_status(uid(1), ApplyStatus::Applied, None);
     assert_eq!(rollout.step(UnixMillis(101 * MINUTE), 8), Step::Release(2));
     // What an earlier batch did says nothing about the last one.
     rollout.release(uid(2), &Grant { batch: 2, ..grant(101 * MINUTE) });
     rollout.update_presence(uid(2), false, None, UnixMillis(102 * MINUTE));
-    assert_eq!(pause(rollout.step(UnixMillis(200 * MINUTE), 8)).kind, FaultKind::Left);
+    assert_eq!(expect_fault(rollout.step(UnixMillis(200 * MINUTE), 8)).kind, FaultKind::Left);
     assert!(rollout.ignore_failures(UnixMillis(200 * MINUTE)).is_empty());
     rollout.ignore_agent(uid(2));
     assert_eq!(rollout.step(UnixMillis(200 * MINUTE), 8), Step::Release(2));
@@ -152,7 +152,7 @@ fn absence_timeout_is_configurable() {
             rollout.step(UnixMillis(minutes * MINUTE - 1), 8),
             Step::Wait(Some(UnixMillis(minutes * MINUTE)))
         );
-        assert_eq!(pause(rollout.step(UnixMillis(minutes * MINUTE), 8)).kind, FaultKind::Left);
+        assert_eq!(expect_fault(rollout.step(UnixMillis(minutes * MINUTE), 8)).kind, FaultKind::Left);
     }
     let mut rollout = Rollout::new(1, None);
     rollout.release(uid(0), &grant(0));
@@ -168,7 +168,7 @@ fn resume_ignores_existing_faults_but_not_new_ones() {
     assert_eq!(rollout.ignore_failures(UnixMillis(5)), [uid(0)]);
     assert_eq!(rollout.step(UnixMillis(5), 8), Step::Release(2));
     rollout.update_status(uid(1), ApplyStatus::Failed, None);
-    assert_eq!(pause(rollout.step(UnixMillis(5), 8)).agent, Some(uid(1)));
+    assert_eq!(expect_fault(rollout.step(UnixMillis(5), 8)).agent, Some(uid(1)));
 }
 
 #[derive(Debug, Clone)]
@@ -191,20 +191,20 @@ fn any_event() -> impl Strategy<Value = Event> {
         8 => (0..20u64, apply_status, any::<Option<bool>>()).prop_map(|(n, s, h)| Event::Report(n, s, h)),
         1 => Just(Event::Resume),
         1 => (0..200u16).prop_map(Event::Seconds),
-        2 => (0..20u64, any::<bool>()).prop_map(|(n, there)| Event::Presence(n, there)),
+        2 => (0..20u64, any::<bool>()).prop_map(|(n, connected)| Event::Presence(n, connected)),
     ]
 }
 
 proptest! {
     /// At most one batch is in progress, and no agent is released while a fault is unresolved.
     #[test]
-    fn at_most_one_batch_is_unsettled(size in 1..7u64, happenings in prop::collection::vec(any_event(), 0..120)) {
+    fn at_most_one_batch_is_unsettled(size in 1..7u64, events in prop::collection::vec(any_event(), 0..120)) {
         let (mut rollout, mut next, mut now) = (Rollout::new(size, Some(APPLY_TIMEOUT)), 0u64, UnixMillis(0));
-        for happening in happenings {
-            match happening {
+        for event in events {
+            match event {
                 Event::Report(number, apply_status, healthy) => rollout.update_status(uid(number), apply_status, healthy),
                 Event::Resume => drop(rollout.ignore_failures(now)),
-                Event::Presence(number, there) => rollout.update_presence(uid(number), there, None, now),
+                Event::Presence(number, connected) => rollout.update_presence(uid(number), connected, None, now),
                 Event::Seconds(seconds) => now = UnixMillis(now.0 + i64::from(seconds) * 1000),
                 Event::Tick => {
                     let before = rollout.clone();

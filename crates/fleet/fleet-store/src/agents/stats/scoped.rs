@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fleet_model::ConfigState;
 use model::{Scope, Selector};
 use opamp_proto::InstanceUid;
-use store::cluster::Live;
+use store::cluster::LiveEpochs;
 use store::error::StoreError;
 use store::sql::{Connection, params_from_iter};
 use store::value;
@@ -57,7 +57,7 @@ impl Store {
 }
 
 fn count_agents(conn: &Connection, selected: &Selected) -> Result<FleetStats, StoreError> {
-    let live = connected(&Live::load(conn)?);
+    let live = connected(&LiveEpochs::load(conn)?);
     let columns = format!(
         "CASE WHEN NOT ({live}) THEN 2 WHEN a.silent_since IS NULL THEN 0 ELSE 1 END,
          CASE WHEN {live} AND a.healthy = 0 THEN 1 ELSE 0 END, coalesce(c.state, 0), a.name, a.version"

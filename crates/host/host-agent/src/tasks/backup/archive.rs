@@ -22,20 +22,20 @@ const MAX_DEPTH: usize = 256;
 
 struct Packer<W: Write> {
     tar: Builder<W>,
-    /// The first path of each file that has several, by device and inode.
+    /// The first path seen for each hard-linked file, by device and inode.
     links: HashMap<(u64, u64), PathBuf>,
     has_xattrs: bool,
 }
 
-/// Writes the archive of a directory. An empty directory is an error: it is more likely a mistake than a backup.
-/// Returns whether anything in it has extended attributes.
+/// Archives a directory and returns whether any entry has extended attributes. An empty directory is an error, because
+/// it usually indicates a misconfiguration.
 pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<bool> {
     if root.read_dir()?.next().is_none() {
         return Err(io::Error::other("it is empty"));
     }
     let mut packer = Packer { tar: Builder::new(out), links: HashMap::new(), has_xattrs: false };
-    packer.xattrs(&root.join("."))?;
-    packer.directory(&File::open(root)?, Path::new("."))?;
+    packer.append_xattrs(&root.join("."))?;
+    packer.append_directory(&File::open(root)?, Path::new("."))?;
     packer.tar.finish().map(|()| packer.has_xattrs)
 }
 
@@ -48,7 +48,7 @@ fn header(metadata: &Metadata) -> Header {
 
 impl<W: Write> Packer<W> {
     /// Writes a file's attributes. Its entry must follow.
-    fn xattrs(&mut self, path: &Path) -> io::Result<()> {
+    fn append_xattrs(&mut self, path: &Path) -> io::Result<()> {
         let records = xattrs::read(path)?;
         if records.is_empty() {
             return Ok(());
@@ -61,7 +61,7 @@ impl<W: Write> Packer<W> {
         self.tar.append_data(&mut header, "PaxHeader", &records[..])
     }
 
-    fn directory(&mut self, directory: &File, name: &Path) -> io::Result<()> {
+    fn append_directory(&mut self, directory: &File, name: &Path) -> io::Result<()> {
         if name.components().count() > MAX_DEPTH {
             return Err(io::Error::other(format!("directories are nested more than {MAX_DEPTH} deep")));
         }
@@ -70,7 +70,7 @@ impl<W: Write> Packer<W> {
             let entry = entry?;
             // The tar crate drops `./` from short names only, and GNU tar then misses a long name's parent.
             let name = name.strip_prefix(".").unwrap_or(name).join(entry.file_name());
-            match self.entry(&entry.path(), &name) {
+            match self.append_entry(&entry.path(), &name) {
                 // Deleted since it was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) if error.raw_os_error().is_some() => {
@@ -82,18 +82,18 @@ impl<W: Write> Packer<W> {
         Ok(())
     }
 
-    fn entry(&mut self, path: &Path, name: &Path) -> io::Result<()> {
+    fn append_entry(&mut self, path: &Path, name: &Path) -> io::Result<()> {
         let listed = path.symlink_metadata()?;
         if listed.is_symlink() {
             let (mut header, target) = (header(&listed), path.read_link()?);
-            self.xattrs(path)?;
+            self.append_xattrs(path)?;
             // `append_link` normalises a target that fits into the header, and keeps a longer one as it is.
             return match header.set_link_name_literal(target.as_os_str().as_encoded_bytes()) {
                 Ok(()) => self.tar.append_data(&mut header, name, io::empty()),
                 Err(_) => self.tar.append_link(&mut header, name, target),
             };
         } else if listed.file_type().is_fifo() {
-            self.xattrs(path)?;
+            self.append_xattrs(path)?;
             return self.tar.append_data(&mut header(&listed), name, io::empty());
         } else if !listed.is_dir() && !listed.is_file() {
             return Ok(());
@@ -103,8 +103,8 @@ impl<W: Write> Packer<W> {
         let metadata = file.metadata()?;
         let (mut header, size) = (header(&metadata), metadata.len());
         if metadata.is_dir() {
-            self.xattrs(path)?;
-            return self.directory(&file, name);
+            self.append_xattrs(path)?;
+            return self.append_directory(&file, name);
         } else if !metadata.is_file() {
             return Ok(());
         }
@@ -116,7 +116,7 @@ impl<W: Write> Packer<W> {
                 return self.tar.append_link(&mut header, name, first);
             }
         }
-        self.xattrs(path)?;
+        self.append_xattrs(path)?;
         let has_holes = lseek(&file, 0, Whence::SeekHole).is_ok_and(|hole| hole.cast_unsigned() < size);
         file.rewind()?;
         if !has_holes {
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn a_volume_is_restored_exactly_by_us_and_by_gnu_tar() {
-        let [source, ours, theirs] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let [source, restored, gnu_tar_restored] = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let setup_script = r#"long=$(printf %0120d 7); mkdir -p "a b/$long" empty; echo one > "a b/$long/$long"
             ln "a b/$long/$long" hard; ln -s /etc/passwd outside; ln -s "a b/$long/$long" long; ln -s ./a//b/ odd
             mkfifo -m 640 fifo; echo two > "$(printf 'caf\351\nx')"; touch zero; chmod 4751 hard; chmod 750 .
@@ -212,15 +212,15 @@ mod tests {
         let mut archive = tempfile::NamedTempFile::new().unwrap();
         assert!(!pack(source.path(), &mut archive).unwrap());
         assert!(archive.as_file().metadata().unwrap().len() < 1 << 20);
-        unpack(archive.reopen().unwrap(), ours.path()).unwrap();
-        sh(theirs.path(), &format!("tar -xpf {}", archive.path().display()));
+        unpack(archive.reopen().unwrap(), restored.path()).unwrap();
+        sh(gnu_tar_restored.path(), &format!("tar -xpf {}", archive.path().display()));
         let list = r"find . -printf '%p %y %m %U:%G %n %l\n' | sort; find . ! -type p -printf '%Ts\n' | uniq
             find . -type f -exec cksum {} + | sort; find . -size +1M -printf '%b\n' | awk '$1 > 2048'";
-        assert_eq!(sh(ours.path(), list), sh(source.path(), list));
-        assert_eq!(sh(theirs.path(), list), sh(source.path(), list));
+        assert_eq!(sh(restored.path(), list), sh(source.path(), list));
+        assert_eq!(sh(gnu_tar_restored.path(), list), sh(source.path(), list));
     }
 
-    /// Grants user 10, whose ID is a newline byte, access.
+    /// Returns an ACL that grants access to user 10, whose ID encodes as a newline byte.
     fn acl() -> Vec<u8> {
         let entries: [(u16, u16, u32); 5] = [(1, 7, !0), (2, 5, 10), (4, 5, !0), (16, 5, !0), (32, 0, !0)];
         let encode = |(tag, rights, id): (u16, u16, u32)| {
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn extended_attributes_and_acls_are_restored_by_us_and_by_the_tar_options_of_the_guide() {
-        let [source, ours, theirs] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let [source, restored, gnu_tar_restored] = [(); 3].map(|()| tempfile::tempdir().unwrap());
         let (long, acl) = (format!("shared/{}", "7".repeat(120)), acl());
         sh(
             source.path(),
@@ -256,9 +256,12 @@ mod tests {
         }
         let mut archive = tempfile::NamedTempFile::new().unwrap();
         assert!(pack(source.path(), &mut archive).unwrap());
-        unpack(archive.reopen().unwrap(), ours.path()).unwrap();
-        sh(theirs.path(), &format!("tar -xpf {} --xattrs --xattrs-include='*'", archive.path().display()));
-        for copy in [ours.path(), theirs.path()] {
+        unpack(archive.reopen().unwrap(), restored.path()).unwrap();
+        sh(
+            gnu_tar_restored.path(),
+            &format!("tar -xpf {} --xattrs --xattrs-include='*'", archive.path().display()),
+        );
+        for copy in [restored.path(), gnu_tar_restored.path()] {
             for (path, name, value) in &attributes {
                 let mut found = [0_u8; 128];
                 let size = rustix::fs::getxattr(copy.join(path), name, &mut found[..]);

@@ -22,14 +22,14 @@ pub(super) async fn run(
     mut stdin: impl AsyncRead + Unpin,
     mut stdout: impl AsyncWrite + Unpin,
 ) -> Result<(), String> {
-    let (engine, desired) = (task.engine().await, task.host.snapshot.borrow().desired.clone());
+    let (engine, desired) = (task.engine().await, task.context.snapshot.borrow().desired.clone());
     let spec = desired
         .as_ref()
         .and_then(|state| Some((state, state.replicas.iter().find(|it| it.replica_id == *replica)?)));
-    let reports = task.host.snapshot.borrow().replicas.clone().unwrap_or_default();
+    let reports = task.context.snapshot.borrow().replicas.clone().unwrap_or_default();
     let container = reports.into_iter().find(|it| it.replica_id == *replica).and_then(|it| it.container_id);
     let ((state, spec), container) = spec.zip(container).ok_or("the service's container is not running")?;
-    if !engine.permits_entry(state, spec) {
+    if !engine.permits_exec(state, spec) {
         return Err("the service has host access, which this host denies".to_owned());
     }
     let open = ExecOpen {
@@ -44,7 +44,7 @@ pub(super) async fn run(
     let Exec { mut input, mut output, process } =
         engine.exec(&container, &open).await.map_err(|it| it.text)?;
     let feed = async {
-        // A command that stops reading is judged by its exit code.
+        // If the command stops reading, its exit code determines the result.
         let _ = tokio::io::copy(&mut stdin, &mut input).await;
         let _ = input.shutdown().await;
         std::future::pending().await

@@ -32,7 +32,7 @@ const STALLED_MESSAGE: &str = "the transfer stalled for 10 minutes";
 const SMALL_PART: usize = 1_000_000;
 const PART_TIMEOUT: Duration = Duration::from_secs(90);
 const BACKOFF: Exponential = Exponential::seconds(1, 8);
-/// Few, because a volume's containers may be stopped meanwhile.
+/// Kept low, because the volume's containers may be stopped during the transfer.
 const RETRIES: u32 = 5;
 
 /// A failed request, with the status of its response if there was one.
@@ -51,13 +51,13 @@ impl Failure {
     }
 }
 
-/// One backup's URL at the server.
-struct Remote {
+/// Client for one backup's endpoint on the server.
+struct BackupEndpoint {
     identity: PathBuf,
     id: String,
 }
 
-impl Remote {
+impl BackupEndpoint {
     /// Opens `connection` if it is `None`.
     async fn request<B>(
         &self,
@@ -110,7 +110,7 @@ trait PartSink {
     ) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
-impl PartSink for (&Remote, Option<Connection>) {
+impl PartSink for (&BackupEndpoint, Option<Connection>) {
     async fn put(&mut self, offset: u64, part: Bytes, last: bool) -> Result<(), Failure> {
         let mut request = Request::builder().method(Method::PATCH).header(OFFSET_HEADER, offset);
         request = request.header(header::CONTENT_LENGTH, part.len());
@@ -122,13 +122,13 @@ impl PartSink for (&Remote, Option<Connection>) {
     }
 }
 
-struct Parts<S> {
+struct PartUploader<S> {
     sink: S,
     offset: u64,
     limit: usize,
 }
 
-impl<S: PartSink> Parts<S> {
+impl<S: PartSink> PartUploader<S> {
     /// Sends at least one part. A proxy may refuse a large one by closing the connection, so any failure lowers the limit.
     async fn send(&mut self, mut bytes: Bytes, last: bool) -> Result<(), Failure> {
         let mut delays = BACKOFF.delays(RETRIES);
@@ -153,10 +153,11 @@ impl<S: PartSink> Parts<S> {
     }
 }
 
-/// Sends frames in parts, or in one request to a server that refuses an empty first part's method.
-async fn send(remote: Remote, mut frames: mpsc::Receiver<Bytes>) -> Result<(), Failure> {
-    let mut parts = Parts { sink: (&remote, None), offset: 0, limit: MAX_PART };
-    match parts.send(Bytes::new(), false).await {
+/// Uploads frames in parts with `PATCH`. Falls back to a single `PUT` if the server answers an initial empty part with
+/// 405.
+async fn send(remote: BackupEndpoint, mut frames: mpsc::Receiver<Bytes>) -> Result<(), Failure> {
+    let mut uploader = PartUploader { sink: (&remote, None), offset: 0, limit: MAX_PART };
+    match uploader.send(Bytes::new(), false).await {
         Err(Failure(Some(StatusCode::METHOD_NOT_ALLOWED), _)) => {
             let body =
                 stream::poll_fn(move |cx| frames.poll_recv(cx)).map(|it| io::Result::Ok(Frame::data(it)));
@@ -166,9 +167,9 @@ async fn send(remote: Remote, mut frames: mpsc::Receiver<Bytes>) -> Result<(), F
         opened => opened?,
     }
     while let Some(frame) = frames.recv().await {
-        parts.send(frame, false).await?;
+        uploader.send(frame, false).await?;
     }
-    parts.send(Bytes::new(), true).await
+    uploader.send(Bytes::new(), true).await
 }
 
 /// Compresses and sends `input`. Returns the digest of what was sent, and the size of the input.
@@ -178,7 +179,7 @@ pub(super) async fn upload(
     mut input: DuplexStream,
 ) -> Result<(String, u64), String> {
     let (frames, queue) = mpsc::channel(1);
-    let remote = Remote { identity: identity.to_owned(), id: id.to_owned() };
+    let remote = BackupEndpoint { identity: identity.to_owned(), id: id.to_owned() };
     let send = async { send(remote, queue).await.map_err(|failure| failure.1) };
     let compress = async move {
         let (mut digest, mut size, mut ended) = (Sha256::new(), 0, false);
@@ -205,7 +206,7 @@ pub(super) async fn upload(
 }
 
 struct Download {
-    remote: Remote,
+    remote: BackupEndpoint,
     connection: Option<Connection>,
     body: Option<Incoming>,
     received: u64,
@@ -257,7 +258,7 @@ pub(super) async fn download(
     consume: impl FnOnce(&mut dyn Read) -> io::Result<()> + Send + 'static,
 ) -> Result<(), String> {
     let id = &item.backup_id;
-    let remote = Remote { identity: identity.to_owned(), id: id.clone() };
+    let remote = BackupEndpoint { identity: identity.to_owned(), id: id.clone() };
     let download = Download { remote, connection: None, body: None, received: 0 };
     let chunks = stream::try_unfold(download, Download::next);
     let digest = tokio::task::spawn_blocking(move || {
@@ -303,10 +304,10 @@ mod tests {
     #[tokio::test]
     async fn parts_shrink_to_fit_a_proxy_limit_of_one_mebibyte() {
         let frame: Bytes = (0..700_000_u32).flat_map(u32::to_be_bytes).collect();
-        let mut parts = Parts { sink: (1 << 20, Vec::new()), offset: 0, limit: MAX_PART };
+        let mut uploader = PartUploader { sink: (1 << 20, Vec::new()), offset: 0, limit: MAX_PART };
         for _ in 0..2 {
-            parts.send(frame.clone(), false).await.unwrap();
+            uploader.send(frame.clone(), false).await.unwrap();
         }
-        assert!(parts.sink.1 == frame.repeat(2));
+        assert!(uploader.sink.1 == frame.repeat(2));
     }
 }

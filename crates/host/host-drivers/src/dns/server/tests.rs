@@ -11,7 +11,7 @@ use super::*;
 use crate::netd::Network;
 
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(127, 208, 1, 1);
-const MEMBER: &str = "127.208.1.7:0";
+const CLIENT_ADDR: &str = "127.208.1.7:0";
 
 fn config() -> Config {
     let mut config = Config::empty("127.208.0.0/16".parse().unwrap());
@@ -45,7 +45,7 @@ struct Fixture {
 async fn setup(servers: &str, port: u16) -> Fixture {
     let dir = tempfile::tempdir().unwrap();
     write_servers(dir.path(), servers);
-    let files = ResolverFiles { etc: dir.path().join("resolv.conf"), port };
+    let files = ResolverFiles { resolv_conf: dir.path().join("resolv.conf"), port };
     let mut server = Server::new(&config(), Some(0), files);
     let address = *server.set(&config()).await[0].1.as_ref().unwrap();
     Fixture { dir, server, address }
@@ -71,7 +71,7 @@ fn summary(question: &[u8], response: &[u8]) -> String {
 }
 
 async fn over_udp(address: SocketAddr, name: &str) -> io::Result<String> {
-    let socket = UdpSocket::bind(MEMBER).await?;
+    let socket = UdpSocket::bind(CLIENT_ADDR).await?;
     socket.connect(address).await?;
     let question = question(name);
     socket.send(&question).await?;
@@ -82,7 +82,7 @@ async fn over_udp(address: SocketAddr, name: &str) -> io::Result<String> {
 
 async fn over_tcp(address: SocketAddr, names: &[&str]) -> Vec<String> {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
-    socket.bind(MEMBER.parse().unwrap()).unwrap();
+    socket.bind(CLIENT_ADDR.parse().unwrap()).unwrap();
     let mut stream = socket.connect(address).await.unwrap();
     let mut answers = Vec::new();
     for name in names {
@@ -216,7 +216,7 @@ async fn bind_fails_while_the_port_is_in_use_and_succeeds_on_retry() {
 #[tokio::test]
 async fn survives_malformed_input() {
     let fixture = setup("", 53).await;
-    let socket = UdpSocket::bind(MEMBER).await.unwrap();
+    let socket = UdpSocket::bind(CLIENT_ADDR).await.unwrap();
     for length in [0, 1, 11, 12, 13, 511, 4096, 4097, 60_000] {
         socket.send_to(&vec![0; length], fixture.address).await.unwrap();
     }
@@ -240,8 +240,8 @@ async fn hundreds_of_queries_wait_for_a_slow_upstream_after_trying_the_next() {
         held.push((Message::from_vec(&buffer[..length]).unwrap().into_response(), from));
     }
     timeout(TCP_TIMEOUT, silent.recv(&mut buffer)).await.unwrap().unwrap();
-    for (response, to) in held {
-        slow.send_to(&response.to_vec().unwrap(), to).await.unwrap();
+    for (response, client_address) in held {
+        slow.send_to(&response.to_vec().unwrap(), client_address).await.unwrap();
     }
     let answers: Vec<String> = clients.join_all().await.into_iter().map(Result::unwrap).collect();
     assert_eq!(answers, ["0"; QUERIES]);

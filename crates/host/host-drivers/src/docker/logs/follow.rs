@@ -26,13 +26,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Lines that arrive within this time share one read.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of frames buffered from the live stream, and of lines queued for the consumer.
-const BUFFER: usize = 512;
+const BUFFER_CAPACITY: usize = 512;
 /// Extra lines that a read asks for, to reach back to the last one delivered.
 const OVERLAP: usize = 64;
 
 /// An item from a `Follower`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Followed {
+pub enum FollowEvent {
     /// A line, or a gap marker on the error stream.
     Line(LogLine),
     /// The container was removed; no more lines follow.
@@ -54,7 +54,7 @@ impl Follower {
         (tail, since_us): (u32, Option<u64>),
         filter: Filter,
     ) -> Self {
-        let (out, lines) = mpsc::channel(BUFFER);
+        let (out, lines) = mpsc::channel(BUFFER_CAPACITY);
         let (since_us, cursor) = (since_us.unwrap_or(0), Cursor::default());
         let reader = Reader {
             engine,
@@ -73,8 +73,8 @@ impl Follower {
     }
 
     /// Returns the next line that matches the filter. Cancel safe.
-    pub async fn next(&mut self) -> Followed {
-        self.lines.recv().await.map_or(Followed::Removed, Followed::Line)
+    pub async fn next(&mut self) -> FollowEvent {
+        self.lines.recv().await.map_or(FollowEvent::Removed, FollowEvent::Line)
     }
 }
 
@@ -147,17 +147,19 @@ impl Reader {
         loop {
             let was_open = self.live.is_some();
             self.wait_for_lines().await;
-            let (before, announced) = (self.cursor.frames, self.buffered.len());
+            let (before, live_count) = (self.cursor.frames, self.buffered.len());
             // A live stream that is new or busy may have gaps of its own.
-            let trust_live = was_open && announced.max(expected) < OVERLAP;
-            match self.catch_up(OVERLAP + 2 * announced.max(expected), trust_live).await {
+            let trust_live = was_open && live_count.max(expected) < OVERLAP;
+            match self.catch_up(OVERLAP + 2 * live_count.max(expected), trust_live).await {
                 // Only a 404 from the engine means that the container was removed (R29).
-                Err(error) if status_of(&error) == Some(404) => return self.finish(expected >= BUFFER).await,
+                Err(error) if status_of(&error) == Some(404) => {
+                    return self.finish(expected >= BUFFER_CAPACITY).await;
+                }
                 Err(_) => sleep(POLL_INTERVAL).await,
                 Ok(()) => {
                     expected = self.cursor.frames - before;
                     self.buffered.retain(|entry| frame::time(entry) > self.cursor.newest_us);
-                    if announced >= BUFFER || (announced == 0 && expected > 0) {
+                    if live_count >= BUFFER_CAPACITY || (live_count == 0 && expected > 0) {
                         // The live stream lags or has stalled.
                         self.live = None;
                     }
@@ -184,7 +186,7 @@ impl Reader {
     async fn wait_for_lines(&mut self) {
         let mut live = self.live.take().unwrap_or_else(|| self.open(true, "0"));
         let mut due = Instant::now() + POLL_INTERVAL;
-        while self.buffered.len() < BUFFER {
+        while self.buffered.len() < BUFFER_CAPACITY {
             let Ok(next) = timeout_at(due, live.next()).await else { break };
             let Some(Ok(entry)) = next else { return tokio::time::sleep_until(due).await };
             let is_repeated = self.buffered.iter().any(|before| frame::is_repeated(before, &entry));
@@ -194,7 +196,7 @@ impl Reader {
             }
         }
         self.live = Some(live);
-        if self.buffered.len() >= BUFFER {
+        if self.buffered.len() >= BUFFER_CAPACITY {
             sleep(BATCH_INTERVAL / 10).await;
         }
     }
@@ -237,7 +239,7 @@ impl Reader {
         if self.live.is_some() {
             self.wait_for_lines().await;
         }
-        let overflowed = self.buffered.len() >= BUFFER;
+        let overflowed = self.buffered.len() >= BUFFER_CAPACITY;
         self.deliver_buffered(u64::MAX).await;
         if overflowed || was_behind {
             self.mark_gap("the container was removed").await;

@@ -189,7 +189,7 @@ fn host_path(
     path: &str,
     host_access: bool,
 ) -> Result<String, String> {
-    if desired::is_time_zone(path, mount.read_only) {
+    if desired::is_time_zone_mount(path, mount.read_only) {
         // Many distributions have no /etc/timezone, and a directory in its place would harm the host.
         return Ok(if Path::new(path).exists() { path } else { "/dev/null" }.to_owned());
     }
@@ -258,7 +258,7 @@ mod tests {
         for path in ["data/app", "database"] {
             std::fs::create_dir_all(at(path)).unwrap();
         }
-        let link = |to: &str, path: &str| std::os::unix::fs::symlink(to, at(path)).unwrap();
+        let link = |target: &str, path: &str| std::os::unix::fs::symlink(target, at(path)).unwrap();
         link("/etc", "data/out");
         link("app", "data/in");
         link(&at("data"), "other-name");

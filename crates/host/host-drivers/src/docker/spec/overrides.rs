@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::docker::EngineOptions;
 
-/// What a replica needs host access for, other than its mounts.
+/// Lists the replica's settings that require host access, excluding mounts.
 pub(crate) fn needed_host_access(desired: &DesiredState, spec: &ReplicaSpec) -> Vec<String> {
     let inherited = spec.joins.iter().filter(|(service, id)| {
         let target = desired.replicas.iter().find(|it| it.replica_id == **id);
@@ -19,7 +19,7 @@ pub(crate) fn needed_host_access(desired: &DesiredState, spec: &ReplicaSpec) -> 
     needs
 }
 
-/// The request with the overrides, if the host permits them and the replica's capabilities.
+/// Applies the overrides. Fails if they or the replica's capabilities need host access that is not permitted.
 pub(super) fn apply(
     options: &EngineOptions,
     desired: &DesiredState,
@@ -36,7 +36,7 @@ pub(super) fn apply(
     if spec.engine.is_empty() {
         return Ok(body);
     }
-    // The engine tries three resolvers at most, so the user's follow only one of ours.
+    // The engine tries at most three resolvers, so keep only one of Muster's ahead of the user's.
     if spec.engine.host_config.contains_key("Dns") {
         body.host_config.iter_mut().flat_map(|it| &mut it.dns).for_each(|servers| servers.truncate(1));
     }
@@ -75,7 +75,8 @@ fn limit_log(log: &mut Value, spec: &ReplicaSpec) {
     }
 }
 
-/// Lists are appended and maps extended. A log driver takes none of our options.
+/// Appends to lists and extends maps. `LogConfig` is replaced, because Muster's options do not apply to another log
+/// driver.
 fn merge(parent: &mut Value, field: &str, value: Value) {
     match (&mut parent[field], value) {
         (Value::Array(base), Value::Array(overlay)) => base.extend(overlay),

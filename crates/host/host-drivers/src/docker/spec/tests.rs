@@ -174,7 +174,7 @@ fn missing_volume_file_or_network_is_named_in_the_error() {
     assert!(network.unwrap_err().contains("net_9"));
 }
 
-/// These depend on the kernel, the file system or hardware, so no lab engine can show them.
+/// These options depend on the kernel, file system or hardware, so they cannot be tested against a lab engine.
 #[test]
 fn overrides_reach_the_request_only_with_both_permissions() {
     let rate = json!([{"Path": "/dev/sda", "Rate": 1}]);

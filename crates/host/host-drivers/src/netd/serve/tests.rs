@@ -16,7 +16,7 @@ use crate::netd::Client;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-struct Running {
+struct RunningNetd {
     dir: TempDir,
     client: Client,
     shutdown: oneshot::Sender<()>,
@@ -39,7 +39,7 @@ fn route(listen: SocketAddr, upstream: SocketAddr) -> Route {
     }
 }
 
-async fn start(config: Config) -> Running {
+async fn start(config: Config) -> RunningNetd {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("netd.sock");
     // A stale socket file must not prevent startup.
@@ -52,24 +52,21 @@ async fn start(config: Config) -> Running {
     }));
     let client = Client::new(&socket);
     until_async("it is up", async || client.status().await.is_ok()).await;
-    Running { dir, client, shutdown, task }
+    RunningNetd { dir, client, shutdown, task }
 }
 
 #[tokio::test]
 async fn serves_initial_config_then_applies_updates() {
     let upstream = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let upstream_addr = upstream.local_addr().unwrap();
-    let running = start(config(vec![route("127.0.0.31:0".parse().unwrap(), upstream_addr)])).await;
-    let status = running.client.status().await.unwrap();
+    let netd = start(config(vec![route("127.0.0.31:0".parse().unwrap(), upstream_addr)])).await;
+    let status = netd.client.status().await.unwrap();
     assert_eq!(status.pid, process::id());
     let first = status.items[0].address.unwrap();
     assert!(TcpStream::connect(first).await.is_ok());
 
-    let items = running
-        .client
-        .set(&config(vec![route("127.0.0.32:0".parse().unwrap(), upstream_addr)]))
-        .await
-        .unwrap();
+    let items =
+        netd.client.set(&config(vec![route("127.0.0.32:0".parse().unwrap(), upstream_addr)])).await.unwrap();
     assert_eq!((items[0].section, items[0].id.as_str(), &items[0].error), (Section::Routes, "rte_1", &None));
     assert!(TcpStream::connect(items[0].address.unwrap()).await.is_ok());
     assert!(TcpStream::connect(first).await.is_err());
@@ -84,8 +81,8 @@ async fn state_2_routes_are_applied_before_dns() {
         "subnet": "127.208.7.0/24", "gateway": "127.208.7.1", "names": true,
     }]))
     .unwrap();
-    let running = start(config).await;
-    let items = running.client.status().await.unwrap().items;
+    let netd = start(config).await;
+    let items = netd.client.status().await.unwrap().items;
     let applied: Vec<_> = items.iter().map(|it| (it.section, it.error.as_deref())).collect();
     assert_eq!(applied, [(Section::Routes, None), (Section::Dns, None)]);
 }
@@ -94,29 +91,29 @@ async fn state_2_routes_are_applied_before_dns() {
 async fn port_in_use_is_reported_and_retried() {
     let foreign = TcpListener::bind("127.0.0.33:0").await.unwrap();
     let taken = foreign.local_addr().unwrap();
-    let running = start(config(vec![route(taken, taken)])).await;
-    let status = running.client.status().await.unwrap();
+    let netd = start(config(vec![route(taken, taken)])).await;
+    let status = netd.client.status().await.unwrap();
     assert_eq!(status.items[0].error.as_deref(), Some("address already in use"));
     drop(foreign);
-    let free = async || running.client.status().await.unwrap().items[0].error.is_none();
+    let free = async || netd.client.status().await.unwrap().items[0].error.is_none();
     until_async("the port is opened", free).await;
 }
 
 #[tokio::test]
 async fn second_instance_is_rejected_and_socket_is_private() {
     use std::os::unix::fs::PermissionsExt as _;
-    let running = start(config(vec![])).await;
-    let socket = running.dir.path().join("netd.sock");
+    let netd = start(config(vec![])).await;
+    let socket = netd.dir.path().join("netd.sock");
     assert_eq!(std::fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o600);
     let second = serve(Options::new(&socket, config(vec![])), std::future::pending()).await;
     assert!(matches!(second, Err(NetdError::Socket { .. })));
-    assert!(running.client.status().await.is_ok(), "the first goes on");
+    assert!(netd.client.status().await.is_ok(), "the first goes on");
 }
 
 #[tokio::test]
 async fn invalid_request_returns_error() {
-    let running = start(config(vec![])).await;
-    let mut stream = UnixStream::connect(running.dir.path().join("netd.sock")).await.unwrap();
+    let netd = start(config(vec![])).await;
+    let mut stream = UnixStream::connect(netd.dir.path().join("netd.sock")).await.unwrap();
     stream.write_all(b"{\"format\": \"disk\"}\n").await.unwrap();
     let mut response = String::new();
     timeout(TIMEOUT, stream.read_to_string(&mut response)).await.unwrap().unwrap();
@@ -127,16 +124,16 @@ async fn invalid_request_returns_error() {
 async fn shutdown_closes_ports_and_drains_connections() {
     let upstream = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let upstream_addr = upstream.local_addr().unwrap();
-    let running = start(config(vec![route("127.0.0.34:0".parse().unwrap(), upstream_addr)])).await;
-    let address = running.client.status().await.unwrap().items[0].address.unwrap();
+    let netd = start(config(vec![route("127.0.0.34:0".parse().unwrap(), upstream_addr)])).await;
+    let address = netd.client.status().await.unwrap().items[0].address.unwrap();
     let mut client = TcpStream::connect(address).await.unwrap();
     let (mut replica, _) = upstream.accept().await.unwrap();
-    running.shutdown.send(()).unwrap();
+    netd.shutdown.send(()).unwrap();
     until_async("the port is closed", async || TcpStream::connect(address).await.is_err()).await;
-    assert!(!running.task.is_finished(), "it waits for what goes on");
+    assert!(!netd.task.is_finished(), "it waits for what goes on");
     replica.write_all(b"x").await.unwrap();
     assert_eq!(client.read_u8().await.unwrap(), b'x');
     drop((client, replica));
-    timeout(TIMEOUT, running.task).await.unwrap().unwrap().unwrap();
-    assert!(running.client.status().await.is_err());
+    timeout(TIMEOUT, netd.task).await.unwrap().unwrap().unwrap();
+    assert!(netd.client.status().await.is_err());
 }

@@ -8,7 +8,7 @@ use hickory_proto::rr::{Name, RData, RecordType};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{TxtRecord, name_server};
+use super::{TxtRecord, parse_name_server};
 use crate::BoxError;
 
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(120);
@@ -29,8 +29,8 @@ pub(super) async fn wait(txt: TxtRecord<'_>, configured: &[String]) -> Result<()
     let deadline = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let answers = join_all(servers.iter().map(|it| has_record(it, txt))).await;
-        let lacking = servers.iter().zip(&answers).find(|(_, answer)| **answer == Some(false));
-        match lacking {
+        let missing = servers.iter().zip(&answers).find(|(_, answer)| **answer == Some(false));
+        match missing {
             None if answers.contains(&Some(true)) => break,
             _ if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
             None => return Ok(()),
@@ -60,9 +60,9 @@ async fn has_record(server: &str, txt: TxtRecord<'_>) -> Option<bool> {
     Some(Message::from_vec(&response).ok()?.answers.iter().any(|it| is_ours(&it.data)))
 }
 
-/// One DNS message and its response, over TCP.
+/// Sends one DNS message over TCP and returns the response.
 pub(super) async fn exchange(server: &str, message: &[u8]) -> Result<Vec<u8>, BoxError> {
-    let (host, port) = name_server(server).ok_or("invalid name server")?;
+    let (host, port) = parse_name_server(server).ok_or("invalid name server")?;
     let mut stream = outbound::dns::connect(&host, port).await?;
     stream.write_all(&[&u16::try_from(message.len())?.to_be_bytes()[..], message].concat()).await?;
     let mut response = vec![0; stream.read_u16().await?.into()];

@@ -44,14 +44,14 @@ impl Key {
         Ok(Self { name, algorithm, secret: hmac::Key::new(hash, &secret) })
     }
 
-    /// What a MAC covers: `prefix`, the message without its TSIG record, and that record's variables.
+    /// Returns the data that a MAC covers: `prefix`, the message without its TSIG record, and that record's variables.
     fn signed_data(&self, prefix: &[u8], message: &[u8], tsig: &TSIG) -> Result<Vec<u8>, BoxError> {
         let mut variables = Vec::new();
         tsig.emit_tsig_for_mac(&mut BinEncoder::new(&mut variables), &self.name)?;
         Ok([prefix, message, &variables].concat())
     }
 
-    /// The signed message and its MAC.
+    /// Returns the signed message and its MAC.
     fn sign(&self, mut message: Message, now: u64) -> Result<(Vec<u8>, Vec<u8>), BoxError> {
         let tsig =
             TSIG::new(self.algorithm.clone(), now, FUDGE, Vec::new(), message.metadata.id, None, Vec::new());

@@ -40,22 +40,22 @@ pub(super) async fn cloudflare(
     txt: TxtRecord<'_>,
 ) -> Result<(), BoxError> {
     let (url, TxtRecord { zone, name, value }) = (if url.is_empty() { CLOUDFLARE } else { url }, txt);
-    let zones = call(Method::GET, &format!("{url}/zones?name={zone}"), token, None).await?;
+    let zones = call_cloudflare(Method::GET, &format!("{url}/zones?name={zone}"), token, None).await?;
     let found = ids(&zones, |it| it["name"] == zone).pop();
     let id = found.ok_or_else(|| format!("the Cloudflare token has no access to the zone {zone}"))?;
     let records = format!("{url}/zones/{id}/dns_records");
     let query = format!("{records}?type=TXT&name.exact={name}&content.contains={value}");
-    let record_ids = ids(&call(Method::GET, &query, token, None).await?, |it| {
+    let record_ids = ids(&call_cloudflare(Method::GET, &query, token, None).await?, |it| {
         it["type"] == "TXT"
             && it["name"] == name
             && it["content"].as_str().map(|it| it.trim_matches('"')) == Some(value)
     });
     if change == Change::Add && record_ids.is_empty() {
         let body = json!({"type": "TXT", "name": name, "content": format!("\"{value}\""), "ttl": TTL});
-        call(Method::POST, &records, token, Some(body)).await?;
+        call_cloudflare(Method::POST, &records, token, Some(body)).await?;
     }
     for id in record_ids.iter().filter(|_| change == Change::Remove) {
-        call(Method::DELETE, &format!("{records}/{id}"), token, None).await?;
+        call_cloudflare(Method::DELETE, &format!("{records}/{id}"), token, None).await?;
     }
     Ok(())
 }
@@ -65,8 +65,13 @@ fn ids(list: &Value, predicate: impl Fn(&Value) -> bool) -> Vec<String> {
     items.filter_map(|it| it["id"].as_str().map(str::to_owned)).collect()
 }
 
-/// The `result` of a call to Cloudflare.
-async fn call(method: Method, url: &str, token: &Secret, body: Option<Value>) -> Result<Value, BoxError> {
+/// Calls the Cloudflare API and returns the response's `result`.
+async fn call_cloudflare(
+    method: Method,
+    url: &str,
+    token: &Secret,
+    body: Option<Value>,
+) -> Result<Value, BoxError> {
     let response = send(method, url, &format!("Bearer {}", token.expose()), body).await?;
     let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     if response.status().is_success() && body["success"] != false {

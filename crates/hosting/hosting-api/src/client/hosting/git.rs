@@ -2,11 +2,11 @@
 
 use reqwest::Method;
 
-use super::{Client, ClientError, path_part};
+use super::{Client, ClientError, percent_encode};
 use crate::services::git::{ApproveCommit, SavedSource, SetSource, Source, SourceList};
 
 fn source_path(name: &str) -> String {
-    format!("/sources/{}", path_part(name))
+    format!("/sources/{}", percent_encode(name))
 }
 
 impl Client {

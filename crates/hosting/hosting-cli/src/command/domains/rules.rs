@@ -27,12 +27,12 @@ pub(super) async fn run(verb: RulesVerb, global: &Global) -> Result<(), Failure>
             )
         }
         RulesVerb::Set { domain, rules, listing } => {
-            let (at, client) =
+            let (target, client) =
                 (domain::parse(&domain).map_err(Failure::usage)?, client(&listing.connection, global)?);
-            let change = change(*rules, &client, &at).await?;
+            let change = build_change(*rules, &client, &target).await?;
             let change =
                 change.ok_or_else(|| Failure::usage("give a rule, such as --allow or --basic-auth"))?;
-            let set = client.change_domain_rules(&at.name, &at.path, &change).await?;
+            let set = client.change_domain_rules(&target.name, &target.path, &change).await?;
             output::value(
                 listing.output.format,
                 &set,
@@ -41,40 +41,44 @@ pub(super) async fn run(verb: RulesVerb, global: &Global) -> Result<(), Failure>
             )
         }
         RulesVerb::Rm { domain, consent, connection } => {
-            let (at, client) =
+            let (target, client) =
                 (domain::parse(&domain).map_err(Failure::usage)?, client(&connection, global)?);
             let missing = || {
-                Failure::new(Kind::NotFound, format!("{at} has no rules; see `muster domains rules list`"))
+                Failure::new(
+                    Kind::NotFound,
+                    format!("{target} has no rules; see `muster domains rules list`"),
+                )
             };
-            let old = find(&client, &at).await?.ok_or_else(missing)?;
+            let old = find(&client, &target).await?.ok_or_else(missing)?;
             if confirm_changes(
                 consent,
-                &sanitize(&format!("Remove the rules of {at}: {}.", describe(&old).join("; "))),
+                &sanitize(&format!("Remove the rules of {target}: {}.", describe(&old).join("; "))),
             )? {
-                client.remove_domain_rules(&at.name, &at.path).await?;
-                output::line(&format!("rules of {at} removed"))?;
+                client.remove_domain_rules(&target.name, &target.path).await?;
+                output::line(&format!("rules of {target} removed"))?;
             }
             Ok(())
         }
     }
 }
 
-async fn find(client: &Client, at: &Domain) -> Result<Option<DomainRules>, Failure> {
-    Ok(client.domain_rules().await?.items.into_iter().find(|it| it.id() == at.to_string()))
+async fn find(client: &Client, target: &Domain) -> Result<Option<DomainRules>, Failure> {
+    Ok(client.domain_rules().await?.items.into_iter().find(|it| it.id() == target.to_string()))
 }
 
-/// The rules on a name, as a table after a blank line. Nothing if there are none, or the server is too old for them.
+/// Returns the rules that cover a name, as a table after a blank line. Returns an empty string if there are none or the
+/// server does not support rules.
 pub(super) async fn table_for_name(client: &Client, name: &str) -> String {
     let mut all = client.domain_rules().await.unwrap_or_default().items;
     all.retain(|it| hosting_model::hosting::ingress::name_covers(&it.name, name));
     if all.is_empty() { String::new() } else { format!("\n\n{}", table(&all)) }
 }
 
-/// `None` without any flag.
-pub(super) async fn change(
+/// Builds the change request from the flags. Returns `None` if no flag is set.
+pub(super) async fn build_change(
     flags: RuleFlags,
     client: &Client,
-    at: &Domain,
+    target: &Domain,
 ) -> Result<Option<DomainRulesChange>, Failure> {
     let mut change = DomainRulesChange::default();
     // Removal requires an explicit keyword, so that an unset variable in a script cannot open up a domain.
@@ -90,10 +94,11 @@ pub(super) async fn change(
     let edits_users = !(flags.basic_auth.is_empty() && flags.remove_user.is_empty());
     let edits_headers = !(flags.header.is_empty() && flags.remove_header.is_empty());
     let mut old = match edits_users || edits_headers {
-        true => find(client, at).await?.unwrap_or_default(),
+        true => find(client, target).await?.unwrap_or_default(),
         false => DomainRules::default(),
     };
-    let unknown = |name: &str| Failure::new(Kind::NotFound, format!("the rules of {at} have no {name:?}"));
+    let unknown =
+        |name: &str| Failure::new(Kind::NotFound, format!("the rules of {target} have no {name:?}"));
     if edits_headers {
         for name in &flags.remove_header {
             old.headers.remove(&name.to_ascii_lowercase()).ok_or_else(|| unknown(name))?;
@@ -110,8 +115,8 @@ pub(super) async fn change(
             return Err(unknown(name));
         }
         old.users.retain(|it| !flags.remove_user.contains(it) && !flags.basic_auth.contains(it));
-        let kept = old.users.into_iter().map(|name| BasicAuthUser { name, password: None });
-        change.users = Some(kept.chain(with_passwords(flags.basic_auth)?).collect());
+        let existing_users = old.users.into_iter().map(|name| BasicAuthUser { name, password: None });
+        change.users = Some(existing_users.chain(with_passwords(flags.basic_auth)?).collect());
     }
     Ok((change != DomainRulesChange::default()).then_some(change))
 }
@@ -122,7 +127,7 @@ fn with_passwords(names: Vec<String>) -> Result<Vec<BasicAuthUser>, Failure> {
             "--basic-auth takes only the user name; the password is read from standard input",
         ));
     }
-    let passwords = secrets(names.iter().map(|it| format!("password of {it}")).collect())?;
+    let passwords = read_secrets(names.iter().map(|it| format!("password of {it}")).collect())?;
     Ok(names
         .into_iter()
         .zip(passwords)
@@ -130,15 +135,15 @@ fn with_passwords(names: Vec<String>) -> Result<Vec<BasicAuthUser>, Failure> {
         .collect())
 }
 
-/// One secret for each description: from a prompt, or else from a line of standard input.
-pub(crate) fn secrets(wanted: Vec<String>) -> Result<Vec<String>, Failure> {
-    if wanted.is_empty() || io::stdin().is_terminal() {
+/// Reads one secret per description, from a prompt or else from a line of standard input.
+pub(crate) fn read_secrets(descriptions: Vec<String>) -> Result<Vec<String>, Failure> {
+    if descriptions.is_empty() || io::stdin().is_terminal() {
         let ask = |description| rpassword::prompt_password(format!("Enter the {description}: "));
-        return wanted
+        return descriptions
             .iter()
             .map(ask)
             .collect::<Result<_, _>>()
-            .map_err(|it| cli_base::input::unreadable("the terminal", &it));
+            .map_err(|it| cli_base::input::read_failure("the terminal", &it));
     }
     let text = cli_base::input::secret_text(io::stdin().lock(), "standard input")?;
     let mut lines = text.lines();
@@ -148,7 +153,7 @@ pub(crate) fn secrets(wanted: Vec<String>) -> Result<Vec<String>, Failure> {
             .map(str::to_owned)
             .ok_or_else(|| Failure::usage(format!("standard input has no line with the {description}")))
     };
-    wanted.iter().map(line).collect()
+    descriptions.iter().map(line).collect()
 }
 
 fn describe(rules: &DomainRules) -> Vec<String> {

@@ -25,7 +25,7 @@ pub(super) async fn upgrade(args: HostsUpgrade, global: &Global) -> Result<(), F
         binaries: args
             .binary
             .iter()
-            .map(|path| binary(path, args.arch.as_deref()))
+            .map(|path| inspect_binary(path, args.arch.as_deref()))
             .collect::<Result<_, _>>()?,
         timeout_seconds: Some(
             duration("connect-timeout", &args.connect_timeout)?.as_secs().try_into().unwrap_or(u32::MAX),
@@ -100,7 +100,7 @@ pub(super) async fn upgrades(verb: HostUpgradesVerb, global: &Global) -> Result<
 }
 
 /// Hashes a binary, and reads its architecture and signature.
-fn binary(path: &Path, arch: Option<&str>) -> Result<AgentBinary, Failure> {
+fn inspect_binary(path: &Path, arch: Option<&str>) -> Result<AgentBinary, Failure> {
     let unreadable = |error: std::io::Error| Failure::usage(format!("{}: {error}", path.display()));
     let (mut file, mut digest) = (std::fs::File::open(path).map_err(unreadable)?, Sha256::new());
     let (mut buffer, mut machine) = (vec![0; 256 << 10], None);
@@ -132,17 +132,17 @@ fn elf_machine(header: &[u8]) -> Option<&'static str> {
 
 async fn follow(client: &Client, mut upgrade: HostUpgrade) -> Result<HostUpgrade, Failure> {
     output::note(&format!("Upgrade {} has started. It continues if you interrupt this command.", upgrade.id));
-    let mut shown = ProgressDisplay::default();
+    let mut display = ProgressDisplay::default();
     while upgrade.state == "running" {
         let wave = upgrade.hosts.iter().filter_map(|it| it.wave).max();
         let line = |it: &UpgradedHost| {
             format!("wave {}: {} {}", it.wave.unwrap_or(0), sanitize(&it.name), sanitize(&it.state))
         };
         let current = upgrade.hosts.iter().filter(|it| it.wave.is_some() && it.wave == wave);
-        shown.show_all(&current.take(20).map(line).collect::<Vec<_>>());
+        display.show_all(&current.take(20).map(line).collect::<Vec<_>>());
         tokio::time::sleep(Duration::from_millis(500)).await;
         match client.host_upgrade(upgrade.id).await {
-            Err(error) if error.is_outage() => shown.show_outage(&error.to_string()),
+            Err(error) if error.is_outage() => display.show_outage(&error.to_string()),
             result => upgrade = result?,
         }
     }

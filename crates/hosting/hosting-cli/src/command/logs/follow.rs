@@ -28,7 +28,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum number of lines that a reopened stream replays.
 const MAX_REPLAYED_LINES: u32 = 500;
-/// Number of lines kept for deduplication; more than a project's services replay.
+/// Number of lines kept for deduplication; enough for 100 services to replay `MAX_REPLAYED_LINES` each.
 const DEDUP_CAPACITY: usize = 50_000;
 
 /// An event from a log stream.
@@ -51,8 +51,8 @@ pub(super) async fn follow(
     let started_at = parse_time("since", "0s", SystemTime::now())?;
     // With `--tail 0`, show only lines logged from here on.
     let since = if tail == 0 { Some(started_at.clone()) } else { target.query.since.clone() };
-    let first = LogQuery { since: since.clone(), ..target.query.clone() };
-    let later = LogQuery {
+    let initial_query = LogQuery { since: since.clone(), ..target.query.clone() };
+    let replay_query = LogQuery {
         limit: Some(MAX_REPLAYED_LINES),
         since: since.or(Some(started_at)),
         ..target.query.clone()
@@ -63,15 +63,15 @@ pub(super) async fn follow(
     }
     let (sender, mut events) = mpsc::channel(64);
     let mut streams = Streams::new(client.clone(), target.project.to_owned(), sender);
-    streams.reconcile(&services, &first);
+    streams.reconcile(&services, &initial_query);
     let changed = Arc::new(Notify::new());
     let listener = AbortOnDrop(tokio::spawn(listen(client.clone(), changed.clone())));
     let mut printed = Deduplicator::default();
-    let mut due = None;
+    let mut refresh_at = None;
     loop {
         let refresh = async {
-            match due {
-                Some(due) => tokio::time::sleep_until(due).await,
+            match refresh_at {
+                Some(refresh_at) => tokio::time::sleep_until(refresh_at).await,
                 None => std::future::pending().await,
             }
         };
@@ -81,17 +81,17 @@ pub(super) async fn follow(
                 Event::Note(text) => printed.note(&text),
                 Event::Ended(service) => {
                     streams.open.remove(&service);
-                    due.get_or_insert_with(|| Instant::now() + RETRY_DELAY);
+                    refresh_at.get_or_insert_with(|| Instant::now() + RETRY_DELAY);
                 }
             },
-            () = changed.notified() => due = Some(due.unwrap_or_else(|| Instant::now() + DEBOUNCE_INTERVAL)),
+            () = changed.notified() => refresh_at = Some(refresh_at.unwrap_or_else(|| Instant::now() + DEBOUNCE_INTERVAL)),
             () = refresh => {
-                due = None;
+                refresh_at = None;
                 match target.services(client).await {
-                    Ok(services) => streams.reconcile(&services, &later),
+                    Ok(services) => streams.reconcile(&services, &replay_query),
                     Err(error) if is_transient(&error) => {
                         printed.note(&error.to_string());
-                        due = Some(Instant::now() + RETRY_DELAY);
+                        refresh_at = Some(Instant::now() + RETRY_DELAY);
                     }
                     Err(error) => break drop_all(streams, listener, error),
                 }

@@ -31,8 +31,8 @@ pub(super) async fn export(args: &ProjectsExport, global: &Global) -> Result<(),
     let Some(directory) = &args.directory else {
         let text = || {
             let texts: Vec<_> = source.files.iter().map(|it| it.text.trim_end()).collect();
-            let shown = |line: &str| line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t");
-            texts.join("\n---\n").lines().map(shown).collect::<Vec<_>>().join("\n")
+            let sanitize_line = |line: &str| line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t");
+            texts.join("\n---\n").lines().map(sanitize_line).collect::<Vec<_>>().join("\n")
         };
         let names = || source.files.iter().map(|it| it.name.clone()).collect();
         return output::value(args.output.format, &source, text, names);
@@ -59,7 +59,7 @@ pub(super) async fn export(args: &ProjectsExport, global: &Global) -> Result<(),
     )))
 }
 
-/// The files to write by relative path, and the command that deploys them.
+/// Returns the files to write, by relative path, and the command that deploys them.
 fn layout(source: &ProjectSource) -> (BTreeMap<PathBuf, Vec<u8>>, String) {
     let (mut files, mut command) = (BTreeMap::new(), format!("muster deploy -p {}", source.project));
     let texts = source.env_files.iter().map(|(path, text)| (path, text.clone().into_bytes()));
@@ -86,7 +86,7 @@ fn layout(source: &ProjectSource) -> (BTreeMap<PathBuf, Vec<u8>>, String) {
             format!("{command} -f {}", add(name.unwrap_or("compose.yaml"), file.text.clone().into_bytes()));
     }
     if !source.variables.is_empty() {
-        let lines: Vec<_> = source.variables.iter().map(|(name, value)| assignment(name, value)).collect();
+        let lines: Vec<_> = source.variables.iter().map(|(name, value)| env_file_line(name, value)).collect();
         command = format!("{command} --env-file {}", add(".env", lines.concat().into_bytes()));
     }
     for profile in &source.profiles {
@@ -95,8 +95,8 @@ fn layout(source: &ProjectSource) -> (BTreeMap<PathBuf, Vec<u8>>, String) {
     (files, command)
 }
 
-/// A line of an env file that gives exactly this value.
-fn assignment(name: &str, value: &str) -> String {
+/// Formats an env file line that parses back to exactly `value`.
+fn env_file_line(name: &str, value: &str) -> String {
     let escapes = [("\\", "\\\\"), ("\"", "\\\""), ("$", "\\$"), ("\n", "\\n"), ("\r", "\\r")];
     format!(
         "{name}=\"{}\"\n",

@@ -80,10 +80,10 @@ struct RawMode(Termios);
 
 impl RawMode {
     fn enter() -> Option<Self> {
-        let before = termios::tcgetattr(io::stdin()).ok()?;
-        let mut raw = before.clone();
+        let original = termios::tcgetattr(io::stdin()).ok()?;
+        let mut raw = original.clone();
         raw.make_raw();
-        termios::tcsetattr(io::stdin(), OptionalActions::Now, &raw).ok().map(|()| Self(before))
+        termios::tcsetattr(io::stdin(), OptionalActions::Now, &raw).ok().map(|()| Self(original))
     }
 }
 
@@ -94,9 +94,9 @@ impl Drop for RawMode {
 }
 
 /// Unbuffered I/O on a standard stream, which the parent process may have left non-blocking.
-struct Blocking(File);
+struct BlockingIo(File);
 
-impl Blocking {
+impl BlockingIo {
     fn of(stream: impl AsFd) -> io::Result<Self> {
         Ok(Self(stream.as_fd().try_clone_to_owned()?.into()))
     }
@@ -115,7 +115,7 @@ impl Blocking {
     }
 }
 
-impl Write for Blocking {
+impl Write for BlockingIo {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         self.retry(|file| file.write(data))
     }
@@ -129,7 +129,7 @@ impl Write for Blocking {
 fn read_stdin() -> mpsc::Receiver<Bytes> {
     let (sender, receiver) = mpsc::channel(4);
     thread::spawn(move || {
-        let (Ok(mut stdin), mut buffer) = (Blocking::of(io::stdin()), vec![0; CHUNK_SIZE]) else { return };
+        let (Ok(mut stdin), mut buffer) = (BlockingIo::of(io::stdin()), vec![0; CHUNK_SIZE]) else { return };
         loop {
             match stdin.retry(|file| file.read(&mut buffer)) {
                 Ok(count @ 1..) if sender.blocking_send(Bytes::copy_from_slice(&buffer[..count])).is_ok() => {
@@ -171,7 +171,7 @@ async fn write_output(mut output: StreamOutput) -> Result<i32, Failure> {
     let (sender, mut queue) = mpsc::channel(4);
     let (done, written) = oneshot::channel();
     let mut write = move || {
-        let (mut stdout, mut stderr) = (Blocking::of(io::stdout())?, Blocking::of(io::stderr())?);
+        let (mut stdout, mut stderr) = (BlockingIo::of(io::stdout())?, BlockingIo::of(io::stderr())?);
         while let Some(received) = queue.blocking_recv() {
             match received {
                 Received::Stdout(data) => stdout.write_all(&data)?,

@@ -28,13 +28,13 @@ pub fn port_forward(args: PortForwardArgs, global: &Global) -> Result<(), Failur
         for (local, remote) in args.ports {
             let OpenStream { replica, host, .. } =
                 open(client, target, &request(target, remote, true)).await?;
-            let unusable = |error| {
+            let listen_error = |error| {
                 Failure::of(&error).at(&format!("cannot listen on {} port {local}", args.address)).hint(
                     format!("Choose another local port as LOCAL:{remote}, or any free one as :{remote}."),
                 )
             };
-            let listener = TcpListener::bind((args.address, local)).await.map_err(unusable)?;
-            let address = listener.local_addr().map_err(unusable)?;
+            let listener = TcpListener::bind((args.address, local)).await.map_err(listen_error)?;
+            let address = listener.local_addr().map_err(listen_error)?;
             lines.push(format!(
                 "Forwarding {address} to port {remote} of {} on {}",
                 sanitize(&replica),

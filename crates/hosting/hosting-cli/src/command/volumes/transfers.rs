@@ -13,10 +13,10 @@ use cli_base::progress::ProgressDisplay;
 use hosting_api::Client;
 use hosting_api::volumes::{Backup, BackupMode, BackupOptions, NewBackup, NewRestore, Restore};
 
-use super::{split, time};
+use super::{format_time, split};
 use crate::args::volumes::{VolumesRestore, Wait};
 
-/// When to stop waiting; `None` for not waiting at all.
+/// Returns the wait timeout, or `None` with `--no-wait`.
 fn limit(wait: &Wait) -> Result<Option<Duration>, Failure> {
     duration("timeout", &wait.timeout).map(|limit| (!wait.no_wait).then_some(limit))
 }
@@ -28,7 +28,7 @@ async fn follow<T>(
     fetch: impl AsyncFn() -> Result<T, ClientError>,
     progress: impl Fn(&T) -> Option<String>,
 ) -> Result<T, Failure> {
-    let (mut shown, started_at, mut reachable) = (ProgressDisplay::default(), Instant::now(), true);
+    let (mut display, started_at, mut reachable) = (ProgressDisplay::default(), Instant::now(), true);
     while let Some((text, limit)) = progress(&current).zip(limit) {
         if started_at.elapsed() >= limit {
             return Err(Failure::new(
@@ -36,14 +36,14 @@ async fn follow<T>(
                 format!("timed out; it continues: {}", sanitize(&text)),
             ));
         } else if reachable {
-            shown.show(&sanitize(&text));
+            display.show(&sanitize(&text));
         }
         tokio::time::sleep(Duration::from_millis(300)).await;
         match fetch().await {
             Ok(fetched) => (current, reachable) = (fetched, true),
             Err(error) if error.is_outage() => {
                 reachable = false;
-                shown.show_outage(&error.to_string());
+                display.show_outage(&error.to_string());
             }
             Err(error) => return Err(error.into()),
         }
@@ -97,7 +97,7 @@ pub(super) async fn backup(
     output::value(format, &backup, || sanitize(&summary), || vec![id.clone()])
 }
 
-/// A backup by its ID, or the latest one of `PROJECT/VOLUME`.
+/// Finds a backup by ID, or the latest backup of `PROJECT/VOLUME`.
 async fn find(client: &Client, name: &str) -> Result<Backup, Failure> {
     let Some((project, volume)) = name.split_once('/') else { return Ok(client.backup(name).await?) };
     let backups = client.backups(Some(project), Some(volume)).await?.items;
@@ -118,7 +118,7 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
     let (limit, mut lines) = (limit(&wait)?, Vec::new());
     for name in &backups {
         let backup = find(client, name).await?;
-        lines.push(format!("  {} as of {} ({})", backup.volume, time(&backup.created_at), backup.id));
+        lines.push(format!("  {} as of {} ({})", backup.volume, format_time(&backup.created_at), backup.id));
         request.backups.push(backup.id);
     }
     let plan = client.start_restore(&request).await?;

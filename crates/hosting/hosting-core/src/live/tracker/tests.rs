@@ -57,10 +57,10 @@ fn applied() -> StateApplied {
     }
 }
 
-fn failing(at: Section) -> StateApplied {
+fn failing(failed_section: Section) -> StateApplied {
     let mut all = applied();
     all.result = Outcome::Partial;
-    all.sections.insert(at, section(Some("nft: no such file")));
+    all.sections.insert(failed_section, section(Some("nft: no such file")));
     all
 }
 
@@ -91,7 +91,7 @@ fn replica_without_container_is_lost_once_state_is_applied() {
         let mut tracker = tracker_with_sent_state(&["a"], &[]);
         tracker.reports = reports.iter().map(|it| (it.replica_id.clone(), it.clone())).collect();
         tracker.record_applied(applied, NOW);
-        tracker.lost()
+        tracker.lost_replicas()
     };
     assert_eq!(lost(&[], &applied()), [id("a")]);
     assert_eq!(lost(&[report("a")], &applied()), [id("a")]);
@@ -112,13 +112,13 @@ fn replica_without_container_is_lost_once_state_is_applied() {
 fn replica_removed_without_new_state_is_lost_once_previous_state_is_applied() {
     let mut tracker = tracker_with_sent_state(&[], &[]);
     tracker.update_departing(departing(&["a"], &[]), NOW);
-    assert_eq!(tracker.lost(), []);
+    assert_eq!(tracker.lost_replicas(), []);
     tracker.record_applied(&applied(), NOW);
-    assert_eq!(tracker.lost(), [id("a")]);
+    assert_eq!(tracker.lost_replicas(), [id("a")]);
     tracker.update_departing(departing(&["b"], &[]), NOW);
-    assert_eq!(tracker.lost(), [id("b")]);
+    assert_eq!(tracker.lost_replicas(), [id("b")]);
     tracker.record_sent(SentState::of(&DesiredState::empty("e", 4), departing(&["c"], &[])));
-    assert_eq!(tracker.lost(), [], "the new state was not answered");
+    assert_eq!(tracker.lost_replicas(), [], "the new state was not answered");
 }
 
 #[test]
@@ -169,11 +169,11 @@ fn routes_take_effect_once_dns_and_routes_are_applied() {
 
 #[test]
 fn counts_containers_of_unassigned_replicas() {
-    let own = AssignedReplicas::from([(id("a"), Phase::Serving)]);
+    let assigned = AssignedReplicas::from([(id("a"), Phase::Serving)]);
     let mut tracker = HostTracker::default();
     let mut receive = |report: ReplicaReport| {
-        let changed = tracker.track_unknown_replicas([report].iter(), &own);
-        (changed, tracker.unknown.len())
+        let changed = tracker.track_unknown_replicas([report].iter(), &assigned);
+        (changed, tracker.unknown_replicas.len())
     };
     assert_eq!(receive(report_with_container("a")), (false, 0));
     assert_eq!(receive(report("b")), (false, 0), "nothing was made");
@@ -182,7 +182,7 @@ fn counts_containers_of_unassigned_replicas() {
     assert_eq!(receive(report_with_container("c")), (true, 2));
     assert_eq!(receive(ReplicaReport { state: ReplicaState::Removed, ..report("b") }), (true, 1));
     tracker.record_applied(&StateApplied { removed: vec![id("c")], ..applied() }, NOW);
-    assert!(tracker.unknown.is_empty());
+    assert!(tracker.unknown_replicas.is_empty());
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn volume_deletion_is_confirmed_by_ack_without_item() {
         let mut tracker = HostTracker::default();
         tracker.record_sent(SentState::of(&state, DepartingReplicas::default()));
         tracker.record_applied(applied, NOW);
-        tracker.deleted(applied).len()
+        tracker.deleted_volumes(applied).len()
     };
     assert_eq!(deleted(&applied()), 1);
     let pending = StateApplied { items: vec![item(Section::Volumes, "vol_a")], ..applied() };

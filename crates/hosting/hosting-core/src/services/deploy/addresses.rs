@@ -5,19 +5,21 @@ use host_proto::desired::SERVICE_ADDRESSES;
 use hosting_model::hosting::{ProjectSnapshot, Release};
 use hosting_model::service::{Order, ServiceSpec};
 use scheduler::HostView;
-use scheduler::stable::may_be_held_directly;
+use scheduler::stable::direct_address_may_be_cached;
 
 use super::{Change, DeploymentPlan, ServicePlan, Services};
 
-/// A stop-first update keeps a replica's own address, so it stays the default while a client may depend on that.
-pub(super) fn keep_stop_first(world: &ProjectSnapshot, current: Option<&Release>, spec: &mut ServiceSpec) {
-    if current.is_some_and(|it| it.spec.update.order == Order::StopFirst && may_be_held_directly(world, it)) {
+/// Keeps the stop-first order while a client may depend on a replica's own address, which that order preserves.
+pub(super) fn keep_stop_first(snapshot: &ProjectSnapshot, current: Option<&Release>, spec: &mut ServiceSpec) {
+    if current.is_some_and(|it| {
+        it.spec.update.order == Order::StopFirst && direct_address_may_be_cached(snapshot, it)
+    }) {
         spec.update.order = Order::StopFirst;
     }
 }
 
 impl Services {
-    /// Names the hosts on which an update changes the address of a service that another one depends on.
+    /// Warns about hosts on which an update changes the address of a service that another service depends on.
     pub(super) fn warn_about_moving_addresses(&self, plan: &mut DeploymentPlan, hosts: &[HostView]) {
         let changes_address = |name: &String| {
             plan.planned.iter().any(|it| {

@@ -29,13 +29,13 @@ pub(super) fn attach(project: &mut Project, uploads: &BTreeMap<String, Upload>) 
 
 /// Moves uploads that are not writable by any container, and never were, to the upload volume, which does not pin a
 /// service to a host.
-pub(super) fn separate_read_only(world: &ProjectSnapshot, services: &mut [Service]) {
+pub(super) fn separate_read_only(snapshot: &ProjectSnapshot, services: &mut [Service]) {
     let mounts = services.iter().flat_map(|it| &it.spec.container.mounts);
     let writable: Vec<String> =
         mounts.filter(|it| !it.read_only).filter_map(Mount::bind_subpath).map(str::to_owned).collect();
-    let data = world.volumes.iter().filter(|it| it.spec.name == bind::DATA_VOLUME && !it.pending_deletion);
+    let data = snapshot.volumes.iter().filter(|it| it.spec.name == bind::DATA_VOLUME && !it.pending_deletion);
     let claimed: Vec<&String> = data.flat_map(|it| &it.spec.claims).map(|(_, path)| path).collect();
-    let mut volumes = world.project.volumes.clone();
+    let mut volumes = snapshot.project.volumes.clone();
     volumes.push(VolumeSpec { name: bind::UPLOAD_VOLUME.to_owned(), ..VolumeSpec::default() });
     for spec in services.iter_mut().map(|it| &mut it.spec).filter(|it| !it.container.uploads.is_empty()) {
         for mount in &mut spec.container.mounts {
@@ -51,7 +51,7 @@ pub(super) fn separate_read_only(world: &ProjectSnapshot, services: &mut [Servic
                 mount.source = MountSource::Volume { volume: bind::UPLOAD_VOLUME.to_owned(), no_copy: true };
             }
         }
-        spec.shared = SharedResources::of(&spec.container, &world.project.networks, &volumes);
+        spec.shared = SharedResources::of(&spec.container, &snapshot.project.networks, &volumes);
     }
 }
 
@@ -66,7 +66,7 @@ fn archive(path: &str, upload: &Upload) -> Result<Archive, DeployError> {
     Ok(Archive { chunks, files, size_bytes, text_file })
 }
 
-/// One line for each relative bind mount: whether it is uploaded or persistent storage.
+/// Returns one line per relative bind mount, stating whether it is uploaded or persistent storage.
 pub(super) fn describe(container: &ContainerSpec) -> Vec<String> {
     let paths: BTreeSet<&str> = container.mounts.iter().filter_map(Mount::bind_subpath).collect();
     let line = |path: &str| {

@@ -13,13 +13,15 @@ impl Services {
     pub(super) async fn plan_canaries(
         &self,
         plan: &mut DeploymentPlan,
-        world: &ProjectSnapshot,
+        project_snapshot: &ProjectSnapshot,
     ) -> Result<(), StoreError> {
         for planned in plan.planned.iter_mut().filter(|it| it.change != Change::Unchanged && it.after() > 0) {
             let Some(release) = &planned.release else { continue };
             let Some(spec) = &release.spec.canary else { continue };
             let (name, id) = (&planned.service.name, &planned.service.id);
-            if planned.stop_first || scheduler::storage::wanted_order(world, release) == Order::StopFirst {
+            if planned.stop_first
+                || scheduler::storage::desired_order(project_snapshot, release) == Order::StopFirst
+            {
                 plan.refusals.push(format!(
                     "{name}: a canary runs two releases at once, but this service is updated stop-first; remove \
                      x-muster.canary, or set x-muster.update_order: start_first if both may use its named volumes"
@@ -30,11 +32,11 @@ impl Services {
             }
             let snapshot = self.ingress.snapshot().await?;
             let is_old = |it: &Replica| {
-                world.release_of(it).is_some_and(|it| it.container_hash != release.container_hash)
+                project_snapshot.release_of(it).is_some_and(|it| it.container_hash != release.container_hash)
             };
             if !snapshot.rows.domains.claims().iter().any(|it| it.service.id == *id) {
                 plan.warnings.push(format!("{name}: no canary, because no domain leads to it"));
-            } else if !world.replicas_of(id).any(|it| takes_traffic(it) && is_old(it)) {
+            } else if !project_snapshot.replicas_of(id).any(|it| takes_traffic(it) && is_old(it)) {
                 plan.warnings
                     .push(format!("{name}: no canary, because the old release has no healthy replica"));
             } else {

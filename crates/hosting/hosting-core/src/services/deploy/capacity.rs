@@ -16,9 +16,9 @@ pub(super) struct ChosenHosts {
     pub(super) refusal: Option<String>,
 }
 
-/// Places `count` replicas. With none, it still checks that a host could take one.
+/// Chooses hosts for `count` replicas. If `count` is 0, still checks that a host could run one.
 pub(super) fn choose(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     hosts: &[HostView],
@@ -26,17 +26,17 @@ pub(super) fn choose(
 ) -> ChosenHosts {
     let mut chosen = ChosenHosts { hosts: Vec::new(), fits_current_hosts: true, refusal: None };
     while chosen.hosts.len() < count.max(1) {
-        let placed = place(world, service, release, hosts, &chosen.hosts);
-        chosen.fits_current_hosts &= placed.fits_current_hosts;
-        let Some(view) = hosts.iter().find(|it| Some(&it.host.id) == placed.host.as_ref()) else {
-            let is_full = placed.refusals.values().any(|it| matches!(it, Refusal::NetworkFull { .. }));
-            chosen.refusal = (count > 0 || !is_full).then(|| placed.failure_reason());
+        let placement = place(snapshot, service, release, hosts, &chosen.hosts);
+        chosen.fits_current_hosts &= placement.fits_current_hosts;
+        let Some(view) = hosts.iter().find(|it| Some(&it.host.id) == placement.host.as_ref()) else {
+            let is_full = placement.refusals.values().any(|it| matches!(it, Refusal::NetworkFull { .. }));
+            chosen.refusal = (count > 0 || !is_full).then(|| placement.failure_reason());
             break;
         };
         // Without a spread, a host takes replicas until it is full.
         let fit = match release.spec.placement.spread {
             Some(_) => 1,
-            None => remaining_capacity(world, service, release, view).map_or(count, |it| it.free),
+            None => remaining_capacity(snapshot, service, release, view).map_or(count, |it| it.free),
         };
         let taken = fit.min(count.saturating_sub(chosen.hosts.len())).max(1);
         chosen.hosts.extend(std::iter::repeat_n(view.host.id.clone(), taken));
@@ -49,27 +49,28 @@ pub(super) fn reserve(hosts: &mut [HostView], release: &Release, replicas: &[Hos
     for view in hosts {
         let count = replicas.iter().filter(|it| **it == view.host.id).count();
         for network in &release.spec.shared.networks {
-            *view.blocks.planned.entry(network.name.clone()).or_default() += count;
+            *view.subnets.planned.entry(network.name.clone()).or_default() += count;
         }
     }
 }
 
-/// A stop-first update on an adopting host would take the old replica out of service and never start the new one.
+/// Returns a refusal for a stop-first update on an adopting host, which would take the old replica out of service and
+/// never start the new one.
 pub(super) fn blocked_by_adopting(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     hosts: &[HostView],
 ) -> Option<String> {
-    let wanted = world.services.iter().filter_map(|it| world.desired(it).release);
-    if scheduler::storage::order(world, release, wanted) == Order::StartFirst
-        && !scheduler::anonymous::in_use(world, service)
+    let desired = snapshot.services.iter().filter_map(|it| snapshot.desired(it).release);
+    if scheduler::storage::order(snapshot, release, desired) == Order::StartFirst
+        && !scheduler::anonymous::in_use(snapshot, service)
     {
         return None;
     }
     let is_replaced = |it: &Release| it.container_hash != release.container_hash;
-    let mut old = world.replicas_of(&service.id).filter(|it| {
-        it.phase == Phase::Serving && it.has_container() && world.release_of(it).is_some_and(is_replaced)
+    let mut old = snapshot.replicas_of(&service.id).filter(|it| {
+        it.phase == Phase::Serving && it.has_container() && snapshot.release_of(it).is_some_and(is_replaced)
     });
     let host = &old
         .find_map(|it| hosts.iter().find(|view| view.host.id == it.host_id && view.host.adopting))?

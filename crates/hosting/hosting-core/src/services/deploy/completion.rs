@@ -15,7 +15,7 @@ pub(super) fn keep_restarting(current: Option<&Release>, has_failed: bool, spec:
 
 /// Whether a release must keep running because the replicas that it replaces do.
 pub(super) fn replaces_running(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     current: Option<&Release>,
     next: &Release,
@@ -24,7 +24,7 @@ pub(super) fn replaces_running(
         Some(same) => same.spec.update.replaces_running,
         None => {
             next.spec.container.restart == Restart::UnlessCompleted
-                && world.replicas_of(&service.id).any(scheduler::readiness::takes_traffic)
+                && snapshot.replicas_of(&service.id).any(scheduler::readiness::takes_traffic)
         }
     }
 }

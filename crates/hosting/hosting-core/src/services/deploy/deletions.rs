@@ -16,20 +16,20 @@ use super::{DeploymentPlan, Services};
 const MAX_NAMED_FILES: usize = 20;
 
 impl Services {
-    /// Returns one line per affected path. `listed` holds the files of the new uploads by subpath, because their blobs
-    /// are sent only after the plan is accepted.
+    /// Returns one line per affected path. `upload_files` holds the files of the new uploads by subpath, because their
+    /// blobs are sent only after the plan is accepted.
     pub(super) async fn deleted_files(
         &self,
         plan: &DeploymentPlan,
-        world: &ProjectSnapshot,
-        listed: &BTreeMap<String, Vec<String>>,
+        snapshot: &ProjectSnapshot,
+        upload_files: &BTreeMap<String, Vec<String>>,
     ) -> Result<Vec<String>, StoreError> {
-        let running = world
+        let running = snapshot
             .replicas
             .iter()
             .filter(|it| it.phase != Phase::Removing)
-            .filter_map(|it| world.release_of(it));
-        let current = world.services.iter().filter_map(|it| world.releases.get(it.current.as_ref()?));
+            .filter_map(|it| snapshot.release_of(it));
+        let current = snapshot.services.iter().filter_map(|it| snapshot.releases.get(it.current.as_ref()?));
         let before: BTreeMap<_, _> =
             current.chain(running).flat_map(|it| merged_uploads(&it.spec.container)).collect();
         let next = plan.planned.iter().flat_map(|it| &it.release);
@@ -40,9 +40,9 @@ impl Services {
             let Some(old) = before.get(path) else {
                 // The service that uploaded them was removed, along with its archives.
                 let mut claims =
-                    world.volumes.iter().filter(|it| !it.pending_deletion).flat_map(|it| &it.spec.claims);
+                    snapshot.volumes.iter().filter(|it| !it.pending_deletion).flat_map(|it| &it.spec.claims);
                 if claims.any(|(owner, claimed)| {
-                    claimed == path && world.service(owner).is_none_or(|it| it.current.is_none())
+                    claimed == path && snapshot.service(owner).is_none_or(|it| it.current.is_none())
                 }) {
                     lines.push(describe_unknown_deletions(&display_path));
                 }
@@ -51,7 +51,7 @@ impl Services {
             if old.chunks == new.chunks {
                 continue;
             }
-            let retained = match listed.get(path) {
+            let retained = match upload_files.get(path) {
                 Some(files) => Some(files.iter().map(PathBuf::from).collect()),
                 None => self.archived_files(new).await?,
             };

@@ -38,9 +38,10 @@ pub(super) fn grant(project: &mut Project, allowed: bool, command: &str) -> Opti
 }
 
 /// Whether every service that was granted host access already has at least that access in its current release.
-pub(super) fn is_already_granted(world: &ProjectSnapshot, project: &Project) -> bool {
+pub(super) fn is_already_granted(snapshot: &ProjectSnapshot, project: &Project) -> bool {
     project.services.iter().filter(|it| it.spec.host_access).all(|service| {
-        let current = world.service(&service.name).and_then(|it| world.releases.get(it.current.as_ref()?));
+        let current =
+            snapshot.service(&service.name).and_then(|it| snapshot.releases.get(it.current.as_ref()?));
         current.is_some_and(|current| {
             let held = grants(&current.spec);
             current.spec.host_access && grants(&service.spec).iter().all(|it| held.contains(it))

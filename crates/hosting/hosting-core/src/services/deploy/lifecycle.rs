@@ -13,50 +13,50 @@ use super::{Change, DeployError, DeploymentPlan, Services, completion, new_relea
 impl Services {
     /// Replaces every replica, in the service's update order.
     pub async fn plan_restart(&self, project: &str, service: &str) -> Result<DeploymentPlan, DeployError> {
-        let (world, service, current) = self.find_with_current_release(project, service).await?;
+        let (snapshot, service, current) = self.find_with_current_release(project, service).await?;
         if current.spec.scale.count() == 0 {
             let name = format!("{project}/{}", service.name);
             let text = format!("{name} is stopped; start it with muster services start {name}");
             return Err(DeployError::Refused(vec![text]));
         }
-        let release = replacement(&world, &service, &current)?;
+        let release = replacement(&snapshot, &service, &current)?;
         let change = (Change::Changed, vec!["restart".to_owned()]);
-        let planned = service_plan(&world, &service, Some(release), true, change);
-        self.plan_for_services(world, vec![planned]).await
+        let planned = service_plan(&snapshot, &service, Some(release), true, change);
+        self.plan_for_services(snapshot, vec![planned]).await
     }
 
     /// Updates services to the latest digests of their tags, in one deployment.
     pub async fn plan_image_update(
         &self,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         services: &[(&Service, Tracked<'_>)],
     ) -> Result<DeploymentPlan, DeployError> {
         let mut all = Vec::new();
         for (service, tracked) in services {
             let Some(digest) = tracked.available() else { continue };
-            let mut release = replacement(world, service, tracked.release)?;
+            let mut release = replacement(snapshot, service, tracked.release)?;
             release.spec.image_pins = [(ANY_HOST.to_owned(), digest.clone())].into();
             release.spec.image_updates.applied = true;
             let line = format!("image {} is now {digest:.19}", release.spec.container.image.short());
-            all.push(service_plan(world, service, Some(release), true, (Change::Changed, vec![line])));
+            all.push(service_plan(snapshot, service, Some(release), true, (Change::Changed, vec![line])));
         }
-        let mut plan = self.plan_for_services(world.clone(), all).await?;
-        self.plan_canaries(&mut plan, world).await?;
+        let mut plan = self.plan_for_services(snapshot.clone(), all).await?;
+        self.plan_canaries(&mut plan, snapshot).await?;
         Ok(plan)
     }
 
     /// Removes every replica.
     pub async fn plan_stop(&self, project: &str, service: &str) -> Result<DeploymentPlan, DeployError> {
-        let (world, service, current) = self.find_with_current_release(project, service).await?;
-        self.plan_rescale(world, &service, &current, Scale::Replicas { count: 0 }).await
+        let (snapshot, service, current) = self.find_with_current_release(project, service).await?;
+        self.plan_rescale(snapshot, &service, &current, Scale::Replicas { count: 0 }).await
     }
 
     /// Restores a stopped service's previous replica count.
     pub async fn plan_start(&self, project: &str, service: &str) -> Result<DeploymentPlan, DeployError> {
-        let (world, service, current) = self.find_with_current_release(project, service).await?;
+        let (snapshot, service, current) = self.find_with_current_release(project, service).await?;
         let mut scale = current.spec.scale;
         if scale.count() == 0 {
-            let successful = self.store.good_releases(service.id.clone()).await?;
+            let successful = self.store.successful_releases(service.id.clone()).await?;
             let releases = self.store.releases(service.id.clone(), 1000).await?;
             let replaced = self.store.replaced_releases(service.id.clone()).await?;
             let ran = |it: &&Release| it.spec.scale.count() > 0 && successful.contains(&it.id);
@@ -65,13 +65,13 @@ impl Services {
             let last = stopped.or_else(|| releases.iter().find(ran));
             scale = last.map_or(Scale::Replicas { count: 1 }, |it| it.spec.scale);
         }
-        self.plan_rescale(world, &service, &current, scale).await
+        self.plan_rescale(snapshot, &service, &current, scale).await
     }
 
     /// Plans the current release at a different scale, keeping its containers.
     pub(super) async fn plan_rescale(
         &self,
-        world: ProjectSnapshot,
+        snapshot: ProjectSnapshot,
         service: &Service,
         current: &Release,
         scale: Scale,
@@ -80,13 +80,13 @@ impl Services {
         let mut release = new_release(&service.id, spec, current.files.clone(), clock::now())?;
         release.container_hash.clone_from(&current.container_hash);
         let change = super::planner::restore_missing_replicas(
-            &world,
+            &snapshot,
             service,
             &release,
             compare_releases(current, &release, false),
         );
-        let planned = service_plan(&world, service, Some(release), true, change);
-        self.plan_for_services(world, vec![planned]).await
+        let planned = service_plan(&snapshot, service, Some(release), true, change);
+        self.plan_for_services(snapshot, vec![planned]).await
     }
 
     pub(super) async fn find_with_current_release(
@@ -94,18 +94,18 @@ impl Services {
         project: &str,
         service: &str,
     ) -> Result<(ProjectSnapshot, Service, Release), DeployError> {
-        let (world, service) = self.find(project, service).await?;
-        let current = service.current.as_ref().and_then(|id| world.releases.get(id)).cloned();
+        let (snapshot, service) = self.find(project, service).await?;
+        let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id)).cloned();
         let current = current.ok_or_else(|| {
             DeployError::NotFound(format!("{project}/{} has no running release yet", service.name))
         })?;
-        Ok((world, service, current))
+        Ok((snapshot, service, current))
     }
 }
 
 /// Copies a release with a new container hash, so that its containers are replaced.
 fn replacement(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     current: &Release,
 ) -> Result<Release, DeployError> {
@@ -113,6 +113,6 @@ fn replacement(
     let base_hash = current.container_hash.split('-').next().unwrap_or_default();
     release.container_hash = format!("{base_hash}-{}", release.id);
     release.spec.update.replaces_running =
-        completion::replaces_running(world, service, Some(current), &release);
+        completion::replaces_running(snapshot, service, Some(current), &release);
     Ok(release)
 }

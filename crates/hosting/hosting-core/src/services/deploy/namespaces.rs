@@ -14,7 +14,7 @@ impl Services {
     /// Rewrites the container names that belong to services of other projects.
     pub(super) async fn resolve_containers(
         &self,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         services: &mut [compose::Service],
     ) -> Result<(), DeployError> {
         let joins = |it: &compose::Service| {
@@ -23,15 +23,15 @@ impl Services {
         if !services.iter().any(joins) {
             return Ok(());
         }
-        let hosts = self.host_views(&HostViewQuery::project_hosts(world, false).all_hosts()).await?;
+        let hosts = self.host_views(&HostViewQuery::project_hosts(snapshot, false).all_hosts()).await?;
         let mut others = Vec::new();
-        for id in self.store.project_ids().await?.into_iter().filter(|it| *it != world.project.id) {
+        for id in self.store.project_ids().await?.into_iter().filter(|it| *it != snapshot.project.id) {
             others.extend(self.store.project(id.as_str()).await?);
         }
         let foreign = || hosts.iter().flat_map(|it| &it.inventory).flat_map(|it| &it.containers);
         for service in services {
-            let known = world.service(&service.name).filter(|it| !has_failed(world, it));
-            let current = known.and_then(|it| world.releases.get(it.current.as_ref()?));
+            let known = snapshot.service(&service.name).filter(|it| !has_failed(snapshot, it));
+            let current = known.and_then(|it| snapshot.releases.get(it.current.as_ref()?));
             for field in NAMESPACE_MODES {
                 let Some(name) = container(&service.spec.container.engine, field).map(str::to_owned) else {
                     continue;

@@ -132,12 +132,12 @@ impl ServicePlan {
     /// Returns a warning if several replicas would share volumes.
     fn shared_volumes(&self) -> Option<String> {
         let volumes: Vec<&str> = self.release.iter().flat_map(|it| it.spec.shared_data_volumes()).collect();
-        let messages = hosting_model::service::shared_volumes_warning(
+        let warning = hosting_model::service::shared_volumes_warning(
             self.after(),
             &volumes,
             self.hosts.first().map(String::as_str),
         )?;
-        Some(format!("{}: {messages}", self.service.name))
+        Some(format!("{}: {warning}", self.service.name))
     }
 }
 
@@ -145,47 +145,48 @@ impl Services {
     /// Plans a validated deployment for a project. Services that the files no longer define are removed.
     pub(super) async fn build_plan(
         &self,
-        rows: Option<ProjectSnapshot>,
+        stored: Option<ProjectSnapshot>,
         name: &str,
         validated: &ValidatedDeployment,
         files: &Files,
     ) -> Result<DeploymentPlan, DeployError> {
         let now = clock::now();
-        let rows = rows.map_or_else(|| new_project(name, now), Ok)?;
-        let mut project = rows.project.clone();
+        let stored = stored.map_or_else(|| new_project(name, now), Ok)?;
+        let mut project = stored.project.clone();
         project.networks.clone_from(&validated.compose.networks);
         project.volumes.clone_from(&validated.compose.volumes);
-        let mut world = ProjectSnapshot { project: project.clone(), ..rows };
+        let mut snapshot = ProjectSnapshot { project: project.clone(), ..stored };
         let mut planned = Vec::new();
-        let mut services = self.with_host_ports(&world, &validated.compose.services).await?;
+        let mut services = self.with_host_ports(&snapshot, &validated.compose.services).await?;
         let adopted = match &validated.adopt {
-            Some(adopt) => self.adopt(&mut world, adopt, &services).await?,
+            Some(adopt) => self.adopt(&mut snapshot, adopt, &services).await?,
             None => Default::default(),
         };
-        self.resolve_containers(&world, &mut services).await?;
-        super::storage::use_in_place(&world, &mut services);
-        super::binds::separate_read_only(&world, &mut services);
+        self.resolve_containers(&snapshot, &mut services).await?;
+        super::storage::use_in_place(&snapshot, &mut services);
+        super::binds::separate_read_only(&snapshot, &mut services);
         for requested in dependency_order(&services) {
-            let excluded_host = self.find_excluded_host(&world, requested).await?;
-            let next = plan_service(&world, requested, files, validated.force, excluded_host, &planned)?;
+            let excluded_host = self.find_excluded_host(&snapshot, requested).await?;
+            let next = plan_service(&snapshot, requested, files, validated.force, excluded_host, &planned)?;
             planned.push(next);
         }
-        for service in &world.services {
-            let named = validated.compose.services.iter().any(|it| it.name == service.name);
-            let exists = service.current.is_some() || world.replicas_of(&service.id).any(|it| it.is_active());
-            if !named && exists {
-                planned.push(plan_service_removal(&world, service));
+        for service in &snapshot.services {
+            let is_defined = validated.compose.services.iter().any(|it| it.name == service.name);
+            let exists =
+                service.current.is_some() || snapshot.replicas_of(&service.id).any(|it| it.is_active());
+            if !is_defined && exists {
+                planned.push(plan_service_removal(&snapshot, service));
             }
         }
         let mut plan = DeploymentPlan::new(project, planned);
         (plan.writes, plan.destructive) = adopted;
-        let deleted = self.deleted_files(&plan, &world, &validated.upload_files).await?;
+        let deleted = self.deleted_files(&plan, &snapshot, &validated.upload_files).await?;
         plan.destructive.extend(deleted);
         let size =
             |it: &SuppliedFile| Some((files.get(&(it.kind, it.name.clone()))?.clone(), it.bytes.len()));
         plan.sizes = validated.contents.iter().filter_map(size).collect();
-        let mut plan = self.place_plan(plan, &world).await?;
-        self.plan_canaries(&mut plan, &world).await?;
+        let mut plan = self.place_plan(plan, &snapshot).await?;
+        self.plan_canaries(&mut plan, &snapshot).await?;
         // Host-related warnings rank between the serious Compose warnings and the others.
         let (serious, others): (Vec<_>, Vec<_>) =
             validated.compose.warnings.iter().partition(|it| it.priority == compose::Priority::Serious);
@@ -198,17 +199,17 @@ impl Services {
     /// automatically.
     async fn find_excluded_host(
         &self,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         requested: &compose::Service,
     ) -> Result<Option<String>, StoreError> {
         let placement = &requested.spec.placement;
         let is_changed = |service: &&Service| {
-            let current = service.current.as_ref().and_then(|id| world.releases.get(id));
+            let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
             requested.spec.scale != Scale::Global && current.is_some_and(|it| it.spec.placement != *placement)
         };
-        let Some(service) = world.service(&requested.name).filter(is_changed) else { return Ok(None) };
-        let hosts = self.host_views(&HostViewQuery::project_hosts(world, false)).await?;
-        let used = world
+        let Some(service) = snapshot.service(&requested.name).filter(is_changed) else { return Ok(None) };
+        let hosts = self.host_views(&HostViewQuery::project_hosts(snapshot, false)).await?;
+        let used = snapshot
             .replicas_of(&service.id)
             .filter(|it| it.is_active())
             .filter_map(|it| view_of(&hosts, &it.host_id));
@@ -223,56 +224,56 @@ impl Services {
     pub(super) async fn place_plan(
         &self,
         plan: DeploymentPlan,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
     ) -> Result<DeploymentPlan, StoreError> {
         let published = |it: &ServicePlan| it.release.as_ref().is_some_and(|it| !it.spec.ports.is_empty());
-        let ports = has_ports(world) || plan.planned.iter().any(published);
-        // Placement sees the project as it will once the deployment runs, so a port that one service gives up is free.
-        let mut world = ProjectSnapshot { deployment: Some(plan.as_deployment()), ..world.clone() };
-        world
+        let ports = has_ports(snapshot) || plan.planned.iter().any(published);
+        // Placement uses the project's state after the deployment, so a port that one service releases is free.
+        let mut snapshot = ProjectSnapshot { deployment: Some(plan.as_deployment()), ..snapshot.clone() };
+        snapshot
             .releases
             .extend(plan.planned.iter().flat_map(|it| &it.release).map(|it| (it.id.clone(), it.clone())));
-        let world = &world;
-        let host_query = HostViewQuery::project_hosts(world, ports);
+        let snapshot = &snapshot;
+        let host_query = HostViewQuery::project_hosts(snapshot, ports);
         let mut placed = plan.clone();
         let mut hosts = self.host_views(&host_query).await?;
-        if !placed.place(world, &hosts) {
+        if !placed.place(snapshot, &hosts) {
             (placed, hosts) = (plan, self.host_views(&host_query.all_hosts()).await?);
-            placed.place(world, &hosts);
+            placed.place(snapshot, &hosts);
         }
         self.warn_about_moving_addresses(&mut placed, &hosts);
-        self.review_storage(&mut placed, world, &hosts).await?;
+        self.review_storage(&mut placed, snapshot, &hosts).await?;
         self.check_state_size(super::domains::check(self, placed).await?).await
     }
 }
 
 impl DeploymentPlan {
     /// Places each service and records refusals. Returns whether the project's current hosts are sufficient.
-    fn place(&mut self, world: &ProjectSnapshot, hosts: &[HostView]) -> bool {
+    fn place(&mut self, snapshot: &ProjectSnapshot, hosts: &[HostView]) -> bool {
         let mut fits_current_hosts = true;
         let mut used = std::collections::BTreeSet::new();
         let mut remaining = hosts.to_vec();
         for planned in &mut self.planned {
-            let existing = world.replicas_of(&planned.service.id).filter(|it| it.is_active());
+            let existing = snapshot.replicas_of(&planned.service.id).filter(|it| it.is_active());
             let names = existing.filter_map(|it| hosts.iter().find(|view| view.host.id == it.host_id));
             let mut names: std::collections::BTreeSet<String> =
                 names.map(|it| it.host.name.clone()).collect();
             let grows = planned.change != Change::Unchanged && planned.after() > 0;
             if let Some(release) = planned.release.as_ref().filter(|_| grows) {
                 let spread = release.spec.placement.spread.as_ref();
-                let new_count = replicas_to_create(world, planned, release);
-                let placed = room::choose(world, &planned.service, release, &remaining, new_count);
-                let refusal = placed
+                let new_count = replicas_to_create(snapshot, planned, release);
+                let choice = room::choose(snapshot, &planned.service, release, &remaining, new_count);
+                let refusal = choice
                     .refusal
-                    .or_else(|| room::blocked_by_adopting(world, &planned.service, release, hosts));
+                    .or_else(|| room::blocked_by_adopting(snapshot, &planned.service, release, hosts));
                 self.refusals.extend(refusal.map(|reason| format!("{}: {reason}", planned.service.name)));
-                fits_current_hosts &= placed.fits_current_hosts;
-                let mut chosen = placed.hosts;
+                fits_current_hosts &= choice.fits_current_hosts;
+                let mut chosen = choice.hosts;
                 if spread.is_some() {
                     chosen.truncate(new_count);
                 }
                 if release.spec.scale == Scale::Global {
-                    chosen = scheduler::global::slots(world, &planned.service, release, hosts)
+                    chosen = scheduler::global::slots(snapshot, &planned.service, release, hosts)
                         .into_values()
                         .flatten()
                         .collect();
@@ -280,32 +281,32 @@ impl DeploymentPlan {
                 }
                 let chosen: Vec<&HostView> = chosen.iter().filter_map(|id| view_of(hosts, id)).collect();
                 self.warnings.extend(super::warnings::host_warnings(
-                    world,
+                    snapshot,
                     &planned.service,
                     release,
                     hosts,
                     &chosen,
                 ));
-                self.warnings.extend(new_volume_warnings(world, planned, release, hosts, &chosen));
+                self.warnings.extend(new_volume_warnings(snapshot, planned, release, hosts, &chosen));
                 let all = chosen.iter().copied().cycle();
                 let all: Vec<&HostView> = all.take(if chosen.is_empty() { 0 } else { new_count }).collect();
                 planned.starts_on = all.iter().map(|view| view.host.id.clone()).collect();
                 room::reserve(&mut remaining, release, &planned.starts_on);
-                size::add(&mut self.growths, world, planned, release, &all, &self.sizes);
+                size::add(&mut self.growths, snapshot, planned, release, &all, &self.sizes);
                 if planned.change == Change::Changed && spread.is_some() {
                     // All running replicas are replaced.
                     names.clear();
                 }
                 names.extend(chosen.iter().map(|view| view.host.name.clone()));
                 planned.spread =
-                    spread.map(|spread| describe_spread(spread, world, planned, release, hosts, &chosen));
+                    spread.map(|spread| describe_spread(spread, snapshot, planned, release, hosts, &chosen));
             }
-            planned.stop_first = scheduler::anonymous::in_use(world, &planned.service);
+            planned.stop_first = scheduler::anonymous::in_use(snapshot, &planned.service);
             used.extend(names.iter().cloned());
             planned.hosts = names.into_iter().collect();
             self.warnings.extend(planned.shared_volumes().filter(|_| grows));
             if grows {
-                self.warnings.extend(volume_option_warnings(world, planned));
+                self.warnings.extend(volume_option_warnings(snapshot, planned));
             }
         }
         self.place_collector();
@@ -318,22 +319,22 @@ impl DeploymentPlan {
                 ));
             }
         }
-        self.warnings.extend(hosts.iter().filter_map(|view| unknown_state_warning(world, view)));
+        self.warnings.extend(hosts.iter().filter_map(|view| unknown_state_warning(snapshot, view)));
         fits_current_hosts
     }
 }
 
 /// Warns when a new volume adopts existing data, or starts empty although a similar volume exists.
 fn new_volume_warnings(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     planned: &ServicePlan,
     release: &Release,
     hosts: &[HostView],
     chosen: &[&HostView],
 ) -> Vec<String> {
     let service = &planned.service.name;
-    let new = leftover::new_volumes(world, release);
-    let messages = new.filter_map(|volume| match leftover::find_leftover(world, volume, hosts) {
+    let new = leftover::new_volumes(snapshot, release);
+    let messages = new.filter_map(|volume| match leftover::find_leftover(snapshot, volume, hosts) {
         Leftover::Found(view, it) => Some(format!(
             "{service}: volume {volume} adopts the existing volume {} on {} with its data; it was unknown \
              to this server",
@@ -342,7 +343,7 @@ fn new_volume_warnings(
         Leftover::Blocked(_) => None,
         Leftover::Absent => chosen.iter().find_map(|view| {
             let other =
-                leftover::from_other_host(&world.project.name, volume, view.left_volumes.as_deref()?)?;
+                leftover::from_other_host(&snapshot.project.name, volume, view.leftover_volumes.as_deref()?)?;
             Some(format!(
                 "{service}: volume {volume} starts empty; {} also has {}, which was created for a \
                  different host and is left unchanged",
@@ -354,24 +355,24 @@ fn new_volume_warnings(
 }
 
 /// Warns if the state of the project's replicas on a host is unknown.
-fn unknown_state_warning(world: &ProjectSnapshot, view: &HostView) -> Option<String> {
+fn unknown_state_warning(snapshot: &ProjectSnapshot, view: &HostView) -> Option<String> {
     let reason = view.presence.unknown_reason(&view.host.name, view.engine_down)?;
-    let existing = world.replicas.iter().any(|it| it.host_id == view.host.id && it.is_active());
+    let existing = snapshot.replicas.iter().any(|it| it.host_id == view.host.id && it.is_active());
     existing.then(|| format!("{reason}: the state of the project's replicas there is unknown"))
 }
 
 /// Warns about existing volumes whose options differ from the requested ones. A volume with data is never recreated.
-fn volume_option_warnings(world: &ProjectSnapshot, planned: &ServicePlan) -> Vec<String> {
-    let wanted = planned.release.iter().flat_map(|it| &it.spec.shared.volumes);
-    let other = wanted.filter(|wanted| {
+fn volume_option_warnings(snapshot: &ProjectSnapshot, planned: &ServicePlan) -> Vec<String> {
+    let desired = planned.release.iter().flat_map(|it| &it.spec.shared.volumes);
+    let mismatched = desired.filter(|desired| {
         let is_other = |it: &VolumePlacement| {
-            it.spec.name == wanted.name
-                && (&it.spec.options, &it.spec.driver) != (&wanted.options, &wanted.driver)
+            it.spec.name == desired.name
+                && (&it.spec.options, &it.spec.driver) != (&desired.options, &desired.driver)
                 && !it.pending_deletion
         };
-        world.volumes.iter().any(is_other)
+        snapshot.volumes.iter().any(is_other)
     });
-    let messages = other.map(|it| {
+    let messages = mismatched.map(|it| {
         let (service, volume) = (&planned.service.name, &it.name);
         format!(
             "{service}: volume {volume} already exists and keeps its options; use a new volume name to \
@@ -387,32 +388,32 @@ fn view_of<'a>(hosts: &'a [HostView], id: &HostId) -> Option<&'a HostView> {
 
 /// Returns the existing replicas of a release.
 fn existing_replicas<'a>(
-    world: &'a ProjectSnapshot,
+    snapshot: &'a ProjectSnapshot,
     planned: &'a ServicePlan,
     release: &'a Release,
 ) -> impl Iterator<Item = &'a Replica> {
     let is_same = |it: &Replica| {
-        world.release_of(it).is_some_and(|other| other.container_hash == release.container_hash)
+        snapshot.release_of(it).is_some_and(|other| other.container_hash == release.container_hash)
     };
-    world.replicas_of(&planned.service.id).filter(move |it| it.is_active() && is_same(it))
+    snapshot.replicas_of(&planned.service.id).filter(move |it| it.is_active() && is_same(it))
 }
 
 /// Returns the number of replicas to create.
-fn replicas_to_create(world: &ProjectSnapshot, planned: &ServicePlan, release: &Release) -> usize {
-    let wanted = usize::try_from(planned.after()).unwrap_or(usize::MAX);
-    wanted.saturating_sub(existing_replicas(world, planned, release).count())
+fn replicas_to_create(snapshot: &ProjectSnapshot, planned: &ServicePlan, release: &Release) -> usize {
+    let desired = usize::try_from(planned.after()).unwrap_or(usize::MAX);
+    desired.saturating_sub(existing_replicas(snapshot, planned, release).count())
 }
 
 /// Describes a spread, such as `spread over zone: 2 in a, 1 in b`.
 fn describe_spread(
     spread: &Spread,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     planned: &ServicePlan,
     release: &Release,
     hosts: &[HostView],
     chosen: &[&HostView],
 ) -> String {
-    let existing = existing_replicas(world, planned, release).filter(|it| it.number <= planned.after());
+    let existing = existing_replicas(snapshot, planned, release).filter(|it| it.number <= planned.after());
     let existing = existing.filter_map(|it| view_of(hosts, &it.host_id));
     let mut counts: std::collections::BTreeMap<Option<&str>, usize> = std::collections::BTreeMap::new();
     for view in existing.chain(chosen.iter().copied()) {
@@ -427,7 +428,7 @@ fn describe_spread(
 }
 
 fn plan_service(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     requested: &compose::Service,
     files: &Files,
     force: bool,
@@ -435,25 +436,25 @@ fn plan_service(
     earlier: &[ServicePlan],
 ) -> Result<ServicePlan, StoreError> {
     let now = clock::now();
-    let known = world.service(&requested.name).cloned();
+    let known = snapshot.service(&requested.name).cloned();
     let is_new_service = known.is_none();
-    let service = known.map_or_else(|| new_service(&world.project.id, &requested.name, now), Ok)?;
+    let service = known.map_or_else(|| new_service(&snapshot.project.id, &requested.name, now), Ok)?;
     let used = mounted_files(&requested.spec, files);
-    let current = service.current.as_ref().and_then(|id| world.releases.get(id));
+    let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
     let mut spec = requested.spec.clone();
-    completion::keep_restarting(current, has_failed(world, &service), &mut spec);
+    completion::keep_restarting(current, has_failed(snapshot, &service), &mut spec);
     current.iter().for_each(|it| hosting_model::service::image_update::keep_update(&it.spec, &mut spec));
     if !requested.explicit_order {
-        addresses::keep_stop_first(world, current, &mut spec);
+        addresses::keep_stop_first(snapshot, current, &mut spec);
     }
     let updated =
         |it: &&ServicePlan| it.change == Change::Changed && requested.restart_with.contains(&it.service.name);
     let restarts_with = earlier.iter().find(updated).filter(|_| current.is_some());
     let mut release = new_release(&service.id, spec, used, now)?;
-    let separated_network = split_network(world, &service.id);
+    let separated_network = split_network(snapshot, &service.id);
     // Deploying the same files replaces failed replicas, just as `docker compose up` starts stopped containers.
     let same = current.is_some_and(|it| it.container_hash.starts_with(&release.container_hash));
-    let failed = same && has_failed(world, &service);
+    let failed = same && has_failed(snapshot, &service);
     if force || failed || separated_network.is_some() || restarts_with.is_some() || excluded_host.is_some() {
         release.container_hash = format!("{}-{}", release.container_hash, release.id);
     } else if let Some(current) =
@@ -465,8 +466,9 @@ fn plan_service(
     if let Some(current) = current.filter(|_| same && !force && !failed) {
         release.spec.image_pins.clone_from(&current.spec.image_pins);
     }
-    release.spec.update.replaces_running = completion::replaces_running(world, &service, current, &release);
-    let before = current.map_or(0, |it| world.replica_count(it));
+    release.spec.update.replaces_running =
+        completion::replaces_running(snapshot, &service, current, &release);
+    let before = current.map_or(0, |it| snapshot.replica_count(it));
     let (change, mut changes) = match current {
         None => (Change::New, Vec::new()),
         Some(current) => compare_releases(current, &release, force),
@@ -479,16 +481,18 @@ fn plan_service(
             .map(|name| format!("joins the shared network {name}, from which it is currently separate")),
     );
     // A deployment that is running or rolling back may have left replicas that differ from the current release.
-    let in_progress =
-        world.deployment.as_ref().is_some_and(|it| it.items.iter().any(|item| item.service_id == service.id));
+    let in_progress = snapshot
+        .deployment
+        .as_ref()
+        .is_some_and(|it| it.items.iter().any(|item| item.service_id == service.id));
     let change = if change == Change::Unchanged && in_progress { Change::Scaled } else { change };
-    let (change, changes) = restore_missing_replicas(world, &service, &release, (change, changes));
+    let (change, changes) = restore_missing_replicas(snapshot, &service, &release, (change, changes));
     let reused = current.filter(|_| matches!(change, Change::Unchanged)).cloned();
     Ok(ServicePlan {
         service,
         is_new_service,
         is_new_release: reused.is_none(),
-        adopted: super::storage::describe(world, requested),
+        adopted: super::storage::describe(snapshot, requested),
         release: Some(reused.unwrap_or(release)),
         change,
         changes,
@@ -502,12 +506,12 @@ fn plan_service(
 }
 
 /// Whether a service has replicas and all of them have crashed or cannot start.
-pub(super) fn has_failed(world: &ProjectSnapshot, service: &Service) -> bool {
+pub(super) fn has_failed(snapshot: &ProjectSnapshot, service: &Service) -> bool {
     use host_proto::report::ReplicaState::{Exited, Failed, Restarting};
-    let mut replicas = world.replicas_of(&service.id).filter(|it| it.is_active()).peekable();
-    world.deployment.is_none()
+    let mut replicas = snapshot.replicas_of(&service.id).filter(|it| it.is_active()).peekable();
+    snapshot.deployment.is_none()
         && replicas.peek().is_some()
-        && replicas.all(|it| matches!(it.state(), Exited | Failed | Restarting) && !world.is_completed(it))
+        && replicas.all(|it| matches!(it.state(), Exited | Failed | Restarting) && !snapshot.is_completed(it))
 }
 
 /// Whether `hash` belongs to a recreated copy of the release with `base_hash`.
@@ -541,22 +545,22 @@ pub(super) fn compare_releases(current: &Release, next: &Release, force: bool) -
 /// Turns an unchanged service with too few replicas into a scale-up, so that the deployment either creates them or
 /// reports why it cannot.
 pub(super) fn restore_missing_replicas(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     next: &Release,
     (change, mut changes): (Change, Vec<String>),
 ) -> (Change, Vec<String>) {
-    let (existing_count, wanted) =
-        (world.replicas_of(&service.id).filter(|it| it.is_active()).count(), next.spec.scale.count());
-    if change != Change::Unchanged || existing_count >= wanted as usize {
+    let (existing_count, desired) =
+        (snapshot.replicas_of(&service.id).filter(|it| it.is_active()).count(), next.spec.scale.count());
+    if change != Change::Unchanged || existing_count >= desired as usize {
         return (change, changes);
     }
-    changes.push(format!("{existing_count} of {wanted} replicas exist"));
+    changes.push(format!("{existing_count} of {desired} replicas exist"));
     (Change::Scaled, changes)
 }
 
-fn plan_service_removal(world: &ProjectSnapshot, service: &Service) -> ServicePlan {
-    let running = world.replicas_of(&service.id).filter(|it| it.phase != Phase::Removing).count();
+fn plan_service_removal(snapshot: &ProjectSnapshot, service: &Service) -> ServicePlan {
+    let running = snapshot.replicas_of(&service.id).filter(|it| it.phase != Phase::Removing).count();
     ServicePlan {
         service: service.clone(),
         is_new_service: false,

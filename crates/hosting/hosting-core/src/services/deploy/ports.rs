@@ -17,7 +17,7 @@ impl Services {
     /// Returns the services with each host port 0 replaced by an assigned port.
     pub(super) async fn with_host_ports(
         &self,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         services: &[Service],
     ) -> Result<Vec<Service>, DeployError> {
         let mut services = services.to_vec();
@@ -27,12 +27,12 @@ impl Services {
             return Ok(services);
         }
         let mut used: BTreeSet<u16> =
-            world.releases.values().flat_map(|it| &it.spec.ports).map(|it| it.host).collect();
-        for view in self.host_views(&HostViewQuery::project_hosts(world, true).all_hosts()).await? {
+            snapshot.releases.values().flat_map(|it| &it.spec.ports).map(|it| it.host).collect();
+        for view in self.host_views(&HostViewQuery::project_hosts(snapshot, true).all_hosts()).await? {
             used.extend(view.ports.keys().map(|(port, _)| *port).chain(view.foreign_ports));
         }
         for service in &mut services {
-            let current = world.service(&service.name).and_then(|it| world.desired(it).release);
+            let current = snapshot.service(&service.name).and_then(|it| snapshot.desired(it).release);
             for port in service.spec.ports.iter_mut().filter(|it| it.host == 0) {
                 let before = current.iter().flat_map(|it| &it.spec.ports);
                 let before = before.filter(|it| {

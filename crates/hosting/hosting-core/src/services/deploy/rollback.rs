@@ -23,13 +23,13 @@ impl Services {
         service: &str,
         to: Option<u32>,
     ) -> Result<DeploymentPlan, DeployError> {
-        let (world, service) = self.find(project, service).await?;
-        let current = service.current.as_ref().and_then(|id| world.releases.get(id));
+        let (snapshot, service) = self.find(project, service).await?;
+        let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
         let releases = self.store.releases(service.id.clone(), 1000).await?;
         let target = match (to, current) {
             (Some(number), _) => releases.into_iter().find(|it| it.number == number),
             (None, current) => {
-                let successful = self.store.good_releases(service.id.clone()).await?;
+                let successful = self.store.successful_releases(service.id.clone()).await?;
                 let before = current.map_or(u32::MAX, |current| current.number);
                 // A release without replicas never served traffic.
                 let served = |it: &Release| successful.contains(&it.id) && it.spec.scale.count() > 0;
@@ -66,10 +66,10 @@ impl Services {
         let (change, mut changes) =
             current.map_or((Change::New, Vec::new()), |it| compare_releases(it, &target, false));
         changes.extend(note);
-        let conflict = network_conflict(&world, &service, &target)
-            .or_else(|| rollback_conflict(&world, &service, &target));
-        let planned = service_plan(&world, &service, Some(target), is_copy, (change, changes));
-        let mut plan = self.plan_for_services(world, vec![planned]).await?;
+        let conflict = network_conflict(&snapshot, &service, &target)
+            .or_else(|| rollback_conflict(&snapshot, &service, &target));
+        let planned = service_plan(&snapshot, &service, Some(target), is_copy, (change, changes));
+        let mut plan = self.plan_for_services(snapshot, vec![planned]).await?;
         plan.refusals.extend(conflict);
         Ok(plan)
     }
@@ -81,7 +81,7 @@ impl Services {
         service: &str,
         count: u32,
     ) -> Result<DeploymentPlan, DeployError> {
-        let (world, service, current) = self.find_with_current_release(project, service).await?;
+        let (snapshot, service, current) = self.find_with_current_release(project, service).await?;
         if count > MAX_REPLICAS {
             return Err(DeployError::Input(format!("a service can have at most {MAX_REPLICAS} replicas")));
         }
@@ -107,7 +107,7 @@ impl Services {
             Scale::Singleton if count == 1 => Scale::Singleton,
             Scale::Singleton | Scale::Replicas { .. } => Scale::Replicas { count },
         };
-        self.plan_rescale(world, &service, &current, scale).await
+        self.plan_rescale(snapshot, &service, &current, scale).await
     }
 
     /// Plans the removal of a service, or of all services of a project.
@@ -117,24 +117,26 @@ impl Services {
         service: Option<&str>,
     ) -> Result<DeploymentPlan, DeployError> {
         let found = self.store.project(project).await?;
-        let world = found.ok_or_else(|| DeployError::NotFound(format!("there is no project {project}")))?;
+        let snapshot =
+            found.ok_or_else(|| DeployError::NotFound(format!("there is no project {project}")))?;
         if let Some(name) = service {
-            world.service(name).ok_or_else(|| no_service(project, name))?;
+            snapshot.service(name).ok_or_else(|| no_service(project, name))?;
         }
-        let removed = world.services.iter().filter(|it| service.is_none_or(|name| name == it.name));
+        let removed = snapshot.services.iter().filter(|it| service.is_none_or(|name| name == it.name));
         // Replicas that only await removal on an offline host do not need another deployment.
         let removed = removed.filter(|it| {
             let in_progress =
-                world.deployment.iter().flat_map(|it| &it.items).any(|item| item.service_id == it.id);
-            in_progress || it.current.is_some() || world.replicas_of(&it.id).any(Replica::is_active)
+                snapshot.deployment.iter().flat_map(|it| &it.items).any(|item| item.service_id == it.id);
+            in_progress || it.current.is_some() || snapshot.replicas_of(&it.id).any(Replica::is_active)
         });
-        let planned: Vec<_> =
-            removed.map(|it| service_plan(&world, it, None, false, (Change::Removed, Vec::new()))).collect();
+        let planned: Vec<_> = removed
+            .map(|it| service_plan(&snapshot, it, None, false, (Change::Removed, Vec::new())))
+            .collect();
         if service.is_some() {
-            return self.plan_for_services(world, planned).await;
+            return self.plan_for_services(snapshot, planned).await;
         }
         // Supersede any running deployment: a project can be removed even if that deployment is stuck.
-        Ok(DeploymentPlan::new(world.project, planned))
+        Ok(DeploymentPlan::new(snapshot.project, planned))
     }
 
     /// Starts removing a project. Returns `None` if nothing has to stop. Retries if the controller concurrently updates
@@ -176,20 +178,20 @@ impl Services {
     /// Marks a project's volumes for deletion, including their data, once they are no longer in use.
     pub async fn mark_volumes_for_deletion(
         &self,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         entry: &AuditEntry,
     ) -> Result<(), DeployError> {
         let deletions: Vec<_> =
-            world.volumes.iter().map(|it| ProjectWrite::MarkVolumeForDeletion(it.id.clone())).collect();
+            snapshot.volumes.iter().map(|it| ProjectWrite::MarkVolumeForDeletion(it.id.clone())).collect();
         if deletions.is_empty() {
             return Ok(());
         }
-        let names: Vec<&str> = world.volumes.iter().map(|it| it.spec.name.as_str()).collect();
+        let names: Vec<&str> = snapshot.volumes.iter().map(|it| it.spec.name.as_str()).collect();
         tracing::warn!(user = %entry.actor.name, "deleting volumes {} of {}",
-            names.join(", "), world.project.name);
-        let project = world.project.id.clone();
+            names.join(", "), snapshot.project.name);
+        let project = snapshot.project.id.clone();
         self.store.write_steps(project, Expected::Any, deletions, Vec::new(), clock::now()).await?;
-        world.volumes.iter().for_each(|it| self.live.state_changed(&it.host_id));
+        snapshot.volumes.iter().for_each(|it| self.live.state_changed(&it.host_id));
         Ok(())
     }
 
@@ -198,19 +200,19 @@ impl Services {
         project: &str,
         service: &str,
     ) -> Result<(ProjectSnapshot, Service), DeployError> {
-        let world = self.store.project(project).await?.ok_or_else(|| no_service(project, service))?;
-        let found = world.service(service).cloned().ok_or_else(|| no_service(project, service))?;
-        Ok((world, found))
+        let snapshot = self.store.project(project).await?.ok_or_else(|| no_service(project, service))?;
+        let found = snapshot.service(service).cloned().ok_or_else(|| no_service(project, service))?;
+        Ok((snapshot, found))
     }
 
     pub(super) async fn plan_for_services(
         &self,
-        world: ProjectSnapshot,
+        snapshot: ProjectSnapshot,
         planned: Vec<ServicePlan>,
     ) -> Result<DeploymentPlan, DeployError> {
-        let project: Project = world.project.clone();
+        let project: Project = snapshot.project.clone();
         let mut plan = DeploymentPlan::new(project, planned);
-        if let Some(deployment) = &world.deployment {
+        if let Some(deployment) = &snapshot.deployment {
             let (number, state) = (deployment.id.0, deployment.state.as_str());
             let abort = match deployment.state {
                 DeploymentState::Running => format!(", or abort it: muster deployments abort {number}"),
@@ -221,16 +223,16 @@ impl Services {
                 plan.project.name
             ));
         }
-        Ok(self.place_plan(plan, &world).await?)
+        Ok(self.place_plan(plan, &snapshot).await?)
     }
 }
 
 /// Checks whether a release conflicts with the other services' current releases: if they disagree on whether a shared
 /// network is internal, one side would get the wrong isolation.
-fn network_conflict(world: &ProjectSnapshot, service: &Service, target: &Release) -> Option<String> {
-    let others = world.services.iter().filter(|it| it.id != service.id);
+fn network_conflict(snapshot: &ProjectSnapshot, service: &Service, target: &Release) -> Option<String> {
+    let others = snapshot.services.iter().filter(|it| it.id != service.id);
     let others =
-        others.filter_map(|it| Some((it, it.current.as_ref().and_then(|id| world.releases.get(id))?)));
+        others.filter_map(|it| Some((it, it.current.as_ref().and_then(|id| snapshot.releases.get(id))?)));
     for (other, release) in others {
         let shared = &release.spec.shared;
         let differs =
@@ -252,13 +254,13 @@ fn no_service(project: &str, service: &str) -> DeployError {
 }
 
 pub(super) fn service_plan(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: Option<Release>,
     is_new_release: bool,
     (change, changes): (Change, Vec<String>),
 ) -> ServicePlan {
-    let current = service.current.as_ref().and_then(|id| world.releases.get(id));
+    let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
     ServicePlan {
         service: service.clone(),
         is_new_service: false,

@@ -39,7 +39,7 @@ pub(super) type Growths = BTreeMap<HostId, Growth>;
 /// request's files.
 pub(super) fn add(
     growths: &mut Growths,
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     planned: &ServicePlan,
     release: &Release,
     chosen: &[&HostView],
@@ -47,7 +47,7 @@ pub(super) fn add(
 ) {
     let service = &planned.service;
     for view in chosen {
-        let bytes = replica_bytes(world, service, release, &view.host);
+        let bytes = replica_bytes(snapshot, service, release, &view.host);
         let growth = growths.entry(view.host.id.clone()).or_default();
         growth.host.clone_from(&view.host.name);
         growth.added += bytes;
@@ -59,22 +59,23 @@ pub(super) fn add(
     for (id, growth) in growths.iter_mut().filter(|(id, _)| chosen.iter().any(|view| view.host.id == **id)) {
         // Files are sent base64-encoded.
         growth.added += release.files.values().filter_map(|it| sizes.get(it)).sum::<usize>() / 3 * 4;
-        growth.removed += replaced_bytes(world, planned, release, id, chosen);
+        growth.removed += replaced_bytes(snapshot, planned, release, id, chosen);
     }
 }
 
 /// Returns the size of the replicas that are replaced on a host.
 fn replaced_bytes(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     planned: &ServicePlan,
     next: &Release,
     id: &HostId,
     hosts: &[&HostView],
 ) -> usize {
     let host: Option<&Host> = hosts.iter().find(|view| view.host.id == *id).map(|view| &view.host);
-    let old = world.replicas_of(&planned.service.id).filter(|it| it.host_id == *id && it.is_active());
-    let old = old.filter_map(|it| world.release_of(it)).filter(|it| it.container_hash != next.container_hash);
-    old.filter_map(|it| Some(replica_bytes(world, &planned.service, it, host?))).sum()
+    let old = snapshot.replicas_of(&planned.service.id).filter(|it| it.host_id == *id && it.is_active());
+    let old =
+        old.filter_map(|it| snapshot.release_of(it)).filter(|it| it.container_hash != next.container_hash);
+    old.filter_map(|it| Some(replica_bytes(snapshot, &planned.service, it, host?))).sum()
 }
 
 impl Services {

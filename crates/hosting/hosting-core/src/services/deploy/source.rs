@@ -1,5 +1,5 @@
 //! The source of a deployment: the request that started it, stored so that it can be exported and deployed again.
-//! Project variables are kept apart from the request's own, which they override.
+//! Project variables are stored separately from the request's variables, and override them.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub struct Source {
     project_variables: BTreeMap<String, String>,
     /// Variables that hold the content of a secret.
     secret_variables: Vec<String>,
-    /// Built images by the fingerprint of their inputs. They outlast the records of their builds.
+    /// Built images by the fingerprint of their inputs. Kept after the build records are deleted.
     pub images: BTreeMap<String, String>,
     #[serde(skip)]
     changes: VariableChanges,
@@ -137,10 +137,10 @@ impl Services {
         let mut request = source.effective();
         let keep_access = request.keep_host_access && !request.allow_host_access;
         let mut validated = ValidatedDeployment::parse(project, &request)?;
-        if let Some(world) = if keep_access { self.store.project(project).await? } else { None } {
+        if let Some(snapshot) = if keep_access { self.store.project(project).await? } else { None } {
             request.allow_host_access = true;
             let allowed = ValidatedDeployment::parse(project, &request)?;
-            if host_access::is_already_granted(&world, &allowed.compose) {
+            if host_access::is_already_granted(&snapshot, &allowed.compose) {
                 validated = allowed;
             }
         }
@@ -185,9 +185,11 @@ impl Services {
         project: &str,
         deployment: Option<&str>,
     ) -> Result<StoredSource, DeployError> {
-        let world = self.store.project(project).await?;
-        let id =
-            world.ok_or_else(|| DeployError::NotFound(format!("there is no project {project}")))?.project.id;
+        let snapshot = self.store.project(project).await?;
+        let id = snapshot
+            .ok_or_else(|| DeployError::NotFound(format!("there is no project {project}")))?
+            .project
+            .id;
         let Some(text) = deployment else {
             let found = self.store.project_source(id, None).await?;
             return found

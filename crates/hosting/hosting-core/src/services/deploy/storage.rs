@@ -13,23 +13,26 @@ use server_base::clock;
 use store::StoreError;
 
 use super::{Change, DeployError, DeploymentPlan, Services};
-use crate::services::allocate::{random, volume_place};
+use crate::services::allocate::{new_volume_placement, random};
 use crate::services::views::HostViewQuery;
 
 impl Services {
-    /// Adds the volumes and directories of a Compose project to `world`. Returns the writes that record them, and the
-    /// plan's destructive lines.
+    /// Adds the volumes and directories of a Compose project to the snapshot. Returns the writes that record them, and
+    /// the plan's destructive lines.
     pub(super) async fn adopt(
         &self,
-        world: &mut ProjectSnapshot,
+        snapshot: &mut ProjectSnapshot,
         adopt: &Adopt,
         services: &[Service],
     ) -> Result<(Vec<ProjectWrite>, Vec<String>), DeployError> {
         let unknown =
             || DeployError::NotFound(format!("host {:?} not found; see muster hosts list", adopt.host));
         let host = self.store.host(adopt.host.as_str()).await?.ok_or_else(unknown)?;
-        let host_query =
-            HostViewQuery { project: &world.project.id, hosts: Some([host.id.clone()].into()), ports: false };
+        let host_query = HostViewQuery {
+            project: &snapshot.project.id,
+            hosts: Some([host.id.clone()].into()),
+            ports: false,
+        };
         let view = self.host_views(&host_query).await?.pop().ok_or_else(unknown)?;
         let request = scheduler::adoption::Request {
             id: hex::encode(random::<8>()?),
@@ -38,14 +41,14 @@ impl Services {
             directory: adopt.directory.as_deref(),
             services: services.iter().map(|it| (it.name.as_str(), &it.spec)).collect(),
         };
-        let adopted = scheduler::adoption::plan(world, &request)
+        let adopted = scheduler::adoption::plan(snapshot, &request)
             .map_err(|reason| DeployError::Refused(vec![reason]))?;
         let mut writes = vec![ProjectWrite::Adoption(Some(adopted.adoption.clone()))];
-        world.adoption = Some(adopted.adoption);
+        snapshot.adoption = Some(adopted.adoption);
         for spec in adopted.volumes {
-            let place = volume_place(world, host.id.clone(), spec, clock::now())?;
-            writes.push(ProjectWrite::PutVolume(place.clone()));
-            world.volumes.push(place);
+            let placement = new_volume_placement(snapshot, host.id.clone(), spec, clock::now())?;
+            writes.push(ProjectWrite::PutVolume(placement.clone()));
+            snapshot.volumes.push(placement);
         }
         Ok((writes, adopted.destructive))
     }
@@ -54,7 +57,7 @@ impl Services {
     pub(super) async fn review_storage(
         &self,
         plan: &mut DeploymentPlan,
-        world: &ProjectSnapshot,
+        snapshot: &ProjectSnapshot,
         hosts: &[HostView],
     ) -> Result<(), StoreError> {
         let changed = plan.planned.iter().filter(|it| it.change != Change::Unchanged);
@@ -68,17 +71,17 @@ impl Services {
             proposed.iter().filter(|it| it.release.is_some_and(|it| it.spec.container.has_volume()));
         let mut neighbours = Vec::new();
         let has_compose_project = |view: &&HostView| {
-            view.inventory.iter().any(|it| it.of_project(&world.project.name).next().is_some())
+            view.inventory.iter().any(|it| it.project_containers(&snapshot.project.name).next().is_some())
         };
         let relevant =
             stateful.flat_map(|it| it.hosts.iter().copied()).chain(hosts.iter().filter(has_compose_project));
         for host in relevant.map(|view| view.host.id.clone()).collect::<BTreeSet<_>>() {
             neighbours.extend(self.store.projects_on(host).await?);
         }
-        let mut findings = review(world, &proposed, hosts, &neighbours);
+        let mut findings = review(snapshot, &proposed, hosts, &neighbours);
         let releases = plan.planned.iter().flat_map(|it| &it.release);
         let forced = |it: &&hosting_model::hosting::Release| {
-            order(world, it, releases.clone()) != it.spec.update.order
+            order(snapshot, it, releases.clone()) != it.spec.update.order
         };
         let forced: Vec<_> = releases.clone().filter(forced).map(|it| it.service_id.clone()).collect();
         for planned in plan.planned.iter_mut().filter(|it| forced.contains(&it.service.id)) {
@@ -98,8 +101,8 @@ impl Services {
 }
 
 /// Turns adopted relative bind mounts into host paths. Adopting the project implies consent to that host access.
-pub(super) fn use_in_place(world: &ProjectSnapshot, services: &mut [Service]) {
-    let Some(adoption) = &world.adoption else { return };
+pub(super) fn use_in_place(snapshot: &ProjectSnapshot, services: &mut [Service]) {
+    let Some(adoption) = &snapshot.adoption else { return };
     for Service { spec, explicit_order, .. } in services {
         let mut in_place = false;
         for mount in &mut spec.container.mounts {
@@ -118,7 +121,7 @@ pub(super) fn use_in_place(world: &ProjectSnapshot, services: &mut [Service]) {
         if in_place {
             spec.host_access = true;
             spec.shared =
-                SharedResources::of(&spec.container, &world.project.networks, &world.project.volumes);
+                SharedResources::of(&spec.container, &snapshot.project.networks, &snapshot.project.volumes);
             if !*explicit_order {
                 spec.update.order = Order::StopFirst;
             }
@@ -127,20 +130,20 @@ pub(super) fn use_in_place(world: &ProjectSnapshot, services: &mut [Service]) {
 }
 
 /// Describes what a service adopts from Docker Compose, for the plan.
-pub(super) fn describe(world: &ProjectSnapshot, service: &Service) -> Vec<String> {
-    let Some(adoption) = &world.adoption else { return Vec::new() };
+pub(super) fn describe(snapshot: &ProjectSnapshot, service: &Service) -> Vec<String> {
+    let Some(adoption) = &snapshot.adoption else { return Vec::new() };
     let line = |mount: &Mount| match &mount.source {
         MountSource::HostPath { path, .. } if adoption.contains(path) => {
             Some(format!("{path}: used in place, not uploaded"))
         }
         MountSource::Volume { volume, .. } if adoption.pending.is_some() => {
             let (_, name) =
-                world.volumes.iter().find(|it| it.spec.name == *volume)?.spec.engine_name.as_ref()?;
+                snapshot.volumes.iter().find(|it| it.spec.name == *volume)?.spec.engine_name.as_ref()?;
             Some(format!("volume {volume}: the existing volume {name}"))
         }
         _ => None,
     };
-    let anonymous = world.volumes.iter().filter(|_| adoption.pending.is_some()).filter_map(|it| {
+    let anonymous = snapshot.volumes.iter().filter(|_| adoption.pending.is_some()).filter_map(|it| {
         let (number, target) =
             it.spec.name.strip_prefix(&service.name)?.strip_prefix('-')?.split_once(':')?;
         number

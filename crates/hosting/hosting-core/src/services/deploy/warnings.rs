@@ -28,7 +28,7 @@ pub(super) fn byte_order_marks(files: &BTreeMap<String, String>) -> impl Iterato
 
 /// Warns about behaviour on the `chosen` hosts that the user may not expect.
 pub(super) fn host_warnings(
-    world: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     hosts: &[HostView],
@@ -43,13 +43,13 @@ pub(super) fn host_warnings(
                 "the agent on {host} ignores some container options; upgrade it and deploy with --force"
             ));
         }
-        if outdated && world.replicas_of(&service.id).any(|it| it.host_id == view.host.id) {
+        if outdated && snapshot.replicas_of(&service.id).any(|it| it.host_id == view.host.id) {
             warnings.push(format!("the agent on {host} deletes the data in an image's VOLUME when it replaces a container; upgrade it first"));
         }
         for network in release.spec.shared.networks.iter().filter(|it| it.external) {
-            let name = network.global_name(&world.project.name);
-            if !view.blocks.shared.contains_key(&name)
-                && existing_network(world, &view.host.id, &network.name).is_none()
+            let name = network.global_name(&snapshot.project.name);
+            if !view.subnets.shared.contains_key(&name)
+                && existing_network(snapshot, &view.host.id, &network.name).is_none()
             {
                 warnings.push(format!(
                     "external network {name} is created on {host}; only Muster projects can share it"
@@ -58,11 +58,15 @@ pub(super) fn host_warnings(
         }
     }
     // An adopted volume keeps the name that Docker Compose gave it.
-    for volume in
-        release.spec.shared.volumes.iter().filter(|it| world.adoption.is_none() || it.engine_name.is_some())
+    for volume in release
+        .spec
+        .shared
+        .volumes
+        .iter()
+        .filter(|it| snapshot.adoption.is_none() || it.engine_name.is_some())
     {
         let name = |it: &hosting_model::service::VolumeSpec| it.engine_name.clone().map(|(_, name)| name);
-        if world
+        if snapshot
             .volumes
             .iter()
             .any(|it| it.spec.name == volume.name && !it.pending_deletion && name(&it.spec) != name(volume))
@@ -70,8 +74,9 @@ pub(super) fn host_warnings(
             warnings.push(format!("volume {} keeps its Docker volume and data; to switch to another, give it a new key under volumes:", volume.name));
         }
     }
-    for volume_host in
-        world.replicas_of(&service.id).filter_map(|it| anonymous::volume_host(world, service, it.number))
+    for volume_host in snapshot
+        .replicas_of(&service.id)
+        .filter_map(|it| anonymous::volume_host(snapshot, service, it.number))
     {
         let excluded =
             hosts.iter().filter(|view| view.host.id == *volume_host && !matches_placement(release, view));

@@ -17,7 +17,7 @@ use url::Url;
 const MAX_RANGES: usize = 256;
 /// Maximum number of users, response headers or copied headers.
 const MAX_ITEMS: usize = 32;
-const MAX_TEXT: usize = 4096;
+const MAX_TEXT_LEN: usize = 4096;
 /// Headers that frame or route a message.
 const PROTOCOL_HEADERS: [&str; 8] =
     ["connection", "content-length", "host", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"];
@@ -111,7 +111,7 @@ fn web_url(text: &str) -> Result<Url, String> {
             && it.username().is_empty()
             && it.password().or(it.fragment()).is_none()
     };
-    let url = url.ok().filter(|it| is_plain(it) && text.len() <= MAX_TEXT && !text.starts_with('/'));
+    let url = url.ok().filter(|it| is_plain(it) && text.len() <= MAX_TEXT_LEN && !text.starts_with('/'));
     url.ok_or_else(|| "expected a DNS name or an http(s) URL, such as https://example.com".to_owned())
 }
 
@@ -136,7 +136,7 @@ fn forward_auth(auth: hosting_api::ingress::ForwardAuth) -> Result<Option<Forwar
     let address = auth.address.trim_start_matches("https://").trim_start_matches("http://");
     let (name, target) = address.split_at(address.find('/').unwrap_or(address.len()));
     let (name, target) = (domain::parse(name)?.name, if target.is_empty() { "/" } else { target });
-    if name.starts_with('*') || target.len() > MAX_TEXT || target.parse::<PathAndQuery>().is_err() {
+    if name.starts_with('*') || target.len() > MAX_TEXT_LEN || target.parse::<PathAndQuery>().is_err() {
         return Err("expected NAME/PATH, such as auth.example.com/oauth2/auth".to_owned());
     }
     at_most(auth.copy_headers.len(), MAX_ITEMS)?;
@@ -167,8 +167,8 @@ fn header_name(text: &str) -> Result<String, String> {
 
 fn header((name, value): (&String, &String)) -> Result<(String, String), String> {
     let name = header_name(name)?;
-    if value.len() > MAX_TEXT || value.parse::<HeaderValue>().is_err() {
-        return Err(format!("the value of {name} must be one line of at most {MAX_TEXT} characters"));
+    if value.len() > MAX_TEXT_LEN || value.parse::<HeaderValue>().is_err() {
+        return Err(format!("the value of {name} must be one line of at most {MAX_TEXT_LEN} characters"));
     }
     Ok((name, value.trim().to_owned()))
 }

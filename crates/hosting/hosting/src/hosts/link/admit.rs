@@ -8,11 +8,11 @@ use host_proto::id::{HostId, SessionId};
 use host_proto::message::Hello;
 use host_proto::secret::Secret;
 use host_proto::server::{
-    Alert, Claimant, EnrolledIdentity, Input, Ratchet, Refusal, SessionParams, Verdict,
+    AdmissionDecision, Alert, Claimant, EnrolledIdentity, Input, Ratchet, Refusal, SessionParams,
 };
 use hosting_core::live::LinkCommand;
 use hosting_core::services::Services;
-use hosting_core::services::allocate::{random, unsigned};
+use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_model::hosting::Host;
 use hosting_store::HostSession;
 use server_base::clock;
@@ -43,7 +43,7 @@ impl Connection {
         let candidate = Claimant { identity: hello.identity.clone(), address: self.peer.address.to_string() };
         let verdict = self.decide(&candidate).await;
         match verdict {
-            Verdict::Admit { alert } => {
+            AdmissionDecision::Admit { alert } => {
                 if let Some(alert) = alert {
                     self.services.alert(&self.id, describe_alert(&alert));
                 }
@@ -56,14 +56,16 @@ impl Connection {
                     }
                 }
             }
-            Verdict::Refuse(Refusal { code, error, alert }) => {
+            AdmissionDecision::Refuse(Refusal { code, error, alert }) => {
                 if let Some(alert) = alert {
                     self.services.alert(&self.id, describe_alert(&alert));
                     crate::mesh::clones::record_refusal(&self.services, &self.id, self.peer.address);
                 }
                 self.refuse(code, error);
             }
-            Verdict::Probe => self.refuse_busy("another connection from this host is being checked"),
+            AdmissionDecision::Probe => {
+                self.refuse_busy("another connection from this host is being checked")
+            }
         }
     }
 
@@ -79,14 +81,14 @@ impl Connection {
 
     /// Closes the connection of a removed host.
     fn on_removed(&mut self) {
-        if self.tasks.take().is_some() {
+        if self.receivers.take().is_some() {
             self.services.live.forget(&self.id, REMOVED_REASON);
         }
         let now = self.now();
         self.session.handle(now, Input::Removed { reason: REMOVED_REASON.to_owned() });
     }
 
-    async fn decide(&mut self, candidate: &Claimant) -> Verdict {
+    async fn decide(&mut self, candidate: &Claimant) -> AdmissionDecision {
         let link = &self.peer.link;
         let known = EnrolledIdentity {
             machine_id: link.host.machine_id.clone(),
@@ -95,26 +97,24 @@ impl Connection {
         };
         let now = self.services.live.now();
         let ratchet = &self.peer.link.ratchet.clone();
-        let (verdict, probe) = self.services.live.with(&self.id, |entry| {
+        let (verdict, probe) = self.services.live.with_entry(&self.id, |entry| {
             if entry.probing {
-                return (Verdict::Refuse(Refusal::busy()), None);
+                return (AdmissionDecision::Refuse(Refusal::busy()), None);
             }
             let verdict = entry.admission.decide(now, &known, ratchet, candidate);
-            if verdict != Verdict::Probe {
+            if verdict != AdmissionDecision::Probe {
                 return (verdict, None);
             }
             let (sender, receiver) = oneshot::channel();
-            let is_sent = entry
-                .link
-                .as_ref()
-                .is_some_and(|it| it.commands.try_send(LinkCommand::Probe(sender)).is_ok());
+            let is_sent =
+                entry.link.as_ref().is_some_and(|it| it.commands.try_send(LinkCommand::Ping(sender)).is_ok());
             entry.probing = true;
             (verdict, Some((is_sent, receiver)))
         });
         let Some((is_sent, receiver)) = probe else { return verdict };
         let alive = is_sent && matches!(tokio::time::timeout(PROBE_TIMEOUT, receiver).await, Ok(Ok(true)));
         let now = self.services.live.now();
-        self.services.live.with(&self.id, |entry| {
+        self.services.live.with_entry(&self.id, |entry| {
             entry.probing = false;
             entry.admission.probed(now, alive, ratchet, candidate)
         })
@@ -138,14 +138,15 @@ impl Connection {
         // Using an offered token confirms it, because the host must have persisted it.
         let until = at.after(host_proto::limits::TOKEN_GRACE);
         services.store.confirm_host_token(self.id.clone(), self.peer.token, at, until).await?;
-        self.tasks =
-            Some(services.live.register_connection(&self.id, self.start(at, hello.facts.docker.clone())));
+        self.receivers = Some(
+            services.live.register_connection(&self.id, self.link_start(at, hello.facts.docker.clone())),
+        );
         services.handle_hello(&self.id, hello).await?;
         services.update_mesh_member(&self.id, &hello.facts, self.peer.address).await?;
         let age = at.0.saturating_sub(self.peer.link.token_created_at.0);
         let host = load_host(&services, &self.id, hello).await?;
         let welcome = SessionParams {
-            session_id: SessionId::generate(unsigned(at), random()?),
+            session_id: SessionId::generate(unsigned_millis(at), random()?),
             session_secret: secret,
             time_at: clock::rfc3339(at),
             notice: None,
@@ -159,8 +160,8 @@ impl Connection {
         );
         let now = self.now();
         self.session.handle(now, Input::Admit(welcome));
-        for rows in services.store.projects_on(self.id.clone()).await? {
-            services.enqueue_reconcile(rows.project.id);
+        for snapshot in services.store.projects_on(self.id.clone()).await? {
+            services.enqueue_reconcile(snapshot.project.id);
         }
         services.retry_unplaced();
         services.hub.hosts_changed([self.id.to_string()]);

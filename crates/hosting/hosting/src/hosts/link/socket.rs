@@ -39,7 +39,7 @@ pub(crate) struct Socket {
     pub(super) probes: Vec<oneshot::Sender<bool>>,
     pub(super) streams: Mux,
     /// When a stream frame was last reported to the session as activity.
-    reported: Instant,
+    activity_reported_at: Instant,
 }
 
 impl Drop for Socket {
@@ -78,13 +78,13 @@ fn options() -> Options {
 }
 
 /// A WebSocket upgrade that completes after the response is sent.
-pub(crate) struct Accepted {
+pub(crate) struct PendingUpgrade {
     extensions: Option<String>,
     upgrade: OnUpgrade,
 }
 
 /// Validates an upgrade request and builds the response. Returns `None` if it is not a WebSocket upgrade.
-pub(crate) fn accept(request: &mut Request<Body>) -> Option<(Response<Body>, Accepted)> {
+pub(crate) fn accept(request: &mut Request<Body>) -> Option<(Response<Body>, PendingUpgrade)> {
     // The codec would consume the request's `OnUpgrade`, so it gets only a copy of the headers.
     let mut headers = Request::new(());
     *headers.headers_mut() = request.headers().clone();
@@ -100,16 +100,21 @@ pub(crate) fn accept(request: &mut Request<Body>) -> Option<(Response<Body>, Acc
     if supports_protocol {
         head.headers.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(SUBPROTOCOL));
     }
-    Some((Response::from_parts(head, Body::empty()), Accepted { extensions, upgrade }))
+    Some((Response::from_parts(head, Body::empty()), PendingUpgrade { extensions, upgrade }))
 }
 
-impl Accepted {
+impl PendingUpgrade {
     /// Completes the upgrade and returns the socket.
     pub(crate) async fn open(self) -> Option<Socket> {
         let stream = TokioIo::new(self.upgrade.await.ok()?);
         let extensions = self.extensions.as_deref();
         let ws = WebSocket::from_stream_with_extensions(stream, Role::Server, extensions, options()).ok()?;
-        Some(Socket { ws, probes: Vec::new(), streams: Mux::new(Side::Server), reported: Instant::now() })
+        Some(Socket {
+            ws,
+            probes: Vec::new(),
+            streams: Mux::new(Side::Server),
+            activity_reported_at: Instant::now(),
+        })
     }
 }
 
@@ -149,8 +154,8 @@ impl Socket {
         loop {
             let frame = ready!(self.ws.poll_next_frame(cx))?;
             let is_stream_frame = frame.opcode() == OpCode::Binary && self.streams.receive(frame.payload());
-            if !is_stream_frame || self.reported.elapsed() >= Duration::from_secs(1) {
-                self.reported = Instant::now();
+            if !is_stream_frame || self.activity_reported_at.elapsed() >= Duration::from_secs(1) {
+                self.activity_reported_at = Instant::now();
                 return Poll::Ready(Ok(frame));
             }
         }

@@ -10,17 +10,17 @@ use axum::response::{IntoResponse, Response};
 use host_proto::Trim;
 use host_proto::id::HostId;
 use host_proto::join::{
-    JoinError, JoinRequest, JoinResponse, MAX_JOIN, MeshAddress, RegistryAddress, TrustAnchor,
+    JoinError, JoinRequest, JoinResponse, MAX_JOIN_BYTES, MeshAddress, RegistryAddress, TrustAnchor,
 };
 use host_proto::secret::Secret;
-use hosting_core::services::allocate::{random, unsigned};
+use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_store::{JoinAttempt, JoinOutcome};
 use model::TokenHash;
 use serde_json::json;
 use server_base::clock;
 use server_base::http::client_address::Client;
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathPart;
+use server_base::http::request::PathParam;
 use store::{Actor, ActorKind, AuditEntry};
 use tokio::time::Instant;
 use tokio_util::io::ReaderStream;
@@ -45,8 +45,8 @@ pub(super) async fn join(
             return Ok(join_error(JoinError::RateLimited, "too many join attempts", None, Some(wait)));
         }
     };
-    let bytes = axum::body::to_bytes(request.into_body(), MAX_JOIN).await;
-    let bytes = bytes.map_err(|_| ApiError::too_large(MAX_JOIN))?;
+    let bytes = axum::body::to_bytes(request.into_body(), MAX_JOIN_BYTES).await;
+    let bytes = bytes.map_err(|_| ApiError::too_large(MAX_JOIN_BYTES))?;
     let mut request: JoinRequest = serde_json::from_slice(&bytes).map_err(|error| {
         ApiError::malformed(format!("invalid join request: {error}", error = error_position(&error)))
     })?;
@@ -129,7 +129,7 @@ fn join_attempt(context: &Context, request: &JoinRequest, host_token: &str) -> R
         facts: request.facts.clone(),
         agent_version: String::new(),
         requested_name: host_name(requested),
-        new_id: HostId::generate(unsigned(now), random()?),
+        new_id: HostId::generate(unsigned_millis(now), random()?),
         host_token: TokenHash::of(host_token),
         mesh: context.services.mesh,
         now,
@@ -169,15 +169,15 @@ pub(super) async fn script(State(context): State<Context>) -> Result<Response, A
     })
     .await
     .map_err(|error| ApiError::internal(&error))?;
-    let kind =
+    let headers =
         [(header::CONTENT_TYPE, "text/x-shellscript; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
-    Ok((kind, text).into_response())
+    Ok((headers, text).into_response())
 }
 
 /// Serves the agent binary for an architecture.
 pub(super) async fn binary(
     State(context): State<Context>,
-    PathPart(arch): PathPart,
+    PathParam(arch): PathParam,
 ) -> Result<Response, ApiError> {
     let agents = context.agents.clone();
     let found = tokio::task::spawn_blocking(move || agents.all().get(&arch).cloned()).await;
@@ -195,7 +195,7 @@ pub(super) async fn binary(
 }
 
 fn unauthorized() -> ApiError {
-    ApiError::not_a_host()
+    ApiError::invalid_host_token()
 }
 
 pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
@@ -205,10 +205,11 @@ pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Converts `https://muster.example` to `wss://muster.example/api/agent/v1/connect`.
-fn connect_url(public: &str) -> String {
-    let rest = public.strip_prefix("https://").map(|rest| ("wss", rest));
-    let (scheme, rest) =
-        rest.or_else(|| public.strip_prefix("http://").map(|rest| ("ws", rest))).unwrap_or(("wss", public));
+fn connect_url(public_url: &str) -> String {
+    let rest = public_url.strip_prefix("https://").map(|rest| ("wss", rest));
+    let (scheme, rest) = rest
+        .or_else(|| public_url.strip_prefix("http://").map(|rest| ("ws", rest)))
+        .unwrap_or(("wss", public_url));
     format!("{scheme}://{rest}{}", host_proto::join::CONNECT_PATH)
 }
 
@@ -290,15 +291,15 @@ fn error_position(error: &serde_json::Error) -> String {
 /// Serves a blob to a host that needs it (R25).
 pub(super) async fn blob(
     State(context): State<Context>,
-    PathPart(sha256): PathPart,
+    PathParam(sha256): PathParam,
     headers: HeaderMap,
 ) -> Result<Vec<u8>, ApiError> {
-    let token = bearer(&headers).ok_or_else(ApiError::not_a_host)?;
+    let token = bearer(&headers).ok_or_else(ApiError::invalid_host_token)?;
     let link = context
         .store
         .host_of_token(TokenHash::of(token), clock::now())
         .await?
-        .ok_or_else(ApiError::not_a_host)?;
+        .ok_or_else(ApiError::invalid_host_token)?;
     let sealed = context.store.content_for_host(sha256.clone(), link.host.id).await?;
     let sealed = sealed.ok_or_else(|| ApiError::not_found("no replica on this host needs that blob"))?;
     let content = context

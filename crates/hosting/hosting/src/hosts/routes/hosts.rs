@@ -15,15 +15,15 @@ use hosting_api::hosts::{
 use hosting_core::live::{LiveHostStatus, disks};
 use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Phase, ProjectSnapshot, Replica};
 use hosting_model::states::{HostLogLevel, HostLogSource, HostState};
-use hosting_store::{HostChange, HostRemoved, RemovalGuard};
+use hosting_store::{HostChange, HostRemovalOutcome, RemovalGuard};
 use model::{LabelChange, Role, TokenHash, UnixMillis};
 use scheduler::Presence;
 use server_base::clock;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathPart};
-use server_base::http::version::{IfMatch, Tagged};
+use server_base::http::request::{Body, Parameters, PathParam};
+use server_base::http::version::{IfMatch, WithEtag};
 
 use crate::context::{Context, find_host};
 use crate::services::service_json::HostPresence;
@@ -55,11 +55,11 @@ pub(super) async fn list(State(context): State<Context>, caller: Caller) -> Resu
 pub(super) async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Response, ApiError> {
     let host = find_host(&context, &name).await?;
     let version = host.version;
-    Ok(Tagged(version, Json(host_json(&context, &caller, host).await?)).into_response())
+    Ok(WithEtag(version, Json(host_json(&context, &caller, host).await?)).into_response())
 }
 
 /// Updates a host. Requires the operator role, or admin to change allowed paths.
@@ -69,7 +69,7 @@ pub(super) async fn show(
 pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     IfMatch(expected): IfMatch,
     Body(body): Body<ChangeHost>,
 ) -> Result<Response, ApiError> {
@@ -89,7 +89,7 @@ pub(super) async fn change(
     context.services.retry_unplaced();
     context.services.enqueue_projects_on(&host.id).await?;
     context.hub.hosts_changed([host.id.to_string()]);
-    Ok(Tagged(host.version, Json(host_json(&context, &caller, host).await?)).into_response())
+    Ok(WithEtag(host.version, Json(host_json(&context, &caller, host).await?)).into_response())
 }
 
 fn validate_change(body: ChangeHost) -> Result<HostChange, ApiError> {
@@ -135,7 +135,7 @@ fn is_valid_path(path: &str) -> bool {
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let force = parameters.only(&["force"])?.parse("force", "true or false", |text| text.parse().ok())?;
@@ -144,14 +144,14 @@ pub(super) async fn remove(
     let host = find_host(&context, &name).await?;
     let live = &context.services.live;
     let is_offline = live.presence(&host.id) == Presence::Offline;
-    let unless = match (force, is_offline) {
+    let guard = match (force, is_offline) {
         (true, _) => RemovalGuard::Force,
         (false, true) => RemovalGuard::DesiredResource,
         (false, false) => RemovalGuard::AnyResource,
     };
     let entry = caller.entry("host.remove", format!("host/{}", host.name));
-    match context.store.remove_host(host.id.clone(), unless, entry).await? {
-        HostRemoved::Removed(host, projects) => {
+    match context.store.remove_host(host.id.clone(), guard, entry).await? {
+        HostRemovalOutcome::Removed(host, projects) => {
             context.services.topology.invalidate();
             live.forget(&host.id, &format!("removed by {}", caller.name()));
             context.hub.hosts_changed([host.id.to_string()]);
@@ -159,7 +159,7 @@ pub(super) async fn remove(
             projects.into_iter().for_each(|project| context.services.enqueue_reconcile(project));
             Ok(StatusCode::NO_CONTENT)
         }
-        HostRemoved::InUse(users) => {
+        HostRemovalOutcome::InUse(users) => {
             let (name, users) = (&host.name, users.join(", "));
             Err(ApiError::conflict(format!(
                 "{name} still has {users}; remove them first, or, if the host is permanently down, treat \
@@ -177,7 +177,7 @@ pub(super) async fn remove(
 pub(super) async fn log(
     State(context): State<Context>,
     _: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
     parameters: Parameters,
 ) -> Result<Json<HostLog>, ApiError> {
     let limit = parameters.only(&["limit"])?.limit()?;
@@ -254,10 +254,10 @@ pub(super) async fn create_token(
         expires_at: created_at.after(ttl),
     };
     let token = context.store.create_join_token(new, caller.entry("join-token.create", "join-token")).await?;
-    let (agents, about) = (context.agents.clone(), context.info.clone());
-    let for_command = text.clone();
+    let (agents, info) = (context.agents.clone(), context.info.clone());
+    let command_token = text.clone();
     let command = tokio::task::spawn_blocking(move || {
-        agents.command(&about.public_url, about.ca_pem.as_deref(), &for_command)
+        agents.command(&info.public_url, info.ca_pem.as_deref(), &command_token)
     });
     let command = command.await.map_err(|error| ApiError::internal(&error))?;
     let item = token_json(&context, token, created_at).await?;
@@ -271,7 +271,7 @@ pub(super) async fn create_token(
 pub(super) async fn revoke_token(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let number: i64 =
@@ -314,12 +314,12 @@ async fn token_json(context: &Context, token: JoinToken, now: UnixMillis) -> Res
 async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<HostJson, ApiError> {
     let mut status = context.services.live.status(&host.id);
     let mut replicas = Vec::new();
-    let leftover = context.services.left_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
+    let leftover = context.services.orphaned_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
     let leftover = leftover.unwrap_or_default();
     let mut volumes: Vec<String> =
         unknown_volumes_problem(&leftover).into_iter().filter(|_| caller.scope().is_none()).collect();
-    for rows in context.store.projects_on(host.id.clone()).await? {
-        if !caller.can_access_project(&rows.project.name) {
+    for snapshot in context.store.projects_on(host.id.clone()).await? {
+        if !caller.can_access_project(&snapshot.project.name) {
             // These messages name containers, volumes and networks.
             if !(status.items.is_empty() && status.alerts.is_empty()) {
                 status.alerts = vec!["it has problems that only a role without a scope can see".to_owned()];
@@ -327,9 +327,13 @@ async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<Hos
             }
             continue;
         }
-        volumes.extend(shadowed_volume_problems(&rows, &host.id, &leftover));
+        volumes.extend(shadowed_volume_problems(&snapshot, &host.id, &leftover));
         replicas.extend(
-            rows.replicas.iter().filter(|it| it.host_id == host.id && !rows.is_completed(it)).cloned(),
+            snapshot
+                .replicas
+                .iter()
+                .filter(|it| it.host_id == host.id && !snapshot.is_completed(it))
+                .cloned(),
         );
     }
     let desired = replicas.iter().filter(|it| it.is_active()).count();
@@ -400,12 +404,12 @@ fn unknown_volumes_problem(leftover: &[OrphanedVolume]) -> Option<String> {
 
 /// Describes project volumes that have a same-named leftover volume, created when this machine was a different host.
 fn shadowed_volume_problems(
-    rows: &ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
     host: &HostId,
     leftover: &[OrphanedVolume],
 ) -> Vec<String> {
-    let project = &rows.project.name;
-    let local = rows.volumes.iter().filter(|it| it.host_id == *host && !it.pending_deletion);
+    let project = &snapshot.project.name;
+    let local = snapshot.volumes.iter().filter(|it| it.host_id == *host && !it.pending_deletion);
     let shadowed = local.filter_map(|it| {
         let other = scheduler::leftover::from_other_host(project, &it.spec.name, leftover)?;
         Some(format!(
@@ -464,7 +468,7 @@ fn problems(
     }
     if host.adopting {
         // The count is known only while the host is connected.
-        let unknown = match (status.connected_at, status.unknown) {
+        let unknown = match (status.connected_at, status.unknown_replicas) {
             (None, _) => String::new(),
             (Some(_), 1) => " (1 unknown container)".to_owned(),
             (Some(_), count) => format!(" ({count} unknown containers)"),

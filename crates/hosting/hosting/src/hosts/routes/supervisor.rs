@@ -18,10 +18,10 @@ pub(super) async fn install(
 ) -> Result<Json<SupervisorInstall>, ApiError> {
     caller.require(Role::Viewer)?;
     let command = tokio::task::spawn_blocking(move || {
-        let about = &context.info;
-        let script = context.agents.command(&about.public_url, about.ca_pem.as_deref(), "--supervisor");
+        let info = &context.info;
+        let script = context.agents.command(&info.public_url, info.ca_pem.as_deref(), "--supervisor");
         // Over a WebSocket, changes reach the agent immediately instead of at its next poll.
-        let endpoint = about.opamp_endpoint.replacen("http", "ws", 1).replace('\'', "%27");
+        let endpoint = info.opamp_endpoint.replacen("http", "ws", 1).replace('\'', "%27");
         format!("{script} --server '{endpoint}' --accept-remote-config")
     });
     Ok(Json(SupervisorInstall { command: command.await.map_err(|error| ApiError::internal(&error))? }))

@@ -10,15 +10,15 @@ use hosting_store::backups::Filter;
 use model::Role;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, Parameters, PathPart};
+use server_base::http::request::{Body, Parameters, PathParam};
 
 use super::{backup_view, find, find_for, restore_view};
 use crate::Context;
-use crate::context::scope::{may_place, require_confined};
+use crate::context::scope::{may_place, require_no_host_access};
 use crate::volumes::records::{BackupRecord, RestoreRecord, ScheduleRecord};
 use crate::volumes::{self, backup, notify_changed, schedule};
 
-fn of_project(query: &Parameters) -> Filter {
+fn project_filter(query: &Parameters) -> Filter {
     Filter::Project(query.get("project").map(str::to_owned))
 }
 
@@ -33,7 +33,7 @@ pub(super) async fn list(
     query: Parameters,
 ) -> Result<Json<BackupList>, ApiError> {
     let query = query.only(&["project", "volume"])?;
-    let mut backups: Vec<BackupRecord> = context.store.records(of_project(&query)).await?;
+    let mut backups: Vec<BackupRecord> = context.store.records(project_filter(&query)).await?;
     backups.retain(|it| {
         caller.can_access_project(&it.project) && query.get("volume").is_none_or(|name| it.volume == name)
     });
@@ -49,7 +49,7 @@ pub(super) async fn start(
     Body(request): Body<NewBackup>,
 ) -> Result<(StatusCode, Json<Backup>), ApiError> {
     caller.require(Role::Operator)?;
-    require_confined(&context.store, &caller, &request.project).await?;
+    require_no_host_access(&context.store, &caller, &request.project).await?;
     let backup = backup::start(&context, request, caller.entry("backup.start", "volume"), false).await?;
     Ok((StatusCode::CREATED, Json(backup.view())))
 }
@@ -61,7 +61,7 @@ pub(super) async fn start(
 pub(super) async fn show(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<Backup>, ApiError> {
     Ok(Json(backup_view(&caller, &find_for(&context, &caller, "backup", &id).await?)))
 }
@@ -73,7 +73,7 @@ pub(super) async fn show(
 pub(super) async fn delete(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     let found = find(&context, "backup", &id).await?;
@@ -88,12 +88,12 @@ pub(super) async fn delete(
 pub(super) async fn set_schedule(
     State(context): State<Context>,
     caller: Caller,
-    Body(set): Body<SetBackupSchedule>,
+    Body(request): Body<SetBackupSchedule>,
 ) -> Result<Json<BackupSchedule>, ApiError> {
     caller.require(Role::Operator)?;
-    require_confined(&context.store, &caller, &set.project).await?;
-    let entry = caller.entry("backup-schedule.set", format!("volume/{}/{}", set.project, set.volume));
-    Ok(Json(schedule::set(&context, set, entry).await?.view()))
+    require_no_host_access(&context.store, &caller, &request.project).await?;
+    let entry = caller.entry("backup-schedule.set", format!("volume/{}/{}", request.project, request.volume));
+    Ok(Json(schedule::set(&context, request, entry).await?.view()))
 }
 
 /// Removes a volume's backup schedule. Its backups are kept. Requires the operator role.
@@ -128,7 +128,7 @@ pub(super) async fn restores(
     query: Parameters,
 ) -> Result<Json<RestoreList>, ApiError> {
     let mut restores: Vec<RestoreRecord> =
-        context.store.records(of_project(&query.only(&["project"])?)).await?;
+        context.store.records(project_filter(&query.only(&["project"])?)).await?;
     restores.retain(|it| caller.can_access_project(&it.project));
     Ok(Json(RestoreList { items: restores.iter().map(|it| restore_view(&caller, it)).collect() }))
 }
@@ -154,7 +154,8 @@ pub(super) async fn restore(
 async fn check_restore(context: &Context, caller: &Caller, request: &NewRestore) -> Result<(), ApiError> {
     for id in &request.backups {
         let backup: BackupRecord = find_for(context, caller, "backup", id).await?;
-        require_confined(&context.store, caller, request.project.as_ref().unwrap_or(&backup.project)).await?;
+        require_no_host_access(&context.store, caller, request.project.as_ref().unwrap_or(&backup.project))
+            .await?;
     }
     if let Some(name) = &request.host
         && !context.store.host(name).await?.is_some_and(|host| may_place(caller, &host))
@@ -171,7 +172,7 @@ async fn check_restore(context: &Context, caller: &Caller, request: &NewRestore)
 pub(super) async fn show_restore(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(id): PathPart,
+    PathParam(id): PathParam,
 ) -> Result<Json<Restore>, ApiError> {
     Ok(Json(restore_view(&caller, &find_for(&context, &caller, "restore", &id).await?)))
 }

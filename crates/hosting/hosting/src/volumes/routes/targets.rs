@@ -12,7 +12,7 @@ use model::Role;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathPart};
+use server_base::http::request::{Body, PathParam};
 
 use super::find;
 use crate::Context;
@@ -47,8 +47,8 @@ pub(super) async fn list(
 pub(super) async fn set(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
-    Body(set): Body<SetBackupTarget>,
+    PathParam(name): PathParam,
+    Body(request): Body<SetBackupTarget>,
 ) -> Result<Json<BackupTarget>, ApiError> {
     caller.require(Role::Admin)?;
     if name == SERVER_TARGET || !is_safe_name(&name) {
@@ -57,7 +57,7 @@ pub(super) async fn set(
             "a target's name has letters, digits, - _ and ., and is not \"server\"",
         ));
     }
-    let target = TargetRecord::new(&context, name.clone(), set)?;
+    let target = TargetRecord::new(&context, name.clone(), request)?;
     target
         .probe(&context)
         .await
@@ -89,7 +89,7 @@ pub(super) async fn set(
 pub(super) async fn scan(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<Json<BackupList>, ApiError> {
     caller.require(Role::Operator)?;
     if name != SERVER_TARGET {
@@ -107,7 +107,7 @@ pub(super) async fn scan(
 pub(super) async fn delete(
     State(context): State<Context>,
     caller: Caller,
-    PathPart(name): PathPart,
+    PathParam(name): PathParam,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     if name == SERVER_TARGET {

@@ -11,7 +11,7 @@ use super::{Completeness, ServerSession};
 use crate::capabilities::{AgentCapabilities, ServerCapabilities};
 use crate::moment::Moment;
 use crate::raw::Part;
-use crate::server::offer::{OfferState, Slot};
+use crate::server::offer::{OfferSlot, OfferState};
 use crate::server::{Answer, ConnectionOffer, PackagesOffer, Reply, SessionSettings, Transport};
 use crate::wire::{self, AgentCapabilities as Bit, ServerCapabilities as ServerBit};
 
@@ -37,8 +37,8 @@ pub enum SendError {
 
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
-    pub(super) connection: Slot<ConnectionOffer>,
-    pub(super) packages: Slot<PackagesOffer>,
+    pub(super) connection: OfferSlot<ConnectionOffer>,
+    pub(super) packages: OfferSlot<PackagesOffer>,
     messages: VecDeque<Bytes>,
     custom_capabilities: Option<Bytes>,
     pub(super) announced: bool,
@@ -154,7 +154,7 @@ impl ServerSession {
         });
         // Over HTTP an error or command replaces the answer; on a WebSocket it follows everything else.
         if self.transport == Transport::Http && self.outgoing().has_exclusive() {
-            return self.exclusive(reply, settings);
+            return self.poll_exclusive(reply, settings);
         }
         reply.connection_settings = self.due_connection_settings(now, settings);
         reply.packages = self.due_packages(now, settings);
@@ -167,12 +167,12 @@ impl ServerSession {
         self.reply_pending |= !reply.is_plain();
         match self.poll_answer(now, settings) {
             Some(answer) => Some(Reply { answer, ..reply }),
-            None => self.exclusive(reply, settings),
+            None => self.poll_exclusive(reply, settings),
         }
     }
 
     /// The next message that must be sent alone.
-    fn exclusive(&mut self, mut empty: Reply, settings: &SessionSettings) -> Option<Reply> {
+    fn poll_exclusive(&mut self, mut empty: Reply, settings: &SessionSettings) -> Option<Reply> {
         self.reply_pending = false;
         if let Some(error) = self.outgoing().error.take() {
             return Some(Reply { error: Some(error), ..empty });
@@ -184,7 +184,7 @@ impl ServerSession {
     fn due_connection_settings(&mut self, now: Moment, settings: &SessionSettings) -> Option<Bytes> {
         let mut capabilities = self.capabilities;
         let reports = capabilities.has(Bit::ReportsConnectionSettingsStatus);
-        let waits = reports && self.awaits(Part::ConnectionSettingsStatus, now, settings);
+        let awaits_status = reports && self.awaits_part(Part::ConnectionSettingsStatus, now, settings);
         let slot = &mut self.outgoing().connection;
         let allowed = settings.capabilities.has(ServerBit::OffersConnectionSettings)
             && slot.offered().is_some_and(|(offer, _)| offer.applies_to(capabilities));
@@ -193,7 +193,7 @@ impl ServerSession {
             let bits = capabilities.bits() & !(Bit::AcceptsOpAmpConnectionSettings as u64);
             capabilities = AgentCapabilities::from_bits(bits);
         }
-        slot.poll(now, allowed && !waits, reports)
+        slot.poll(now, allowed && !awaits_status, reports)
             .filter(|offer| offer.applies_to(capabilities))
             .map(|offer| offer.encoded_for(capabilities))
     }
@@ -202,14 +202,15 @@ impl ServerSession {
         let reports = self.capabilities.has(Bit::ReportsPackageStatuses);
         let allowed = settings.capabilities.has(ServerBit::OffersPackages)
             && self.capabilities.has(Bit::AcceptsPackages)
-            && !(reports && self.awaits(Part::PackageStatuses, now, settings));
+            && !(reports && self.awaits_part(Part::PackageStatuses, now, settings));
         self.outgoing().packages.poll(now, allowed, reports).map(|offer| offer.encoded.clone())
     }
 
     /// Whether the requested full state may still bring this status.
-    fn awaits(&self, status: Part, now: Moment, settings: &SessionSettings) -> bool {
-        let Completeness::Missing { requested_at: asked } = self.completeness else { return false };
-        self.part(status).is_none() && asked.is_none_or(|asked| now.since(asked) < settings.full_state_pause)
+    fn awaits_part(&self, status: Part, now: Moment, settings: &SessionSettings) -> bool {
+        let Completeness::Missing { requested_at: requested } = self.completeness else { return false };
+        self.part(status).is_none()
+            && requested.is_none_or(|requested| now.since(requested) < settings.full_state_pause)
     }
 
     /// Records the hash in a changed status.

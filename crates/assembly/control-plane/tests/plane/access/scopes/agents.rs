@@ -126,7 +126,7 @@ async fn labels_tokens_and_secrets_do_not_cross_scopes() {
 async fn events_are_filtered_and_a_narrower_scope_applies_at_once_to_streams_and_tokens() {
     let teams = Teams::start().await;
     let get = |path: &str, token: &str| {
-        teams.client.get(format!("{}/api/v1{path}", teams.world.url())).bearer_auth(token).send()
+        teams.client.get(format!("{}/api/v1{path}", teams.server.url())).bearer_auth(token).send()
     };
     let mut events = get("/events", &teams.ant.token).await.unwrap();
     for team in [&teams.zebra, &teams.ant] {

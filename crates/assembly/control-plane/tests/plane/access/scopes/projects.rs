@@ -6,8 +6,8 @@ use super::{Teams, assert_refused, compose};
 
 const DEPLOY: (&str, &str) = ("POST", "/projects/ant-shop/deployments");
 
-fn web(more: &str, top: &str) -> String {
-    format!("services: {{web: {{image: 'web:1', expose: [80], {more}}}}}\n{top}")
+fn web(service_keys: &str, top_level_keys: &str) -> String {
+    format!("services: {{web: {{image: 'web:1', expose: [80], {service_keys}}}}}\n{top_level_keys}")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -118,7 +118,7 @@ async fn a_token_for_one_project_deploys_it_on_the_hosts_of_its_owner() {
     let new = json!({ "label": "ci", "role": "operator", "scope": { "projects": ["ant-shop"] } });
     for (owner, status) in [(&teams.ant.user, 409), (&teams.admin, 201)] {
         let created = owner.call_ok("POST", "/api-tokens", new.clone()).await;
-        let request = teams.client.post(format!("{}/api/v1{}", teams.world.url(), DEPLOY.1));
+        let request = teams.client.post(format!("{}/api/v1{}", teams.server.url(), DEPLOY.1));
         let body = compose(&web("x-muster: {placement: {host: zebra-host}}", ""));
         let response =
             request.bearer_auth(created["token"].as_str().unwrap()).json(&body).send().await.unwrap();

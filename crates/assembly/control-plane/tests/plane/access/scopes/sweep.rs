@@ -1,4 +1,5 @@
-//! Calls every operation of the OpenAPI document on the objects of one team: as a user of another, then as their owner.
+//! Calls every operation of the OpenAPI document on one team's objects, first as a user of another team, then as their
+//! owner.
 
 use serde_json::{Value, json};
 
@@ -17,8 +18,8 @@ struct Call {
     body: Value,
 }
 
-/// Creates one of each kind of object, and returns the value of each path parameter, by the start of its route.
-async fn objects(teams: &Teams) -> Vec<(&'static str, String)> {
+/// Creates one object of each kind, and returns the path parameter values, keyed by route prefix.
+async fn create_objects(teams: &Teams) -> Vec<(&'static str, String)> {
     let (Team { user, uid, .. }, id) = (&teams.zebra, |it: Value| it["id"].as_str().unwrap().to_owned());
     let post = async |path: &str, body| id(user.call_ok("POST", path, body).await);
     let deployment = teams.zebra.deploy(SHOP).await;
@@ -151,7 +152,7 @@ fn calls(uid: &str, objects: &[(&str, String)]) -> Vec<Call> {
 }
 
 async fn send(teams: &Teams, team: &Team, call: &Call) -> (u16, String) {
-    let url = format!("{}/api/v1{}", teams.world.url(), call.path);
+    let url = format!("{}/api/v1{}", teams.server.url(), call.path);
     let request = teams.client.request(call.method.parse().unwrap(), url).bearer_auth(&team.token);
     let response = if call.body.is_null() { request } else { request.json(&call.body) }.send().await.unwrap();
     let status = response.status().as_u16();
@@ -179,7 +180,7 @@ fn every_operation_has_a_rule() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_operation_lets_a_user_read_or_change_another_scope() {
     let teams = Teams::start().await;
-    let (objects, uid) = (objects(&teams).await, teams.zebra.uid.as_str());
+    let (objects, uid) = (create_objects(&teams).await, teams.zebra.uid.as_str());
     let mut calls = calls(uid, &objects);
     // These change the caller's own login.
     calls.retain(|it| it.method == "GET" || !it.route.starts_with("/session"));
@@ -196,7 +197,7 @@ async fn no_operation_lets_a_user_read_or_change_another_scope() {
     }
     assert_eq!(changes().await, before, "every change is audited");
 
-    // The same calls do read and change for the owner, unless they are closed to every scope.
+    // The same calls succeed for the owner, unless they are forbidden to every scoped user.
     let (mut reads, mut writes) = (0, 0);
     for (call, foreign) in calls.iter().zip(responses) {
         let response = send(&teams, &teams.zebra, call).await;
@@ -208,6 +209,6 @@ async fn no_operation_lets_a_user_read_or_change_another_scope() {
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(reads >= 35 && writes >= 25, "the owner read {reads} times and wrote {writes} times");
-    let metrics = teams.client.get(format!("{}/metrics", teams.world.url())).bearer_auth(&teams.ant.token);
+    let metrics = teams.client.get(format!("{}/metrics", teams.server.url())).bearer_auth(&teams.ant.token);
     assert_eq!(metrics.send().await.unwrap().status(), 403);
 }

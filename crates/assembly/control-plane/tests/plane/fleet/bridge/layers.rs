@@ -10,12 +10,13 @@ use crate::world::simulate;
 async fn each_layer_changes_rolls_back_and_deletes_only_its_own_resources() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, mut bridge) = start(&dir, &["ns/a=web", "ns/a=typo ns/b=web"]).await;
+    let (_server, operator, mut bridge) = start(&dir, &["ns/a=web", "ns/a=typo ns/b=web"]).await;
     let shop = json!({ "name": "shop", "files": files("shop/new=${attr:service.name}") });
     operator.call_ok("POST", "/configs", shop).await;
     let images = |bridge: &super::sim::Bridge| {
-        let image =
-            |(name, one): (&String, &Value)| format!("{name}={}", one["spec"]["image"].as_str().unwrap());
+        let image = |(name, resource_json): (&String, &Value)| {
+            format!("{name}={}", resource_json["spec"]["image"].as_str().unwrap())
+        };
         bridge.cluster.iter().map(image).collect::<Vec<_>>().join(" ")
     };
     for (config, path) in [("layer/web", "/assignments/1"), ("layer/shop", "/assignments/2")] {
@@ -25,8 +26,8 @@ async fn each_layer_changes_rolls_back_and_deletes_only_its_own_resources() {
     let both = "ns/a=web ns/b=original ns/c=original shop/new=io.opentelemetry.operator-opamp-bridge";
     assert_eq!(images(&bridge), both);
 
-    let to = json!({ "revision": 2, "strategy": { "on_failure": "rollback" } });
-    operator.call_ok("POST", "/assignments/1/revision", to).await;
+    let request = json!({ "revision": 2, "strategy": { "on_failure": "rollback" } });
+    operator.call_ok("POST", "/assignments/1/revision", request).await;
     until_state(&operator, &mut bridge, "/assignments/1", "rolled back").await;
     assert_eq!((images(&bridge).as_str(), bridge.deleted.len()), (both, 0));
 

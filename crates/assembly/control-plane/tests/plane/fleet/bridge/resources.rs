@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use testkit::Operator;
 
 use super::sim::{Bridge, REPORTING, resource};
-use super::{THREE, start, until, until_config};
+use super::{RESOURCE_NAMES, start, until, until_config};
 use crate::world::simulate;
 
 const RESOURCE: &str = "\
@@ -37,7 +37,7 @@ async fn problems(operator: &Operator, name: &str, body: &str) -> Vec<String> {
 async fn resources_and_likely_typos_are_checked() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, _bridge) = start(&dir, &[]).await;
+    let (_server, operator, _bridge) = start(&dir, &[]).await;
     for name in ["ns/a", "ns/a.yaml"] {
         assert_eq!(problems(&operator, name, RESOURCE).await, [""; 0]);
         for (from, to, expected) in [
@@ -81,7 +81,7 @@ async fn resources_and_likely_typos_are_checked() {
 async fn resources_are_named_diffed_and_graphed_individually() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, _bridge) = start(&dir, &[]).await;
+    let (_server, operator, _bridge) = start(&dir, &[]).await;
     let named = RESOURCE.replace("{labels", "{namespace: ns, name: b, labels");
     let files =
         |a: &str| json!([{ "name": "ns/a.yaml", "body": a }, { "name": "gateway.yaml", "body": named }]);
@@ -105,14 +105,14 @@ async fn resources_are_named_diffed_and_graphed_individually() {
 async fn an_import_has_only_the_managed_resources_as_they_can_be_applied() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, mut bridge) = start(&dir, &[]).await;
+    let (_server, operator, mut bridge) = start(&dir, &[]).await;
     bridge.cluster.insert("ns/watched".into(), resource(REPORTING, "theirs"));
     bridge.id = Some("cluster-1");
     bridge.restart();
     bridge.poll().await;
     let request = json!({ "agent": bridge.instance_uid().to_string(), "name": "web" });
     let created = operator.call_ok("POST", "/configs/import", request).await;
-    assert_eq!(format_rows(&created["files"], &["name"]), THREE);
+    assert_eq!(format_rows(&created["files"], &["name"]), RESOURCE_NAMES);
     for body in format_rows(&created["files"], &["body"]) {
         assert!(!["status", "resourceVersion", "uid"].iter().any(|key| body.contains(key)), "{body}");
     }
@@ -122,7 +122,7 @@ async fn an_import_has_only_the_managed_resources_as_they_can_be_applied() {
 async fn a_bridge_that_restarts_keeps_its_identity_labels_and_pin() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (world, operator, mut bridge) = start(&dir, &["ns/a=pinned", "ns/a=assigned"]).await;
+    let (server, operator, mut bridge) = start(&dir, &["ns/a=pinned", "ns/a=assigned"]).await;
     bridge.id = Some("cluster-1");
     bridge.restart();
     bridge.poll().await;
@@ -141,7 +141,7 @@ async fn a_bridge_that_restarts_keeps_its_identity_labels_and_pin() {
     assert_eq!(bridge.images(), "ns/a=pinned ns/b=original ns/c=original ns/watched=new");
 
     // Another cluster has the same token, cluster name and resource names.
-    let mut other = Bridge::new(&world, &THREE);
+    let mut other = Bridge::new(&server, &RESOURCE_NAMES);
     other.id = Some("cluster-2");
     other.starts = 10;
     other.poll().await;
@@ -154,10 +154,10 @@ async fn a_bridge_that_restarts_keeps_its_identity_labels_and_pin() {
 async fn a_bridge_without_resources_is_known_by_the_only_cluster_name_of_its_token() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = crate::world::World::start(dir.path()).await;
+    let server = crate::world::TestServer::start(dir.path()).await;
     let mut paths = Vec::new();
     for (starts, name) in [(1, "prod"), (2, "prod"), (3, "stage"), (4, "prod")] {
-        let mut bridge = Bridge::new(&world, &[]);
+        let mut bridge = Bridge::new(&server, &[]);
         bridge.name = Some(name);
         bridge.starts = starts;
         bridge.poll().await;
@@ -170,7 +170,7 @@ async fn a_bridge_without_resources_is_known_by_the_only_cluster_name_of_its_tok
 async fn a_rollout_waits_for_the_pods_that_a_change_replaces() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
+    let (_server, operator, mut bridge) = start(&dir, &["ns/a=one"]).await;
     let phase = |name: &'static str| move |one: &Value| one["stage"]["phase"] == name;
     crate::fleet::configs::assign(&operator, super::with_rollback(1)).await;
     until(&operator, &mut bridge, super::ASSIGNMENT, phase("soaking")).await;

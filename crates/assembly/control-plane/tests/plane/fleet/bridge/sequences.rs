@@ -18,23 +18,23 @@ const STEPS: usize = 50;
 struct Run {
     operator: Operator,
     bridge: Bridge,
-    random: u64,
+    rng_state: u64,
     assignments: Vec<String>,
-    /// The resources that plans have listed.
-    listed: BTreeSet<String>,
+    /// The resources that previews have listed for deletion.
+    planned_deletions: BTreeSet<String>,
     /// The resources that only `kubectl` manages.
     unmanaged: BTreeMap<String, Value>,
 }
 
 impl Run {
     fn random_below(&mut self, bound: usize) -> usize {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) as usize % bound
+        self.rng_state =
+            self.rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.rng_state >> 33) as usize % bound
     }
 
     fn record_deletions(&mut self, impact: &Value) {
-        self.listed.extend(deletions(impact).into_iter().map(str::to_owned));
+        self.planned_deletions.extend(deletions(impact).into_iter().map(str::to_owned));
     }
 
     /// Picks a random revision for the Bridge and records what its preview deletes.
@@ -63,8 +63,8 @@ impl Run {
                 self.assignments.remove(pick);
             }
             (3..=5, Some(path)) => {
-                let to = json!({ "revision": choice["revision"] });
-                self.operator.call("POST", &format!("{path}/revision"), to).await;
+                let request = json!({ "revision": choice["revision"] });
+                self.operator.call("POST", &format!("{path}/revision"), request).await;
             }
             (kind, _) => {
                 choice["priority"] = json!(self.random_below(3) + self.assignments.len());
@@ -90,11 +90,17 @@ impl Run {
 
 async fn run(seed: u64) -> usize {
     let dir = tempfile::tempdir().unwrap();
-    let (_world, operator, bridge) = start(&dir, &REVISIONS).await;
+    let (_server, operator, bridge) = start(&dir, &REVISIONS).await;
     operator.call_ok("POST", "/configs", json!({ "name": "plain", "files": file(GOOD) })).await;
     let unmanaged = [("ns/c".to_owned(), bridge.cluster["ns/c"].clone())].into();
-    let mut run =
-        Run { operator, bridge, random: seed, assignments: Vec::new(), listed: BTreeSet::new(), unmanaged };
+    let mut run = Run {
+        operator,
+        bridge,
+        rng_state: seed,
+        assignments: Vec::new(),
+        planned_deletions: BTreeSet::new(),
+        unmanaged,
+    };
     for step in 0..STEPS {
         match run.random_below(6) {
             0 => run.bridge.restart(),
@@ -102,11 +108,11 @@ async fn run(seed: u64) -> usize {
             _ => run.operate().await,
         }
         // Half of the steps run while an offer is still being prepared.
-        let (path, waits) = (run.bridge.path(), run.random_below(2) == 0);
-        let is_settled = |agent: &Value| !waits || agent["config"]["state"] != "offered";
+        let (path, waits_for_offer) = (run.bridge.path(), run.random_below(2) == 0);
+        let is_settled = |agent: &Value| !waits_for_offer || agent["config"]["state"] != "offered";
         until(&run.operator, &mut run.bridge, &path, is_settled).await;
         let unplanned: Vec<_> =
-            run.bridge.deleted.iter().filter(|name| !run.listed.contains(*name)).collect();
+            run.bridge.deleted.iter().filter(|name| !run.planned_deletions.contains(*name)).collect();
         assert!(unplanned.is_empty(), "seed {seed}, step {step}: {unplanned:?} deleted");
         let mut unmanaged = run.bridge.cluster.clone();
         unmanaged.retain(|name, _| !REVISIONS.concat().contains(name.as_str()));

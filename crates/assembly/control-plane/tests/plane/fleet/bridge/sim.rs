@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use testkit::raw::Connection;
 use testkit::sim_agent::uid;
 
-use crate::world::{World, attribute};
+use crate::world::{TestServer, attribute};
 
 pub(super) const MANAGED: &str = "opentelemetry.io/opamp-managed";
 pub(super) const REPORTING: &str = "opentelemetry.io/opamp-reporting";
@@ -31,9 +31,9 @@ pub(super) struct Bridge {
     pub(super) capabilities: u64,
     /// The cluster's resources by `NAMESPACE/NAME`.
     pub(super) cluster: BTreeMap<String, Value>,
-    /// What the Bridge has deleted.
+    /// Names of the resources that the Bridge has deleted.
     pub(super) deleted: Vec<String>,
-    /// How many offers it has received.
+    /// Number of offers received.
     pub(super) offers: usize,
     /// If set, it reports this instead of the cluster, even for ReportFullState.
     pub(super) stale: Option<BTreeMap<String, Value>>,
@@ -44,7 +44,7 @@ pub(super) struct Bridge {
     pub(super) starts: u32,
     /// A resource whose pods are not running.
     pub(super) unready: Option<&'static str>,
-    renamed: Option<InstanceUid>,
+    assigned_uid: Option<InstanceUid>,
     sequence_num: u64,
     known: BTreeSet<String>,
     status: Option<wire::RemoteConfigStatus>,
@@ -54,7 +54,7 @@ pub(super) struct Bridge {
 
 impl Bridge {
     /// A Bridge whose cluster has these managed resources, with the image `original`.
-    pub(super) fn new(world: &World, names: &[&str]) -> Self {
+    pub(super) fn new(server: &TestServer, names: &[&str]) -> Self {
         let bits = [
             Bit::ReportsStatus,
             Bit::ReportsHealth,
@@ -63,8 +63,8 @@ impl Bridge {
             Bit::ReportsRemoteConfig,
         ];
         let mut bridge = Self {
-            address: world.opamp,
-            authorization: world.bearer(),
+            address: server.opamp,
+            authorization: server.bearer(),
             capabilities: bits.iter().map(|bit| *bit as u64).sum(),
             cluster: names.iter().map(|name| ((*name).to_owned(), resource(MANAGED, "original"))).collect(),
             deleted: Vec::new(),
@@ -74,7 +74,7 @@ impl Bridge {
             name: None,
             starts: 0,
             unready: None,
-            renamed: None,
+            assigned_uid: None,
             sequence_num: 0,
             known: BTreeSet::new(),
             status: None,
@@ -92,11 +92,11 @@ impl Bridge {
         self.sequence_num = 0;
         self.status = None;
         self.must_report_state = true;
-        self.renamed = None;
+        self.assigned_uid = None;
     }
 
     pub(super) fn instance_uid(&self) -> InstanceUid {
-        self.renamed.unwrap_or(uid(self.starts))
+        self.assigned_uid.unwrap_or(uid(self.starts))
     }
 
     /// Its path in the API.
@@ -176,7 +176,7 @@ impl Bridge {
     pub(super) fn receive(&mut self, message: wire::ServerToAgent) {
         self.must_report_state = message.flags & wire::ServerToAgentFlags::ReportFullState as u64 != 0;
         if let Some(new) = message.agent_identification {
-            self.renamed = Some(InstanceUid::try_from_slice(&new.new_instance_uid).unwrap());
+            self.assigned_uid = Some(InstanceUid::try_from_slice(&new.new_instance_uid).unwrap());
         }
         let Some(offer) = message.remote_config else { return };
         self.offers += 1;

@@ -9,7 +9,7 @@ use crate::fleet::configs::{GOOD, assign, config};
 use crate::fleet::first_admin;
 use crate::fleet::offers::Poller;
 use crate::fleet::rollout_gates::{apply, poller};
-use crate::world::{World, simulate, uid};
+use crate::world::{TestServer, simulate, uid};
 
 async fn disconnect(agent: &mut Poller) {
     agent.state.agent_disconnect = Some(Default::default());
@@ -24,8 +24,8 @@ async fn until_total(operator: &Operator, query: &str, total: u32) -> Value {
 async fn a_token_labels_its_agents_before_their_first_offer_and_expires_only_them() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     for (field, value) in [("agent_labels", json!({ "a b": "c" })), ("agent_expiry_seconds", json!(0))] {
         let (status, problem) = operator.call("POST", "/tokens", json!({ "label": "x", field: value })).await;
         assert_eq!((status, &problem["field"]), (422, &json!(field)));
@@ -43,8 +43,8 @@ async fn a_token_labels_its_agents_before_their_first_offer_and_expires_only_the
     config(&operator, GOOD).await;
     assign(&operator, json!({ "selector": "region=eu" })).await;
 
-    let mut machine = poller(&world, 1, &[]).await;
-    let mut pods = [2, 3].map(|number| Poller::new(&world, number, "amd64", &[Bit::AcceptsRemoteConfig]));
+    let mut machine = poller(&server, 1, &[]).await;
+    let mut pods = [2, 3].map(|number| Poller::new(&server, number, "amd64", &[Bit::AcceptsRemoteConfig]));
     for pod in &mut pods {
         pod.token.clone_from(&token);
         assert!(pod.poll().await.remote_config.is_some());
@@ -64,11 +64,11 @@ async fn a_token_labels_its_agents_before_their_first_offer_and_expires_only_the
 async fn a_disconnected_agent_has_unknown_health_and_is_forgotten_by_selector() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     let mut agents = Vec::new();
     for number in 1..=3 {
-        agents.push(poller(&world, number, &[]).await);
+        agents.push(poller(&server, number, &[]).await);
     }
     let labelled = json!({ "agents": [uid(1).to_string(), uid(2).to_string()], "set": { "pool": "a" } });
     operator.call_ok("POST", "/labels", labelled).await;
@@ -94,10 +94,10 @@ async fn a_disconnected_agent_has_unknown_health_and_is_forgotten_by_selector() 
 async fn clearing_waits_for_a_disconnected_agent_until_it_is_forgotten() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let operator = first_admin(&world).await;
+    let server = TestServer::start(dir.path()).await;
+    let operator = first_admin(&server).await;
     config(&operator, GOOD).await;
-    let mut agent = poller(&world, 1, &[]).await;
+    let mut agent = poller(&server, 1, &[]).await;
     assign(&operator, json!({})).await;
     apply(&mut agent).await;
     until_total(&operator, "config_state=in%20sync", 1).await;

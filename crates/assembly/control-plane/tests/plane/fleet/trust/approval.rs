@@ -1,7 +1,7 @@
 //! The approval queue, its rules, and what an unapproved agent cannot do.
 
 use serde_json::{from_value, json};
-use testkit::certificates::Authority;
+use testkit::certificates::TestCa;
 
 use super::{Agent, Server};
 
@@ -10,7 +10,7 @@ async fn tofu_3_tofu_4_an_anonymous_agent_gets_nothing_until_it_is_approved_and_
     let server = Server::start(json!({})).await;
     let mut agent = Agent::anonymous(1);
     assert_eq!(agent.poll(&server).await.status, 401, "off by default");
-    server.policy(json!({ "trust_on_first_use": true })).await;
+    server.set_policy(json!({ "trust_on_first_use": true })).await;
     agent.assert_no_offers(&server).await;
     let server = server.restart().await;
     agent.assert_no_offers(&server).await;
@@ -19,13 +19,13 @@ async fn tofu_3_tofu_4_an_anonymous_agent_gets_nothing_until_it_is_approved_and_
     assert_eq!(server.admin.tokens().await.unwrap().items.len(), 1);
 
     server.decide("approve", 1).await;
-    server.when(1, |one| one.offered.is_some()).await;
+    server.wait_for_trust(1, |one| one.offered.is_some()).await;
     let server = server.restart().await;
     let reply = agent.exchange(&server).await;
     assert_eq!(reply.remote_config, None, "still anonymous");
     let offer = reply.connection_settings.unwrap().opamp.unwrap();
-    assert!(agent.with(&offer).exchange(&server).await.remote_config.is_some());
-    server.when(1, |one| one.credential.is_some()).await;
+    assert!(agent.with_credential(&offer).exchange(&server).await.remote_config.is_some());
+    server.wait_for_trust(1, |one| one.credential.is_some()).await;
     assert_eq!(agent.poll(&server).await.status, 401, "the first use is over");
 }
 
@@ -42,7 +42,7 @@ async fn tofu_5_tofu_7_a_rule_approves_only_matching_agents_of_its_origin_and_th
     server.admin.add_approval_rule(&from_value(rule).unwrap()).await.unwrap();
     let agent = server.register(3, Agent::anonymous(3)).await;
     assert!(agent.authorization.unwrap().starts_with("Bearer mag_"));
-    assert_eq!(server.when(3, |_| true).await.decided_by.as_deref(), Some("rule lab"));
+    assert_eq!(server.wait_for_trust(3, |_| true).await.decided_by.as_deref(), Some("rule lab"));
     for other in &mut others {
         other.assert_no_offers(&server).await;
     }
@@ -53,7 +53,7 @@ async fn tofu_5_tofu_7_a_rule_approves_only_matching_agents_of_its_origin_and_th
 async fn requiring_approval_holds_new_agents_and_leaves_enrolled_ones_alone() {
     let server = Server::start(json!({})).await;
     server.agent(1).exchange(&server).await;
-    server.policy(json!({ "require_approval": true, "trust_on_first_use": true })).await;
+    server.set_policy(json!({ "require_approval": true, "trust_on_first_use": true })).await;
     let server = server.restart().await;
     assert_eq!(Agent::anonymous(1).poll(&server).await.status, 401, "an enrolled agent's instance_uid");
     assert!(server.agent(1).exchange(&server).await.remote_config.is_some());
@@ -72,17 +72,21 @@ async fn requiring_approval_holds_new_agents_and_leaves_enrolled_ones_alone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn csr_6_only_a_certificate_from_a_bootstrap_ca_enrols() {
-    let (bootstrap, other) = (Authority::new("factory"), Authority::new("factory"));
+    let (bootstrap, other) = (TestCa::new("factory"), TestCa::new("factory"));
     let server = Server::start(json!({ "bootstrap_ca": bootstrap.pem(), "issue": "certificate" })).await;
-    let from = |ca: &Authority, agent| {
+    let with_certificate_from = |ca: &TestCa, agent| {
         let (certificate, key) = ca.issue_pem(&["device"]);
         Agent { certificate: Some(certificate.into()), key: key.into(), ..agent }
     };
-    assert_eq!(from(&other, Agent::anonymous(1)).poll(&server).await.status, 401);
-    assert_eq!(from(&other, server.agent(2)).poll(&server).await.status, 200, "its token still counts");
-    let mut registered = server.register(1, from(&bootstrap, Agent::anonymous(1))).await;
-    server.policy(json!({ "bootstrap_ca": "" })).await;
-    assert_eq!(from(&bootstrap, Agent::anonymous(3)).poll(&server).await.status, 401);
+    assert_eq!(with_certificate_from(&other, Agent::anonymous(1)).poll(&server).await.status, 401);
+    assert_eq!(
+        with_certificate_from(&other, server.agent(2)).poll(&server).await.status,
+        200,
+        "its token still counts"
+    );
+    let mut registered = server.register(1, with_certificate_from(&bootstrap, Agent::anonymous(1))).await;
+    server.set_policy(json!({ "bootstrap_ca": "" })).await;
+    assert_eq!(with_certificate_from(&bootstrap, Agent::anonymous(3)).poll(&server).await.status, 401);
     assert_eq!(registered.poll(&server).await.status, 200);
 
     let before = server.admin.trust_status().await.unwrap().policy;

@@ -6,7 +6,7 @@ use serde_json::{from_value, json};
 use testkit::until_some;
 
 use super::{Agent, Server};
-use crate::world::{agent_when, uid};
+use crate::world::{uid, wait_for_agent};
 
 const PAUSE: &str = "com.example.pause/v2";
 
@@ -36,8 +36,8 @@ async fn cmd_1_a_restart_is_sent_alone_and_once_and_its_outcome_is_observed() {
     let restart = server.admin.restart_agents(&from_value(json!({ "selector": "" })).unwrap()).await.unwrap();
     let [agent, ..] = &mut agents;
     let command = Some(wire::ServerToAgentCommand::default());
-    let alone = wire::ServerToAgent { instance_uid: uid(1).to_bytes(), command, ..Default::default() };
-    assert_eq!(wire::ServerToAgent { capabilities: 0, ..agent.exchange(&server).await }, alone);
+    let command_only = wire::ServerToAgent { instance_uid: uid(1).to_bytes(), command, ..Default::default() };
+    assert_eq!(wire::ServerToAgent { capabilities: 0, ..agent.exchange(&server).await }, command_only);
     let next = agent.exchange(&server).await;
     assert!(next.command.is_none() && next.remote_config.is_some());
 
@@ -125,8 +125,10 @@ async fn components_8_components_9_an_unknown_hash_is_requested_and_cached_and_t
         ),
         (0, 0)
     );
-    agent_when(&server.admin, 2, "the cached list", |one| json!(one.components).to_string().contains("otlp"))
-        .await;
+    wait_for_agent(&server.admin, 2, "the cached list", |one| {
+        json!(one.components).to_string().contains("otlp")
+    })
+    .await;
 
     let server = server.restart().await;
     assert_eq!(third.exchange(&server).await.flags & REQUEST_FLAG, 0);

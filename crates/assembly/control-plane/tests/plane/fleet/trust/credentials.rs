@@ -60,8 +60,8 @@ async fn a_ca_rotation_counts_agents_on_the_old_ca_until_they_switch() {
         (status.on_old_credential, status.authorities[0].agents, status.authorities[1].agents),
         (1, 1, 1)
     );
-    let left = server.admin.trust_agents(Some("old".into()), None).await.unwrap().items;
-    assert_eq!((left.len(), &left[0].instance_uid), (1, &uid(2).to_string()));
+    let remaining = server.admin.trust_agents(Some("old".into()), None).await.unwrap().items;
+    assert_eq!((remaining.len(), &remaining[0].instance_uid), (1, &uid(2).to_string()));
 
     for (id, force) in [("1", false), ("2", true)] {
         assert_eq!(server.admin.retire_client_ca(id, force).await.unwrap_err().status(), Some(409));
@@ -79,7 +79,7 @@ async fn an_agent_that_is_still_trying_a_credential_can_revert() {
     let mut old = server.register(1, server.agent(1)).await;
     server.decide("rotate", 1).await;
     let offer = old.offer(&server).await;
-    let mut trying = old.with(&offer);
+    let mut trying = old.with_credential(&offer);
     let status = ConnectionSettingsStatuses::Applying as i32;
     trying.report.connection_settings_status =
         Some(ConnectionSettingsStatus { status, ..Default::default() });

@@ -41,7 +41,7 @@ async fn csr_7_cert_7_an_approved_csr_yields_only_a_client_auth_leaf_for_the_sen
     attach(&mut agent, csr(&key, "admin", "localhost"));
     let announced = agent.exchange(&server).await.capabilities;
     assert_ne!(announced & wire::ServerCapabilities::AcceptsConnectionSettingsRequest as u64, 0);
-    let waiting = server.when(1, |one| one.csr_fingerprint.is_some()).await;
+    let waiting = server.wait_for_trust(1, |one| one.csr_fingerprint.is_some()).await;
     assert_eq!(waiting.offered, None);
     for (fingerprint, changed) in [(Some("00".to_owned()), 0), (waiting.csr_fingerprint, 1)] {
         let decision = json!({ "action": "approve", "selector": "", "csr_fingerprint": fingerprint });
@@ -63,7 +63,7 @@ async fn csr_7_cert_7_an_approved_csr_yields_only_a_client_auth_leaf_for_the_sen
     assert!(!leaf.is_ca() && !leaf.key_usage().unwrap().unwrap().value.key_cert_sign());
 
     // A renewal needs no approval.
-    let mut agent = agent.with(&offer);
+    let mut agent = agent.with_credential(&offer);
     attach(&mut agent, csr(&KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap(), "a", "a"));
     assert_ne!(agent.offer(&server).await.certificate.unwrap().cert, offered.cert);
 }
@@ -93,10 +93,10 @@ async fn csr_17_csr_21_csr_28_a_bad_or_rejected_csr_is_answered_with_bad_request
     for (number, mut agent, state) in [(1, agent, "approved"), (2, Agent::anonymous(2), "rejected")] {
         attach(&mut agent, good.clone());
         assert_eq!(agent.exchange(&server).await.error_response, None);
-        server.when(number, |one| one.csr_fingerprint.is_some()).await;
+        server.wait_for_trust(number, |one| one.csr_fingerprint.is_some()).await;
         server.decide("reject", number).await;
         assert_refused(&mut agent, &server, "rejected").await;
-        server.when(number, |one| one.state == state && one.offered.is_none()).await;
+        server.wait_for_trust(number, |one| one.state == state && one.offered.is_none()).await;
     }
 }
 
@@ -122,6 +122,6 @@ async fn csr_23_csr_24_csr_25_a_renamed_agent_requests_a_certificate_with_its_ol
         .await
         .unwrap();
     let offer = agent.offer(&server).await;
-    let mut renamed = Agent { key: key.serialize_pem().into(), ..agent }.with(&offer);
+    let mut renamed = Agent { key: key.serialize_pem().into(), ..agent }.with_credential(&offer);
     assert_eq!(renamed.poll(&server).await.status, 200);
 }

@@ -13,15 +13,15 @@ fn day(number: i64) -> UnixMillis {
 
 /// Issues a credential if one is due.
 fn issue(record: &mut Record, now: UnixMillis) -> Option<Presented> {
-    let order = record.order(&Policy::default(), true, now)?;
+    let request = record.due_credential(&Policy::default(), true, now)?;
     record.add(Issued {
         serial: 0,
         fingerprint: TokenHash([0; 32]),
         certificate: Some((1, String::new())),
-        csr_key: order.csr_key,
+        csr_key: request.csr_key,
         sealed: None,
         issued_at: now,
-        expires_at: now.after(order.lifetime),
+        expires_at: now.after(request.lifetime),
         in_use: false,
         old: false,
     });
@@ -31,7 +31,7 @@ fn issue(record: &mut Record, now: UnixMillis) -> Option<Presented> {
 #[test]
 fn a_credential_is_renewed_at_two_thirds_and_an_expired_one_needs_approval_again() {
     let mut record = Record::new(uid(1), Origin::Anonymous, Approval::Pending, day(0));
-    record.request(b"key", ANONYMOUS, &Policy::default());
+    record.record_csr(b"key", ANONYMOUS, &Policy::default());
     assert_eq!(issue(&mut record, day(0)), None);
     record.decide(Action::Approve, "admin", day(0));
     let first = issue(&mut record, day(0)).unwrap();
@@ -50,9 +50,9 @@ fn a_credential_is_renewed_at_two_thirds_and_an_expired_one_needs_approval_again
 #[test]
 fn approving_an_anonymous_csr_approves_no_other_key() {
     let mut record = Record::new(uid(1), Origin::Anonymous, Approval::Pending, day(0));
-    record.request(b"key", ANONYMOUS, &Policy::default());
+    record.record_csr(b"key", ANONYMOUS, &Policy::default());
     record.decide(Action::Approve, "admin", day(0));
-    record.request(b"other", ANONYMOUS, &Policy::default());
+    record.record_csr(b"other", ANONYMOUS, &Policy::default());
     assert_eq!(issue(&mut record, day(0)), None);
     record.decide(Action::Reject, "admin", day(0));
     assert_eq!(issue(&mut record, day(0)), None, "nor a generated one");

@@ -8,17 +8,18 @@ use testkit::until_async;
 
 use super::{IngressHost, NAME, assert_refused, until_response_contains, web};
 use crate::hosting::hosts::{Api, deploy_ok};
-use crate::world::{World, simulate};
+use crate::world::{TestServer, simulate};
 
 #[tokio::test]
 async fn canary_needs_current_ingress_and_advances_on_traffic_or_approval() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let host = IngressHost::join(&world, &api, "h1").await;
-    let file =
-        |version, more| web(version, &format!("{NAME}, canary: {{stages: [10, 60], soak: 1s}}, {more}"));
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
+    let file = |version, extra_keys| {
+        web(version, &format!("{NAME}, canary: {{stages: [10, 60], soak: 1s}}, {extra_keys}"))
+    };
     assert_refused(api.deploy(&file(1, "singleton: true")).await, "two releases at once");
     deploy_ok(&api, &file(1, "")).await;
     let report = |canaries| {
@@ -60,5 +61,5 @@ async fn canary_needs_current_ingress_and_advances_on_traffic_or_approval() {
 
     let back = api.call("POST", "/services/shop/web/rollback", Some(json!({}))).await.1;
     assert_eq!(api.outcome(&back["id"]).await.state, "done", "a rollback has no canary");
-    world.stop().await;
+    server.stop().await;
 }

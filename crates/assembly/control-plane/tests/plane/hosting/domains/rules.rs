@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 
 use super::{IngressHost, NAME, assert_refused, until_response_contains, web};
 use crate::hosting::hosts::{Api, deploy_ok};
-use crate::world::{PASSWORD, World, simulate};
+use crate::world::{PASSWORD, TestServer, simulate};
 
-async fn set(api: &Api<'_>, target: &str, change: Value) -> Value {
+async fn set_rules(api: &Api<'_>, target: &str, change: Value) -> Value {
     let (status, body) = api.call("PATCH", &format!("/domain-rules/{target}"), Some(change)).await;
     assert!(status.is_success(), "{body}");
     body
 }
 
-async fn route(host: &IngressHost, name: &str, condition: impl Fn(&HttpRoute) -> bool) -> HttpRoute {
+async fn wait_for_route(host: &IngressHost, name: &str, condition: impl Fn(&HttpRoute) -> bool) -> HttpRoute {
     host.state(|it| it.ingress?.routes.into_iter().find(|it| it.domain.to_string() == name && condition(it)))
         .await
 }
@@ -24,26 +24,26 @@ async fn route(host: &IngressHost, name: &str, condition: impl Fn(&HttpRoute) ->
 async fn rules_outlast_deployments_and_cover_longer_paths() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let host = IngressHost::join(&world, &api, "h1").await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
     let status = IngressStatus { access_rules: true, ..IngressStatus::default() };
     host.outbox.send(ToServer::IngressStatus(status)).unwrap();
-    let early = set(&api, NAME, json!({"users": [{"name": "ann", "password": "open sesame"}]})).await;
+    let early = set_rules(&api, NAME, json!({"users": [{"name": "ann", "password": "open sesame"}]})).await;
     assert!(early["warnings"][0].as_str().unwrap().contains("no domain has this name"), "{early}");
     deploy_ok(&api, &web(1, NAME)).await;
-    let hash = route(&host, NAME, |_| true).await.rules[0].users["ann"].clone();
+    let hash = wait_for_route(&host, NAME, |_| true).await.rules[0].users["ann"].clone();
     assert!(hash.expose().starts_with("pbkdf2-sha256$600000$"));
 
-    set(&api, NAME, json!({"allow": ["::ffff:192.0.2.9/120"], "users": [{"name": "ann"}]})).await;
-    set(&api, "shop.test?path=/api", json!({"headers": {"X-Api": "1"}})).await;
-    set(&api, "shop.test?path=/hooks", json!({"inherit": false})).await;
+    set_rules(&api, NAME, json!({"allow": ["::ffff:192.0.2.9/120"], "users": [{"name": "ann"}]})).await;
+    set_rules(&api, "shop.test?path=/api", json!({"headers": {"X-Api": "1"}})).await;
+    set_rules(&api, "shop.test?path=/hooks", json!({"inherit": false})).await;
     let next = web(2, "[shop.test, shop.test/new, other.test]");
     let files = json!({"files": [{"name": "compose.yaml", "text": next}]});
     let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files)).await;
     assert!(plan.to_string().contains("other.test serves the service without the access rules"), "{plan}");
     deploy_ok(&api, &next).await;
-    let rules = route(&host, "shop.test/new", |_| true).await.rules;
+    let rules = wait_for_route(&host, "shop.test/new", |_| true).await.rules;
     let summary: Vec<_> = rules
         .iter()
         .map(|it| (it.path.as_str(), it.allow.concat(), it.users.get("ann"), it.headers.len()))
@@ -65,23 +65,23 @@ async fn rules_outlast_deployments_and_cover_longer_paths() {
         );
     }
     assert!(api.call("DELETE", "/domain-rules/shop.test", None).await.0.is_success());
-    route(&host, NAME, |it| it.rules.len() == 2 && it.rules[0].users.is_empty()).await;
-    world.stop().await;
+    wait_for_route(&host, NAME, |it| it.rules.len() == 2 && it.rules[0].users.is_empty()).await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_host_gets_no_backends_for_a_name_with_rules_and_is_named() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let host = IngressHost::join(&world, &api, "h1").await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
     deploy_ok(&api, &web(1, "[{name: '*.a.test', https: false}, shop.test, shop.test/api]")).await;
     let closed = json!({"allow": ["192.0.2.1"]});
-    set(&api, "admin.a.test", closed.clone()).await;
-    set(&api, "shop.test?path=/api", closed.clone()).await;
-    route(&host, NAME, |it| !it.rules.is_empty()).await;
+    set_rules(&api, "admin.a.test", closed.clone()).await;
+    set_rules(&api, "shop.test?path=/api", closed.clone()).await;
+    wait_for_route(&host, NAME, |it| !it.rules.is_empty()).await;
     for (name, backends) in [("admin.a.test", 0), (NAME, 0), ("shop.test/api", 0), ("*.a.test", 1)] {
-        let sent = json!(route(&host, name, |it| it.upstreams.len() == 1).await);
+        let sent = json!(wait_for_route(&host, name, |it| it.upstreams.len() == 1).await);
         assert_eq!(sent["upstreams"].as_array().unwrap().len(), backends, "{name}");
     }
     host.outbox.send(ToServer::IngressStatus(IngressStatus::default())).unwrap();
@@ -89,15 +89,15 @@ async fn an_older_host_gets_no_backends_for_a_name_with_rules_and_is_named() {
         until_response_contains(&api, path, "the ingress on h1 is too old for access rules").await;
     }
     assert_refused(api.call("PATCH", "/domain-rules/*.a.test", Some(closed)).await, "too old");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_rules_are_refused_and_add_no_domain() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let host = IngressHost::join(&world, &api, "h1").await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
     deploy_ok(&api, &web(1, NAME)).await;
     let add = async |name, rules| {
         let domain = json!({"name": name, "project": "shop", "service": "web"});
@@ -122,36 +122,36 @@ async fn bad_rules_are_refused_and_add_no_domain() {
     assert_eq!(api.call("GET", "/domain-rules", None).await.1["items"], json!([]));
     assert!(add("www.shop.test", json!({"redirect": NAME})).await.0.is_success());
     assert_eq!(
-        route(&host, "www.shop.test", |_| true).await.rules[0].redirect.as_deref(),
+        wait_for_route(&host, "www.shop.test", |_| true).await.rules[0].redirect.as_deref(),
         Some("https://shop.test")
     );
     for (address, warning) in
         [("auth.test/check", "until a domain serves"), ("shop.test/check", "--inherit false")]
     {
-        let output = set(&api, NAME, json!({"forward_auth": {"address": address}})).await;
+        let output = set_rules(&api, NAME, json!({"forward_auth": {"address": address}})).await;
         assert!(output["warnings"].to_string().contains(warning), "{output}");
     }
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scope_reaches_only_the_rules_of_names_that_are_its_own() {
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let _host = IngressHost::join(&world, &api, "h1").await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = IngressHost::join(&server, &api, "h1").await;
     deploy_ok(&api, &web(1, "[own.test, shared.test]")).await;
     let files = json!({"files": [{"name": "compose.yaml", "text": web(1, "[blog.test, shared.test/blog]")}]});
     assert!(api.call("POST", "/projects/blog/deployments", Some(files)).await.0.is_success());
     let closed = json!({"allow": ["192.0.2.1"]});
-    set(&api, "blog.test", closed.clone()).await;
+    set_rules(&api, "blog.test", closed.clone()).await;
     let user =
         json!({"name": "ann", "role": "operator", "password": PASSWORD, "scope": {"projects": ["shop"]}});
     assert!(api.call("POST", "/users", Some(user)).await.0.is_success());
-    let token = world.session("ann", PASSWORD).await;
+    let token = server.session("ann", PASSWORD).await;
     let call = async |method: &str, path: &str| {
         let request =
-            reqwest::Client::new().request(method.parse().unwrap(), format!("{}/api/v1{path}", world.url()));
+            reqwest::Client::new().request(method.parse().unwrap(), format!("{}/api/v1{path}", server.url()));
         request.bearer_auth(&token).json(&closed).send().await.unwrap()
     };
     for (method, path, status) in [
@@ -166,16 +166,16 @@ async fn a_scope_reaches_only_the_rules_of_names_that_are_its_own() {
     }
     let listed = call("GET", "/domain-rules").await.text().await.unwrap();
     assert!(listed.contains("own.test") && !listed.contains("blog.test"), "{listed}");
-    world.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_dns_providers_secret_is_sealed_and_its_orders_stay_with_the_server() {
     const SECRET: &str = "c2VjcmV0LW9mLXRoZS16b25l";
     let dir = tempfile::tempdir().unwrap();
-    let world = World::start(dir.path()).await;
-    let api = Api::admin(&world).await;
-    let host = IngressHost::join(&world, &api, "h1").await;
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
     // A reserved port that refuses connections stands in for the CA and the name server.
     let closed = tokio::net::TcpSocket::new_v4().unwrap();
     closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -189,20 +189,20 @@ async fn the_dns_providers_secret_is_sealed_and_its_orders_stay_with_the_server(
     assert_refused(put("route53", "", "").await, "rfc2136, cloudflare or hook");
     assert_refused(put("rfc2136", &address, "hmac-md5:acme").await, "hmac-sha256");
     assert_eq!(put("rfc2136", &address, "acme").await.1["provider"]["zones"], json!(["a.test"]));
-    let ca = json!({"acme_directory": format!("https://{address}/"), "acme_ca_pem": testkit::certificates::Authority::new("CA").pem()});
+    let ca = json!({"acme_directory": format!("https://{address}/"), "acme_ca_pem": testkit::certificates::TestCa::new("CA").pem()});
     assert!(api.call("PATCH", "/ingress", Some(ca)).await.0.is_success());
     deploy_ok(&api, &web(1, "['*.a.test', nota.test]")).await;
     assert_eq!(host.order().await.name, "nota.test");
     until_response_contains(&api, "/domains", "the request to the CA").await;
     let foreign = json!({"name": "*.b.test", "project": "shop", "service": "web"});
     assert_refused(api.call("POST", "/domains", Some(foreign)).await, "DNS provider for its zone");
-    let states = host.seen.lock().unwrap().states.clone();
+    let states = host.observed.lock().unwrap().states.clone();
     assert!(states.iter().flat_map(|it| &it.ingress).flat_map(|it| &it.acme).all(|it| it.orders.len() == 1));
     let mut output = json!(states).to_string();
     for path in ["/ingress/dns-provider", "/ingress", "/audit"] {
         output += &api.call("GET", path, None).await.1.to_string();
     }
-    world.stop().await;
+    server.stop().await;
     let files =
         std::fs::read_dir(dir.path()).unwrap().filter_map(|it| std::fs::read(it.unwrap().path()).ok());
     output += &String::from_utf8_lossy(&files.collect::<Vec<_>>().concat());

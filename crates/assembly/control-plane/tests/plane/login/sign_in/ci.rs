@@ -6,7 +6,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, from_value, json};
 
 use super::provider::{key, now};
-use super::{Setup, assert_fails, is_signed_out, rights};
+use super::{Setup, assert_fails, is_signed_out, permissions};
 
 fn rule(issuer: &str, claims: &Value) -> CiRule {
     let rule = json!({
@@ -21,7 +21,7 @@ async fn only_a_job_that_meets_the_rule_gets_a_short_lived_scoped_token() {
     let setup = Setup::start().await;
     let claims = json!({"repository": "acme/*", "ref": "refs/*/v*.0", "ref_protected": "true"});
     setup.admin.create_ci_rule(&rule(&setup.provider.issuer, &claims)).await.unwrap();
-    let job = setup.world.anonymous_client();
+    let job = setup.server.anonymous_client();
     let exchange =
         async |token: String| job.login_from_ci(&CiLogin { rule: "deploy".to_owned(), token }).await;
     let valid = json!({"repository": "acme/shop", "ref": "refs/tags/v1.0", "ref_protected": true});
@@ -53,12 +53,12 @@ async fn only_a_job_that_meets_the_rule_gets_a_short_lived_scoped_token() {
     let issued = exchange(token.clone()).await.unwrap();
     let remaining = server_base::clock::parse(&issued.expires_at).unwrap().0 / 1000 - now();
     assert!((300..=600).contains(&remaining), "{remaining}");
-    let client = setup.world.anonymous_client().with_token(Some(issued.token));
-    assert_eq!(rights(&client).await, json!(["operator", ["shop"]]));
+    let client = setup.server.anonymous_client().with_token(Some(issued.token));
+    assert_eq!(permissions(&client).await, json!(["operator", ["shop"]]));
     setup.admin.delete_ci_rule("deploy").await.unwrap();
     assert!(is_signed_out(&client).await);
     assert_fails(exchange(token).await, 401, "there is no CI rule");
-    setup.world.stop().await;
+    setup.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -76,5 +76,5 @@ async fn rejects_rule_that_admits_third_party_jobs() {
         assert_fails(setup.admin.create_ci_rule(&rule(issuer, &claims)).await, 422, "other people's jobs");
     }
     setup.admin.create_ci_rule(&rule(github, &json!({"sub": "repo:acme/shop:*"}))).await.unwrap();
-    setup.world.stop().await;
+    setup.server.stop().await;
 }

@@ -43,12 +43,12 @@ impl axum::serve::Listener for OutageListener {
 pub(super) struct Script {
     /// Overrides for the claims of a valid token.
     pub(super) claims: Value,
-    /// Signs instead of the published key.
-    pub(super) forger: Option<KeyPair>,
+    /// If set, signs tokens instead of the published key.
+    pub(super) forged_key: Option<KeyPair>,
     /// The token endpoint's error.
     pub(super) error: Option<&'static str>,
     pub(super) is_down: bool,
-    /// Each refresh token works once.
+    /// Number of refresh tokens issued. Each is valid only once.
     refreshes: u32,
 }
 
@@ -75,13 +75,13 @@ impl Provider {
     }
 
     /// A token for the audience `muster`, with these claims replaced.
-    pub(super) fn token(&self, changes: &Value, forger: Option<&KeyPair>) -> String {
+    pub(super) fn token(&self, changes: &Value, forged_key: Option<&KeyPair>) -> String {
         let mut claims =
             json!({"iss": self.issuer, "aud": "muster", "sub": "1", "iat": now(), "exp": now() + 600});
         claims.as_object_mut().unwrap().extend(changes.as_object().cloned().unwrap_or_default());
         let parts = [json!({"alg": "EdDSA", "kid": "k"}), claims];
         let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        let signature = forger.unwrap_or(&self.key).sign(signed.as_bytes()).unwrap();
+        let signature = forged_key.unwrap_or(&self.key).sign(signed.as_bytes()).unwrap();
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 }
@@ -97,7 +97,7 @@ async fn handle(State(provider): State<Arc<Provider>>, uri: Uri, form: String) -
         ("/token", Some(error)) => return (StatusCode::BAD_REQUEST, Json(json!({ "error": error }))),
         ("/token", None) => {
             script.refreshes += 1;
-            let id_token = provider.token(&script.claims, script.forger.as_ref());
+            let id_token = provider.token(&script.claims, script.forged_key.as_ref());
             json!({"access_token": "a", "id_token": id_token, "refresh_token": format!("r{}", script.refreshes)})
         }
         _ => json!({
