@@ -7,7 +7,7 @@ export interface components {
     schemas: {
         /** @description A user account. */
         Account: {
-            /** @description RFC 3339. */
+            /** @description Creation time (RFC 3339). */
             created_at: string;
             /** @description Whether the account and its API tokens are disabled. */
             disabled: boolean;
@@ -31,7 +31,7 @@ export interface components {
         };
         /** @description Response of `GET /users`. */
         AccountList: {
-            /** @description Every user by name. */
+            /** @description All users, sorted by name. */
             items: components["schemas"]["Account"][];
         };
         /** @enum {string} */
@@ -321,7 +321,7 @@ export interface components {
             count: number;
             /** @description When it fired. */
             fired_at: string | null;
-            /** @description The host that it belongs to. */
+            /** @description Host that the alert belongs to. */
             host: string | null;
             /**
              * Format: int64
@@ -333,15 +333,15 @@ export interface components {
              * @description ID of the host alert that inhibits it and is sent instead.
              */
             inhibited_by: number | null;
-            /** @description The project that it belongs to. */
+            /** @description Project that the alert belongs to. */
             project: string | null;
             /** @description When it resolved. */
             resolved_at: string | null;
-            /** @description Its rule. */
+            /** @description Name of the rule that raised the alert. */
             rule: components["schemas"]["AlertRuleName"];
             /** @description The rule's severity. */
             severity: components["schemas"]["AlertSeverity"];
-            /** @description The end of the silences that match it. */
+            /** @description When the silences that match the alert end. */
             silenced_until: string | null;
             /** @description When its condition began. */
             started_at: string;
@@ -356,16 +356,16 @@ export interface components {
         AlertChannel: {
             /** @description Creation time. */
             created_at: string;
-            /** @description Who created it. */
+            /** @description User who created the channel. */
             created_by: string;
-            /** @description Scheme, host and port of its URL, and the recipients of mail. */
+            /** @description Scheme, host and port of the channel's URL, and any email recipients. */
             destination: string;
-            /** @description Its kind. */
+            /** @description Channel kind. */
             kind: components["schemas"]["AlertChannelKind"];
             last_delivery: components["schemas"]["WebhookDelivery"] | null;
             /** @description The lowest severity that it receives. */
             min_severity: components["schemas"]["AlertSeverity"];
-            /** @description Its name. */
+            /** @description Channel name. */
             name: string;
             /**
              * Format: int64
@@ -407,11 +407,11 @@ export interface components {
              * @description How long a condition must last for its alert to fire.
              */
             delay_seconds: number;
-            /** @description What it detects. */
+            /** @description Condition that the rule detects. */
             description: string;
             /** @description Whether it raises alerts. */
             enabled: boolean;
-            /** @description Its name. */
+            /** @description Rule name. */
             name: components["schemas"]["AlertRuleName"];
             /**
              * Format: int64
@@ -425,7 +425,7 @@ export interface components {
         AlertRuleChange: {
             /**
              * Format: int64
-             * @description At most 30 days.
+             * @description How long a condition must last for its alert to fire; at most 30 days.
              * @default null
              */
             delay_seconds?: number | null;
@@ -436,7 +436,7 @@ export interface components {
             enabled?: boolean | null;
             /**
              * Format: int64
-             * @description At most 30 days.
+             * @description How long a condition must be absent for its alert to resolve; at most 30 days.
              * @default null
              */
             resolve_after_seconds?: number | null;
@@ -454,13 +454,13 @@ export interface components {
         AlertState: "pending" | "firing" | "resolved";
         /** @description An API token, without its secret. */
         ApiToken: {
-            /** @description RFC 3339. */
+            /** @description Creation time (RFC 3339). */
             created_at: string;
             /** @description The owner. */
             created_by: string;
             /** @description Expiry time; `null` if it never expires. */
             expires_at: string | null;
-            /** @description Its id, shown in lists and used to revoke it. */
+            /** @description Token ID, shown in lists and used to revoke the token. */
             id: string;
             /** @description Label chosen by its creator. */
             label: string;
@@ -483,7 +483,7 @@ export interface components {
             endpoint: string | null;
             /** @description The Collector's path in that image. */
             executable: string;
-            /** @description The names of the headers that the backend gets. */
+            /** @description Names of the headers that are sent to the backend. */
             headers: string[];
             /** @description The Collector's image. */
             image: string;
@@ -558,7 +558,7 @@ export interface components {
             id: string;
             /** @description What is assigned: `config`, `package`, `opamp`, `telemetry` or `other`. */
             kind: components["schemas"]["AssignmentKind"];
-            /** @description Whether the configuration is added to what its agents otherwise get. */
+            /** @description Whether the configuration is a layer, merged into each agent's base configuration. */
             layer: boolean;
             pause: components["schemas"]["Pause"] | null;
             /**
@@ -794,13 +794,13 @@ export interface components {
             last?: number;
             /**
              * Format: int32
-             * @description The same for months.
+             * @description The last backup of each of this many months that have one.
              * @default 0
              */
             monthly?: number;
             /**
              * Format: int32
-             * @description The same for weeks.
+             * @description The last backup of each of this many weeks that have one.
              * @default 0
              */
             weekly?: number;
@@ -982,7 +982,7 @@ export interface components {
              */
             ca_pem?: string | null;
             /**
-             * @description The sender of mail.
+             * @description Email sender address.
              * @default null
              */
             from?: string | null;
@@ -992,7 +992,7 @@ export interface components {
              */
             secret?: string | null;
             /**
-             * @description The recipients of mail.
+             * @description Email recipient addresses.
              * @default []
              */
             to?: string[];
@@ -1003,7 +1003,7 @@ export interface components {
              */
             url?: string;
             /**
-             * @description The user of a mail or ntfy server.
+             * @description Username for the SMTP or ntfy server.
              * @default null
              */
             username?: string | null;
@@ -1057,7 +1057,7 @@ export interface components {
         };
         /** @description Response of `GET /sign-in/ci-rules`. */
         CiRuleList: {
-            /** @description The rules, by name. */
+            /** @description The rules, sorted by name. */
             items: components["schemas"]["CiRule"][];
         };
         /** @description Response of `POST /sign-in/ci`. */
@@ -1342,7 +1342,7 @@ export interface components {
         ConnectionState: "connected" | "silent" | "disconnected";
         /** @description A resource created by a user that grants access and remains after the user is removed. */
         CreatedAccess: {
-            /** @description `token` (an enrolment token), `host`, `user`, `approval-rule`, `backup-target` or `webhook`. */
+            /** @description `token` (an enrolment token), `host`, `user`, `approval-rule`, `backup-target`, `webhook` or `alert-channel`. */
             kind: string;
             /** @description A token's label or a user's role; otherwise empty. */
             label: string;
@@ -1830,7 +1830,7 @@ export interface components {
         };
         /** @description The plan and progress of a host's drain. */
         Drain: {
-            /** @description Whether everything that is to move or stop has done so. */
+            /** @description Whether all replicas that must move or stop have done so. */
             drained: boolean;
             /** @description The host's name. */
             host: string;
@@ -1889,16 +1889,19 @@ export interface components {
         Failover: {
             /**
              * Format: int64
-             * @description Time offline after which its stateless replicas start elsewhere.
+             * @description How long a host may be offline before its stateless replicas fail over.
              */
             failover_after_seconds: number;
-            /** @description Set while mass silence holds rescheduling: when the hold expires, RFC 3339. */
+            /**
+             * @description When the hold on rescheduling expires, RFC 3339. Set while so many hosts are unresponsive that failover is
+             *     suspended.
+             */
             held_until: string | null;
             /** @description The unresponsive hosts. */
             hosts: components["schemas"]["HostOutage"][];
             /**
              * Format: int64
-             * @description Silence after which a host leaves routes and DNS.
+             * @description How long a host may be unresponsive before it is removed from routes and DNS.
              */
             offline_after_seconds: number;
         };
@@ -2000,7 +2003,10 @@ export interface components {
             /** @description Sign-in URL that browsers are redirected to on status 401, with the requested URL in the parameter `rd`. */
             sign_in?: string | null;
         };
-        /** @description How many agents each gate of a rollout covers. `null` means that the gate is off; 0, that it sees nothing. */
+        /**
+         * @description The number of agents that each gate of a rollout covers. `null` means that the gate is disabled; 0, that it covers
+         *     no agents.
+         */
         GateCoverage: {
             /**
              * Format: int64
@@ -2179,7 +2185,7 @@ export interface components {
         HostMode: "normal" | "cordoned" | "draining" | "maintenance";
         /** @description An unresponsive host. */
         HostOutage: {
-            /** @description When its stateless replicas start elsewhere, RFC 3339. */
+            /** @description When its stateless replicas fail over, RFC 3339. */
             failover_at: string | null;
             /** @description Its ID. */
             id: string;
@@ -2371,7 +2377,7 @@ export interface components {
         IngressChange: {
             /** @description Whether hosts log requests. */
             access_log?: boolean | null;
-            /** @description Root certificates for the directory URL; empty for the host's own. */
+            /** @description Root certificates for the directory URL. If empty, the host's trust store is used. */
             acme_ca_pem?: string | null;
             /** @description The CA's directory URL. */
             acme_directory?: string | null;
@@ -2411,7 +2417,7 @@ export interface components {
         IngressSettings: {
             /** @description Whether hosts log requests. */
             access_log: boolean;
-            /** @description Root certificates for the directory URL; empty for the host's own. */
+            /** @description Root certificates for the directory URL. If empty, the host's trust store is used. */
             acme_ca_pem: string;
             /** @description The CA's directory URL. */
             acme_directory: string;
@@ -2713,9 +2719,9 @@ export interface components {
         };
         /** @description Body of `POST /restarts`. */
         NewAgentRestart: {
-            /** @description These agents, by instance_uid. Excludes `selector`. */
+            /** @description Agents by instance_uid. Conflicts with `selector`. */
             agents?: string[] | null;
-            /** @description The agents that match; empty: every agent. Excludes `agents`. */
+            /** @description Agent selector; empty matches every agent. Conflicts with `agents`. */
             selector?: string | null;
             /**
              * Format: int64
@@ -2725,9 +2731,9 @@ export interface components {
         };
         /** @description Body of `POST /alert-channels`. */
         NewAlertChannel: {
-            /** @description Its address and credentials. */
+            /** @description Address and credentials of the channel. */
             destination: components["schemas"]["ChannelDestination"];
-            /** @description Its kind. */
+            /** @description Channel kind. */
             kind: components["schemas"]["AlertChannelKind"];
             /** @description Up to 63 letters, digits, `-` and `_`. */
             name: string;
@@ -2848,7 +2854,7 @@ export interface components {
             body: string;
             /** @description MIME type. Default: inferred from the name. */
             content_type?: string | null;
-            /** @description Its name: at most 255 bytes, relative, without `..`. Empty only when there is no other file. */
+            /** @description File name: at most 255 bytes, relative, without `..`. At most one file may have an empty name. */
             name?: string;
         };
         /** @description Body of `POST /host-upgrades`. */
@@ -3289,7 +3295,7 @@ export interface components {
              */
             total: number;
         };
-        /** @description What would happen to one agent. */
+        /** @description The previewed outcome for one agent. */
         PreviewAgent: {
             /** @description `connected`, `silent` or `disconnected`. */
             connection: components["schemas"]["ConnectionState"];
@@ -3539,7 +3545,7 @@ export interface components {
             /** @description Registry username. */
             username: string;
         };
-        /** @description The hosts and projects that get a registry credential. */
+        /** @description The hosts and projects that may use a registry credential. */
         RegistryGrant: {
             /** @description Host names, `@admin` for hosts that joined with an admin's token, or `@all`. */
             hosts: string[];
@@ -3651,7 +3657,7 @@ export interface components {
             parts: components["schemas"]["RenderedPart"][];
             /** @description The variables that the files use. */
             variables: components["schemas"]["RenderedVariable"][];
-            /** @description Why the agent is offered nothing new. */
+            /** @description Why a new configuration is withheld from the agent. */
             withheld: string | null;
         };
         /** @description The base or one layer. */
@@ -4270,14 +4276,14 @@ export interface components {
         };
         /** @description Response of `GET /sign-in/settings`. */
         SignInSettings: {
-            /** @description The groups that give access, by name. */
+            /** @description The groups that grant access, sorted by name. */
             groups: components["schemas"]["SsoGroup"][];
             /** @description Whether local users can log in with a password. */
             password_login: boolean;
             provider: components["schemas"]["SsoProvider"] | null;
             /** @description The redirect URI to register at the provider. */
             redirect_uri: string;
-            /** @description How each user signs in, by name. */
+            /** @description Sign-in details of each user, sorted by name. */
             users: components["schemas"]["SignInUser"][];
         };
         /** @description How a user signs in. */
@@ -4292,9 +4298,9 @@ export interface components {
         Silence: {
             /** @description Reason for the silence. */
             comment: string;
-            /** @description When it began. */
+            /** @description Start time. */
             created_at: string;
-            /** @description Its author. */
+            /** @description User who created the silence. */
             created_by: string;
             /**
              * Format: int64
@@ -4307,7 +4313,7 @@ export interface components {
             scope: components["schemas"]["Scope"] | null;
             /** @description Only alerts with this subject. */
             subject: string | null;
-            /** @description When it ends. */
+            /** @description End time. */
             until: string;
         };
         /** @description The silences that have not ended. */
@@ -4428,7 +4434,7 @@ export interface components {
             role: components["schemas"]["Role"];
             scope?: components["schemas"]["Scope"] | null;
         };
-        /** @description A user of the provider. */
+        /** @description A user's identity at the provider. */
         SsoIdentity: {
             /** @description When access ends without another confirmation, RFC 3339; `null` if it has ended. */
             access_until: string | null;
@@ -4792,13 +4798,13 @@ export interface components {
         TrustDecision: {
             /** @description `approve`, `reject`, `revoke`, `reset` or `rotate`. */
             action: components["schemas"]["TrustAction"];
-            /** @description These agents, by instance_uid. Excludes `selector`. */
+            /** @description Agents by instance_uid. Conflicts with `selector`. */
             agents?: string[] | null;
             /** @description Act only on an agent whose waiting CSR has this fingerprint. */
             csr_fingerprint?: string | null;
             /** @description Count without changing anything. */
             dry_run?: boolean;
-            /** @description The agents that match; empty: every agent. Excludes `agents`. */
+            /** @description Agent selector; empty matches every agent. Conflicts with `agents`. */
             selector?: string | null;
         };
         /** @enum {string} */
@@ -4902,7 +4908,10 @@ export interface components {
              */
             wave: number | null;
         };
-        /** @description A file or directory as a tar archive whose one top-level entry is `root`. A FIFO entry marks a path to leave as it is. */
+        /**
+         * @description A file or directory as a tar archive whose only top-level entry is `root`. A FIFO entry marks a path to leave
+         *     unchanged.
+         */
         Upload: {
             /** @description SHA-256 of the blobs that form the archive, in order; at most 128. */
             chunks: string[];
@@ -5014,7 +5023,7 @@ export interface components {
             /** @description Every view, by name. */
             items: components["schemas"]["View"][];
         };
-        /** @description The part of [`crate::agents::AgentQuery`] that a view keeps. */
+        /** @description The fields of `AgentQuery` that a view stores. */
         ViewQuery: {
             /** @description Console column IDs, at most 32; empty for the default columns. */
             columns?: string[];
@@ -5053,7 +5062,7 @@ export interface components {
         Webhook: {
             /** @description Creation time (RFC 3339). */
             created_at: string;
-            /** @description Who created it. */
+            /** @description User who created the webhook. */
             created_by: string;
             /** @description The event types that it receives; empty means all. */
             events: string[];
@@ -5063,7 +5072,7 @@ export interface components {
             /** @description Scheme, host and port of the URL. */
             origin: string;
         };
-        /** @description One event for one webhook. */
+        /** @description The delivery of one event to one webhook. */
         WebhookDelivery: {
             /** @description The last attempt (RFC 3339). */
             attempted_at: string | null;

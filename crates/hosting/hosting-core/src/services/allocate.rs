@@ -34,6 +34,7 @@ fn previous_addresses(
 }
 
 /// Resources allocated in the current step.
+#[derive(Default)]
 struct Allocations {
     networks: Vec<NetworkPlacement>,
     volumes: Vec<VolumePlacement>,
@@ -51,12 +52,7 @@ impl Services {
         changes: Vec<Change>,
         now: UnixMillis,
     ) -> Result<Vec<ProjectWrite>, StoreError> {
-        let mut allocations = Allocations {
-            networks: Vec::new(),
-            volumes: snapshot.volumes.clone(),
-            addresses: BTreeMap::new(),
-            writes: Vec::new(),
-        };
+        let mut allocations = Allocations { volumes: snapshot.volumes.clone(), ..Allocations::default() };
         let deployment = snapshot.deployment.as_ref().map(|it| it.id);
         for change in changes {
             let write = match change {
