@@ -66,9 +66,9 @@ impl Host {
                     self.session.handle(now, agent::Input::Sent);
                 }
                 agent::Output::Hello => self.session.handle(now, agent::Input::Hello(Box::new(hello()))),
-                agent::Output::Probe(ping) => {
+                agent::Output::ForwardPing(ping) => {
                     let pong = Pong { seq: ping.seq, t_us: ping.t_us, reconcile_lag_ms: None };
-                    self.session.handle(now, agent::Input::Alive(pong));
+                    self.session.handle(now, agent::Input::Pong(pong));
                 }
                 agent::Output::PersistToken(_) => {
                     self.session.handle(now, agent::Input::TokenPersisted(Ok(())))
@@ -165,7 +165,7 @@ fuzz_target!(|input: &[u8]| {
             6 => drive_server(&mut server, &mut sent, now, server::Input::Changed),
             7 => drive_server(&mut server, &mut sent, now, server::Input::Text(message(&mut host.sent))),
             8 if kind > 200 => server = server::Session::new(now, server::Settings::default()),
-            8 => drive_server(&mut server, &mut sent, now, server::Input::Probe),
+            8 => drive_server(&mut server, &mut sent, now, server::Input::ForwardPing),
             _ => host.handle(now, agent::Input::Text(message(&mut sent))),
         }
     }
