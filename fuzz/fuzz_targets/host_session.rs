@@ -165,7 +165,7 @@ fuzz_target!(|input: &[u8]| {
             6 => drive_server(&mut server, &mut sent, now, server::Input::Changed),
             7 => drive_server(&mut server, &mut sent, now, server::Input::Text(message(&mut host.sent))),
             8 if kind > 200 => server = server::Session::new(now, server::Settings::default()),
-            8 => drive_server(&mut server, &mut sent, now, server::Input::ForwardPing),
+            8 => drive_server(&mut server, &mut sent, now, server::Input::Probe),
             _ => host.handle(now, agent::Input::Text(message(&mut sent))),
         }
     }
