@@ -3,7 +3,7 @@
 pub mod args;
 pub mod command;
 pub mod complete;
-pub mod consent;
+pub mod confirmation;
 pub mod context;
 pub mod failure;
 pub mod input;

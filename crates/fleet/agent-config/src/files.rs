@@ -88,8 +88,8 @@ impl ConfigFile {
 impl Format {
     /// Determines the format from the content type, or from the name if the content type is empty.
     pub fn of(name: &str, content_type: &str) -> Self {
-        let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-        match essence.as_str() {
+        let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        match media_type.as_str() {
             "" => match default_content_type(name) {
                 "text/yaml" => Self::Yaml,
                 "application/json" => Self::Json,

@@ -52,34 +52,37 @@ pub(crate) use crate::plan::{Plan, to_config_files};
 /// Snapshot of an agent's state at the time of a change. The agent may disconnect before it is processed.
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 pub(crate) struct AgentUpdate {
-    pub(crate) place: ConfigPlacement,
-    pub(crate) standing: Option<ApplyStatus>,
+    #[serde(rename = "place")]
+    pub(crate) placement: ConfigPlacement,
+    #[serde(rename = "standing")]
+    pub(crate) apply_status: Option<ApplyStatus>,
     pub(crate) healthy: Option<bool>,
     /// Whether it was healthy when its desired configuration last changed.
     pub(crate) was_healthy: bool,
     /// The placement at the time of a failure. Boxed, since every agent has updates but few fail.
     pub(crate) fault: Option<Box<ConfigPlacement>>,
     /// Whether it reported an effective configuration that has not been checked for drift.
-    pub(crate) reports_anew: bool,
+    #[serde(rename = "reports_anew")]
+    pub(crate) needs_drift_check: bool,
     /// Whether it reported progress, which extends its response deadline.
     pub(crate) progressed: bool,
 }
 
 impl AgentUpdate {
-    fn of(tracked: &crate::plan::tracked::Tracked, healthy: Option<bool>, progressed: bool) -> Self {
-        let crate::plan::tracked::Tracked {
-            place: placement,
-            standing: apply_status,
-            was_healthy,
-            desired: _,
-        } = tracked.clone();
+    fn of(
+        slot_status: &crate::plan::slot_status::SlotStatus,
+        healthy: Option<bool>,
+        progressed: bool,
+    ) -> Self {
+        let crate::plan::slot_status::SlotStatus { placement, apply_status, was_healthy, desired: _ } =
+            slot_status.clone();
         Self {
-            place: placement,
-            standing: apply_status,
+            placement,
+            apply_status,
             healthy,
             was_healthy,
             fault: None,
-            reports_anew: false,
+            needs_drift_check: false,
             progressed,
         }
     }
@@ -87,8 +90,8 @@ impl AgentUpdate {
     fn with_fault(self) -> Self {
         // A base's state covers the whole agent, so the failure may have been caused by a layer.
         let is_at_fault =
-            self.place.state == ConfigState::Failed && self.standing != Some(ApplyStatus::Applying);
-        let fault = is_at_fault.then(|| Box::new(self.place.clone()));
+            self.placement.state == ConfigState::Failed && self.apply_status != Some(ApplyStatus::Applying);
+        let fault = is_at_fault.then(|| Box::new(self.placement.clone()));
         Self { fault, ..self }
     }
 }
@@ -100,7 +103,7 @@ fn merge(all: &mut AgentUpdates, key: (InstanceUid, Slot), mut update: AgentUpda
         Entry::Occupied(mut known) => {
             let earlier = known.get_mut();
             update.fault = update.fault.or_else(|| earlier.fault.take());
-            update.reports_anew |= earlier.reports_anew;
+            update.needs_drift_check |= earlier.needs_drift_check;
             update.progressed |= earlier.progressed;
             *earlier = update;
         }

@@ -6,8 +6,8 @@ pub mod catalogue;
 pub(crate) mod compose;
 pub(crate) mod profile;
 pub(crate) mod secrets;
+pub(crate) mod slot_status;
 pub(crate) mod stack;
-pub(crate) mod tracked;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

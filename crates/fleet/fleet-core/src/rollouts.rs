@@ -22,7 +22,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fleet_model::assignment::rollout::Coverage;
-use fleet_model::assignment::strategy::Record;
+use fleet_model::assignment::strategy::RolloutRecord;
 use fleet_model::assignment::{ApplyStatus, ApprovalState, FaultKind, Rollout, Step};
 use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Slot};
 use fleet_store::assignments::RolloutSample;
@@ -64,9 +64,9 @@ fn is_assumed(apply_status: ApplyStatus, placement: &ConfigPlacement) -> bool {
 }
 
 /// Returns the stored record of an assignment's current rollout, creating it if needed.
-fn record(assignment: &mut Assignment) -> &mut Record {
-    let new = Record { started: assignment.rollout_started, ..Record::default() };
-    let record = Record::of(assignment).unwrap_or(new);
+fn record(assignment: &mut Assignment) -> &mut RolloutRecord {
+    let new = RolloutRecord { started: assignment.rollout_started, ..RolloutRecord::default() };
+    let record = RolloutRecord::of(assignment).unwrap_or(new);
     assignment.rollout_strategy.record.insert(record)
 }
 
@@ -175,7 +175,7 @@ impl Rollouts {
         }
         self.drain_updates(placements);
         self.persist_placements(placements).await;
-        self.configs.decide_damped(&self.server);
+        self.configs.retry_damped_agents(&self.server);
         self.check_drift().await;
         if self.last_presence_check.elapsed() >= ACTIVE_INTERVAL {
             self.poll_agents();
@@ -200,10 +200,10 @@ impl Rollouts {
         for (key, update) in updates.drain() {
             self.apply_update(&plan, key, &update);
             match placements.entry(key) {
-                Entry::Occupied(mut known) => known.get_mut().0 = update.place,
-                Entry::Vacant(vacant) => drop(vacant.insert((update.place, Instant::now()))),
+                Entry::Occupied(mut known) => known.get_mut().0 = update.placement,
+                Entry::Vacant(vacant) => drop(vacant.insert((update.placement, Instant::now()))),
             }
-            if update.reports_anew {
+            if update.needs_drift_check {
                 self.drift_queue.push_back(key.0);
             }
         }
@@ -222,18 +222,18 @@ impl Rollouts {
             };
             let fault = update.fault.as_deref().filter(|placement| is_target(placement));
             let is_immediate = assignment.settled == Some(*target);
-            if is_immediate && !rollout.has(uid) && (fault.is_some() || is_target(&update.place)) {
+            if is_immediate && !rollout.has(uid) && (fault.is_some() || is_target(&update.placement)) {
                 rollout.release(uid, &late_joiner_grant(*target, update.was_healthy));
             }
             if let Some(fault) = fault {
                 rollout.update_status(uid, ApplyStatus::Failed, update.healthy);
                 self.faults.insert((uid, slot), fault.reason.clone());
-            } else if update.place.assignment != Some(*id) {
+            } else if update.placement.assignment != Some(*id) {
                 rollout.forget(uid);
-            } else if let Some(apply_status) = update.standing.filter(|_| is_target(&update.place)) {
+            } else if let Some(apply_status) = update.apply_status.filter(|_| is_target(&update.placement)) {
                 // Progress with another revision is irrelevant to this one.
                 rollout.update_status(uid, apply_status, update.healthy);
-                rollout.set_assumed(uid, is_assumed(apply_status, &update.place));
+                rollout.set_assumed(uid, is_assumed(apply_status, &update.placement));
             }
         }
     }

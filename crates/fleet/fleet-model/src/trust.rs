@@ -1,5 +1,5 @@
 //! Agent trust: admission, approval, and the issuing, renewal and retirement of credentials. An agent that only ever
-//! used an enrolment token has no `Record` and counts as approved.
+//! used an enrolment token has no `TrustRecord` and counts as approved.
 
 mod policy;
 
@@ -70,7 +70,7 @@ pub struct Csr {
 
 /// One agent's approval and credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Record {
+pub struct TrustRecord {
     pub uid: InstanceUid,
     /// Whether it is trusted.
     pub approval: Approval,
@@ -136,7 +136,7 @@ pub struct CredentialRequest {
     pub lifetime: Duration,
 }
 
-impl Record {
+impl TrustRecord {
     /// An agent without credentials.
     pub const fn new(uid: InstanceUid, origin: Origin, approval: Approval, now: UnixMillis) -> Self {
         let credentials = Vec::new();

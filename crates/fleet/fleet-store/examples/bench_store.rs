@@ -9,7 +9,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fleet_model::Transport;
-use fleet_store::{AgentQuery, AgentSort, AgentWrite, Enrolment, Mark, NewCredential, SessionStart, Store};
+use fleet_store::{
+    AgentQuery, AgentSort, AgentWrite, Enrolment, NewCredential, PresenceChange, SessionStart, Store,
+};
 use model::{Attribute, CredentialId, Selector, SessionEpoch, TokenHash, UnixMillis};
 use opamp_proto::wire::{
     AgentConfigFile, AgentConfigMap, AgentDescription, ComponentHealth, EffectiveConfig, KeyValue,
@@ -123,7 +125,7 @@ async fn churn(store: &Store, credential: model::CredentialId, agents: u32) {
     stopwatch.print(&format!("new agent, {AGENTS_PER_COMMIT} to a commit"), agents / 4);
     let disconnect = |n: &u32| {
         let mut write = AgentWrite::new(uid(*n), epoch, NOW);
-        write.mark = Some(Mark::Disconnected(NOW));
+        write.mark = Some(PresenceChange::Disconnected(NOW));
         write
     };
     stopwatch = Stopwatch::start();

@@ -46,4 +46,4 @@ pub use query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, Sor
 pub use row::AgentBinding;
 pub(crate) use statements::Statements;
 pub use stats::VersionCount;
-pub use write::{AgentWrite, Mark, Replaced, SessionStart, WriteReport};
+pub use write::{AgentWrite, PresenceChange, Replaced, SessionStart, WriteReport};

@@ -23,7 +23,7 @@ pub use agents::preview::{Preview, PreviewAgent, PreviewOutcome, PreviewQuery};
 pub use agents::query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, SortKey};
 pub use agents::row::AgentBinding;
 pub use agents::stats::VersionCount;
-pub use agents::write::{AgentWrite, Mark, Replaced, SessionStart, WriteReport};
+pub use agents::write::{AgentWrite, PresenceChange, Replaced, SessionStart, WriteReport};
 pub use assignments::{AssignmentChange, Override};
 pub use config_secrets::ConfigSecret;
 pub use configs::types::{

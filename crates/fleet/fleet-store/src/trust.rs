@@ -7,7 +7,7 @@ mod list;
 
 pub use admit::{Admitted, Applicant, NO_TOKEN};
 pub use authorities::ClientCa;
-use fleet_model::trust::{Approval, Csr, Issued, Origin, Policy, Record};
+use fleet_model::trust::{Approval, Csr, Issued, Origin, Policy, TrustRecord};
 pub use list::{TrustCounts, TrustFilter, TrustRow};
 use model::{TokenHash, UnixMillis};
 use opamp_proto::InstanceUid;
@@ -93,8 +93,8 @@ impl Store {
     pub async fn update_trust<T: Send + 'static>(
         &self,
         uids: Vec<InstanceUid>,
-        change: impl Fn(&mut Record) -> (T, Vec<AuditEntry>) + Send + 'static,
-    ) -> Result<Vec<(Record, T)>, StoreError> {
+        change: impl Fn(&mut TrustRecord) -> (T, Vec<AuditEntry>) + Send + 'static,
+    ) -> Result<Vec<(TrustRecord, T)>, StoreError> {
         self.write(Durability::Durable, uids.len(), move |db| {
             prefetch(db.conn, &uids)?;
             let mut results = Vec::new();
@@ -134,21 +134,21 @@ pub(crate) fn is_unapproved(conn: &Connection, uid: InstanceUid) -> Result<bool,
 }
 
 /// A known agent without a record was approved by its enrolment token.
-fn load_or_implied(conn: &Connection, uid: InstanceUid) -> Result<Option<Record>, StoreError> {
+fn load_or_implied(conn: &Connection, uid: InstanceUid) -> Result<Option<TrustRecord>, StoreError> {
     if let Some(record) = load(conn, uid)? {
         return Ok(Some(record));
     }
     let mut statement = conn.prepare_cached("SELECT enrolled_at FROM agent WHERE uid = ?1")?;
     let enrolled = statement.query_row([uid.as_bytes()], |row| value::millis(row, 0)).optional()?;
-    Ok(enrolled.map(|at| Record::new(uid, Origin::Token, Approval::Approved, at)))
+    Ok(enrolled.map(|at| TrustRecord::new(uid, Origin::Token, Approval::Approved, at)))
 }
 
-fn load(conn: &Connection, uid: InstanceUid) -> Result<Option<Record>, StoreError> {
+fn load(conn: &Connection, uid: InstanceUid) -> Result<Option<TrustRecord>, StoreError> {
     let mut statement = conn.prepare_cached(SELECT)?;
     let mut rows = statement.query([uid.as_bytes()])?;
     let Some(row) = rows.next_row()? else { return Ok(None) };
     let mut credentials = conn.prepare_cached(SELECT_CREDENTIALS)?;
-    Ok(Some(Record {
+    Ok(Some(TrustRecord {
         uid,
         approval: Approval::of(&row.get::<_, String>(0)?).ok_or(StoreError::Corrupt("approval"))?,
         origin: Origin::of(&row.get::<_, String>(1)?).ok_or(StoreError::Corrupt("origin"))?,
@@ -175,7 +175,7 @@ fn issued(row: &Row<'_>) -> sql::Result<Issued> {
     })
 }
 
-fn save(conn: &Connection, record: &Record) -> Result<(), StoreError> {
+fn save(conn: &Connection, record: &TrustRecord) -> Result<(), StoreError> {
     let uid = record.uid.as_bytes();
     for sql in [SELECT, SELECT_CREDENTIALS] {
         conn.prepare_cached(sql)?.invalidate([uid])?;

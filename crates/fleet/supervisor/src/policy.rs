@@ -21,7 +21,7 @@ const PATH_WORDS: &[&str] =
 const EXECUTABLE_WORDS: &[&str] = &["command", "cmd", "exec", "executable", "script", "binary"];
 const EXECUTABLE_KEYS: &[&str] = &["jar_path", "additional_jars", "journalctl_path", "executable_path"];
 /// Keys whose values look like paths but give no access to files.
-const INERT_KEYS: &[&str] = &["metrics_path", "health_path", "exclude", "mount_points", "devices"];
+const NON_FILE_KEYS: &[&str] = &["metrics_path", "health_path", "exclude", "mount_points", "devices"];
 
 /// The `allow` section. A list that is `None` allows everything.
 #[derive(Debug, Default)]
@@ -128,7 +128,7 @@ fn classify(keys: &[&str], text: &str) -> Option<Access> {
         || (key == "path"
             && section == "extensions"
             && component_type(keys.get(1)?).starts_with("healthcheck"));
-    if text.is_empty() || is_switch || is_stream || is_url_path || INERT_KEYS.contains(&key.as_str()) {
+    if text.is_empty() || is_switch || is_stream || is_url_path || NON_FILE_KEYS.contains(&key.as_str()) {
         return None;
     }
     if EXECUTABLE_WORDS.contains(&word) || EXECUTABLE_KEYS.contains(&key.as_str()) {

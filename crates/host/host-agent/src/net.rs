@@ -18,7 +18,7 @@ use host_proto::message::{HostLogLevel, HostLogSource, NetSelftest};
 use host_proto::report::{ItemResult, ItemState};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use reconcile::firewall::{self, PortFacts, Subnet};
+use reconcile::firewall::{self, PortState, Subnet};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -38,7 +38,7 @@ const TABLE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct Net {
     nft: Nft,
     iptables: Iptables,
-    facts: PortFacts,
+    facts: PortState,
     /// Addresses of running containers; `None` until the engine has responded.
     running: Option<BTreeSet<Ipv4Addr>>,
     /// Whether the engine has a managed network.
@@ -67,7 +67,7 @@ impl Net {
         Self {
             nft: Nft::new(Program::new(options.nft.clone())),
             iptables: Iptables::default(),
-            facts: PortFacts::default(),
+            facts: PortState::default(),
             running: None,
             has_networks: false,
             udp: None,

@@ -202,7 +202,7 @@ mod tests {
         }));
         assert_eq!(reporter.applied(Pass { duration_ms: 9, ..pass(&state) }), None);
         reporter.reset(None);
-        assert!(reporter.applied(pass(&state)).is_some(), "a new connection hears it anew");
+        assert!(reporter.applied(pass(&state)).is_some(), "a new connection hears it again");
     }
 
     #[test]

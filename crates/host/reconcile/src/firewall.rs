@@ -14,7 +14,7 @@ mod services;
 pub use cidr::{Cidr, InvalidCidr, Subnet};
 use host_proto::desired::{DesiredState, Egress, Network};
 use host_proto::id::RuleId;
-pub use ports::{PortFacts, PublishedPort};
+pub use ports::{PortState, PublishedPort};
 pub use ruleset::{BRIDGE_PREFIX, Ruleset, TABLE};
 use ruleset::{Chains, Zone};
 pub use services::service_addresses;

@@ -15,7 +15,7 @@ use hosting_core::services::Services;
 use hosting_core::services::deploy::{DeployError, DeploymentPlan};
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
 use hosting_model::service::ANY_HOST;
-use hosting_model::service::image_update::{Action, Check, State, Tracked};
+use hosting_model::service::image_update::{Action, Check, State, TrackedImage};
 use model::alert::{Condition, Owner, Rule};
 use scheduler::Presence;
 use server_base::{clock, error_chain, lock};
@@ -71,9 +71,9 @@ async fn projects_with_updates(
 }
 
 /// The services that are not stopped, with their current releases.
-fn tracked<'a>(snapshot: &'a ProjectSnapshot, checks: &'a [Check]) -> Vec<(&'a Service, Tracked<'a>)> {
+fn tracked<'a>(snapshot: &'a ProjectSnapshot, checks: &'a [Check]) -> Vec<(&'a Service, TrackedImage<'a>)> {
     let current =
-        |it: &'a Service| Some((it, Tracked::new(snapshot.releases.get(it.current.as_ref()?)?, checks)));
+        |it: &'a Service| Some((it, TrackedImage::new(snapshot.releases.get(it.current.as_ref()?)?, checks)));
     snapshot.services.iter().filter_map(current).filter(|(_, it)| it.release.spec.scale.count() > 0).collect()
 }
 
@@ -168,7 +168,7 @@ async fn automatic_update(
 async fn check_images(
     services: &Services,
     snapshot: &ProjectSnapshot,
-    is_due: impl Fn(&Tracked<'_>) -> bool,
+    is_due: impl Fn(&TrackedImage<'_>) -> bool,
 ) -> Result<Vec<Check>, StoreError> {
     let (id, at) = (&snapshot.project.id, clock::now());
     let checks = services.store.image_checks(id.clone()).await?;

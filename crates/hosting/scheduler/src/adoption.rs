@@ -13,9 +13,9 @@ use hosting_model::service::MountSource;
 use model::UnixMillis;
 pub use plan::{AdoptionPlan, Request, plan};
 
+use crate::host_view::{HostView, Presence};
 use crate::place::Refusal;
 use crate::step::Change;
-use crate::world::{HostView, Presence};
 
 /// Timeout for pulling the images and stopping the original containers.
 const STOP_DEADLINE: Duration = Duration::from_mins(30);

@@ -14,7 +14,7 @@ use host_proto::report::{ItemResult, ItemState};
 use hosting_model::hosting::{NetworkPlacement, Phase, ProjectSnapshot, Replica, Subnet};
 
 use crate::address::free_subnet;
-use crate::world::{HostView, Presence};
+use crate::host_view::{HostView, Presence};
 
 /// After the engine has refused this many subnets in a row, the subnet is assumed not to be the cause.
 const MAX_REFUSALS: usize = 8;

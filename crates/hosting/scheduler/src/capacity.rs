@@ -5,7 +5,7 @@ use hosting_model::service::{NetworkSpec, Order, Scale};
 
 use crate::address::NETWORK_PREFIX;
 use crate::blocks::usable_network;
-use crate::world::HostView;
+use crate::host_view::HostView;
 
 /// Maximum number of ports on a Linux bridge.
 const MAX_BRIDGE_PORTS: usize = 1023;

@@ -21,7 +21,7 @@ use hosting_model::hosting::{
 pub use routes::{route_of, routes_of};
 
 use crate::blocks::is_internal;
-use crate::world::IsolatedNetworks;
+use crate::host_view::IsolatedNetworks;
 
 /// DNS zone that only containers can resolve.
 pub const DOMAIN: &str = "internal";

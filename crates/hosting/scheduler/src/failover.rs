@@ -87,7 +87,7 @@ impl Monitor {
         let suspects = silent.iter().filter(|(host, _)| !self.is_failed_over(host));
         let overdue =
             suspects.clone().any(|(_, since)| now >= self.earliest_start.max(*since) + offline_after);
-        let holds = (overdue || self.held_until.is_some()) && is_mass_silence(suspects.count(), responsive);
+        let holds = (overdue || self.held_until.is_some()) && is_mass_outage(suspects.count(), responsive);
         // If no host responds, elapsed time proves nothing, so the hold is extended.
         let running = self.held_until.filter(|_| responsive > 0);
         self.held_until = holds.then(|| running.unwrap_or(now + failover_after * HOLD_DELAYS));
@@ -116,6 +116,6 @@ impl Monitor {
 }
 
 /// Whether at least three hosts and over a third of all are silent, or two that are the majority (R82).
-const fn is_mass_silence(silent: usize, responsive: usize) -> bool {
+const fn is_mass_outage(silent: usize, responsive: usize) -> bool {
     (silent >= 3 && silent * 2 > responsive) || (silent == 2 && responsive < 2)
 }

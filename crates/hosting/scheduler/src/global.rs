@@ -7,8 +7,8 @@ use hosting_model::hosting::{ProjectSnapshot, Release, Service};
 use hosting_model::service::Scale;
 
 use crate::anonymous;
+use crate::host_view::HostView;
 use crate::place::{eligible, matches_placement};
-use crate::world::HostView;
 
 /// Replica numbers, each with the host that it must run on, if any.
 pub type Slots = BTreeMap<u32, Option<HostId>>;

@@ -13,9 +13,9 @@ use hosting_model::hosting::{
 use hosting_model::service::{JobSpec, Overlap, Scale};
 use model::UnixMillis;
 
+use crate::host_view::{HostView, offline_host};
 use crate::readiness::{Verdict, evaluate_prepared};
 use crate::step::{Change, Step};
-use crate::world::{HostView, offline_host};
 
 /// A run that is later than this counts as missed, and the catch-up policy applies.
 const MISSED_AFTER: Duration = Duration::from_secs(60);

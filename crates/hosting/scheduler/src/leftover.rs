@@ -12,7 +12,7 @@ use hosting_model::hosting::{ProjectSnapshot, Release};
 use hosting_model::service::{MountSource, VolumeSpec};
 
 use crate::desired::volume_name;
-use crate::world::{HostView, Presence};
+use crate::host_view::{HostView, Presence};
 
 /// The result of looking for a leftover copy of a volume that is about to be created.
 #[derive(Debug, Clone)]

@@ -1,7 +1,7 @@
 //! Pure scheduling logic: where replicas run, how an update proceeds, and what each host should run. The control plane
 //! stores and sends these decisions. They depend only on stored state and on the hosts' latest reports.
 //!
-//! Reading order: `world` (inputs), `place` (host selection), `leftover` (existing data for new volumes), `spread`
+//! Reading order: `host_view` (inputs), `place` (host selection), `leftover` (existing data for new volumes), `spread`
 //! (spreading replicas), `readiness` (replica readiness), `step` (a project's next changes), `address` (address
 //! allocation), `blocks` (subnet conflicts), `desired` (a host's desired state), `hash`.
 
@@ -18,6 +18,7 @@ pub mod desired;
 pub mod failover;
 pub mod global;
 pub mod hash;
+pub mod host_view;
 pub mod ingress;
 pub mod jobs;
 pub mod leftover;
@@ -34,10 +35,9 @@ pub mod stable;
 pub mod step;
 pub mod storage;
 pub mod telemetry;
-pub mod world;
 
 pub use blocks::{HostSubnets, OccupiedSubnet};
 pub use desired::{FileContent, HostInputs, desired_state};
+pub use host_view::{Drained, HostView, IsolatedNetworks, Presence, Routes};
 pub use place::{PlacementResult, Refusal, place};
 pub use step::{Change, Step, step};
-pub use world::{Drained, HostView, IsolatedNetworks, Presence, Routes};

@@ -11,8 +11,8 @@ use model::{Attributes, Selector};
 
 use crate::blocks::usable_network;
 use crate::capacity::{NetworkCapacity, remaining_capacity};
+use crate::host_view::{HostView, Presence};
 use crate::mobility::has_old_agent;
-use crate::world::{HostView, Presence};
 use crate::{leftover, platform, spread};
 
 /// Why a host cannot take a replica.
@@ -238,7 +238,7 @@ pub fn place(
             is_unproven(view),
             missing_networks(snapshot, &release.spec.shared.networks, view),
             is_new_host,
-            unfit_for_project(snapshot, view),
+            project_mismatch(snapshot, view),
             same,
             view.replicas,
             view.host.id.clone(),
@@ -270,7 +270,7 @@ fn hosts_in_use(snapshot: &ProjectSnapshot) -> std::collections::BTreeSet<&HostI
 
 /// Ranks how unsuitable a host is for the project's other services. Starting there would split the project over two
 /// hosts.
-fn unfit_for_project(snapshot: &ProjectSnapshot, view: &HostView) -> (bool, usize) {
+fn project_mismatch(snapshot: &ProjectSnapshot, view: &HostView) -> (bool, usize) {
     let unmet = snapshot.releases.values().any(|release| {
         crate::requirements::unmet(snapshot, release, view).is_some()
             || platform::missing_platform(snapshot, release, view, &[]).is_some()

@@ -5,7 +5,7 @@ use hosting_model::ImageRef;
 use hosting_model::hosting::{Host, ProjectSnapshot, Release};
 use hosting_model::service::ContainerSpec;
 
-use crate::world::HostView;
+use crate::host_view::HostView;
 
 /// A host's platform as Docker names it, such as `linux/arm64`; `None` if it has not reported one.
 pub fn host_platform(host: &Host) -> Option<String> {

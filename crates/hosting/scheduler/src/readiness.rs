@@ -8,7 +8,7 @@ use model::UnixMillis;
 /// A replica without a health check is ready after running this long, which excludes one that exits immediately.
 pub const SETTLE_MS: u64 = 3_000;
 /// Uptime that an update without a health check needs on one replica before the previous release is given up.
-pub const PROBATION_MS: u64 = 10_000;
+pub const MIN_READY_MS: u64 = 10_000;
 /// How long a container may fail to be created or started before it counts as failed. Some errors are transient.
 pub const ERROR_GRACE_MS: u64 = 8_000;
 /// Number of restarts during startup that counts as a failure.

@@ -4,8 +4,8 @@ use hosting_model::hosting::{ProjectSnapshot, Release};
 use hosting_model::service::{HostAccess, MountSource, NetworkSpec, ServiceSpec};
 
 use crate::blocks::existing_network;
+use crate::host_view::HostView;
 use crate::place::{Refusal, allows};
-use crate::world::HostView;
 
 /// The first requirement of a release that a host does not meet.
 pub(crate) fn unmet(snapshot: &ProjectSnapshot, release: &Release, view: &HostView) -> Option<Refusal> {

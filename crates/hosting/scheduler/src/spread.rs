@@ -7,7 +7,7 @@ use host_proto::id::HostId;
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
 use hosting_model::service::Spread;
 
-use crate::world::HostView;
+use crate::host_view::HostView;
 
 /// Replica counts by spread value.
 pub(crate) struct SpreadCounts<'a> {

@@ -3,9 +3,9 @@
 //! server continues where it left off.
 
 mod advance;
-mod probation;
+mod finalize;
+mod min_ready;
 mod relocate;
-mod settle;
 mod stall;
 
 use std::collections::BTreeMap;
@@ -21,8 +21,8 @@ use model::UnixMillis;
 
 use crate::blocks::{can_move, subnet_conflict};
 use crate::global::{Slots, slots};
+use crate::host_view::{HostView, Presence, offline_host};
 use crate::place::{PlacementResult, matches_placement, place};
-use crate::world::{HostView, Presence, offline_host};
 use crate::{adoption, anonymous};
 
 /// Delay between removing a replica from DNS and routes and stopping it. It equals the DNS TTL.
@@ -138,7 +138,7 @@ impl Step {
 /// sets `Step::needs_all_hosts`.
 pub fn step(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Step {
     let mut step = Step::default();
-    let mut failed = settle::failures(snapshot, hosts, now);
+    let mut failed = finalize::failures(snapshot, hosts, now);
     for service in &snapshot.services {
         let desired = snapshot.desired(service);
         let slots = desired.release.map(|it| slots(snapshot, service, it, hosts)).unwrap_or_default();
@@ -150,7 +150,7 @@ pub fn step(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> 
         let context = ServiceContext { snapshot, hosts, now, service, desired, slots };
         context.advance(&mut step, &mut failed);
     }
-    settle::advance_deployment(snapshot, hosts, &failed, now, &mut step);
+    finalize::advance_deployment(snapshot, hosts, &failed, now, &mut step);
     step.end_if_stalled(snapshot, hosts, now);
     step.changes.splice(0..0, observations(snapshot));
     step.changes.extend(adoption::end(snapshot, hosts));

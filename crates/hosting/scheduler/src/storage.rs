@@ -13,9 +13,9 @@ use hosting_model::service::{Mount, MountSource, Order};
 pub use review::{Findings, Proposed, review};
 
 use crate::desired::engine_volume_name;
+use crate::host_view::HostView;
 use crate::leftover::VolumeBlocked;
 use crate::place::matches_placement;
-use crate::world::HostView;
 
 /// A mount through which a release writes data that outlives its containers.
 #[derive(Debug)]

@@ -21,8 +21,8 @@ fn is_source(release: &Release) -> bool {
 
 /// Whether a host needs the project's Collector. It stays until the last source is removed, so that it receives that
 /// source's final logs.
-pub(crate) fn needs_collector(world: &ProjectSnapshot, host: &HostId) -> bool {
-    world.replicas.iter().any(|it| it.host_id == *host && world.release_of(it).is_some_and(is_source))
+pub(crate) fn needs_collector(host_view: &ProjectSnapshot, host: &HostId) -> bool {
+    host_view.replicas.iter().any(|it| it.host_id == *host && host_view.release_of(it).is_some_and(is_source))
 }
 
 /// The attributes of a service. Its own `OTEL_*` variables win, so that its logs and its spans have the same resource.
@@ -101,25 +101,27 @@ pub fn exports(
     address: impl Fn(&Replica) -> Option<Ipv4Addr>,
 ) -> BTreeMap<String, RequestExport> {
     let mut exports = BTreeMap::new();
-    for world in projects {
+    for host_view in projects {
         let is_collector = |it: &&Replica| {
-            it.phase == Phase::Serving && world.release_of(it).is_some_and(|it| it.spec.is_collector())
+            it.phase == Phase::Serving && host_view.release_of(it).is_some_and(|it| it.spec.is_collector())
         };
-        let mut collectors: Vec<_> = world.replicas.iter().filter(is_collector).collect();
+        let mut collectors: Vec<_> = host_view.replicas.iter().filter(is_collector).collect();
         collectors.sort_by_key(|it| host.is_some_and(|host| host.id != it.host_id));
-        for service in &world.services {
-            let Some(release) = world.desired(service).release.filter(|it| is_source(it)) else { continue };
-            let backend = |it| Some((address(it)?.into(), world.release_of(it)?.number));
-            let mut resource = resource(&world.project.name, &service.name, release);
+        for service in &host_view.services {
+            let Some(release) = host_view.desired(service).release.filter(|it| is_source(it)) else {
+                continue;
+            };
+            let backend = |it| Some((address(it)?.into(), host_view.release_of(it)?.number));
+            let mut resource = resource(&host_view.project.name, &service.name, release);
             // Each ingress host writes its own series.
             resource
                 .extend(host.map(|it| ("service.instance.id".to_owned(), format!("ingress-{}", it.name))));
             let export = RequestExport {
                 collectors: collectors.iter().filter_map(|it| address(it)).collect(),
                 resource,
-                releases: world.replicas_of(&service.id).filter_map(backend).collect(),
+                releases: host_view.replicas_of(&service.id).filter_map(backend).collect(),
             };
-            exports.insert(format!("{}/{}", world.project.name, service.name), export);
+            exports.insert(format!("{}/{}", host_view.project.name, service.name), export);
         }
     }
     exports

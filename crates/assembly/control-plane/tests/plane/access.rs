@@ -9,7 +9,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 use testkit::with_deadline;
 
-use crate::world::{PASSWORD, TestServer, full_report, wait_for_agent};
+use crate::fixture::{PASSWORD, TestServer, full_report, wait_for_agent};
 
 async fn create_api_token(client: &Client, label: &str, role: &str) -> CreatedApiToken {
     let new = NewApiToken { label: label.into(), role: role.into(), expires_in: Some("90d".into()) };

@@ -3,7 +3,7 @@
 use api::problem::Problem;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 
-use crate::world::TestServer;
+use crate::fixture::TestServer;
 
 struct Caller {
     client: Client,

@@ -15,7 +15,7 @@ use opamp_proto::wire::AgentToServer;
 use testkit::raw::Connection;
 use testkit::until_async;
 
-use crate::world::{TestServer, full_report, settings, validated_config, wait_for_agent};
+use crate::fixture::{TestServer, full_report, settings, validated_config, wait_for_agent};
 
 pub(crate) fn backup(data_dir: &Path, to: &Path, build: &str) -> Result<BackupSummary, ArchiveError> {
     tokio::task::block_in_place(|| archive::backup(&Storage::local(data_dir), to, build))

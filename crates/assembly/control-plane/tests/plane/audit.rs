@@ -6,9 +6,9 @@ use api::users::{AccountChange, NewPassword};
 use serde_json::{Value, json};
 use testkit::Operator;
 
+use crate::fixture::{TestServer, full_report, simulate, uid, wait_for_agent};
 use crate::fleet::configs::{GOOD, file};
 use crate::fleet::first_admin;
-use crate::world::{TestServer, full_report, simulate, uid, wait_for_agent};
 
 async fn audit_entries(admin: &Client, filter: &AuditFilter) -> Vec<AuditItem> {
     admin.audit(filter, 100, None).await.unwrap().items

@@ -2,7 +2,7 @@
 
 use reqwest::StatusCode;
 
-use crate::world::TestServer;
+use crate::fixture::TestServer;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pages_have_strict_csp_and_unknown_paths_serve_console() {

@@ -3,7 +3,7 @@
 use reqwest::Response;
 use testkit::with_deadline;
 
-use crate::world::{TestServer, full_report, uid};
+use crate::fixture::{TestServer, full_report, uid};
 
 struct EventSubscriber {
     response: Response,

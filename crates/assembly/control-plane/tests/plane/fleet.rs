@@ -22,7 +22,7 @@ mod trust;
 
 use testkit::{Operator, SimAgent};
 
-use crate::world::TestServer;
+use crate::fixture::TestServer;
 
 /// Logs in as the administrator.
 pub(crate) async fn operator(server: &TestServer, password: &str) -> Operator {

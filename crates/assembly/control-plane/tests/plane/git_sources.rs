@@ -13,8 +13,8 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 use testkit::{HelloOptions, ImageBehavior, Machine, poll_until_some, within};
 
+use crate::fixture::TestServer;
 use crate::hosting::hosts::{Api, start_host_with};
-use crate::world::TestServer;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const TOKEN: &str = "token-of-the-repository";

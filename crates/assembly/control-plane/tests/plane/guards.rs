@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use testkit::{HelloOptions, Machine, SimHost, until, until_some};
 
+use crate::fixture::{TestServer, attribute, config, full_report, uid, wait_for_agent};
 use crate::hosting::hosts::{Api, RunningHost, deploy_ok, start_host};
-use crate::world::{TestServer, attribute, config, full_report, uid, wait_for_agent};
 
 /// The API, called with a session or an API token.
 struct User<'a> {

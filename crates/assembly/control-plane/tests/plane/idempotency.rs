@@ -3,7 +3,7 @@
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 
-use crate::world::TestServer;
+use crate::fixture::TestServer;
 
 struct Caller {
     url: String,

@@ -6,7 +6,7 @@ use api::problem::Problem;
 use reqwest::{Method, Response, StatusCode};
 use serde_json::json;
 
-use crate::world::TestServer;
+use crate::fixture::TestServer;
 
 async fn log_in(server: &TestServer, username: &str, password: &str, want_token: bool) -> Response {
     let body = json!({ "username": username, "password": password, "want_token": want_token });

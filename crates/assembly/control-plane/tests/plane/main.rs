@@ -1,5 +1,5 @@
 //! Integration tests of the whole server, in process on ephemeral ports, with agents on raw sockets and the HTTP API.
-//! There is one file per feature; `world::TestServer` starts the server.
+//! There is one file per feature; `fixture::TestServer` starts the server.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
@@ -9,6 +9,7 @@ mod archive;
 mod audit;
 mod console;
 mod events;
+mod fixture;
 mod fleet;
 mod git_sources;
 mod guards;
@@ -25,4 +26,3 @@ mod simulation;
 mod state_names;
 mod versions;
 mod webhooks;
-mod world;

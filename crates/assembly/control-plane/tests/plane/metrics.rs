@@ -7,8 +7,8 @@ use opamp_proto::wire::AgentToServer;
 use testkit::raw::Connection;
 use testkit::{ImageBehavior, Machine, until_async};
 
+use crate::fixture::{TestServer, full_report, heartbeat, settings, wait_for_agent};
 use crate::hosting::hosts::{Api, deploy_ok};
-use crate::world::{TestServer, full_report, heartbeat, settings, wait_for_agent};
 
 async fn page(server: &TestServer, token: Option<&str>) -> (u16, String) {
     let request = reqwest::Client::new().get(format!("{}/metrics", server.url()));

@@ -5,7 +5,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 use testkit::raw::Connection;
 
-use crate::world::{TestServer, full_report, settings, wait_for_agent};
+use crate::fixture::{TestServer, full_report, settings, wait_for_agent};
 
 const FORWARDED: [(&str, &str); 2] = [("x-forwarded-for", "203.0.113.9"), ("x-forwarded-proto", "https")];
 

@@ -4,11 +4,11 @@
 use serde_json::{Value, json};
 use testkit::{Operator, until_some};
 
+use crate::fixture::{TestServer, config as effective, uid, wait_for_agent};
 use crate::fleet::configs::{assign, config, revise};
 use crate::fleet::offers::{Poller, until_state};
 use crate::fleet::rollout_gates::{apply, poller, set_health};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{TestServer, config as effective, uid, wait_for_agent};
 
 const SUPERVISOR: &str = "extensions: {opamp: {server: {ws: {endpoint: 'ws://127.0.0.1:4711/v1/opamp'}}}}\n";
 const PIPELINE: &str = "receivers: {otlp: {}}\nexporters: {debug: {}}\n\

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 
-use crate::world::{PASSWORD, TestServer};
+use crate::fixture::{PASSWORD, TestServer};
 
 const UID: &str = "01010101-0101-0101-0101-010101010101";
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use api::{Client, ClientError, Trust};
 use control_plane::{App, BuildError, RawConfig};
 
-use crate::world::{TestServer, settings, validated_config};
+use crate::fixture::{TestServer, settings, validated_config};
 
 fn mode(path: std::path::PathBuf) -> u32 {
     std::fs::metadata(path).unwrap().mode() & 0o777

@@ -9,10 +9,10 @@ use testkit::raw::{Connection, Response};
 use testkit::{Operator, within};
 use tokio::time::{Instant, sleep};
 
+use crate::fixture::{TestServer, settings, simulate};
 use crate::fleet::configs::{GOOD, config, fleet};
 use crate::fleet::first_admin;
 use crate::hosting::hosts::{Api, deploy_ok};
-use crate::world::{TestServer, settings, simulate};
 
 /// Polls every five simulated seconds, for up to ten minutes.
 async fn until(operator: &Operator, path: &str, predicate: impl Fn(&Value) -> bool) -> Value {

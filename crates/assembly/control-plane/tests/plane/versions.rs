@@ -5,8 +5,8 @@ use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value, json};
 use testkit::Operator;
 
+use crate::fixture::TestServer;
 use crate::fleet::{agent, first_admin};
-use crate::world::TestServer;
 
 /// Creates an assignment that matches no agent, a configuration and a user. Returns their paths and an agent's, keyed
 /// by OpenAPI path template.

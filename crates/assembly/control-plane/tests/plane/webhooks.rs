@@ -19,9 +19,9 @@ use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, until_some, with_de
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::fixture::{TestServer, settings, uid};
 use crate::fleet::offers::Poller;
 use crate::hosting::hosts::Api;
-use crate::world::{TestServer, settings, uid};
 
 const PATH: &str = "/services/credential-in-path";
 

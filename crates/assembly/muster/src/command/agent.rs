@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output::pluralize;
 use cli_base::runtime::stop_signal;
-use cli_base::{consent, output};
+use cli_base::{confirmation, output};
 use control_plane::doctor::{Finding, State};
 use host_agent::doctor::Check;
 use host_agent::upgrade::keys;
@@ -295,7 +295,7 @@ async fn leave(args: LeaveArgs) -> Result<(), Failure> {
         )
     };
     if !args.yes {
-        consent::confirm(&plan)?;
+        confirmation::confirm(&plan)?;
     }
     let outcome =
         host_agent::leave(&options, args.remove_containers).await.map_err(|error| Failure::of(&error))?;

@@ -4,7 +4,7 @@ use fleet_store::Store;
 use model::{Role, TokenHash, UnixMillis, User, UserId};
 use store::{AuditEntry, Expected, NewSession, NewUser, SealedSecret, StoreError, UserChange};
 
-use super::world::{NOW, entry, open};
+use super::fixture::{NOW, entry, open};
 
 pub(crate) async fn user(store: &Store, name: &str, role: Role) -> User {
     let new = NewUser {

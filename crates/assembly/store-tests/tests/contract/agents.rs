@@ -1,12 +1,12 @@
 //! Write-behind of agent reports: what changes, what is preserved and what is skipped.
 
 use fleet_model::{ConnectionState, RemoteConfigState, RemoteConfigStatus, Transport};
-use fleet_store::{AgentCounts, AgentWrite, ForgetOutcome, Mark, WriteReport};
+use fleet_store::{AgentCounts, AgentWrite, ForgetOutcome, PresenceChange, WriteReport};
 use model::UnixMillis;
 use opamp_proto::wire::{self, Message as _};
 use opamp_proto::{AgentCapabilities, Part};
 
-use super::world::{Fixture, NOW, entry, health, open, uid, with_part};
+use super::fixture::{Fixture, NOW, entry, health, open, uid, with_part};
 
 async fn apply(fixture: &Fixture, write: AgentWrite) -> WriteReport {
     fixture.store.write_agents(vec![write]).await.unwrap()
@@ -96,7 +96,7 @@ async fn a_write_of_an_older_session_does_not_overwrite_a_newer_one() {
     let fixture = open().await;
     fixture.enrol(1, &[]).await;
     assert_eq!(apply(&fixture, fixture.session(1, 5, UnixMillis(NOW.0 + 1))).await, WRITTEN);
-    let late = AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..fixture.session(1, 4, NOW) };
+    let late = AgentWrite { mark: Some(PresenceChange::Disconnected(NOW)), ..fixture.session(1, 4, NOW) };
     assert_eq!(apply(&fixture, late).await, STALE);
     let fixture = fixture.restart(UnixMillis(NOW.0 + 10));
     assert_eq!(apply(&fixture, fixture.session(1, 1, UnixMillis(NOW.0 + 11))).await, WRITTEN);
@@ -116,11 +116,11 @@ async fn session_marks_set_the_state_and_end_with_the_session() {
     let state = async |fixture: &Fixture| fixture.store.get_agent(uid(1)).await.unwrap().unwrap().summary;
     let mark = |mark| AgentWrite { mark: Some(mark), ..fixture.write(1) };
     assert_eq!(state(&fixture).await.state, ConnectionState::Connected);
-    apply(&fixture, mark(Mark::Silent(UnixMillis(5)))).await;
+    apply(&fixture, mark(PresenceChange::Silent(UnixMillis(5)))).await;
     assert_eq!(state(&fixture).await.state, ConnectionState::Silent);
-    apply(&fixture, mark(Mark::Resumed)).await;
+    apply(&fixture, mark(PresenceChange::Resumed)).await;
     assert_eq!(state(&fixture).await.state, ConnectionState::Connected);
-    apply(&fixture, mark(Mark::Disconnected(UnixMillis(NOW.0 + 9)))).await;
+    apply(&fixture, mark(PresenceChange::Disconnected(UnixMillis(NOW.0 + 9)))).await;
     let disconnected = state(&fixture).await;
     assert_eq!((disconnected.state, disconnected.connected_since), (ConnectionState::Disconnected, None));
     assert_eq!(disconnected.disconnected_at, Some(UnixMillis(NOW.0 + 9)));
@@ -237,7 +237,7 @@ async fn only_a_disconnected_agent_is_forgotten() {
     let fixture = open().await;
     fixture.enrol(1, &[("service.name", "a")]).await;
     assert_eq!(fixture.store.forget_agent(uid(1), entry()).await.unwrap(), ForgetOutcome::Connected);
-    apply(&fixture, AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..fixture.write(1) }).await;
+    apply(&fixture, AgentWrite { mark: Some(PresenceChange::Disconnected(NOW)), ..fixture.write(1) }).await;
     assert_eq!(fixture.store.forget_agent(uid(1), entry()).await.unwrap(), ForgetOutcome::Done);
     assert_eq!(fixture.store.forget_agent(uid(1), entry()).await.unwrap(), ForgetOutcome::Unknown);
     assert_eq!(fixture.store.get_agent(uid(1)).await.unwrap(), None);
@@ -252,7 +252,10 @@ async fn disconnected_agents_expire_oldest_first() {
         if let Some(disconnected) = disconnected {
             apply(
                 &fixture,
-                AgentWrite { mark: Some(Mark::Disconnected(UnixMillis(disconnected))), ..fixture.write(n) },
+                AgentWrite {
+                    mark: Some(PresenceChange::Disconnected(UnixMillis(disconnected))),
+                    ..fixture.write(n)
+                },
             )
             .await;
         }

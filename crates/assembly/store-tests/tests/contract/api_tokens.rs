@@ -5,7 +5,7 @@ use model::{ApiToken, Role, TokenHash, UnixMillis};
 use store::{Expected, NewApiToken, StoreError, UserChange};
 
 use super::accounts::user;
-use super::world::{NOW, entry, entry_at, open};
+use super::fixture::{NOW, entry, entry_at, open};
 
 fn new(label: &str, role: Role, owner: &str) -> NewApiToken {
     let hash = TokenHash::of(label);

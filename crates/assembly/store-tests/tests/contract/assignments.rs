@@ -3,7 +3,8 @@
 use fleet_model::assignment::{Fault, FaultKind};
 use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Grant};
 use fleet_store::{
-    AgentQuery, AssignmentChange, ChangeOutcome, ConfigRow, Mark, Override, PreviewQuery, RevisionBase,
+    AgentQuery, AssignmentChange, ChangeOutcome, ConfigRow, Override, PresenceChange, PreviewQuery,
+    RevisionBase,
 };
 use model::{AssignmentId, RevisionId, Selector, UnixMillis};
 use opamp_proto::AgentCapabilities;
@@ -11,7 +12,7 @@ use opamp_proto::wire::AgentCapabilities as Bit;
 use store::{Expected, StoreError};
 
 use super::configs::revision;
-use super::world::{Fixture, NOW, entry, open, uid};
+use super::fixture::{Fixture, NOW, entry, open, uid};
 
 async fn config(fixture: &Fixture) -> ConfigRow {
     fixture.store.create_config("web", "", revision(b"h1", "a: 1"), entry()).await.unwrap()
@@ -139,7 +140,7 @@ async fn fleet() -> Fixture {
         fixture.enrol(n, &[("env", env), ("service.name", "x")]).await;
         let mut write = fixture.write(n);
         write.capabilities = (n != 3).then_some(capabilities);
-        write.mark = (n == 4).then_some(Mark::Disconnected(NOW));
+        write.mark = (n == 4).then_some(PresenceChange::Disconnected(NOW));
         write.last_seen = UnixMillis(NOW.0 + 1);
         fixture.store.write_agents(vec![write]).await.unwrap();
     }

@@ -6,7 +6,7 @@ use serde_json::json;
 use store::{Actor, ActorKind, AuditEntry, AuditOrder, AuditQuery, AuditRecord, Expected, UserChange};
 
 use super::accounts::user;
-use super::world::{NOW, entry_at, open};
+use super::fixture::{NOW, entry_at, open};
 
 fn entry(at: i64, name: &str, action: &'static str, object: &str) -> AuditEntry {
     let actor = Actor { kind: ActorKind::User, name: name.into() };

@@ -7,7 +7,7 @@ use fleet_store::{AgentQuery, AgentWrite, EnrolOutcome, Enrolment};
 use model::{Attribute, Selector};
 use opamp_proto::{InstanceUid, Part};
 
-use super::world::{Fixture, NOW, description, health, open, uid, with_part};
+use super::fixture::{Fixture, NOW, description, health, open, uid, with_part};
 
 fn enrolment(fixture: &Fixture, n: u16) -> Enrolment {
     let mut bytes = [0xb0; 16];

@@ -2,7 +2,7 @@
 
 use model::UnixMillis;
 
-use super::world::open;
+use super::fixture::open;
 
 #[tokio::test]
 async fn a_batch_deletes_its_own_charts_expired_and_future_batches() {

@@ -3,7 +3,7 @@
 use fleet_store::{AddRevisionOutcome, ChangeOutcome, NewRevision, RevisionBase, StoredFile};
 use store::{Expected, StoreError};
 
-use super::world::{NOW, entry, open};
+use super::fixture::{NOW, entry, open};
 
 fn based_on_revision(revision: Option<u32>) -> RevisionBase {
     RevisionBase { revision, versions: Expected::Any }

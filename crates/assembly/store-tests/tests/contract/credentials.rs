@@ -5,7 +5,7 @@ use model::credential::Validity;
 use model::{CredentialId, EnrolmentToken, TokenHash, UnixMillis};
 use store::StoreError;
 
-use super::world::{NOW, entry, entry_at, open};
+use super::fixture::{NOW, entry, entry_at, open};
 
 #[tokio::test]
 async fn a_credential_is_found_by_the_hash_of_its_text_and_only_by_that() {

@@ -1,9 +1,9 @@
 //! Enrolment and credential binding.
 
-use fleet_store::{EnrolOutcome, Enrolment, Mark, NewCredential};
+use fleet_store::{EnrolOutcome, Enrolment, NewCredential, PresenceChange};
 use model::{TokenHash, UnixMillis};
 
-use super::world::{NOW, credential, entry, open, uid};
+use super::fixture::{NOW, credential, entry, open, uid};
 
 #[tokio::test]
 async fn an_agent_is_bound_to_the_credential_that_enrolled_it() {
@@ -69,7 +69,8 @@ async fn concurrent_enrolments_all_succeed() {
     let fixture = open().await;
     let tasks: Vec<_> = (1..=60u8)
         .map(|n| {
-            let first = fleet_store::AgentWrite { mark: Some(Mark::Resumed), ..fixture.session(n, 1, NOW) };
+            let first =
+                fleet_store::AgentWrite { mark: Some(PresenceChange::Resumed), ..fixture.session(n, 1, NOW) };
             let enrolment = Enrolment { credential: fixture.credential, now: NOW, first };
             let store = fixture.store.clone();
             tokio::spawn(async move { store.enrol(vec![enrolment]).await })
@@ -87,7 +88,8 @@ async fn concurrent_enrolments_all_succeed() {
 async fn concurrently_enrolled_agents_are_indexed_and_detected_as_replacements() {
     let fixture = open().await;
     fixture.enrol(1, &[("service.name", "otelcol"), ("host.name", "h1")]).await;
-    let disconnect = fleet_store::AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..fixture.write(1) };
+    let disconnect =
+        fleet_store::AgentWrite { mark: Some(PresenceChange::Disconnected(NOW)), ..fixture.write(1) };
     fixture.store.write_agents(vec![disconnect]).await.unwrap();
     let fixture = std::sync::Arc::new(fixture);
     let tasks: Vec<_> = (1..=50u8)
@@ -135,7 +137,7 @@ async fn a_token_gives_its_agents_labels_and_its_own_expiry() {
     assert_eq!(store.agents_of_token(token.id, "a".into()).await.unwrap().len(), 3);
 
     let disconnect = |(n, at)| fleet_store::AgentWrite {
-        mark: Some(Mark::Disconnected(UnixMillis(at))),
+        mark: Some(PresenceChange::Disconnected(UnixMillis(at))),
         ..fixture.write(n)
     };
     store.write_agents([(1, 10), (2, 10), (3, 500)].map(disconnect).to_vec()).await.unwrap();

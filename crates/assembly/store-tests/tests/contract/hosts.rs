@@ -9,7 +9,7 @@ use hosting_store::{HostSession, JoinAttempt, JoinOutcome, NewJoinToken, Removal
 use model::{TokenHash, UnixMillis};
 use store::audit::AuditEntry;
 
-use super::world::open;
+use super::fixture::open;
 
 fn entry() -> AuditEntry {
     AuditEntry::system(UnixMillis(1), "host.test", "host/x")

@@ -5,7 +5,7 @@ use store::idempotency::actor_key;
 use store::{Claim, Expected, KeyedRequest};
 
 use super::accounts::user;
-use super::world::{Fixture, NOW, entry, open};
+use super::fixture::{Fixture, NOW, entry, open};
 
 fn request(actor: &str, key: &str, hash: u8) -> KeyedRequest {
     KeyedRequest { actor: actor.into(), key: key.into(), hash: [hash; 32] }

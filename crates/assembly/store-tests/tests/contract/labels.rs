@@ -1,12 +1,12 @@
 //! Labels: single and bulk changes, selector matching, and deletion with the agent.
 
-use fleet_store::{AgentQuery, ForgetOutcome, LabelReport, LabelTarget, Mark};
+use fleet_store::{AgentQuery, ForgetOutcome, LabelReport, LabelTarget, PresenceChange};
 use model::label::MAX_LABELS;
 use model::{LabelChange, Labels, Selector};
 use serde_json::json;
 use store::{AuditOrder, AuditQuery};
 
-use super::world::{Fixture, NOW, entry, open, uid};
+use super::fixture::{Fixture, NOW, entry, open, uid};
 
 fn labels(list: &[(&str, &str)]) -> Labels {
     list.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
@@ -93,7 +93,7 @@ async fn a_forgotten_agent_leaves_no_label_behind() {
         .await
         .unwrap();
     let mut disconnect = fixture.write(1);
-    disconnect.mark = Some(Mark::Disconnected(NOW));
+    disconnect.mark = Some(PresenceChange::Disconnected(NOW));
     fixture.store.write_agents(vec![disconnect]).await.unwrap();
     assert_eq!(fixture.store.forget_agent(uid(1), entry()).await.unwrap(), ForgetOutcome::Done);
     assert!(fixture.store.labels_all().await.unwrap().is_empty());

@@ -1,12 +1,12 @@
 //! Lists: filters, orders, pages and counts.
 
 use fleet_model::ConnectionState;
-use fleet_store::{AgentCounts, AgentQuery, AgentSort, Cursor, HealthFilter, Mark, SortKey};
+use fleet_store::{AgentCounts, AgentQuery, AgentSort, Cursor, HealthFilter, PresenceChange, SortKey};
 use model::{Selector, UnixMillis};
 use opamp_proto::{InstanceUid, Part};
 use store::StoreError;
 
-use super::world::{Fixture, NOW, entry, health, open, uid, with_part};
+use super::fixture::{Fixture, NOW, entry, health, open, uid, with_part};
 
 /// Six agents: 1 and 2 healthy, 3 not, 4 silent, 5 disconnected, 6 disconnected and without a name.
 async fn fleet() -> Fixture {
@@ -26,9 +26,9 @@ async fn fleet() -> Fixture {
         fixture.write(5),
         fixture.write(6),
     ];
-    batch[3].mark = Some(Mark::Silent(NOW));
-    batch[4].mark = Some(Mark::Disconnected(NOW));
-    batch[5].mark = Some(Mark::Disconnected(UnixMillis(NOW.0 + 1)));
+    batch[3].mark = Some(PresenceChange::Silent(NOW));
+    batch[4].mark = Some(PresenceChange::Disconnected(NOW));
+    batch[5].mark = Some(PresenceChange::Disconnected(UnixMillis(NOW.0 + 1)));
     for (write, after) in batch.iter_mut().zip([50, 10, 30, 20, 40, 60]) {
         write.last_seen = UnixMillis(NOW.0 + after);
     }

@@ -1,4 +1,4 @@
-//! Contract tests that every database backend must pass. Each test opens its own SQLite database through `world::open`,
+//! Contract tests that every database backend must pass. Each test opens its own SQLite database through `fixture::open`,
 //! and one test in `postgres` reruns all the others on PostgreSQL. SQLite-specific tests are in `tests/sqlite`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
@@ -13,6 +13,7 @@ mod charts;
 mod configs;
 mod credentials;
 mod enrolment;
+mod fixture;
 mod hosts;
 mod idempotency;
 mod labels;
@@ -23,4 +24,3 @@ mod releases;
 mod replacement;
 mod selectors;
 mod views;
-mod world;

@@ -5,7 +5,7 @@ use fleet_store::AgentQuery;
 use model::Selector;
 use opamp_proto::Part;
 
-use super::world::{health, open, uid, with_part};
+use super::fixture::{health, open, uid, with_part};
 
 #[tokio::test]
 async fn nul_and_very_long_attributes_are_stored_and_found() {

@@ -10,7 +10,7 @@ use fleet_store::Store;
 use store::{OpenOptions, StoreError};
 use testkit::Postgres;
 
-use super::world::NOW;
+use super::fixture::NOW;
 
 fn try_open(url: &str) -> Result<Store, StoreError> {
     let options = OpenOptions::serve(std::env::temp_dir().join("unused.db"), "test");

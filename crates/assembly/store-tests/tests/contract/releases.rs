@@ -15,7 +15,7 @@ use model::UnixMillis;
 use store::vault::Cipher;
 use store::{Expected, Retention, SealedSecret, StoreError};
 
-use crate::world::{entry, open};
+use crate::fixture::{entry, open};
 
 fn back_network(internal: bool) -> NetworkSpec {
     NetworkSpec { name: "back".to_owned(), internal, ..NetworkSpec::default() }

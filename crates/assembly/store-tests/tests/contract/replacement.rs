@@ -1,15 +1,15 @@
 //! An agent that restarts with another `instance_uid` is recorded as a replacement, not as a duplicate.
 
-use fleet_store::{AgentCounts, AgentQuery, AgentWrite, EnrolOutcome, Mark, Replaced};
+use fleet_store::{AgentCounts, AgentQuery, AgentWrite, EnrolOutcome, PresenceChange, Replaced};
 use model::UnixMillis;
 use opamp_proto::{InstanceUid, Part};
 
-use super::world::{Fixture, NOW, description, entry, open, text, uid, with_part};
+use super::fixture::{Fixture, NOW, description, entry, open, text, uid, with_part};
 
 const SAME_HOST: &[(&str, &str)] = &[("service.name", "otelcol"), ("host.name", "h1")];
 
 async fn disconnect(fixture: &Fixture, n: u8) -> Vec<Replaced> {
-    let write = AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..fixture.write(n) };
+    let write = AgentWrite { mark: Some(PresenceChange::Disconnected(NOW)), ..fixture.write(n) };
     fixture.store.write_agents(vec![write]).await.unwrap().replaced
 }
 
@@ -64,7 +64,7 @@ async fn agent_seen_alongside_the_new_one_is_not_replaced() {
     let fixture = open().await;
     fixture.enrol(1, SAME_HOST).await;
     fixture.enrol(2, SAME_HOST).await;
-    let mut write = AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..fixture.write(1) };
+    let mut write = AgentWrite { mark: Some(PresenceChange::Disconnected(NOW)), ..fixture.write(1) };
     write.last_seen = UnixMillis(NOW.0 + 1);
     assert_eq!(fixture.store.write_agents(vec![write]).await.unwrap().replaced, []);
 }

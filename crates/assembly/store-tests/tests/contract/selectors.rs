@@ -6,7 +6,7 @@ use model::{Attribute, AttributeValue, Attributes, LabelChange, Labels, Selector
 use opamp_proto::Part;
 use proptest::prelude::*;
 
-use super::world::{Fixture, NOW, description_of, entry, open, uid, with_part};
+use super::fixture::{Fixture, NOW, description_of, entry, open, uid, with_part};
 
 const KEYS: [&str; 7] = ["service.name", "host.name", "env", "pid", "never used", "label:env", "label:pid"];
 

@@ -3,7 +3,7 @@
 use fleet_store::{CreateViewOutcome, NewView};
 use store::{AuditOrder, AuditQuery};
 
-use super::world::{NOW, entry, open};
+use super::fixture::{NOW, entry, open};
 
 fn view(name: &str) -> NewView {
     NewView { name: name.into(), query: "{}".into(), created_by: "ada".into(), created_at: NOW }

@@ -2,7 +2,7 @@
 
 use store::StoreError;
 
-use super::world::{credential, enrolment, open, status, uid};
+use super::fixture::{credential, enrolment, open, status, uid};
 
 #[tokio::test]
 async fn backup_under_load_is_complete_and_consistent() {

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use model::TokenHash;
 
-use super::world::{credential, enrolment, open, status, uid};
+use super::fixture::{credential, enrolment, open, status, uid};
 
 const DIRECTORY: &str = "MUSTER_TEST_CRASH_DIRECTORY";
 const AGENTS: u32 = 40;

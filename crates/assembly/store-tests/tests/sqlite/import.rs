@@ -8,8 +8,8 @@ use store::{OpenOptions, StoreError};
 use testkit::Postgres;
 use testkit::postgres::schema_url;
 
+use super::fixture::{NOW, credential, enrolment, open, options, uid};
 use super::schema::RELEASED;
-use super::world::{NOW, credential, enrolment, open, options, uid};
 
 fn on_postgres(directory: &Path, url: &str) -> Store {
     Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options(directory) }, NOW).unwrap()

@@ -7,7 +7,7 @@ use opamp_proto::wire::any_value::Value;
 use opamp_proto::wire::{AgentDescription, AnyValue, KeyValue, Message as _};
 use rusqlite::Connection;
 
-use super::world::{credential, enrolment, open};
+use super::fixture::{credential, enrolment, open};
 
 fn enrolment_with_host(store: &Store, credential: model::CredentialId, n: u32) -> Enrolment {
     let mut enrolment = enrolment(store, credential, n);

@@ -5,7 +5,7 @@ use model::CredentialId;
 use opamp_proto::Part;
 use store::{OpenOptions, StoreError};
 
-use super::world::{NOW, credential, enrolment, open, options, status, uid};
+use super::fixture::{NOW, credential, enrolment, open, options, status, uid};
 
 #[tokio::test]
 async fn full_database_reports_full_keeps_its_data_and_recovers() {

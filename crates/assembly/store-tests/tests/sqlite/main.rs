@@ -4,8 +4,8 @@
 
 mod backup;
 mod crash;
+mod fixture;
 mod import;
 mod index;
 mod limits;
 mod schema;
-mod world;

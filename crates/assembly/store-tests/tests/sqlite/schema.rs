@@ -7,7 +7,7 @@ use model::{Selector, ServerEpoch, UnixMillis};
 use rusqlite::Connection;
 use store::{OpenOptions, StoreError};
 
-use super::world::{NOW, credential, enrolment, open, options, uid};
+use super::fixture::{NOW, credential, enrolment, open, options, uid};
 
 /// Dumps of released schemas, which later builds must open. Created with `sqlite3 muster.db .dump`.
 pub(crate) const RELEASED: &[(u32, &str)] = &[

@@ -10,7 +10,7 @@ use crate::args::Global;
 use crate::args::alerts::{
     AlertsArgs, AlertsVerb, ChannelsVerb, CommonFlags, Destination, Route, RuleArgs, SilenceArgs,
 };
-use crate::consent::confirm;
+use crate::confirmation::confirm;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
 use crate::output::{self, sanitize};

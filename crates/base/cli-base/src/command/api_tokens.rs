@@ -5,7 +5,7 @@ use api_base::api_tokens::{ApiToken, NewApiToken};
 use super::users::scope_text;
 use crate::args::Global;
 use crate::args::access::{ApiTokensArgs, ApiTokensCreate, ApiTokensList, ApiTokensRevoke, ApiTokensVerb};
-use crate::consent::confirm;
+use crate::confirmation::confirm;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
 use crate::output::{self, sanitize};

@@ -10,7 +10,7 @@ use crate::args::Global;
 use crate::args::sign_in::{
     CiRuleCreate, CiRulesVerb, RemoveFlags, ShowFlags, SignInCommand, SsoConfigure, SsoVerb, TotpVerb,
 };
-use crate::consent::confirm;
+use crate::confirmation::confirm;
 use crate::context::client;
 use crate::failure::Failure;
 use crate::output::{self, pluralize, sanitize};

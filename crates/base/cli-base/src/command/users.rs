@@ -10,7 +10,7 @@ use crate::args::Global;
 use crate::args::access::{
     PasswdArgs, UsersAccess, UsersArgs, UsersCreate, UsersList, UsersRm, UsersSet, UsersVerb,
 };
-use crate::consent::confirm;
+use crate::confirmation::confirm;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
 use crate::output::{self, sanitize};

@@ -4,7 +4,7 @@ use api_base::webhooks::{NewWebhook, Webhook, WebhookDelivery};
 
 use crate::args::Global;
 use crate::args::webhooks::{NamedWebhook, WebhooksArgs, WebhooksVerb};
-use crate::consent::confirm;
+use crate::confirmation::confirm;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
 use crate::output::{self, sanitize};

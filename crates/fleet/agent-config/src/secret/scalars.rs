@@ -24,8 +24,8 @@ impl Scalar {
 
 /// All scalars in source order; `None` if the text is invalid or too large to parse in bounded memory.
 pub(super) fn parse(source: &str) -> Option<Vec<Scalar>> {
-    let flow_marks = source.bytes().filter(|byte| b",[]{}".contains(byte)).count();
-    if source.len() > 2 * MAX_BYTES || flow_marks > 200_000 {
+    let flow_indicators = source.bytes().filter(|byte| b",[]{}".contains(byte)).count();
+    if source.len() > 2 * MAX_BYTES || flow_indicators > 200_000 {
         return None;
     }
     let body = source.strip_prefix('\u{feff}').unwrap_or(source);
@@ -61,9 +61,9 @@ pub(super) fn splice(source: &str, scalars: &[Scalar]) -> Option<String> {
         copied_to = source[..span.end].trim_ascii_end().len();
     }
     out.push_str(&source[copied_to..]);
-    let is_faithful =
+    let round_trips =
         copied_to == 0 || parse(&out)?.iter().map(|it| &it.text).eq(scalars.iter().map(|it| &it.text));
-    is_faithful.then_some(out)
+    round_trips.then_some(out)
 }
 
 /// A node without its leading anchor, tag and comments.

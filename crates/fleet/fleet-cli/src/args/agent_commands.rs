@@ -35,7 +35,7 @@ pub(crate) struct AgentsRestart {
     #[arg(long)]
     pub(crate) no_wait: bool,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) struct AgentsForget {
     #[arg(long, value_name = "DURATION")]
     pub(crate) disconnected_for: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

@@ -132,7 +132,7 @@ pub struct RolloutOptions {
     #[command(flatten)]
     pub(crate) strategy: StrategyArgs,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]
@@ -172,7 +172,7 @@ pub(crate) struct AssignmentsCreate {
     #[command(flatten)]
     pub(crate) target: Target,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]
@@ -211,7 +211,7 @@ pub(crate) struct RolloutArgs {
     #[command(flatten)]
     pub(crate) strategy: StrategyArgs,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]
@@ -244,7 +244,7 @@ pub(crate) struct AssignmentsSet {
     #[command(flatten)]
     pub(crate) strategy: StrategyArgs,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -273,7 +273,7 @@ pub(crate) struct AssignmentsResume {
     #[arg(add = names(Noun::Assignment))]
     pub(crate) id: String,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]
@@ -292,7 +292,7 @@ pub(crate) struct AssignmentsAbort {
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -311,7 +311,7 @@ pub(crate) struct AssignmentsRm {
     #[arg(long)]
     pub(crate) clear: bool,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]

@@ -62,7 +62,7 @@ pub(crate) enum CertificatesVerb {
     /// Create a new client CA and reissue all certificates from it
     RotateCa {
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         common: CommonArgs,
     },
@@ -93,7 +93,7 @@ pub(crate) struct DecisionArgs {
     #[command(flatten)]
     pub(crate) targets: AgentTargets,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) common: CommonArgs,
 }

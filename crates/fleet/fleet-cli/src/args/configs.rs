@@ -81,7 +81,7 @@ pub(crate) enum ConfigSecretsVerb {
         #[arg(add = names(Noun::ConfigSecret))]
         name: String,
         #[command(flatten)]
-        consent: cli_base::args::ConfirmFlags,
+        confirmation: cli_base::args::ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -201,7 +201,7 @@ pub(crate) struct ConfigsRm {
     #[arg(add = names(Noun::Config))]
     pub(crate) name: String,
     #[command(flatten)]
-    pub(crate) consent: cli_base::args::ConfirmFlags,
+    pub(crate) confirmation: cli_base::args::ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

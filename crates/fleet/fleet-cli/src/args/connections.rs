@@ -50,7 +50,7 @@ pub enum ConnectionsVerb {
         #[arg(add = names(Noun::Connection))]
         name: String,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -60,7 +60,7 @@ pub enum ConnectionsVerb {
         #[arg(add = names(Noun::EnrolmentToken))]
         id: String,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         output: Output,
         #[command(flatten)]

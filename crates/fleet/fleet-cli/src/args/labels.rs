@@ -26,7 +26,7 @@ pub(crate) struct AgentsLabel {
     #[arg(required = true, value_name = "LABEL")]
     pub(crate) labels: Vec<String>,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -44,7 +44,7 @@ pub(crate) struct AgentsOverride {
     #[arg(long, value_name = "NUMBER")]
     pub(crate) revision: Option<u32>,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -56,7 +56,7 @@ pub(crate) struct AgentsUnset {
     #[arg(add = names(Noun::Agent))]
     pub(crate) instance_uid: String,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -99,7 +99,7 @@ pub(crate) struct LabelsApply {
     #[command(flatten)]
     pub(crate) selector_args: SelectorArgs,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

@@ -48,7 +48,7 @@ pub enum PackagesVerb {
         /// Version [default: all]
         version: Option<String>,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cli_base::args::{Format, Global};
-use cli_base::consent::confirm_changes_as;
+use cli_base::confirmation::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output;
@@ -87,8 +87,8 @@ pub(super) async fn forget(args: AgentsForget, global: &Global) -> Result<(), Fa
         kept_note(plan.kept)
     );
     let needs_confirmation =
-        args.consent.dry_run || (request.selector.is_some() && !plan.forgotten.is_empty());
-    if needs_confirmation && !confirm_changes_as(args.consent, args.output.format, &plan, &question)? {
+        args.confirmation.dry_run || (request.selector.is_some() && !plan.forgotten.is_empty());
+    if needs_confirmation && !confirm_changes_as(args.confirmation, args.output.format, &plan, &question)? {
         return Ok(());
     }
     // Forget only the agents in the plan: others may have disconnected since.
@@ -117,8 +117,8 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
     };
     let new = NewAgentRestart { agents, selector, timeout_seconds };
     let plan = format!("Restart {}.", pluralize(count, "agent", "agents at once"));
-    let needs_confirmation = args.consent.dry_run || (new.selector.is_some() && count > 0);
-    if needs_confirmation && !confirm_changes_as(args.consent, args.output.format, &new, &plan)? {
+    let needs_confirmation = args.confirmation.dry_run || (new.selector.is_some() && count > 0);
+    if needs_confirmation && !confirm_changes_as(args.confirmation, args.output.format, &new, &plan)? {
         return Ok(());
     }
     let mut restart = client.restart_agents(&new).await?;

@@ -2,7 +2,7 @@
 //! anything, and warns if there are none.
 
 use cli_base::args::{ConfirmFlags, Format, Global};
-use cli_base::consent::confirm_changes_as;
+use cli_base::confirmation::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -45,14 +45,14 @@ async fn fetch_preview(client: &Client, preview_request: &PreviewRequest) -> Res
 
 /// Shows the plan, with `heading` between its destructive effects and the affected agents, and asks for confirmation.
 fn confirm_plan(
-    consent: ConfirmFlags,
+    confirmation: ConfirmFlags,
     format: Format,
     preview: &Preview,
     heading: &str,
 ) -> Result<bool, Failure> {
     let gates = rollout::stages::gates(preview.gates.as_ref(), "can validate it first");
-    let plan = with_impact(&preview.impact, consent, &format!("{heading}\n{}{gates}", plan(preview)));
-    let confirmed = confirm_changes_as(consent, format, preview, &plan)?;
+    let plan = with_impact(&preview.impact, confirmation, &format!("{heading}\n{}{gates}", plan(preview)));
+    let confirmed = confirm_changes_as(confirmation, format, preview, &plan)?;
     preview.gates.iter().for_each(rollout::stages::warn_of_uncovered_gates);
     Ok(confirmed)
 }
@@ -93,7 +93,7 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
         sanitize(&preview_request.config),
         label(&versions, revision)
     );
-    if !confirm_plan(args.consent, args.output.format, &preview, &heading)? {
+    if !confirm_plan(args.confirmation, args.output.format, &preview, &heading)? {
         return Ok(());
     }
     let PreviewRequest {
@@ -194,7 +194,7 @@ pub(super) async fn set_revision(
         let verb = if is_rollback { "Roll back" } else { "Bring" };
         format!("{verb} {subject} from revision {from} to {revision}.\n{}", format_diff(&diff))
     };
-    if !confirm_plan(args.consent, args.output.format, &preview, &(heading + "\n"))? {
+    if !confirm_plan(args.confirmation, args.output.format, &preview, &(heading + "\n"))? {
         return Ok(());
     }
     let set = SetRevision { revision, batch_percent, strategy: preview_request.strategy };
@@ -257,7 +257,7 @@ pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Fai
     };
     let preview = fetch_preview(&client, &preview_request).await?;
     if !confirm_plan(
-        args.consent,
+        args.confirmation,
         args.output.format,
         &preview,
         &describe_patch(&assignment, &patch, status.layer),

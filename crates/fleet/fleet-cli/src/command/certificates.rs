@@ -1,7 +1,7 @@
 //! `muster certificates`.
 
 use cli_base::args::Global;
-use cli_base::consent::{confirm_changes, confirm_changes_as};
+use cli_base::confirmation::{confirm_changes, confirm_changes_as};
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output;
@@ -46,10 +46,10 @@ async fn run(verb: Verb, global: &Global) -> Result<(), Failure> {
         Verb::RemoveRule { name, common } => {
             print_status(&common, &connect(&common)?.remove_approval_rule(&name).await?)
         }
-        Verb::RotateCa { consent, common } => {
+        Verb::RotateCa { confirmation, common } => {
             let client = connect(&common)?;
             if !confirm_changes(
-                consent,
+                confirmation,
                 "Create a new client CA. Every agent with a certificate reconnects with a new one.",
             )? {
                 return Ok(());
@@ -83,7 +83,7 @@ async fn decide(
     let (client, format) = (client(&args.common.connection, global)?, args.common.output.format);
     let (agents, selector) = resolve(&client, &args.targets).await?;
     let needs_confirmation =
-        args.consent.dry_run || selector.is_some() || matches!(action, "revoke" | "reset");
+        args.confirmation.dry_run || selector.is_some() || matches!(action, "revoke" | "reset");
     let mut decision =
         TrustDecision { action: action.to_owned(), agents, selector, csr_fingerprint, dry_run: true };
     let sentence = |verb: &str, count: u64| format!("{verb} {}.", pluralize(count, "agent", "agents"));
@@ -94,7 +94,7 @@ async fn decide(
             );
         }
         let preview = client.decide_trust(&decision).await?;
-        if !confirm_changes_as(args.consent, format, &preview, &sentence(plan, preview.changed))? {
+        if !confirm_changes_as(args.confirmation, format, &preview, &sentence(plan, preview.changed))? {
             return Ok(());
         }
     }

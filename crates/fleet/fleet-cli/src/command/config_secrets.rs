@@ -4,7 +4,7 @@ use api_base::secrets::SetSecret;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cli_base::args::{ConfirmFlags, Format, Global};
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::read_secret;
 use cli_base::output;
@@ -24,8 +24,8 @@ pub(super) async fn run(verb: ConfigSecretsVerb, global: &Global) -> Result<(), 
             let client = client(&connection, global)?;
             set(&client, &name, &read_secret(&name, from_file.as_deref())?, output.format).await
         }
-        ConfigSecretsVerb::Rm { name, consent, connection } => {
-            rm(&client(&connection, global)?, &name, consent).await
+        ConfigSecretsVerb::Rm { name, confirmation, connection } => {
+            rm(&client(&connection, global)?, &name, confirmation).await
         }
     }
 }
@@ -64,7 +64,7 @@ async fn set(client: &Client, name: &str, value: &[u8], format: Format) -> Resul
     output::value(format, &secret, table, || vec![name.to_owned()])
 }
 
-async fn rm(client: &Client, name: &str, consent: ConfirmFlags) -> Result<(), Failure> {
+async fn rm(client: &Client, name: &str, confirmation: ConfirmFlags) -> Result<(), Failure> {
     let Some(secret) = client.config_secrets().await?.items.into_iter().find(|it| it.name == name) else {
         let text = format!("secret {name:?} not found; see `muster configs secrets list`");
         return Err(Failure::new(Kind::NotFound, text));
@@ -76,7 +76,7 @@ async fn rm(client: &Client, name: &str, consent: ConfirmFlags) -> Result<(), Fa
         )
         .hint("Save and roll out a revision without it first."));
     }
-    if confirm_changes(consent, &format!("Remove secret {name}; no configuration uses it."))? {
+    if confirm_changes(confirmation, &format!("Remove secret {name}; no configuration uses it."))? {
         client.remove_config_secret(name).await?;
         output::line(&format!("config-secret/{name} removed"))?;
     }

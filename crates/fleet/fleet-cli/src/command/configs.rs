@@ -2,7 +2,7 @@
 
 use api_base::problem::ConfigProblem;
 use cli_base::args::Global;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::{pluralize, sanitize};
@@ -257,7 +257,7 @@ async fn rm(args: ConfigsRm, global: &Global) -> Result<(), Failure> {
         sanitize(&summary.name),
         summary.revision
     );
-    if confirm_changes(args.consent, &plan)? {
+    if confirm_changes(args.confirmation, &plan)? {
         client.delete_config(&args.name, config.etag.as_deref()).await?;
         output::line(&format!("config/{} removed", sanitize(&args.name)))?;
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use agent_config::document;
 use cli_base::args::{ConfirmFlags, Format, Global};
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output;
@@ -49,17 +49,17 @@ async fn run(verb: ConnectionsVerb, global: &Global) -> Result<(), Failure> {
             let profile = client(&options.connection, global)?.connection(&name, revision).await?;
             resources::roll_out(format!("{CONNECTION_PREFIX}{name}"), profile.revision, options, global).await
         }
-        ConnectionsVerb::Rm { name, consent, connection } => {
+        ConnectionsVerb::Rm { name, confirmation, connection } => {
             let client = client(&connection, global)?;
             client.connection(&name, None).await?;
-            if !confirm_changes(consent, &format!("Delete connection/{name} with all its revisions."))? {
+            if !confirm_changes(confirmation, &format!("Delete connection/{name} with all its revisions."))? {
                 return Ok(());
             }
             client.delete_connection(&name).await?;
             output::line(&format!("connection/{name} deleted"))
         }
-        ConnectionsVerb::RotateToken { id, consent, output, connection } => {
-            rotate(&client(&connection, global)?, &id, consent, output.format).await
+        ConnectionsVerb::RotateToken { id, confirmation, output, connection } => {
+            rotate(&client(&connection, global)?, &id, confirmation, output.format).await
         }
         ConnectionsVerb::Rotations { output, connection } => {
             let list = client(&connection, global)?.token_rotations().await?;
@@ -170,14 +170,19 @@ fn to_json(key: &str, node: &Node) -> Result<Value, String> {
     }
 }
 
-async fn rotate(client: &Client, id: &str, consent: ConfirmFlags, format: Format) -> Result<(), Failure> {
+async fn rotate(
+    client: &Client,
+    id: &str,
+    confirmation: ConfirmFlags,
+    format: Format,
+) -> Result<(), Failure> {
     let token = client.tokens().await?.items.into_iter().find(|token| token.id == id);
     let token = token.ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("token {id:?} not found; see `muster tokens list`"))
     })?;
     let agents = pluralize(token.agents, "agent", "agents");
     if !confirm_changes(
-        consent,
+        confirmation,
         &format!(
             "Create a successor for token {id} ({}) and offer it to its {agents}.",
             sanitize(&token.label)

@@ -47,9 +47,9 @@ fn line(item: &ImpactItem) -> String {
 }
 
 /// Prepends the impact to a plan. `--yes` shows no plan, so the impact is then printed to standard error.
-pub(super) fn with_impact(impact: &Impact, consent: ConfirmFlags, plan: &str) -> String {
+pub(super) fn with_impact(impact: &Impact, confirmation: ConfirmFlags, plan: &str) -> String {
     let text = text(impact);
-    if consent.yes && !consent.dry_run {
+    if confirmation.yes && !confirmation.dry_run {
         text.lines().for_each(output::note);
     }
     text + plan

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cli_base::args::Global;
-use cli_base::consent::{confirm_changes, confirm_changes_as};
+use cli_base::confirmation::{confirm_changes, confirm_changes_as};
 use cli_base::failure::{Failure, Kind};
 use cli_base::labels::{LabelEdits, labels_text};
 use cli_base::output;
@@ -83,8 +83,12 @@ async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
         selector_text(&selector),
         describe_change(&change)
     );
-    if !confirm_changes_as(args.consent, args.output.format, &serde_json::json!({ "matched": total }), &plan)?
-    {
+    if !confirm_changes_as(
+        args.confirmation,
+        args.output.format,
+        &serde_json::json!({ "matched": total }),
+        &plan,
+    )? {
         return Ok(());
     }
     let outcome = client.change_labels(&change).await?;
@@ -106,7 +110,7 @@ pub(super) async fn label(args: AgentsLabel, global: &Global) -> Result<(), Fail
     let before = client.agent(&uid).await?.summary.labels;
     let current = if before.is_empty() { "no labels".to_owned() } else { labels_text(&before) };
     let plan = format!("On agent {uid} ({current}): {}.", describe_change(&change));
-    if !confirm_changes(args.consent, &plan)? {
+    if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }
     let outcome = client.change_labels(&change).await?;
@@ -138,10 +142,10 @@ pub(super) async fn pin(args: AgentsOverride, global: &Global) -> Result<(), Fai
     let new_override = NewOverride { config: args.config, revision: Some(revision) };
     let plan = impact::with_impact(
         &impact::or_empty(client.preview_pin(&uid, &new_override).await)?,
-        args.consent,
+        args.confirmation,
         &plan,
     );
-    if !confirm_changes(args.consent, &plan)? {
+    if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }
     let pinned = client.pin_agent(&uid, &new_override).await?;
@@ -164,7 +168,7 @@ pub(super) async fn unpin(args: AgentsUnset, global: &Global) -> Result<(), Fail
         "Unpin agent {uid} so that it follows its assignments; it currently has {}.",
         describe_config(&agent.config)
     );
-    if !confirm_changes(args.consent, &plan)? {
+    if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }
     client.unpin_agent(&uid).await?;

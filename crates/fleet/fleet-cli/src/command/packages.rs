@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cli_base::args::Global;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::{bytes, sanitize};
@@ -49,12 +49,12 @@ async fn run(verb: PackagesVerb, global: &Global) -> Result<(), Failure> {
             let revision = revision(&package, version.as_deref())?;
             resources::roll_out(format!("{PACKAGE_PREFIX}{name}"), revision, options, global).await
         }
-        PackagesVerb::Rm { name, version, consent, connection } => {
+        PackagesVerb::Rm { name, version, confirmation, connection } => {
             let client = client(&connection, global)?;
             revision(&client.package(&name).await?, version.as_deref())?;
             let subject = format!("package/{name} {}", version.as_deref().unwrap_or("(all versions)"));
             if !confirm_changes(
-                consent,
+                confirmation,
                 &format!("Delete {subject} from the server. Agents that have it keep it."),
             )? {
                 return Ok(());

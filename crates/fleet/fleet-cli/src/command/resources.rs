@@ -27,7 +27,7 @@ pub(super) async fn roll_out(
         priority,
         batch_percent,
         strategy,
-        consent,
+        confirmation,
         waiting,
         output,
         connection,
@@ -48,14 +48,17 @@ pub(super) async fn roll_out(
             batch_percent,
             strategy,
         };
-        return assign::create(AssignmentsCreate { target, consent, waiting, output, connection }, global)
-            .await;
+        return assign::create(
+            AssignmentsCreate { target, confirmation, waiting, output, connection },
+            global,
+        )
+        .await;
     };
     let args = RolloutArgs {
         id: assignment.id.clone(),
         batch_percent,
         strategy,
-        consent,
+        confirmation,
         waiting,
         output,
         connection,

@@ -2,7 +2,7 @@
 //! invalid in the assignment's state is rejected before a plan is shown.
 
 use cli_base::args::Global;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -58,7 +58,7 @@ pub(super) async fn resume(args: AssignmentsResume, global: &Global) -> Result<(
         assignment.revision,
         assignment.progress.waiting
     );
-    if !confirm_changes(args.consent, &question)? {
+    if !confirm_changes(args.confirmation, &question)? {
         return Ok(());
     }
     let assignment = client.resume_assignment(&assignment.id).await?;
@@ -86,7 +86,7 @@ pub(super) async fn approve(args: AssignmentsResume, global: &Global) -> Result<
         sanitize(&assignment.config),
         rollout::progress(&assignment)
     );
-    if !confirm_changes(args.consent, &question)? {
+    if !confirm_changes(args.confirmation, &question)? {
         return Ok(());
     }
     // Only for the version that was shown: another operator may have approved this stage meanwhile.
@@ -105,7 +105,7 @@ pub(super) async fn abort(args: AssignmentsAbort, global: &Global) -> Result<(),
         assignment.progress.released,
         assignment.progress.waiting
     );
-    if !confirm_changes(args.consent, &question)? {
+    if !confirm_changes(args.confirmation, &question)? {
         return Ok(());
     }
     let assignment = client.abort_assignment(&assignment.id, args.reason).await?;
@@ -143,11 +143,11 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
         question.push_str(&agent_list(&client, &assignment.id).await?);
         question = impact::with_impact(
             &impact::or_empty(client.preview_clear(&assignment.id).await)?,
-            args.consent,
+            args.confirmation,
             &question,
         );
     }
-    if !confirm_changes(args.consent, &question)? {
+    if !confirm_changes(args.confirmation, &question)? {
         return Ok(());
     }
     client.delete_assignment(&assignment.id, response.etag.as_deref(), args.clear).await?;

@@ -1,7 +1,7 @@
 //! `muster tokens`.
 
 use cli_base::args::Global;
-use cli_base::consent::confirm;
+use cli_base::confirmation::confirm;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::labels::labels_text;

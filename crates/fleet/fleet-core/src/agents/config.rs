@@ -16,7 +16,7 @@ use crate::preview::render::masked;
 
 /// Returns an agent's placement, preferring the live session to the store.
 pub(super) fn resolve_placement(live: Option<&Session>, stored: Option<ConfigPlacement>) -> ConfigPlacement {
-    live.map(|session| session.place.clone()).or(stored).unwrap_or(ConfigPlacement::UNMANAGED)
+    live.map(|session| session.placement.clone()).or(stored).unwrap_or(ConfigPlacement::UNMANAGED)
 }
 
 pub(super) fn current(

@@ -18,10 +18,12 @@ pub struct Session {
     pub(super) transport: fleet_model::Transport,
     pub(super) address: Option<SocketAddr>,
     pub(super) since: UnixMillis,
-    pub(super) heard: UnixMillis,
+    #[serde(rename = "heard")]
+    pub(super) last_seen: UnixMillis,
     pub(super) silent: bool,
     pub(super) sequence_num: Option<u64>,
-    pub(super) place: ConfigPlacement,
+    #[serde(rename = "place")]
+    pub(super) placement: ConfigPlacement,
 }
 
 /// Returns the session on this server, unless its credential was revoked. A polling agent's session lingers after
@@ -37,10 +39,10 @@ pub(crate) fn local(server: &Server<Endpoint>, uid: InstanceUid) -> Option<Sessi
         transport: transport_of(agent.transport()),
         address: agent.principal().address,
         since: data.since(),
-        heard: from_system_time(agent.last_heard()),
+        last_seen: from_system_time(agent.last_heard()),
         silent: data.is_silent(),
         sequence_num: agent.read(|session| session.sequence_num()),
-        place: placement,
+        placement,
     })
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fleet_model::state::Liveness;
-use fleet_store::Mark;
+use fleet_store::PresenceChange;
 use model::UnixMillis;
 use opamp_server::{CloseReason, Server, Transport};
 use server_base::clock;
@@ -72,6 +72,8 @@ fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMi
     let liveness = Liveness { transport: transport_of(agent.transport()), heartbeat_interval, poll_interval };
     let silent = liveness.is_silent(now.since(last_seen));
     if state.set_silent(silent) {
-        server.handler().mark(agent, if silent { Mark::Silent(now) } else { Mark::Resumed });
+        server
+            .handler()
+            .mark(agent, if silent { PresenceChange::Silent(now) } else { PresenceChange::Resumed });
     }
 }

@@ -77,7 +77,7 @@ fn state(live: Option<&Session>) -> ConnectionState {
 
 /// Heartbeats are not persisted, so the live session may have a later time.
 fn latest_seen(stored: UnixMillis, live: Option<&Session>) -> UnixMillis {
-    live.map_or(stored, |agent| agent.heard.max(stored))
+    live.map_or(stored, |agent| agent.last_seen.max(stored))
 }
 
 /// Maps an empty string to `None`.

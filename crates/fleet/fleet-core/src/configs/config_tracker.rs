@@ -17,8 +17,8 @@ use redact::{abbreviate, redact_message};
 
 use super::guard::{Bridge, Pods, Withheld};
 use crate::plan::Plan;
+use crate::plan::slot_status::SlotStatus;
 use crate::plan::stack::{Outcome, Stack, Subject};
-use crate::plan::tracked::Tracked;
 
 /// Maximum length of a stored reason, in bytes.
 const MAX_REASON_BYTES: usize = 512;
@@ -202,11 +202,11 @@ impl ConfigTracker {
     }
 
     /// Returns its progress with each layer, or only with the layer in the given slot.
-    pub(super) fn layers(&self, plan: &Plan, session: &ServerSession, only: Option<Slot>) -> Vec<Tracked> {
+    pub(super) fn layers(&self, plan: &Plan, session: &ServerSession, only: Option<Slot>) -> Vec<SlotStatus> {
         let Some(stack) = &self.stack else { return Vec::new() };
         let (state, whole) = (self.offer_state(plan, session), self.offer_apply_status(session));
         let layers = stack.layers().iter().filter(|part| only.is_none_or(|slot| slot == part.slot));
-        layers.map(|part| Stack::tracked(part, &state, whole)).collect()
+        layers.map(|part| Stack::slot_status(part, &state, whole)).collect()
     }
 
     fn offer_apply_status(&self, session: &ServerSession) -> Option<ApplyStatus> {

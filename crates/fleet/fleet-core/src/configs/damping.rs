@@ -24,7 +24,7 @@ impl Configs {
     }
 
     /// Re-evaluates damped agents whose delay has passed, and drops expired dampers.
-    pub(crate) fn decide_damped(&self, server: &Server<Endpoint>) {
+    pub(crate) fn retry_damped_agents(&self, server: &Server<Endpoint>) {
         let now = clock::now();
         let due: Vec<_> = {
             let mut dampers = self.dampers();

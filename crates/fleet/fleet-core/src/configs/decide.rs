@@ -14,8 +14,8 @@ use opamp_server::StatusReport;
 use super::{AgentUpdate, ConfigTracker, Configs};
 use crate::opamp::LiveAgent;
 use crate::plan::Plan;
+use crate::plan::slot_status::SlotStatus;
 use crate::plan::stack::Stack;
-use crate::plan::tracked::Tracked;
 
 impl Configs {
     /// Handles an agent's status report.
@@ -147,7 +147,7 @@ impl Configs {
             .chain(assignments.iter().map(|assignment| assignment.slot).filter(|slot| slot.is_layer()))
         {
             if stack.as_ref().is_none_or(|new| new.layers().iter().all(|part| part.slot != slot)) {
-                self.record_update((uid, slot), AgentUpdate::of(&Tracked::UNMANAGED, healthy, false));
+                self.record_update((uid, slot), AgentUpdate::of(&SlotStatus::UNMANAGED, healthy, false));
             }
         }
         if let Some(new) = &mut stack {
@@ -221,10 +221,12 @@ impl Configs {
             return;
         }
         let layers = agent.read(|session| tracker.layers(plan, session, None));
-        for (part, tracked) in tracker.stack.iter_mut().flat_map(|stack| &mut stack.parts[1..]).zip(layers) {
-            let current = (tracked.place.state, tracked.standing);
+        for (part, slot_status) in
+            tracker.stack.iter_mut().flat_map(|stack| &mut stack.parts[1..]).zip(layers)
+        {
+            let current = (slot_status.placement.state, slot_status.apply_status);
             let before = part.last_reported.replace(current);
-            let assignment = tracked.desired.assignment().and_then(|id| plan.assignment(id));
+            let assignment = slot_status.desired.assignment().and_then(|id| plan.assignment(id));
             let is_watched =
                 assignment.is_some_and(|assignment| assignment.state == AssignmentState::Rolling);
             let has_reason = matches!(current.0, ConfigState::Failed | ConfigState::NotConfigurable);
@@ -232,7 +234,7 @@ impl Configs {
                 || has_reason
                 || (is_watched && (has_reported || is_restacked || before != Some(current)))
             {
-                let update = AgentUpdate::of(&tracked, agent.data().health(), is_restacked);
+                let update = AgentUpdate::of(&slot_status, agent.data().health(), is_restacked);
                 self.record_update((agent.instance_uid(), part.slot), update);
             }
         }
@@ -240,13 +242,13 @@ impl Configs {
 
     fn record_base_update(&self, agent: &LiveAgent, tracker: &ConfigTracker) {
         let update = AgentUpdate {
-            place: tracker.placement.clone(),
-            standing: agent.read(|session| tracker.apply_status(session)),
+            placement: tracker.placement.clone(),
+            apply_status: agent.read(|session| tracker.apply_status(session)),
             healthy: agent.data().health(),
             was_healthy: tracker.was_healthy,
             fault: None,
             progressed: tracker.is_restacked,
-            reports_anew: tracker.needs_drift_check,
+            needs_drift_check: tracker.needs_drift_check,
         };
         self.record_update((agent.instance_uid(), Slot::Config), update);
     }

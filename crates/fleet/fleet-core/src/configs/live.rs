@@ -99,10 +99,10 @@ pub(crate) fn immediate_grant(
     assignment: &Assignment,
     target: RevisionId,
 ) -> Option<Grant> {
-    let tracked = observed.tracked.as_ref()?;
-    let (desired, was_healthy) = (tracked.desired, tracked.was_healthy);
+    let slot_status = observed.slot_status.as_ref()?;
+    let (desired, was_healthy) = (slot_status.desired, slot_status.was_healthy);
     let is_targeted = desired.assignment() == Some(assignment.id) && desired.revision() == Some(target);
-    let is_capable = tracked.is_capable();
+    let is_capable = slot_status.is_capable();
     let at = assignment.updated_at;
     (is_targeted && is_capable).then_some(Grant::new(target, 1, was_healthy, at))
 }

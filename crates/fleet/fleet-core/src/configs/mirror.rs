@@ -35,7 +35,8 @@ pub(crate) struct SyncReply {
     /// Whether `changed` is a full snapshot, because the leader missed a reply.
     is_full: bool,
     changed: Vec<(AssignmentId, Uid, Option<Observed>)>,
-    news: Vec<(Uid, Slot, AgentUpdate)>,
+    #[serde(rename = "news")]
+    updates: Vec<(Uid, Slot, AgentUpdate)>,
     #[serde(default)]
     departures: Vec<Departure>,
     /// The agents that consoles should fetch again; `None` for all.
@@ -118,7 +119,7 @@ impl RemoteServer {
         let group =
             |(reason, agents, example): (_, _, Uid)| FailureGroup { reason, agents, example: example.0 };
         self.failures = reply.failures.into_iter().map(group).collect();
-        updates.extend(reply.news.into_iter().map(|(uid, slot, update)| (uid.0, slot, update)));
+        updates.extend(reply.updates.into_iter().map(|(uid, slot, update)| (uid.0, slot, update)));
         if reply.is_full {
             self.agents.clear();
         }
@@ -126,12 +127,12 @@ impl RemoteServer {
             // The missed reply may have carried updates.
             if reply.is_full
                 && let Some((assignment, observed)) = plan.assignment(id).zip(observed.as_ref())
-                && let Some(tracked) = &observed.tracked
+                && let Some(slot_status) = &observed.slot_status
             {
                 updates.push((
                     uid,
                     assignment.slot,
-                    AgentUpdate::of(tracked, observed.healthy, false).with_fault(),
+                    AgentUpdate::of(slot_status, observed.healthy, false).with_fault(),
                 ));
             }
             match observed {
@@ -206,7 +207,7 @@ impl Configs {
             server.agents().for_each(|agent| {
                 let (id, uid) = (assignment.id, agent.instance_uid());
                 let mut observed = self.observe_local(agent, assignment.slot, true);
-                let desired = observed.tracked.as_ref().map(|tracked| tracked.desired);
+                let desired = observed.slot_status.as_ref().map(|slot_status| slot_status.desired);
                 if desired.and_then(|it| it.assignment()) != Some(id) && plan.grant(id, uid).is_none() {
                     return;
                 }
@@ -226,7 +227,15 @@ impl Configs {
         let failures = groups.map(|group| (group.reason, group.agents, Uid(group.example))).collect();
         let touched = self.changed_agents(&mut sent).filter(|_| !is_full);
         let departures = std::mem::take(&mut *lock(&self.relay.departures));
-        SyncReply { sequence: sent.sequence, is_full, changed, news: updates, departures, touched, failures }
+        SyncReply {
+            sequence: sent.sequence,
+            is_full,
+            changed,
+            updates: updates,
+            departures,
+            touched,
+            failures,
+        }
     }
 
     fn changed_agents(&self, sent: &mut SentState) -> Option<Vec<Uid>> {

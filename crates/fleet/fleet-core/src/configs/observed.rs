@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Configs;
 use crate::opamp::{Endpoint, LiveAgent};
-use crate::plan::tracked::Tracked;
+use crate::plan::slot_status::SlotStatus;
 
 /// One agent in one slot.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Observed {
-    pub(crate) tracked: Option<Tracked>,
+    pub(crate) slot_status: Option<SlotStatus>,
     pub(crate) healthy: Option<bool>,
     /// The set of its unhealthy components; `None` if it reports no components.
     pub(crate) components: Option<u64>,
@@ -38,7 +38,7 @@ pub(crate) struct Observed {
 
 impl Observed {
     pub(crate) fn apply_status(&self) -> Option<ApplyStatus> {
-        self.tracked.as_ref()?.standing
+        self.slot_status.as_ref()?.apply_status
     }
 
     pub(crate) const fn incarnation(&self) -> Incarnation {
@@ -55,7 +55,7 @@ impl Configs {
         // Until a reconnected agent has described itself, it has no assignments.
         let measured = measured && agent.read(|session| session.part(Part::Description).is_some());
         Observed {
-            tracked: self.tracked(agent, slot),
+            slot_status: self.slot_status(agent, slot),
             healthy: data.health(),
             components: data.unhealthy_components(),
             silent: data.is_silent(),

@@ -1,5 +1,5 @@
 //! Package and connection settings offers for one live agent: the winning assignment of each slot, the session's offers
-//! and the agent's progress. `decide` does the same for the configuration, and the rollout task sees both as `Tracked`.
+//! and the agent's progress. `decide` does the same for the configuration, and the rollout task sees both as `SlotStatus`.
 
 mod connection;
 mod packages;
@@ -18,7 +18,7 @@ use opamp_server::StatusReport;
 
 use super::{AgentUpdate, ConfigTracker, Configs, Plan};
 use crate::opamp::{LiveAgent, OfferedCredential};
-use crate::plan::tracked::{Outcome, Tracked};
+use crate::plan::slot_status::{Outcome, SlotStatus};
 
 /// Offer state of an agent that has such an assignment or a credential, or that reported a status for either.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ pub(crate) struct Offers {
 struct AssignedSlot {
     slot: Slot,
     winner: AssignmentId,
-    tracked: Tracked,
+    slot_status: SlotStatus,
 }
 
 /// State shared by the offers to all agents.
@@ -68,13 +68,13 @@ impl Offers {
             let known = before
                 .iter()
                 .position(|assigned| assigned.slot == slot)
-                .map(|at| before.swap_remove(at).tracked);
+                .map(|at| before.swap_remove(at).slot_status);
             match plan.winner(slot, agent.instance_uid(), &attributes).filter(|_| agent.data().is_approved())
             {
                 Some(winner) => self.slots.push(AssignedSlot {
                     slot,
                     winner,
-                    tracked: known.unwrap_or(Tracked::UNMANAGED),
+                    slot_status: known.unwrap_or(SlotStatus::UNMANAGED),
                 }),
                 None if known.is_some() || !self.matched => lost.push(slot),
                 None => {}
@@ -110,51 +110,52 @@ impl Configs {
         }
         if rematch || !offers.matched {
             for slot in offers.rematch(agent, &plan) {
-                self.notify(agent, slot, &Tracked::UNMANAGED, false);
+                self.notify(agent, slot, &SlotStatus::UNMANAGED, false);
             }
         }
-        for AssignedSlot { slot, winner, tracked } in &mut offers.slots {
-            let before = tracked.clone();
-            tracked.desired = plan.desired(*slot, agent.instance_uid(), Some(*winner));
-            if tracked.desired != before.desired {
-                tracked.was_healthy = agent.data().health() != Some(false);
+        for AssignedSlot { slot, winner, slot_status } in &mut offers.slots {
+            let before = slot_status.clone();
+            slot_status.desired = plan.desired(*slot, agent.instance_uid(), Some(*winner));
+            if slot_status.desired != before.desired {
+                slot_status.was_healthy = agent.data().health() != Some(false);
             }
             let capabilities = agent.read(|session| session.capabilities());
             let goal = plan.assignment(*winner).and_then(fleet_model::Assignment::goal);
-            tracked.record(match *slot {
+            slot_status.record(match *slot {
                 slot if !slot.accepted_by(capabilities) => {
-                    Outcome::Incapable(slot.unsupported_message().into())
+                    Outcome::Unsupported(slot.unsupported_message().into())
                 }
-                Slot::Package(_) => offers.packages.outcome(&plan, tracked.desired, goal, capabilities),
-                slot => offers.settings.outcome(&plan, slot, (tracked.desired, goal), capabilities),
+                Slot::Package(_) => offers.packages.outcome(&plan, slot_status.desired, goal, capabilities),
+                slot => offers.settings.outcome(&plan, slot, (slot_status.desired, goal), capabilities),
             });
-            if *tracked != before || changed(Part::Health).is_some() {
-                self.notify(agent, *slot, tracked, tracked.place != before.place);
+            if *slot_status != before || changed(Part::Health).is_some() {
+                self.notify(agent, *slot, slot_status, slot_status.placement != before.placement);
             }
         }
         connection::offer(agent, offers, &plan, &self.offers);
         packages::offer(agent, offers, &plan, &self.offers);
     }
 
-    fn notify(&self, agent: &LiveAgent, slot: Slot, tracked: &Tracked, placement_changed: bool) {
-        let progressed = placement_changed && tracked.standing == Some(ApplyStatus::Applying);
+    fn notify(&self, agent: &LiveAgent, slot: Slot, slot_status: &SlotStatus, placement_changed: bool) {
+        let progressed = placement_changed && slot_status.apply_status == Some(ApplyStatus::Applying);
         self.record_update(
             (agent.instance_uid(), slot),
-            AgentUpdate::of(tracked, agent.data().health(), progressed),
+            AgentUpdate::of(slot_status, agent.data().health(), progressed),
         );
     }
 
     /// The heartbeat interval that the agent was assigned and has applied.
     pub(crate) fn heartbeat_interval(&self, agent: &LiveAgent) -> Option<Duration> {
-        let tracked =
-            self.tracked(agent, Slot::Opamp).filter(|tracked| tracked.place.state == ConfigState::InSync)?;
-        let seconds = self.plan().profile(tracked.desired)?.heartbeat_seconds();
+        let slot_status = self
+            .slot_status(agent, Slot::Opamp)
+            .filter(|slot_status| slot_status.placement.state == ConfigState::InSync)?;
+        let seconds = self.plan().profile(slot_status.desired)?.heartbeat_seconds();
         let reports = agent.read(|session| session.capabilities().has(Bit::ReportsHeartbeat));
         (reports && seconds > 0).then(|| Duration::from_secs(seconds))
     }
 
     /// An agent's state in a slot; `None` if no assignment or override concerns it.
-    pub(crate) fn tracked(&self, agent: &LiveAgent, slot: Slot) -> Option<Tracked> {
+    pub(crate) fn slot_status(&self, agent: &LiveAgent, slot: Slot) -> Option<SlotStatus> {
         if !slot.is_config() {
             let offers = agent.data().offers();
             return offers
@@ -162,7 +163,7 @@ impl Configs {
                 .slots
                 .iter()
                 .find(|assigned| assigned.slot == slot)
-                .map(|assigned| assigned.tracked.clone());
+                .map(|assigned| assigned.slot_status.clone());
         }
         let guard = agent.data().config_tracker();
         let tracker = guard.as_ref()?;
@@ -171,10 +172,10 @@ impl Configs {
             return agent.read(|session| tracker.layers(&plan, session, Some(slot))).pop();
         }
         let apply_status = agent.read(|session| tracker.apply_status(session));
-        Some(Tracked {
+        Some(SlotStatus {
             desired: tracker.desired,
-            place: tracker.placement.clone(),
-            standing: apply_status,
+            placement: tracker.placement.clone(),
+            apply_status,
             was_healthy: tracker.was_healthy,
         })
     }

@@ -72,7 +72,7 @@ impl Configs {
 
     /// Whether an agent is asked to send its metrics to this server.
     fn offers_endpoint_to(&self, agent: &LiveAgent) -> bool {
-        let desired = self.tracked(agent, Slot::Telemetry).map(|tracked| tracked.desired);
+        let desired = self.slot_status(agent, Slot::Telemetry).map(|slot_status| slot_status.desired);
         desired.is_some_and(|desired| {
             self.plan().profile(desired).is_some_and(|profile| profile.metrics_to_server)
         })

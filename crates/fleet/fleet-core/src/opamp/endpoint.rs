@@ -11,7 +11,7 @@ use bytes::Bytes;
 use fleet_model::Transport;
 use fleet_model::remote_config::METRICS_CAPABILITY;
 use fleet_model::trust::{Denied, Presented};
-use fleet_store::{AgentWrite, EnrolOutcome, Enrolment, Mark, SessionStart, Store};
+use fleet_store::{AgentWrite, EnrolOutcome, Enrolment, PresenceChange, SessionStart, Store};
 use model::{ServerEpoch, SessionEpoch, UnixMillis};
 use opamp_proto::{InstanceUid, Part, wire};
 use opamp_server::{
@@ -227,7 +227,11 @@ impl Handler for Endpoint {
         let new_write = || self.empty_write(agent, agent.data().session(), last_seen);
         self.write_queue.push(agent, new_write, |write| {
             write.last_seen = last_seen;
-            write.mark = Some(if is_orderly { Mark::Departed(now) } else { Mark::Disconnected(now) });
+            write.mark = Some(if is_orderly {
+                PresenceChange::Departed(now)
+            } else {
+                PresenceChange::Disconnected(now)
+            });
         });
     }
 
@@ -253,13 +257,13 @@ impl Endpoint {
     }
 
     /// Records a change in an agent's connection state.
-    pub(crate) fn mark(&self, agent: &Arc<LiveAgent>, mark: Mark) {
+    pub(crate) fn mark(&self, agent: &Arc<LiveAgent>, mark: PresenceChange) {
         let last_seen = clock::from_system_time(agent.last_heard());
         let new_write = || self.empty_write(agent, agent.data().session(), last_seen);
         self.write_queue.push(agent, new_write, |write| {
             write.last_seen = last_seen;
             // A disconnect is final for the session.
-            if !matches!(write.mark, Some(Mark::Disconnected(_) | Mark::Departed(_))) {
+            if !matches!(write.mark, Some(PresenceChange::Disconnected(_) | PresenceChange::Departed(_))) {
                 write.mark = Some(mark);
             }
         });

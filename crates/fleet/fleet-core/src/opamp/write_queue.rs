@@ -170,7 +170,7 @@ pub(crate) fn merge(earlier: &mut AgentWrite, later: AgentWrite) {
 #[cfg(test)]
 mod tests {
     use fleet_model::Transport;
-    use fleet_store::{Mark, SessionStart};
+    use fleet_store::{PresenceChange, SessionStart};
     use model::{ServerEpoch, SessionEpoch};
     use opamp_proto::{AgentCapabilities, InstanceUid};
 
@@ -200,9 +200,9 @@ mod tests {
     #[test]
     fn merge_keeps_a_disconnect_until_a_new_session_starts() {
         let mut ended = write(5);
-        ended.mark = Some(Mark::Disconnected(UnixMillis(6)));
+        ended.mark = Some(PresenceChange::Disconnected(UnixMillis(6)));
         merge(&mut ended, write(5));
-        assert_eq!(ended.mark, Some(Mark::Disconnected(UnixMillis(6))));
+        assert_eq!(ended.mark, Some(PresenceChange::Disconnected(UnixMillis(6))));
         let mut reconnect = write(9);
         let start =
             SessionStart { transport: Transport::Http, peer_address: String::new(), since: UnixMillis(9) };

@@ -14,7 +14,7 @@ use opamp_proto::server::ConfigOffer;
 
 use super::Plan;
 use super::compose::{Rendering, is_baseless};
-use super::tracked::Tracked;
+use super::slot_status::SlotStatus;
 
 const NO_BASE: &str = "it runs a configuration that no assignment provides, and a layer alone would replace it; \
                        assign a base configuration";
@@ -316,11 +316,11 @@ impl Stack {
     }
 
     /// The state of a layer, given the state, the reason and the apply status of the whole offer.
-    pub(crate) fn tracked(
+    pub(crate) fn slot_status(
         part: &Part,
         (state, reason): &(ConfigState, String),
         whole: Option<ApplyStatus>,
-    ) -> Tracked {
+    ) -> SlotStatus {
         use fleet_model::ConfigState as S;
         let apply_status = Self::apply_status(part, whole);
         let is_done = apply_status == Some(ApplyStatus::Applied);
@@ -335,7 +335,7 @@ impl Stack {
             _ => (*state, reason.as_str()),
         };
         let (assignment, revision) = (part.desired.assignment(), part.desired.revision());
-        let place = ConfigPlacement { state, assignment, revision, reason: reason.to_owned() };
-        Tracked { desired: part.desired, place, standing: apply_status, was_healthy: part.was_healthy }
+        let placement = ConfigPlacement { state, assignment, revision, reason: reason.to_owned() };
+        SlotStatus { desired: part.desired, placement, apply_status, was_healthy: part.was_healthy }
     }
 }

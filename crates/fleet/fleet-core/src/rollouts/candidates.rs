@@ -73,7 +73,7 @@ impl Rollouts {
                 Some(ApplyStatus::Applied | ApplyStatus::Failed | ApplyStatus::Unanswered)
             );
             is_pending |=
-                !answered && agent.tracked.as_ref().is_some_and(|it| it.desired == Desired::Clear(id));
+                !answered && agent.slot_status.as_ref().is_some_and(|it| it.desired == Desired::Clear(id));
         });
         let counts = self.store.assignment_counts().await?;
         // Agents that never received anything from it have nothing to clear.
@@ -104,10 +104,10 @@ impl Rollouts {
 /// Returns whether a candidate is healthy, or `None` if the agent is not a candidate. A candidate belongs to this
 /// assignment, accepts configurations, is not silent and does not have the target yet.
 fn candidate_health(agent: &Observed, id: AssignmentId, target: RevisionId) -> Option<bool> {
-    let tracked = agent.tracked.as_ref()?;
-    let desired = tracked.desired;
+    let slot_status = agent.slot_status.as_ref()?;
+    let desired = slot_status.desired;
     let is_pending = desired.assignment() == Some(id) && desired.revision() != Some(target);
-    let is_capable = tracked.is_capable();
+    let is_capable = slot_status.is_capable();
     (is_pending && is_capable && !agent.silent).then_some(agent.healthy != Some(false))
 }
 

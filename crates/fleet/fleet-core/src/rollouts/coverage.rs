@@ -126,8 +126,9 @@ impl Configs {
             server.agents().for_each(|agent| {
                 let (uid, data, attributes) = (agent.instance_uid(), agent.data(), attributes(agent));
                 let matches = |selector| plan.matches(selector, uid, &attributes);
-                let current =
-                    configs.tracked(agent, survey.slot).and_then(|tracked| tracked.desired.revision());
+                let current = configs
+                    .slot_status(agent, survey.slot)
+                    .and_then(|slot_status| slot_status.desired.revision());
                 let is_pinned = plan.desired(survey.slot, uid, None).revision().is_some();
                 let accepts =
                     data.is_approved() && survey.slot.accepted_by(agent.read(|it| it.capabilities()));

@@ -31,7 +31,7 @@ impl Configs {
         for assignment in self.plan().assignments() {
             if matches!(assignment.state, AssignmentState::Rolling | AssignmentState::Paused)
                 && self
-                    .tracked(agent, assignment.slot)
+                    .slot_status(agent, assignment.slot)
                     .is_some_and(|it| it.desired.assignment() == Some(assignment.id))
             {
                 lock(&self.relay.departures).push((assignment.id, Uid(agent.instance_uid()), clock::now()));

@@ -9,7 +9,7 @@ use opamp_proto::InstanceUid;
 use server_base::clock;
 use store::StoreError;
 
-use super::sequence::{is_handed_over, neighbours};
+use super::sequence::{is_superseded, neighbours};
 use super::{Rollouts, is_assumed};
 use crate::configs::live::immediate_grant;
 use crate::plan::Plan;
@@ -72,10 +72,8 @@ impl Rollouts {
         }
         let neighbours = neighbours(plan, assignment);
         for (uid, grant) in plan.grants(id).filter(|(_, grant)| grant.is_for(target)) {
-            let grant = &Grant {
-                forgiven: grant.forgiven || is_handed_over(plan, &neighbours, uid, grant),
-                ..*grant
-            };
+            let grant =
+                &Grant { forgiven: grant.forgiven || is_superseded(plan, &neighbours, uid, grant), ..*grant };
             match rollout.has(uid) {
                 false if self.is_reassigned(uid, assignment) => {}
                 false => fresh.push((uid, *grant)),
@@ -100,11 +98,11 @@ impl Rollouts {
                 rollout.update_status(uid, ApplyStatus::Applied, None);
             }
             if let Some(observed) = self.configs.observe(&self.server, assignment, uid, false)
-                && let Some(tracked) = observed.tracked
-                && let Some(apply_status) = tracked.standing
+                && let Some(slot_status) = observed.slot_status
+                && let Some(apply_status) = slot_status.apply_status
             {
                 rollout.update_status(uid, apply_status, observed.healthy);
-                rollout.set_assumed(uid, is_assumed(apply_status, &tracked.place));
+                rollout.set_assumed(uid, is_assumed(apply_status, &slot_status.placement));
             }
         }
         rollout.configure(assignment);
@@ -114,8 +112,9 @@ impl Rollouts {
 
     /// Whether another assignment or an override has taken an agent since it was released.
     fn is_reassigned(&self, uid: InstanceUid, assignment: &Assignment) -> bool {
-        let tracked = self.configs.observe(&self.server, assignment, uid, false).and_then(|one| one.tracked);
-        tracked.is_some_and(|one| {
+        let slot_status =
+            self.configs.observe(&self.server, assignment, uid, false).and_then(|one| one.slot_status);
+        slot_status.is_some_and(|one| {
             one.desired != Desired::Unmanaged && one.desired.assignment() != Some(assignment.id)
         })
     }

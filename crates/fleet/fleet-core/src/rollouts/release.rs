@@ -133,18 +133,18 @@ impl Configs {
         by_hash: &mut HashMap<Vec<u8>, Option<RevisionId>>,
     ) -> Result<Option<SlotContent>, StoreError> {
         let (uid, slot) = (agent.instance_uid(), assignment.slot);
-        let Some(tracked) = self.tracked(agent, slot) else { return Ok(Some(SlotContent::Unknown)) };
+        let Some(slot_status) = self.slot_status(agent, slot) else { return Ok(Some(SlotContent::Unknown)) };
         if let Some(grant) =
             plan.grant(assignment.id, uid).filter(|grant| grant.previous != SlotContent::Unknown)
         {
             let has_failed = (grant.failure.is_some() && !grant.forgiven)
-                || tracked.standing != Some(ApplyStatus::Applied)
+                || slot_status.apply_status != Some(ApplyStatus::Applied)
                 || (grant.was_healthy && agent.data().health() == Some(false));
             if has_failed {
                 return Ok(Some(grant.previous));
             }
         }
-        let shadowed = match tracked.desired {
+        let shadowed = match slot_status.desired {
             Desired::Revision(_, revision) => return Ok(Some(SlotContent::Revision(revision))),
             Desired::Clear(_) => return Ok(Some(SlotContent::Empty)),
             Desired::Unmanaged | Desired::Waiting(_) => plan.shadowed(assignment, uid, &attributes(agent)),

@@ -22,7 +22,7 @@ pub(super) fn neighbours<'p>(plan: &'p Plan, assignment: &Assignment) -> Vec<&'p
 }
 
 /// Whether another rollout has released an agent since this grant, which had passed its stage by then.
-pub(super) fn is_handed_over(
+pub(super) fn is_superseded(
     plan: &Plan,
     neighbours: &[&Assignment],
     uid: InstanceUid,

@@ -37,8 +37,9 @@ impl Rollouts {
             FaultKind::Left => Some(self.describe_departures(assignment, now).await?),
             _ => None,
         };
-        let live =
-            |uid| Some(self.configs.observe(&self.server, assignment, uid, false)?.tracked?.place.reason);
+        let live = |uid| {
+            Some(self.configs.observe(&self.server, assignment, uid, false)?.slot_status?.placement.reason)
+        };
         let reported_reason = detail.or_else(|| {
             let uid =
                 fault.agent.filter(|_| matches!(fault.kind, FaultKind::Failed | FaultKind::NoAnswer))?;

@@ -9,7 +9,7 @@ use server_base::clock;
 use tokio::time::Instant;
 
 use super::Rollouts;
-use crate::plan::tracked::Tracked;
+use crate::plan::slot_status::SlotStatus;
 
 impl Rollouts {
     /// Updates each state machine with its agents' connection state, poll intervals and delivery samples.
@@ -49,9 +49,9 @@ impl Rollouts {
     /// The latest samples of an assignment's released agents, and of its other connected agents.
     fn split_samples(&self, assignment: &Assignment, latest: &[(InstanceUid, Sample)]) -> [Vec<Sample>; 2] {
         let (plan, mut groups) = (self.configs.plan(), [Vec::new(), Vec::new()]);
-        let mut add = |uid, tracked: Option<&Tracked>, sample| {
+        let mut add = |uid, slot_status: Option<&SlotStatus>, sample| {
             if let Some(desired) =
-                tracked.map(|it| it.desired).filter(|it| it.assignment() == Some(assignment.id))
+                slot_status.map(|it| it.desired).filter(|it| it.assignment() == Some(assignment.id))
             {
                 let granted = plan.grant(assignment.id, uid).map(|grant| grant.revision);
                 let is_released = [granted, desired.revision()].contains(&assignment.goal());
@@ -62,12 +62,12 @@ impl Rollouts {
             let agent = self.server.agents().get(*uid);
             add(
                 *uid,
-                agent.and_then(|agent| self.configs.tracked(&agent, assignment.slot)).as_ref(),
+                agent.and_then(|agent| self.configs.slot_status(&agent, assignment.slot)).as_ref(),
                 *sample,
             );
         }
         self.configs.mirror.for_each(assignment.id, |uid, agent| {
-            agent.latest.into_iter().for_each(|sample| add(uid, agent.tracked.as_ref(), sample));
+            agent.latest.into_iter().for_each(|sample| add(uid, agent.slot_status.as_ref(), sample));
         });
         groups
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fleet_api::trust::TrustOutcome;
-use fleet_model::trust::{Action, Approval, Policy, Presented, Record};
+use fleet_model::trust::{Action, Approval, Policy, Presented, TrustRecord};
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use opamp_proto::hash::sha256;
@@ -47,7 +47,7 @@ struct Effect {
 type HeldCredentials = HashMap<InstanceUid, BTreeSet<Destination>>;
 
 impl Decision {
-    fn apply(&self, record: &mut Record, held: &HeldCredentials) -> (Effect, Vec<AuditEntry>) {
+    fn apply(&self, record: &mut TrustRecord, held: &HeldCredentials) -> (Effect, Vec<AuditEntry>) {
         let (mut next, csr) = (record.clone(), csr_fingerprint(record));
         let applies = (self.csr_fingerprint.is_none() || self.csr_fingerprint == csr)
             && next.decide(self.action, &self.entry.actor.name, self.entry.at);
@@ -69,7 +69,7 @@ impl Decision {
 }
 
 /// SHA-256 of the public key of the CSR that waits for approval.
-pub fn csr_fingerprint(record: &Record) -> Option<String> {
+pub fn csr_fingerprint(record: &TrustRecord) -> Option<String> {
     record.waiting_csr().map(|key| hex::encode(sha256(key)))
 }
 
@@ -121,7 +121,7 @@ pub(super) fn disconnect_holders(server: &Server<Endpoint>, owners: &HashSet<Ins
     });
 }
 
-fn notify(server: &Server<Endpoint>, record: &Record, effect: Effect) {
+fn notify(server: &Server<Endpoint>, record: &TrustRecord, effect: Effect) {
     let trust = &server.handler().trust;
     let Some(agent) = server.agents().get(record.uid) else { return };
     if effect.refuses_csr {
@@ -134,7 +134,7 @@ fn notify(server: &Server<Endpoint>, record: &Record, effect: Effect) {
 
 /// Returns the time until which a rejected, never-approved agent may stay connected to receive its CSR's rejection
 /// (CSR-17).
-pub(super) fn refusal_deadline(agent: &LiveAgent, record: &Record) -> Option<UnixMillis> {
+pub(super) fn refusal_deadline(agent: &LiveAgent, record: &TrustRecord) -> Option<UnixMillis> {
     let grace = Duration::from_secs(if agent.transport() == Transport::Http { 60 } else { 2 });
     (record.approval == Approval::Rejected).then(|| record.since.after(grace))
 }

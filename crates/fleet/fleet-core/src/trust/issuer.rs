@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fleet_model::trust::{CredentialRequest, Issued, Kind, Presented, Record};
+use fleet_model::trust::{CredentialRequest, Issued, Kind, Presented, TrustRecord};
 use fleet_store::Store;
 use fleet_store::trust::ClientCa;
 use model::{TokenHash, UnixMillis};
@@ -117,7 +117,7 @@ impl Issuer {
     /// use is still included, since settings without it would make the agent drop it.
     pub(super) fn offer(
         &self,
-        record: &Record,
+        record: &TrustRecord,
         presented: Presented,
         now: UnixMillis,
     ) -> Option<OfferedCredential> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use fleet_model::trust::{Denied, Origin, Presented, Record};
+use fleet_model::trust::{Denied, Origin, Presented, TrustRecord};
 use fleet_store::trust::Applicant;
 use fleet_store::{EnrolOutcome, Enrolment};
 use model::TokenHash;
@@ -144,7 +144,7 @@ impl Trust {
         renames.push_front((old, new));
     }
 
-    fn grant(&self, agent: &LiveAgent, record: &Record) {
+    fn grant(&self, agent: &LiveAgent, record: &TrustRecord) {
         let presented = agent.principal().presented;
         agent
             .data()
@@ -153,7 +153,7 @@ impl Trust {
     }
 
     /// Ends a live session or updates its offers, as its record requires.
-    pub(super) fn enforce(&self, server: &Server<Endpoint>, agent: &Arc<LiveAgent>, record: &Record) {
+    pub(super) fn enforce(&self, server: &Server<Endpoint>, agent: &Arc<LiveAgent>, record: &TrustRecord) {
         let presented = agent.principal().presented;
         if record.check(presented, clock::now()).is_err() || !self.permits(presented, agent.peer()) {
             return disconnect(server, agent);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fleet_model::trust::{Presented, Record};
+use fleet_model::trust::{Presented, TrustRecord};
 use fleet_store::Store;
 use model::{Attributes, UnixMillis};
 use opamp_proto::wire::{self, Message};
@@ -81,7 +81,7 @@ async fn advance_all(
     }
     let (settings, tls, now) = (trust.settings.load_full(), trust.tls, clock::now());
     let uids = jobs.keys().copied().collect();
-    let change = move |record: &mut Record| {
+    let change = move |record: &mut TrustRecord| {
         let (job, mut entries) = (&jobs[&record.uid], Vec::new());
         let result = advance(record, job, (&settings, tls), now, &mut entries);
         ((job.agent.clone(), result), entries)
@@ -117,7 +117,7 @@ async fn advance_all(
 }
 
 fn advance(
-    record: &mut Record,
+    record: &mut TrustRecord,
     job: &Job,
     (settings, tls): (&Settings, bool),
     now: UnixMillis,

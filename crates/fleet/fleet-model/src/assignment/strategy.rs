@@ -33,13 +33,13 @@ pub struct Strategy {
     /// Whether delivery is watched.
     pub telemetry_gate: Option<bool>,
     /// State stored by the rollout that uses this strategy. Not set by operators.
-    pub record: Option<Record>,
+    pub record: Option<RolloutRecord>,
 }
 
 /// Persisted state of a rollout.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Record {
+pub struct RolloutRecord {
     /// The rollout's start time. A retry inherits the strategy, so this tells its record from that of an earlier
     /// rollout.
     pub started: model::UnixMillis,
@@ -49,7 +49,7 @@ pub struct Record {
     pub coverage: Coverage,
 }
 
-impl Record {
+impl RolloutRecord {
     /// The record of an assignment's current or last rollout.
     pub fn of(assignment: &super::Assignment) -> Option<Self> {
         assignment.rollout_strategy.record.filter(|record| record.started == assignment.rollout_started)
@@ -249,15 +249,15 @@ mod tests {
 
     #[test]
     fn revert_drops_options_that_would_delay_or_undo_it() {
-        let careful = Strategy {
+        let staged = Strategy {
             soak_seconds: Some(600),
             canary: Some("a=b".into()),
             approval: Some(Approval::Every),
             on_failure: Some(OnFailure::Rollback),
             ..staged(&[1])
         };
-        assert!(careful.for_revert(100).is_immediate(100));
-        assert_eq!(careful.for_revert(50), Strategy { soak_seconds: Some(600), ..Strategy::default() });
+        assert!(staged.for_revert(100).is_immediate(100));
+        assert_eq!(staged.for_revert(50), Strategy { soak_seconds: Some(600), ..Strategy::default() });
     }
 
     #[test]

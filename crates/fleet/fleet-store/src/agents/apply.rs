@@ -16,7 +16,7 @@ use super::enrol::{EnrolOutcome, Enrolment};
 use super::hot::HotColumns;
 use super::pending::Pending;
 use super::report::{self, DescriptionDiff};
-use super::write::{AgentWrite, Mark, WriteReport};
+use super::write::{AgentWrite, PresenceChange, WriteReport};
 use super::{attributes, health_history, labels, prefetch, replace};
 use crate::Store;
 use crate::writer::Db;
@@ -210,7 +210,11 @@ fn is_stale(write: &AgentWrite, stored: &HotColumns, live: &LiveEpochs) -> bool 
         Some(session) => {
             let is_free = !is_owner_live || stored.disconnected_at.is_some();
             session.since.0 >= stored.connected_since
-                || (is_free && !matches!(write.mark, Some(Mark::Disconnected(_) | Mark::Departed(_))))
+                || (is_free
+                    && !matches!(
+                        write.mark,
+                        Some(PresenceChange::Disconnected(_) | PresenceChange::Departed(_))
+                    ))
         }
         None => !write.parts.is_empty() && write.last_seen.0 > stored.last_seen.0.max(stored.connected_since),
     };

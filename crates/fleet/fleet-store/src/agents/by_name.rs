@@ -12,7 +12,7 @@ use super::query::AgentQuery;
 use super::select::Selected;
 
 /// The walk is expected to visit `limit * last_id / selected` entries. For few agents, direct lookups are cheaper.
-pub(super) fn is_worthwhile(selected: &Selected, last_id: usize, limit: usize) -> bool {
+pub(super) fn is_cheaper_than_sorting(selected: &Selected, last_id: usize, limit: usize) -> bool {
     match selected {
         Selected::Only(ids) => ids.len().saturating_pow(2) > limit * last_id / 4,
         Selected::AllBut(_) => true,

@@ -8,7 +8,7 @@ use redact::{abbreviate, redact_message};
 
 use super::attributes::truncate;
 use super::row::transport_number;
-use super::write::{AgentWrite, Mark};
+use super::write::{AgentWrite, PresenceChange};
 
 /// Maximum lengths of the status and error columns, in bytes. The full texts are in the report.
 const MAX_STATUS: usize = 256;
@@ -97,10 +97,10 @@ impl HotColumns {
         }
         match mark {
             None => {}
-            Some(Mark::Silent(at)) => self.silent_since = Some(at.0),
-            Some(Mark::Resumed) => self.silent_since = None,
-            Some(Mark::Disconnected(at)) => self.disconnected_at = Some(at.0),
-            Some(Mark::Departed(at)) => (self.disconnected_at, self.departed) = (Some(at.0), true),
+            Some(PresenceChange::Silent(at)) => self.silent_since = Some(at.0),
+            Some(PresenceChange::Resumed) => self.silent_since = None,
+            Some(PresenceChange::Disconnected(at)) => self.disconnected_at = Some(at.0),
+            Some(PresenceChange::Departed(at)) => (self.disconnected_at, self.departed) = (Some(at.0), true),
         }
         if let Some(capabilities) = capabilities {
             self.capabilities = capabilities.bits();

@@ -45,7 +45,7 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
     let mut condition = Condition::of(query);
     let is_plain = query.sort.key == SortKey::Name && !condition.is_filtered && Search::of(query).is_none();
     for (must_match, test) in session_tests(&live, query) {
-        if is_plain && by_name::is_worthwhile(&selected, last_id, limit) {
+        if is_plain && by_name::is_cheaper_than_sorting(&selected, last_id, limit) {
             // Connected agents are few next to a large inventory, so their set is cheaper than a pass over the selected rows.
             selected.restrict(must_match, by_name::agents_where(&transaction, &test)?);
         } else {
@@ -53,7 +53,7 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
         }
     }
     let is_plain = is_plain && !condition.is_filtered;
-    let (total, mut positions) = if is_plain && by_name::is_worthwhile(&selected, last_id, limit) {
+    let (total, mut positions) = if is_plain && by_name::is_cheaper_than_sorting(&selected, last_id, limit) {
         by_name::page(&transaction, selected, query, (last_id, limit + 1))?
     } else if transaction.is_postgres() {
         pushdown::page(&transaction, &live, (&selected, condition), query, (last_id, limit + 1))?

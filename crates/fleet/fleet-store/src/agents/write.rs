@@ -19,7 +19,7 @@ pub struct AgentWrite {
     /// Set for a new session; clears the previous session's marks.
     pub session: Option<SessionStart>,
     /// A change of the session's state.
-    pub mark: Option<Mark>,
+    pub mark: Option<PresenceChange>,
     /// The encoded parts that changed.
     pub parts: AgentParts,
 }
@@ -35,7 +35,7 @@ pub struct SessionStart {
 
 /// A change of a session's connection state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mark {
+pub enum PresenceChange {
     /// Overdue since this time.
     Silent(UnixMillis),
     /// A silent agent sent a message.

@@ -1,6 +1,6 @@
 //! Admission of a session: the trust check and the enrolment, in one transaction.
 
-use fleet_model::trust::{Approval, Denied, Origin, Presented, Record};
+use fleet_model::trust::{Approval, Denied, Origin, Presented, TrustRecord};
 use model::CredentialId;
 use store::error::StoreError;
 
@@ -28,7 +28,7 @@ pub struct Applicant {
 }
 
 /// The result of the enrolment, and the agent's record if it has one.
-pub type Admitted = Result<(EnrolOutcome, Option<Record>), Denied>;
+pub type Admitted = Result<(EnrolOutcome, Option<TrustRecord>), Denied>;
 
 impl Store {
     /// Admits a session. Durable; concurrent calls share one fsync.
@@ -72,19 +72,20 @@ fn admit(db: &mut Db<'_>, applicant: &Applicant) -> Result<Admitted, StoreError>
 /// `owner` is the record of another agent whose credential was presented.
 fn decide(
     applicant: &Applicant,
-    stored: Option<Record>,
-    owner: Option<Record>,
+    stored: Option<TrustRecord>,
+    owner: Option<TrustRecord>,
     is_new: bool,
-) -> Result<Record, Denied> {
+) -> Result<TrustRecord, Denied> {
     let (uid, now, presented) = (applicant.enrolment.first.uid, applicant.enrolment.now, applicant.presented);
     owner.iter().try_for_each(|owner| owner.check(presented, now))?;
     let mut record = match (stored, presented, owner) {
         (Some(record), ..) => record,
-        (None, ..) if !is_new => Record::new(uid, Origin::Token, Approval::Approved, now),
-        (None, Presented::Shared(origin), _) => Record::new(uid, origin, Approval::Approved, now),
-        (None, _, Some(owner)) if applicant.renamed => {
-            Record { predecessor: Some(owner.uid), ..Record::new(uid, owner.origin, Approval::Pending, now) }
-        }
+        (None, ..) if !is_new => TrustRecord::new(uid, Origin::Token, Approval::Approved, now),
+        (None, Presented::Shared(origin), _) => TrustRecord::new(uid, origin, Approval::Approved, now),
+        (None, _, Some(owner)) if applicant.renamed => TrustRecord {
+            predecessor: Some(owner.uid),
+            ..TrustRecord::new(uid, owner.origin, Approval::Pending, now)
+        },
         (None, ..) => return Err(Denied::WrongAgent),
     };
     record.admit(presented, now)?;

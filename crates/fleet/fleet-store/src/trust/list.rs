@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use fleet_model::trust::{Approval, Record};
+use fleet_model::trust::{Approval, TrustRecord};
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use rusqlite::types::Value;
@@ -31,7 +31,7 @@ pub enum TrustFilter {
 /// A trust record with its agent's name and address, which are empty if unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrustRow {
-    pub record: Record,
+    pub record: TrustRecord,
     /// `service.name`.
     pub name: String,
     /// `host.name`.

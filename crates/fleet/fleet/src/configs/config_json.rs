@@ -217,8 +217,8 @@ fn progress(one: &Assignment, counts: &[AssignmentCount], matches: MatchCounts) 
     // `counts` lacks agents that matched a moment ago, and those that have been offline ever since.
     if one.state != AssignmentState::Clearing {
         // `matches` considers only capabilities, not platforms, signals or variables.
-        let unsuited = progress.incapable.saturating_sub(matches.incapable);
-        let missing = (matches.connected + matches.offline).saturating_sub(progress.eligible + unsuited);
+        let unsupported = progress.incapable.saturating_sub(matches.incapable);
+        let missing = (matches.connected + matches.offline).saturating_sub(progress.eligible + unsupported);
         progress.offline += missing.min(offline);
         progress.waiting += missing.saturating_sub(offline);
         progress.eligible += missing;

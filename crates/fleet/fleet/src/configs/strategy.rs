@@ -3,7 +3,7 @@
 use fleet_api::assignments::{GateCoverage, RolloutStage, RolloutStrategy};
 use fleet_core::plan::Plan;
 use fleet_model::assignment::rollout::{Coverage, Phase, Status};
-use fleet_model::assignment::strategy::Record;
+use fleet_model::assignment::strategy::RolloutRecord;
 use fleet_model::assignment::{ApprovalState, SlotContent, Strategy};
 use fleet_model::states::StagePhase;
 use fleet_model::{Assignment, AssignmentState, Slot};
@@ -140,7 +140,7 @@ pub(super) fn gates(possible: Coverage, slot: Slot, strategy: &Strategy, percent
 /// Returns the gate coverage of an assignment's current or last rollout, or `None` if it was not recorded.
 pub(super) fn recorded_coverage(assignment: &Assignment, status: Option<&Status>) -> Option<GateCoverage> {
     let live = status.filter(|_| assignment.state == AssignmentState::Rolling).map(|status| status.coverage);
-    let coverage = live.or(Record::of(assignment).map(|record| record.coverage))?;
+    let coverage = live.or(RolloutRecord::of(assignment).map(|record| record.coverage))?;
     Some(gates(coverage, assignment.slot, &assignment.rollout_strategy, assignment.rollout_percent))
 }
 

@@ -17,7 +17,7 @@ use super::{ImageStore, Images, is_above, needed};
 use crate::handles::Snapshot;
 
 /// With more free space than this, a pull or build starts without collecting.
-const AMPLE_FREE_BYTES: u64 = 10 << 30;
+const MIN_FREE_BYTES: u64 = 10 << 30;
 /// How long a pull or build waits for collection.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -85,7 +85,7 @@ impl Collector {
 
     /// A few builds can fill a small disk within the minimum age, so here it does not apply.
     async fn free_space(&self, engine: &Arc<Engine>) {
-        if self.root().and_then(|it| facts::free_bytes(&it)).is_some_and(|free| free < AMPLE_FREE_BYTES) {
+        if self.root().and_then(|it| facts::free_bytes(&it)).is_some_and(|free| free < MIN_FREE_BYTES) {
             let urgent = |gc: Gc| Gc { disk_high_pct: gc.disk_low_pct, min_age_ms: 0, ..gc };
             let _ = tokio::time::timeout(COLLECT_TIMEOUT, self.collect(engine, urgent)).await;
         }

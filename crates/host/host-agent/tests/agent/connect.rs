@@ -6,7 +6,7 @@ use host_proto::report::Outcome;
 use host_proto::{Secret, ToAgent, ToServer};
 use testkit::{opcode, until, with_deadline};
 
-use crate::world::{Agent, ServerConnection, TestEnv};
+use crate::fixture::{Agent, ServerConnection, TestEnv};
 
 #[tokio::test]
 async fn connect_1_connect_3_host_sends_its_token_and_identity() {

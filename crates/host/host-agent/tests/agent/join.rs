@@ -4,7 +4,7 @@ use host_agent::{Identity, JoinFailure};
 use host_proto::join::{JoinError, JoinRequest, TrustAnchor};
 use testkit::{FakeServer, TestCa};
 
-use crate::world::TestEnv;
+use crate::fixture::TestEnv;
 
 async fn join(env: &TestEnv, trust: TrustAnchor) -> Result<host_agent::Joined, JoinFailure> {
     host_agent::join(&env.join_options(trust)).await

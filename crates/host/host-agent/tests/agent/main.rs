@@ -4,5 +4,5 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
 mod connect;
+mod fixture;
 mod join;
-mod world;

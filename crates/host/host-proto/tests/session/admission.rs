@@ -6,8 +6,8 @@ use host_proto::agent::{Event, OfflineCause};
 use host_proto::message::CloseCode;
 use host_proto::server::{Alert, Output};
 
+use crate::fixture::Simulation;
 use crate::host::Host;
-use crate::world::Simulation;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

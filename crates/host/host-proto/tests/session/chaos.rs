@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use crate::world::Simulation;
+use crate::fixture::Simulation;
 
 #[derive(Debug, Clone)]
 enum Fault {

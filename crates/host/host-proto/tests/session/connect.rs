@@ -6,7 +6,7 @@ use host_proto::agent::{Event, OfflineCause};
 use host_proto::message::CloseCode;
 use host_proto::server::{Input, Output};
 
-use crate::world::Simulation;
+use crate::fixture::Simulation;
 
 const MINUTE: Duration = Duration::from_secs(60);
 

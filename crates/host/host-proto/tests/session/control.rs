@@ -12,7 +12,7 @@ use host_proto::server::{
 };
 use host_proto::{Moment, Secret, StateVersion};
 
-use crate::world::WireFrame;
+use crate::fixture::WireFrame;
 
 /// State that survives a restart.
 #[derive(Debug, Clone)]

@@ -9,7 +9,7 @@ use host_proto::message::{
 use host_proto::report::Outcome;
 use host_proto::{Moment, Secret};
 
-use crate::world::WireFrame;
+use crate::fixture::WireFrame;
 
 /// State that survives a restart.
 #[derive(Debug, Clone, Default)]

@@ -9,7 +9,7 @@ use host_proto::message::{CloseCode, LogLine, LogLines, LogStream, LogsQuery, Me
 use host_proto::server;
 use host_proto::{DesiredState, Moment, ToAgent};
 
-use crate::world::Simulation;
+use crate::fixture::Simulation;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -9,7 +9,7 @@ use host_proto::frame::Frame;
 use host_proto::message::ToAgent;
 use host_proto::server::Output;
 
-use crate::world::Simulation;
+use crate::fixture::Simulation;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -7,7 +7,7 @@ use host_proto::frame::Frame;
 use host_proto::message::ToAgent;
 use host_proto::server::{Input, Output};
 
-use crate::world::Simulation;
+use crate::fixture::Simulation;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);

@@ -23,7 +23,7 @@ pub struct PublishedPort {
 
 /// Observed state of ports and their backends.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PortFacts {
+pub struct PortState {
     /// Ids of the routes that netd has bound. A rule for any other would divert another program's traffic.
     pub bound: BTreeSet<String>,
     /// Replicas that can take traffic, with the address to use instead of the route's if the replica's default
@@ -31,7 +31,7 @@ pub struct PortFacts {
     pub ready: BTreeMap<ReplicaId, Option<Ipv4Addr>>,
 }
 
-impl PortFacts {
+impl PortState {
     /// The routes of a state that get DNAT rules.
     pub fn published(&self, state: &DesiredState) -> Vec<PublishedPort> {
         let bound = state.routes.iter().filter(|route| self.bound.contains(route.id.as_str()));

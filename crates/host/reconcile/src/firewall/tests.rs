@@ -275,7 +275,7 @@ fn only_bound_ipv4_ports_are_translated_and_only_to_ready_replicas() {
     state.routes =
         vec![route(1, ""), route(2, "0.0.0.0"), route(3, "127.0.0.1"), route(4, "fd00::1"), route(5, "")];
     let mut facts =
-        PortFacts { bound: (1..=4).map(|n| format!("rte_{n}")).collect(), ..PortFacts::default() };
+        PortState { bound: (1..=4).map(|n| format!("rte_{n}")).collect(), ..PortState::default() };
     let compiled = compile_with_ports(&state, range(), &facts.published(&state), 53);
     assert_eq!(
         lines_of(&compiled, "published")[3..],

@@ -69,7 +69,7 @@ pub struct DeployArgs {
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -168,7 +168,7 @@ pub(crate) struct DeploymentsAbort {
     #[arg(add = names(ResourceKind::Deployment))]
     pub(crate) id: String,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -289,7 +289,7 @@ pub(crate) struct ProjectsRedeploy {
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -308,7 +308,7 @@ pub(crate) struct ProjectsRm {
     #[arg(long)]
     pub(crate) volumes: bool,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]

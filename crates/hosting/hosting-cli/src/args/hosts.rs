@@ -132,7 +132,7 @@ pub(crate) struct HostsSet {
     #[arg(long, value_name = "BOOL", action = ArgAction::Set)]
     pub(crate) adopting: Option<bool>,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -149,7 +149,7 @@ pub(crate) struct HostsRm {
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -222,7 +222,7 @@ pub(crate) struct HostsDrain {
     #[arg(long, value_name = "DURATION", default_value = "15m")]
     pub(crate) timeout: String,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
 }
 
 /// `muster hosts failover`.
@@ -250,7 +250,7 @@ pub(crate) struct HostsFence {
     #[arg(long)]
     pub(crate) empty_volumes: bool,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -277,7 +277,7 @@ pub(crate) struct HostsUpgrade {
     #[arg(long)]
     pub(crate) no_wait: bool,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

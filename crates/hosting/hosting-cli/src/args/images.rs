@@ -42,7 +42,7 @@ pub(crate) enum ImagesVerb {
         /// REPOSITORY:TAG or REPOSITORY@DIGEST
         image: String,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -55,7 +55,7 @@ pub(crate) enum ImagesVerb {
         #[arg(long, value_name = "N")]
         keep_releases: Option<u32>,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -68,7 +68,7 @@ pub(crate) struct ImagesUpdate {
     #[arg(value_name = "PROJECT[/SERVICE]", add = names(ResourceKind::Project))]
     pub(crate) target: String,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]

@@ -25,7 +25,7 @@ pub(crate) enum DomainsVerb {
         /// NAME or NAME/PATH
         domain: String,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -59,7 +59,7 @@ pub(crate) enum RulesVerb {
         /// NAME or NAME/PATH
         domain: String,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -219,7 +219,7 @@ pub(crate) enum CertificatesVerb {
         /// Certificate ID, as shown by the list command
         id: String,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },

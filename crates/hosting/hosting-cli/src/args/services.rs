@@ -84,7 +84,7 @@ pub(crate) struct ServicesScale {
     #[arg(value_name = "PROJECT/SERVICE=COUNT", required = true, add = names(ResourceKind::ServiceCount))]
     pub(crate) counts: Vec<String>,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -106,7 +106,7 @@ pub(crate) struct ServicesRollback {
     #[arg(long, short, value_name = "TEXT")]
     pub(crate) message: Option<String>,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -122,7 +122,7 @@ pub(crate) struct ServicesRm {
     #[arg(value_name = "PROJECT/SERVICE", add = names(ResourceKind::Service))]
     pub(crate) service: String,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
@@ -214,7 +214,7 @@ pub(crate) struct SecretsRm {
     #[arg(value_name = "PROJECT/NAME", add = names(ResourceKind::Secret))]
     pub(crate) secret: String,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -286,7 +286,7 @@ pub(crate) struct RegistriesRm {
     #[arg(add = names(ResourceKind::Registry))]
     pub(crate) registry: String,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

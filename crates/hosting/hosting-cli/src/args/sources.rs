@@ -43,7 +43,7 @@ pub(crate) enum SourcesVerb {
         #[arg(long, value_name = "ID")]
         commit: Option<String>,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         wait_args: DeployWaitArgs,
     },
@@ -52,7 +52,7 @@ pub(crate) enum SourcesVerb {
         /// Source name
         name: String,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },

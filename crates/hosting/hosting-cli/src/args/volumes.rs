@@ -66,7 +66,7 @@ pub(crate) enum VolumesVerb {
         /// A backup ID (bak_...) or a volume ID (vol_...)
         id: String,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },
@@ -134,7 +134,7 @@ pub(crate) struct VolumesRestore {
     #[command(flatten)]
     pub(crate) wait: Wait,
     #[command(flatten)]
-    pub(crate) consent: ConfirmFlags,
+    pub(crate) confirmation: ConfirmFlags,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -195,7 +195,7 @@ pub(crate) enum TargetsVerb {
         /// Target name
         name: String,
         #[command(flatten)]
-        consent: ConfirmFlags,
+        confirmation: ConfirmFlags,
         #[command(flatten)]
         connection: Connection,
     },

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cli_base::args::Global;
-use cli_base::consent::{confirm_changes, confirm_changes_as};
+use cli_base::confirmation::{confirm_changes, confirm_changes_as};
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -28,7 +28,7 @@ pub(super) async fn drain(args: &HostsDrain, global: &Global) -> Result<(), Fail
         if args.stop { "are stopped afterwards" } else { "keep running (--stop stops them)" };
     let plan =
         format!("Drain host {name}. Replicas that stay {remaining_action}.{}", replica_table(&preview));
-    if !confirm_changes_as(args.consent, format, &preview, &plan)? {
+    if !confirm_changes_as(args.confirmation, format, &preview, &plan)? {
         return Ok(());
     }
     let deadline = Instant::now() + timeout;
@@ -142,7 +142,7 @@ pub(super) async fn fence(args: &HostsFence, global: &Global) -> Result<(), Fail
          So they do if it boots again, unless they set x-muster.wait_for_server.\n\n{}",
         output::table(&["replica", "stranded because"], rows)
     );
-    if confirm_changes(args.consent, &plan)? {
+    if confirm_changes(args.confirmation, &plan)? {
         let request = FenceRequest { project: args.project.clone(), empty_volumes: args.empty_volumes };
         client.fence_host(&preview.host, &request).await?;
         output::line(&format!("host/{name} fenced; follow its replicas with muster ps --watch"))?;

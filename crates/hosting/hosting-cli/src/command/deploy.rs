@@ -5,7 +5,7 @@ use std::path::Path;
 use api_base::ClientError;
 use bundle::Blobs;
 use cli_base::args::{ConfirmFlags, Format, Global};
-use cli_base::consent::confirm_changes_as;
+use cli_base::confirmation::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -41,8 +41,15 @@ async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -
     let client = client(&args.connection, global)?;
     let (project, mut deploy, blobs) = build_request(&client, &args.compose, adopt).await?;
     deploy.message = args.message.unwrap_or_default();
-    plan_and_deploy(&client, &project, (deploy, blobs), args.consent, &args.wait_args, args.output.format)
-        .await
+    plan_and_deploy(
+        &client,
+        &project,
+        (deploy, blobs),
+        args.confirmation,
+        &args.wait_args,
+        args.output.format,
+    )
+    .await
 }
 
 /// Plans a request, asks for confirmation, uploads and builds what it needs, and follows its deployment.
@@ -50,25 +57,25 @@ pub(super) async fn plan_and_deploy(
     client: &Client,
     project: &str,
     (mut deploy, blobs): (Deploy, Blobs),
-    consent: ConfirmFlags,
+    confirmation: ConfirmFlags,
     wait_args: &DeployWaitArgs,
     format: Format,
 ) -> Result<(), Failure> {
     let (mut limit, timeout) = (wait_limit(wait_args)?, timeout(wait_args)?);
     let plan = fetch_plan(client, project, &deploy).await?;
     if !plan.refusals.is_empty() {
-        if consent.dry_run {
+        if confirmation.dry_run {
             print_plan(format, &plan)?;
         }
         return Err(refusal_failure(&plan));
     }
-    if plan.services.iter().all(|service| service.change == "unchanged") && !consent.dry_run {
+    if plan.services.iter().all(|service| service.change == "unchanged") && !confirmation.dry_run {
         ensure_services_up(client, project).await?;
     }
-    if !confirm_changes_as(consent, format, &plan, &plan_text(&plan))? {
+    if !confirm_changes_as(confirmation, format, &plan, &plan_text(&plan))? {
         return Ok(());
     }
-    if consent.yes {
+    if confirmation.yes {
         plan.destructive.iter().for_each(|line| output::note(&format!("! {}", sanitize(line))));
     }
     let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cli_base::args::{Format, Global};
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output;
@@ -128,7 +128,7 @@ async fn approve(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure
         "Approve deployment {}: each waiting canary gets its next share of requests.{stages}",
         sanitize(&args.id)
     );
-    if !confirm_changes(args.consent, &plan)? {
+    if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }
     let deployment = client.approve_deployment(&args.id).await?;
@@ -155,7 +155,7 @@ async fn abort(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> 
         deployment.id,
         sanitize(&deployment.project)
     );
-    if !confirm_changes(args.consent, &plan)? {
+    if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }
     let deployment = client.abort_deployment(&deployment.id).await?;

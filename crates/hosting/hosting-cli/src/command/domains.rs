@@ -3,7 +3,7 @@
 pub(super) mod rules;
 
 use cli_base::args::{ConfirmFlags, Global};
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output;
@@ -22,8 +22,8 @@ pub fn domains(args: DomainsArgs, global: &Global) -> Result<(), Failure> {
             DomainsVerb::List(args) => list(&args, global).await,
             DomainsVerb::Add(args) => add(*args, global).await,
             DomainsVerb::Rules(verb) => rules::run(verb, global).await,
-            DomainsVerb::Rm { domain, consent, connection } => {
-                remove(&client(&connection, global)?, &domain, consent).await
+            DomainsVerb::Rm { domain, confirmation, connection } => {
+                remove(&client(&connection, global)?, &domain, confirmation).await
             }
             DomainsVerb::Retry { domain, connection } => {
                 client(&connection, global)?.retry_domain(&domain).await?;
@@ -108,14 +108,14 @@ async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
     output::value(args.listing.output.format, &added, text, || vec![added.id()])
 }
 
-async fn remove(client: &Client, text: &str, consent: ConfirmFlags) -> Result<(), Failure> {
+async fn remove(client: &Client, text: &str, confirmation: ConfirmFlags) -> Result<(), Failure> {
     let id = hosting_model::service::domain::parse(text).map_err(Failure::usage)?.to_string();
     let found = client.domains().await?.items.into_iter().find(|it| it.id() == id);
     let domain = found.ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("domain {id:?} not found; see `muster domains list`"))
     })?;
     if confirm_changes(
-        consent,
+        confirmation,
         &sanitize(&format!("Stop routing {id} to {}/{}.", domain.project, domain.service)),
     )? {
         client.remove_domain(&domain.name, &domain.path).await?;

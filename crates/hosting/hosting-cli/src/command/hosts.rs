@@ -3,7 +3,7 @@
 mod upgrades;
 
 use cli_base::args::Global;
-use cli_base::consent::{confirm, confirm_changes};
+use cli_base::confirmation::{confirm, confirm_changes};
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::{bytes, sanitize};
@@ -193,11 +193,11 @@ async fn set(args: HostsSet, global: &Global) -> Result<(), Failure> {
         );
     }
     // Ask for confirmation only if the change removes something.
-    let consent = cli_base::args::ConfirmFlags {
-        yes: args.consent.yes || change.adopting != Some(false),
-        ..args.consent
+    let confirmation = cli_base::args::ConfirmFlags {
+        yes: args.confirmation.yes || change.adopting != Some(false),
+        ..args.confirmation
     };
-    if !confirm_changes(consent, &plan)? {
+    if !confirm_changes(confirmation, &plan)? {
         return Ok(());
     }
     let host = client.change_host(&host.id, response.etag.as_deref(), &change).await?;
@@ -257,7 +257,7 @@ async fn rm(args: &HostsRm, global: &Global) -> Result<(), Failure> {
         sanitize(&host.name),
         state(&host)
     );
-    if confirm_changes(args.consent, &plan)? {
+    if confirm_changes(args.confirmation, &plan)? {
         client.remove_host(&host.id, args.force).await?;
         output::line(&format!("host/{} removed", sanitize(&host.name)))?;
     }

@@ -1,7 +1,7 @@
 //! `muster images check` and `update`.
 
 use cli_base::args::Format;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -39,7 +39,7 @@ pub(super) async fn update(client: &Client, args: &ImagesUpdate) -> Result<(), F
     update.digests.extend(items.iter().filter_map(|it| Some((it.service.clone(), it.available.clone()?))));
     let count = output::pluralize(update.digests.len(), "service", "services");
     if !update.digests.is_empty()
-        && !confirm_changes(args.consent, &format!("{}\n\nUpdate {count}.", table(&items)))?
+        && !confirm_changes(args.confirmation, &format!("{}\n\nUpdate {count}.", table(&items)))?
     {
         return Ok(());
     }

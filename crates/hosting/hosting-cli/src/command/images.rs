@@ -1,7 +1,7 @@
 //! `muster images`: the contents of the built-in registry.
 
 use cli_base::args::{ConfirmFlags, Format, Global};
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::Failure;
 use cli_base::input::duration;
 use cli_base::output;
@@ -27,18 +27,18 @@ pub fn images(args: ImagesArgs, global: &Global) -> Result<(), Failure> {
             ImagesVerb::Update(args) => {
                 super::image_updates::update(&client(&args.connection, global)?, &args).await
             }
-            ImagesVerb::Rm { image, consent, connection } => {
+            ImagesVerb::Rm { image, confirmation, connection } => {
                 let (client, name) = (client(&connection, global)?, sanitize(&image));
-                if confirm_changes(consent, &format!("Delete {name} from the registry."))? {
+                if confirm_changes(confirmation, &format!("Delete {name} from the registry."))? {
                     client.delete_image(&image).await?;
                     output::line(&format!("image/{name} deleted"))?;
                 }
                 Ok(())
             }
-            ImagesVerb::Prune { older_than, keep_releases, consent, connection } => {
+            ImagesVerb::Prune { older_than, keep_releases, confirmation, connection } => {
                 let older_than_seconds = Some(duration("older-than", &older_than)?.as_secs());
                 let request = PruneImages { older_than_seconds, keep_releases, dry_run: true };
-                prune(&client(&connection, global)?, request, consent).await
+                prune(&client(&connection, global)?, request, confirmation).await
             }
         }
     })
@@ -73,7 +73,7 @@ fn row(image: &Image) -> Vec<String> {
     ]
 }
 
-async fn prune(client: &Client, request: PruneImages, consent: ConfirmFlags) -> Result<(), Failure> {
+async fn prune(client: &Client, request: PruneImages, confirmation: ConfirmFlags) -> Result<(), Failure> {
     let plan = client.prune_images(&request).await?;
     if plan.manifests.is_empty() && plan.freed_bytes == 0 {
         return output::line("Nothing to prune.");
@@ -87,7 +87,7 @@ async fn prune(client: &Client, request: PruneImages, consent: ConfirmFlags) -> 
     if request.keep_releases.is_some() {
         lines.push("A release whose image is deleted cannot be rolled back to.".to_owned());
     }
-    if confirm_changes(consent, &lines.join("\n"))? {
+    if confirm_changes(confirmation, &lines.join("\n"))? {
         let done = client.prune_images(&PruneImages { dry_run: false, ..request }).await?;
         output::line(&format!(
             "{} deleted, {} freed",

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use cli_base::args::Global;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -157,13 +157,13 @@ async fn certificates(verb: CertificatesVerb, global: &Global) -> Result<(), Fai
                 || vec![stored.id.clone()],
             )
         }
-        CertificatesVerb::Rm { id, consent, connection } => {
+        CertificatesVerb::Rm { id, confirmation, connection } => {
             let client = client(&connection, global)?;
             let found = client.domain_certificates().await?.items.into_iter().find(|it| it.id == id);
             let missing = format!("certificate {id:?} not found; see `muster ingress certificates list`");
             let names = sanitize(&found.ok_or(Failure::new(Kind::NotFound, missing))?.names.join(", "));
             if confirm_changes(
-                consent,
+                confirmation,
                 &format!("Delete the certificate for {names}. HTTPS fails until it is replaced."),
             )? {
                 client.remove_domain_certificate(&id).await?;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cli_base::args::Global;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -97,7 +97,7 @@ async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let limit = wait_limit(&args.wait_args)?;
     let project = client.project(&args.project).await?;
-    if !confirm_changes(args.consent, &plan(&project, args.volumes))? {
+    if !confirm_changes(args.confirmation, &plan(&project, args.volumes))? {
         return Ok(());
     }
     let name = sanitize(&project.name);

@@ -2,7 +2,7 @@
 
 use cli_base::args::Global;
 use cli_base::command::login::password;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -100,7 +100,7 @@ async fn rm(args: &RegistriesRm, global: &Global) -> Result<(), Failure> {
         return Err(Failure::new(Kind::NotFound, format!("no credential found for {name}")));
     }
     let plan = format!("Remove the credential for {name}: hosts will pull without it.");
-    if confirm_changes(args.consent, &plan)? {
+    if confirm_changes(args.confirmation, &plan)? {
         client.remove_registry(&args.registry).await?;
         output::line(&format!("registry/{name} removed"))?;
     }

@@ -2,7 +2,7 @@
 
 use api_base::ClientError;
 use cli_base::args::Global;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -31,7 +31,7 @@ pub(super) async fn scale(args: &ServicesScale, global: &Global) -> Result<(), F
             output::warning(&warning);
         }
     }
-    if !confirm_changes(args.consent, &plan.join("\n"))? {
+    if !confirm_changes(args.confirmation, &plan.join("\n"))? {
         return Ok(());
     }
     for (project, name, count) in targets {
@@ -94,7 +94,7 @@ pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<
         describe(target),
         never_served_note(&releases, target)
     );
-    if !confirm_changes(args.consent, &plan)? {
+    if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }
     let request = Rollback { to: Some(target.number), message: args.message.unwrap_or_default() };
@@ -175,7 +175,7 @@ async fn run_action(
     let (project, name) = split_project_name(&args.service, "service")?;
     let client = client(&args.connection, global)?;
     let service = client.service(project, name).await?;
-    if !confirm_changes(args.consent, &plan(full_name(&service), replicas(service.wanted)))? {
+    if !confirm_changes(args.confirmation, &plan(full_name(&service), replicas(service.wanted)))? {
         return Ok(());
     }
     let started = start_action(&client, project, name).await?;

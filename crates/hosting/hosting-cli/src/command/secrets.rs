@@ -4,7 +4,7 @@ use api_base::secrets::SetSecret;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cli_base::args::Global;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::read_secret;
 use cli_base::output;
@@ -95,7 +95,7 @@ async fn rm(args: &SecretsRm, global: &Global) -> Result<(), Failure> {
             secret.used_by.join(", ")
         ),
     };
-    if confirm_changes(args.consent, &format!("Remove secret {project}/{name}: {users}."))? {
+    if confirm_changes(args.confirmation, &format!("Remove secret {project}/{name}: {users}."))? {
         client.remove_secret(project, name).await?;
         output::line(&format!("secret/{project}/{name} removed: {users}"))?;
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cli_base::args::{Format, Global};
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::{duration, secret_text};
 use cli_base::output;
@@ -48,7 +48,7 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
         SourcesVerb::Approve {
             source: NamedSource { name, output, connection },
             commit,
-            consent,
+            confirmation,
             wait_args,
         } => {
             let (limit, client) = (wait_limit(&wait_args)?, client(&connection, global)?);
@@ -66,18 +66,18 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
             }
             let effects: Vec<_> = source.reasons.iter().map(|it| format!("  ! {}", sanitize(it))).collect();
             if !confirm_changes(
-                consent,
+                confirmation,
                 &format!("Deploy {}:\n{}", commit_summary(&source), effects.join("\n")),
             )? {
                 return Ok(());
             }
             follow(&client, client.approve_commit(&name, &approval).await?, output.format, limit).await
         }
-        SourcesVerb::Rm { name, consent, connection } => {
+        SourcesVerb::Rm { name, confirmation, connection } => {
             let client = client(&connection, global)?;
             let name = sanitize(&client.source(&name).await?.name);
             if confirm_changes(
-                consent,
+                confirmation,
                 &format!("Remove source {name} and its credentials; what it deployed keeps running."),
             )? {
                 client.remove_source(&name).await?;

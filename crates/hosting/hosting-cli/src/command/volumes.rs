@@ -4,7 +4,7 @@ mod targets;
 mod transfers;
 
 use cli_base::args::{ConfirmFlags, Format, Global};
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::{bytes, sanitize};
@@ -45,8 +45,8 @@ pub fn volumes(args: VolumesArgs, global: &Global) -> Result<(), Failure> {
                 client(&connection, global)?.delete_backup_schedule(project, name).await?;
                 output::line(&format!("volume/{} has no schedule; its backups are kept", sanitize(&volume)))
             }
-            VolumesVerb::Rm { id, consent, connection } => {
-                rm(&client(&connection, global)?, &id, consent).await
+            VolumesVerb::Rm { id, confirmation, connection } => {
+                rm(&client(&connection, global)?, &id, confirmation).await
             }
             VolumesVerb::Targets { verb } => targets::run(verb, global).await,
             VolumesVerb::ExportKey { connection } => {
@@ -173,11 +173,11 @@ async fn schedule(client: &Client, args: VolumesSchedule) -> Result<(), Failure>
     ))
 }
 
-async fn rm(client: &Client, id: &str, consent: ConfirmFlags) -> Result<(), Failure> {
+async fn rm(client: &Client, id: &str, confirmation: ConfirmFlags) -> Result<(), Failure> {
     if id.starts_with("bak_") {
         let Backup { project, volume, created_at, target, .. } = client.backup(id).await?;
         if confirm_changes(
-            consent,
+            confirmation,
             &sanitize(&format!(
                 "Delete the backup of {project}/{volume} of {} from {target}.",
                 format_time(&created_at)
@@ -197,7 +197,7 @@ async fn rm(client: &Client, id: &str, consent: ConfirmFlags) -> Result<(), Fail
         ));
     };
     if confirm_changes(
-        consent,
+        confirmation,
         &sanitize(&format!("Delete volume {project}/{name} ({state}) on {host}, with all its data.")),
     )? {
         client.delete_volume(id).await?;

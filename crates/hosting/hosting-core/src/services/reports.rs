@@ -25,7 +25,8 @@ impl Services {
         self.live.with_entry(id, |entry| entry.state.on_connect(hello, &assigned, skew(&hello.time_at)));
         if hello.replicas_known {
             let reported: BTreeSet<&ReplicaId> = hello.replicas.iter().map(|it| &it.replica_id).collect();
-            self.forget_replicas(id, &assigned, assigned.keys().filter(|it| !reported.contains(it))).await?;
+            self.delete_replica_records(id, &assigned, assigned.keys().filter(|it| !reported.contains(it)))
+                .await?;
         }
         self.handle_replica_reports(id, &hello.replicas).await?;
         if self.live.monitor().is_failed_over(id) {
@@ -74,7 +75,7 @@ impl Services {
             changed_reports.into_iter().filter(|it| assigned.contains_key(&it.replica_id)).cloned();
         let (removed, changed_reports): (Vec<_>, Vec<_>) =
             changed_reports.partition(|it| it.state == ReplicaState::Removed);
-        self.forget_replicas(id, &assigned, removed.iter().map(|it| &it.replica_id)).await?;
+        self.delete_replica_records(id, &assigned, removed.iter().map(|it| &it.replica_id)).await?;
         self.live.cache_reports(id, &assigned, &changed_reports);
         if changed_reports.is_empty() {
             return Ok(());
@@ -105,10 +106,10 @@ impl Services {
         });
         if !applied.removed.is_empty() {
             let assigned = self.assigned_replicas(id).await?;
-            self.forget_replicas(id, &assigned, applied.removed.iter()).await?;
+            self.delete_replica_records(id, &assigned, applied.removed.iter()).await?;
         }
         self.handle_deleted_volumes(id, deleted).await?;
-        self.forget_lost(id).await?;
+        self.delete_lost_replicas(id).await?;
         self.handle_replica_reports(id, &applied.replicas).await?;
         if changed || inventory_changed {
             // Deployments depend on whether their ports could be opened.
@@ -121,7 +122,7 @@ impl Services {
     }
 
     /// Handles replicas that no longer exist on the host, deleting those in `assigned` that were being removed.
-    async fn forget_replicas<'a>(
+    async fn delete_replica_records<'a>(
         &self,
         id: &HostId,
         assigned: &AssignedReplicas,
@@ -170,17 +171,17 @@ impl Services {
         {
             self.enqueue_projects_on(id).await?;
         }
-        self.forget_lost(id).await
+        self.delete_lost_replicas(id).await
     }
 
     /// Deletes replicas that are known to be gone because a state without them was applied.
-    async fn forget_lost(&self, id: &HostId) -> Result<(), StoreError> {
+    async fn delete_lost_replicas(&self, id: &HostId) -> Result<(), StoreError> {
         let lost = self.live.with_entry(id, |entry| entry.state.lost_replicas());
         if lost.is_empty() {
             return Ok(());
         }
         let assigned = self.assigned_replicas(id).await?;
-        self.forget_replicas(id, &assigned, lost.iter()).await
+        self.delete_replica_records(id, &assigned, lost.iter()).await
     }
 
     pub async fn enqueue_projects_on(&self, id: &HostId) -> Result<(), StoreError> {

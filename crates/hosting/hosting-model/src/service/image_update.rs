@@ -61,13 +61,13 @@ pub struct Check {
 
 /// A release with the latest check of its tag.
 #[derive(Debug, Clone, Copy)]
-pub struct Tracked<'a> {
+pub struct TrackedImage<'a> {
     pub release: &'a Release,
     /// The latest check, unless it predates the release, which may have pulled something newer.
     pub check: Option<&'a Check>,
 }
 
-impl<'a> Tracked<'a> {
+impl<'a> TrackedImage<'a> {
     /// Finds the release's check.
     pub fn new(release: &'a Release, checks: &'a [Check]) -> Self {
         let image = release.spec.container.image.to_string();

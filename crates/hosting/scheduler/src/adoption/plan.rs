@@ -11,7 +11,7 @@ use hosting_model::hosting::{Adoption, ProjectSnapshot};
 use hosting_model::service::{Mount, MountSource, Restart, ServiceSpec, VolumeSpec, bind};
 
 use crate::desired::engine_volume_name;
-use crate::world::HostView;
+use crate::host_view::HostView;
 
 /// An adoption request.
 #[derive(Debug, Clone)]

@@ -9,8 +9,8 @@ use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica, Ser
 use hosting_model::service::{Port, Protocol};
 
 use crate::hash::route_id;
+use crate::host_view::Routes;
 use crate::readiness::takes_traffic;
-use crate::world::Routes;
 
 /// Returns the route ID of a service's port.
 pub fn route_of(service: &Service, port: &Port) -> Option<RouteId> {

@@ -4,14 +4,14 @@ use hosting_model::hosting::{Phase, Release, Replica};
 use hosting_model::service::{Condition, Order, Scale};
 use model::UnixMillis;
 
-use super::settle::ports_open_deadline;
+use super::finalize::ports_open_deadline;
 use super::{
-    Change, DRAIN_DELAY, DRAIN_TIMEOUT, Failures, RECONNECT_POLL_INTERVAL, ServiceContext, Step, probation,
+    Change, DRAIN_DELAY, DRAIN_TIMEOUT, Failures, RECONNECT_POLL_INTERVAL, ServiceContext, Step, min_ready,
 };
 use crate::adoption::{self, Progress};
 use crate::canary::{self, Canary};
+use crate::host_view::Presence;
 use crate::readiness::{Verdict, evaluate, evaluate_prepared};
-use crate::world::Presence;
 
 impl ServiceContext<'_> {
     /// Computes the next changes for this service.
@@ -21,7 +21,7 @@ impl ServiceContext<'_> {
         for replica in &replicas {
             self.advance_replica(step, failed, replica);
         }
-        if let Verdict::Failed(reason) = probation::verdict(self.snapshot, &self.service.id, self.now) {
+        if let Verdict::Failed(reason) = min_ready::verdict(self.snapshot, &self.service.id, self.now) {
             failed.entry(self.service.id.clone()).or_insert(reason);
         }
         match self.desired.release {
@@ -125,7 +125,7 @@ impl ServiceContext<'_> {
         }
         let verdict = match evaluate(replica, release, self.now) {
             Verdict::Ready if self.replaces(replica) => {
-                probation::verdict(self.snapshot, &self.service.id, self.now)
+                min_ready::verdict(self.snapshot, &self.service.id, self.now)
             }
             verdict => verdict,
         };

@@ -4,8 +4,8 @@ use hosting_model::hosting::{Host, Phase, Replica};
 use hosting_model::service::Order;
 
 use super::{ServiceContext, Step};
+use crate::host_view::{HostView, Presence};
 use crate::mobility::{Pin, pin};
-use crate::world::{HostView, Presence};
 
 impl ServiceContext<'_> {
     /// The service's replicas, excluding those abandoned by failover.

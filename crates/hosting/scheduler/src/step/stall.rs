@@ -6,10 +6,10 @@ use std::time::Duration;
 use hosting_model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica};
 use model::UnixMillis;
 
-use super::{Change, Step, settle};
+use super::{Change, Step, finalize};
 use crate::adoption::{self, Progress};
+use crate::host_view::{HostView, Presence};
 use crate::readiness::{MIN_DEADLINE_MS, deadline_ms};
-use crate::world::{HostView, Presence};
 
 impl Step {
     /// Rolls back a deployment that has made no progress within a service's deadline, and ends such a rollback. It does
@@ -32,7 +32,7 @@ impl Step {
             let limit = Duration::from_millis(
                 target.and_then(|id| snapshot.releases.get(id)).map_or(MIN_DEADLINE_MS, deadline_ms),
             );
-            (now >= progress_at.after(limit) && !settle::is_converged(snapshot, hosts, item, target))
+            (now >= progress_at.after(limit) && !finalize::is_converged(snapshot, hosts, item, target))
                 .then_some((item, limit))
         });
         let Some((item, limit)) = overdue else { return };

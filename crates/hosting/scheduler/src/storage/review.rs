@@ -12,9 +12,9 @@ use super::{
     WritableMount, existing_volume_host, hosts_with_volume, writable_mounts, writable_mounts_on, writes,
 };
 use crate::desired::engine_volume_name;
+use crate::host_view::HostView;
 use crate::leftover::Leftover;
 use crate::place::matches_placement;
-use crate::world::HostView;
 use crate::{anonymous, leftover};
 
 /// A service that a deployment changes.

@@ -98,7 +98,7 @@ fn seq_2_restarted_agent_with_full_report_gets_no_full_state_request() {
     let mut server = Server::new(Transport::WebSocket);
     server.requests_full_state(0, &Report::full(0));
     server.requests_full_state(1, &Report::bare(1));
-    assert!(!server.requests_full_state(2, &Report::full(0)), "it started anew and left nothing out");
+    assert!(!server.requests_full_state(2, &Report::full(0)), "it started again and left nothing out");
 }
 
 #[test]

@@ -135,7 +135,7 @@ fn s40_unacknowledged_offer_is_repeated_five_times_with_backoff() {
     assert_eq!(server.session.offered().map(|(_, state)| state), Some(OfferState::GivenUp));
     assert_eq!(server.session.poll_timeout(), None, "nobody is woken for nothing");
     server.session.offer_config(Some(offer("a: 2")));
-    assert_eq!(server.send(90_000), Some(true), "a new offer starts anew");
+    assert_eq!(server.send(90_000), Some(true), "a new offer starts again");
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn agent_that_crashes_on_an_offer_gets_it_six_times_an_hour() {
     assert_eq!(server.session.offered().map(|(_, state)| state), Some(OfferState::GivenUp));
     assert_eq!(server.session.poll_timeout(), None);
     server = server.reconnect(3607, &Report::full(0), offer("a: 1"));
-    assert_eq!(server.send(3607), Some(true), "an hour later it counts anew");
+    assert_eq!(server.send(3607), Some(true), "an hour later it counts again");
 }
 
 #[test]

@@ -124,7 +124,7 @@ async fn the_application_ends_one_agents_session_and_leaves_its_connection_alone
     assert_eq!(
         (readmitted.instance_uid, readmitted.flags),
         (uid(1).to_bytes(), 1),
-        "admitted anew, and asked for everything"
+        "admitted again, and asked for everything"
     );
     assert_eq!(fixture.events().iter().filter(|heard| **heard == Event::Admitted(uid(1))).count(), 2);
     assert_eq!(fixture.server.agents().len(), 2);
@@ -140,7 +140,7 @@ async fn the_application_ends_the_session_of_a_poller() {
     fixture.wait_for_event(Event::Disconnected(uid(1), Disconnect::Server(CloseReason::Policy))).await;
     assert!(fixture.server.agents().is_empty());
     connection.exchange(&[], &full_report(1, 1)).await;
-    assert!(fixture.server.agents().get(uid(1)).is_some(), "it is let in anew");
+    assert!(fixture.server.agents().get(uid(1)).is_some(), "it is let in again");
 }
 
 fn offer() -> Arc<ConfigOffer> {

@@ -12,10 +12,10 @@ use reqwest::Client;
 use serde_json::{Value, json};
 use testkit::{HelloOptions, Machine, Operator};
 
+use crate::fixture::{PASSWORD, TestServer, attribute, uid};
 use crate::fleet::configs::{GOOD, file};
 use crate::fleet::offers::Poller;
 use crate::hosting::hosts::{RunningHost, start_host_with};
-use crate::world::{PASSWORD, TestServer, attribute, uid};
 
 struct Team {
     name: &'static str,

@@ -13,8 +13,8 @@ use testkit::{Operator, until_some};
 use self::sim::{Bridge, MANAGED, REPORTING, resource};
 use super::configs::{GOOD, assign, config};
 use super::rollout_gates::poller;
+use crate::fixture::{TestServer, simulate};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{TestServer, simulate};
 
 const RESOURCE_NAMES: [&str; 3] = ["ns/a", "ns/b", "ns/c"];
 const UNTOUCHED: &str = "ns/a=original ns/b=original ns/c=original";
@@ -180,7 +180,7 @@ async fn a_collector_is_never_offered_kubernetes_resources() {
     assign(&operator, json!({})).await;
     assert_eq!(collector.poll().await.remote_config, None);
     until_state(&operator, &mut bridge, ASSIGNMENT, "done").await;
-    let agent = operator.call_ok("GET", &format!("/agents/{}", crate::world::uid(1)), Value::Null).await;
+    let agent = operator.call_ok("GET", &format!("/agents/{}", crate::fixture::uid(1)), Value::Null).await;
     assert_eq!(agent["config"]["state"], "not configurable");
 }
 

@@ -8,8 +8,8 @@ use testkit::{Operator, SimAgent};
 
 use super::configs::{GOOD, agent_path, assign, config, file, fleet, revise, until_config_state};
 use super::rollout_status::{configurable, offer};
+use crate::fixture::{self, TestServer, attribute, simulate, uid};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{self, TestServer, attribute, simulate, uid};
 
 /// No key here suggests a secret.
 const BODY: &str = "exporters:\n  otlp:\n    authority: ${secret:KEY}\n    endpoint: a:1\n";
@@ -55,7 +55,7 @@ async fn fail_with(server: &TestServer, operator: &Operator, text: &str) -> Stri
             status: RemoteConfigStatuses::Failed.into(),
             error_message: text.into(),
         }),
-        effective_config: Some(world::config("", &format!("note: {text:?}"))),
+        effective_config: Some(fixture::config("", &format!("note: {text:?}"))),
         ..configurable(1)
     };
     report.agent_description.as_mut().unwrap().non_identifying_attributes.push(attribute("note", text));

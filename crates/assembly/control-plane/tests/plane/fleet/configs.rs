@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use testkit::sim_agent::{FAILURE, uid};
 use testkit::{Operator, SimAgent};
 
+use crate::fixture::{TestServer, full_report, simulate};
 use crate::fleet::{agent, first_admin, operator as log_in};
-use crate::world::{TestServer, full_report, simulate};
 
 pub(crate) const GOOD: &str = "receivers: {otlp: {}}\n";
 
@@ -243,7 +243,7 @@ async fn s30_agent_without_remote_config_gets_no_offer_and_preview_reports_it() 
     assert_eq!(preview["agents"][0]["reason"], "the agent does not accept remote configuration");
     assign(&operator, json!({})).await;
     let response = {
-        let path = format!("/agents/{}", crate::world::uid(1));
+        let path = format!("/agents/{}", crate::fixture::uid(1));
         operator.poll_until("its state", &path, |agent| agent["config"]["state"] == "not configurable").await
     };
     assert_eq!(response["config"]["reason"], "the agent does not accept remote configuration");
@@ -301,7 +301,7 @@ async fn differing_effective_config_is_drift() {
         instance_uid: report.instance_uid.clone(),
         capabilities: report.capabilities,
         sequence_num,
-        effective_config: Some(crate::world::config("", effective)),
+        effective_config: Some(crate::fixture::config("", effective)),
         remote_config_status: Some(RemoteConfigStatus {
             last_remote_config_hash: hash.clone(),
             status: RemoteConfigStatuses::Applied.into(),
@@ -309,7 +309,7 @@ async fn differing_effective_config_is_drift() {
         }),
         ..AgentToServer::default()
     };
-    let path = format!("/agents/{}", crate::world::uid(1));
+    let path = format!("/agents/{}", crate::fixture::uid(1));
     socket.round_trip(&report_with(1, "exporters: {otlp: {endpoint: \"a:1\"}}\nextensions: {}\n")).await;
     // Keys that the agent adds are not drift.
     let is_in_sync = |agent: &Value| agent["config"]["state"] == "in sync" && agent["drift"] == json!([]);
@@ -369,7 +369,7 @@ async fn s11_agent_with_changed_attributes_is_offered_matching_config() {
         let mut report = AgentToServer { sequence_num, ..full_report(1) };
         report.capabilities |= bits;
         let description = report.agent_description.as_mut().unwrap();
-        description.non_identifying_attributes.push(crate::world::attribute("env", env));
+        description.non_identifying_attributes.push(crate::fixture::attribute("env", env));
         report
     };
     let body = |message: opamp_proto::wire::ServerToAgent| {
@@ -418,6 +418,6 @@ async fn failure_pauses_rollout_after_disconnect_and_error_is_sanitized() {
     assert_eq!(paused["pause"]["kind"], "failed");
     let text = paused["pause"]["text"].as_str().unwrap();
     assert!(text.starts_with("no such  thing password:") && !text.contains("hunter2"), "{text}");
-    let path = format!("/agents/{}", crate::world::uid(1));
+    let path = format!("/agents/{}", crate::fixture::uid(1));
     operator.poll_until("its state", &path, |agent| agent["config"]["state"] == "failed").await;
 }

@@ -6,8 +6,8 @@ use opamp_proto::wire::{
 use serde_json::{Value, json};
 
 use super::offers::{Poller, assign, set_revision, until_state};
+use crate::fixture::{TestServer, bearer, simulate};
 use crate::fleet;
-use crate::world::{TestServer, bearer, simulate};
 
 const CAPABILITIES: [Bit; 5] = [
     Bit::AcceptsOpAmpConnectionSettings,
@@ -130,7 +130,7 @@ async fn otel_11_otel_12_destinations_are_offered_in_first_response_and_after_ea
         assert_eq!(agent.poll().await.connection_settings, None);
         operator.call_ok("PUT", "/config-secrets/key", json!({ "content": "aHVudGVyMw==" })).await;
     }
-    let path = format!("/agents/{}/assignments", crate::world::uid(1));
+    let path = format!("/agents/{}/assignments", crate::fixture::uid(1));
     operator
         .poll_until("both in sync", &path, |list| {
             (0..2).all(|index| list["items"][index]["state"] == "in sync")

@@ -9,7 +9,7 @@ use opamp_proto::wire::{AgentToServer, Message};
 use testkit::raw::Connection;
 use testkit::with_deadline;
 
-use crate::world::{TestServer, bearer, full_report, heartbeat, wait_for_agent};
+use crate::fixture::{TestServer, bearer, full_report, heartbeat, wait_for_agent};
 
 /// Posts one message with a token and returns the HTTP status.
 async fn post(server: &TestServer, token: &str, message: &AgentToServer) -> u16 {

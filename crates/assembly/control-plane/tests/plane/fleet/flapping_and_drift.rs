@@ -7,8 +7,8 @@ use opamp_proto::wire::{
 use serde_json::{Value, json};
 use testkit::Operator;
 
+use crate::fixture::{TestServer, attribute, config, full_report, simulate, uid};
 use crate::fleet::first_admin;
-use crate::world::{TestServer, attribute, config, full_report, simulate, uid};
 
 const OFFERED: &str = "exporters: {otlp: {endpoint: \"a:1\"}}\n";
 const MANUALLY_EDITED: &str = "exporters: {otlp: {endpoint: \"b:2\"}}\n";
@@ -128,7 +128,7 @@ async fn drift_is_detected_after_a_late_assignment_and_after_a_server_restart() 
 
     let server = TestServer::start(dir.path()).await;
     let operator = crate::fleet::operator(&server, &password).await;
-    let bearer = crate::world::bearer(&token);
+    let bearer = crate::fixture::bearer(&token);
     let headers = [("authorization", bearer.as_str())];
     let mut socket = testkit::raw::Connection::websocket(server.opamp, &headers).await;
     let repaired = AgentToServer { effective_config: Some(config("", OFFERED)), ..drifted_report.clone() };

@@ -4,8 +4,8 @@ use opamp_proto::wire::EffectiveConfig;
 use serde_json::{Value, json};
 use testkit::Operator;
 
+use crate::fixture::{TestServer, config, full_report, heartbeat, simulate, uid, wait_for_agent};
 use crate::fleet::{agent, first_admin};
-use crate::world::{TestServer, config, full_report, heartbeat, simulate, uid, wait_for_agent};
 
 const CONFIG_BODY: &str = "receivers: {otlp: {}}\n";
 

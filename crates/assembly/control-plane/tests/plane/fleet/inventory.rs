@@ -10,7 +10,7 @@ use serde_json::json;
 use testkit::raw::Connection;
 use testkit::until_async;
 
-use crate::world::{
+use crate::fixture::{
     TestServer, attribute, config, full_report, heartbeat, typed_attribute, uid, uid_only_message,
     wait_for_agent,
 };

@@ -7,7 +7,7 @@ use api::labels::{LabelChange, LabelOutcome, Labels};
 use api::views::{NewView, ViewQuery};
 use testkit::raw::Connection;
 
-use crate::world::{TestServer, full_report, uid, wait_for_agent};
+use crate::fixture::{TestServer, full_report, uid, wait_for_agent};
 
 fn labels(list: &[(&str, &str)]) -> BTreeMap<String, String> {
     list.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()

@@ -7,8 +7,8 @@ use testkit::sim_agent::uid;
 use testkit::{Operator, SimAgent};
 
 use super::configs::{agent_path, assign, file, fleet, until_config_state};
+use crate::fixture::{TestServer, simulate};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{TestServer, simulate};
 
 const BASE: &str = "exporters: {otlp: {endpoint: a}}\n";
 

@@ -3,7 +3,7 @@
 use opamp_proto::wire::Message;
 use testkit::raw::Connection;
 
-use crate::world::{TestServer, full_report, heartbeat, settings, simulate};
+use crate::fixture::{TestServer, full_report, heartbeat, settings, simulate};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s37_beyond_the_cap_new_agents_are_unavailable_and_known_ones_are_served() {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use testkit::Operator;
 use testkit::raw::Connection;
 
-use crate::world::{TestServer, attribute, bearer, full_report};
+use crate::fixture::{TestServer, attribute, bearer, full_report};
 
 /// An agent over HTTP that sends its whole state with each poll.
 pub(crate) struct Poller {

@@ -11,8 +11,8 @@ use testkit::{Operator, until, until_some};
 
 use super::offers::{Poller, assign, set_revision, until_state};
 use crate::archive::{backup, restore};
+use crate::fixture::{TestServer, bearer, settings};
 use crate::fleet;
-use crate::world::{TestServer, bearer, settings};
 
 const CAPABILITIES: [Bit; 2] = [Bit::AcceptsPackages, Bit::ReportsPackageStatuses];
 

@@ -2,7 +2,7 @@
 
 use testkit::raw::Connection;
 
-use crate::world::{TestServer, full_report, heartbeat, simulate, wait_for_agent};
+use crate::fixture::{TestServer, full_report, heartbeat, simulate, wait_for_agent};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s9_agents_tokens_and_logins_survive_a_restart() {

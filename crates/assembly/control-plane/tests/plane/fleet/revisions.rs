@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use testkit::sim_agent::uid;
 
 use super::configs::{GOOD, agent_path, config, file, fleet};
+use crate::fixture::{TestServer, simulate};
 use crate::fleet::first_admin;
-use crate::world::{TestServer, simulate};
 
 #[tokio::test]
 async fn concurrent_writes_lose_no_update() {

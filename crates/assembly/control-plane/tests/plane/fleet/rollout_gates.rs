@@ -8,8 +8,8 @@ use testkit::{Operator, until_some};
 
 use super::configs::{GOOD, assign, config, file, fleet, revise};
 use super::offers::{Poller, until_state};
+use crate::fixture::{TestServer, settings, simulate};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{TestServer, settings, simulate};
 
 const ASSIGNMENT: &str = "/assignments/1";
 const POISON: &str = "poison: {}\n";

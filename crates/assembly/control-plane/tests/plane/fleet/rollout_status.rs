@@ -8,8 +8,8 @@ use testkit::Operator;
 use testkit::raw::Connection;
 
 use super::configs::{GOOD, assign, config, fleet, revise};
+use crate::fixture::{TestServer, bearer, full_report, simulate, uid};
 use crate::fleet::{first_admin, operator as log_in};
-use crate::world::{TestServer, bearer, full_report, simulate, uid};
 
 const ASSIGNMENT: &str = "/assignments/1";
 

@@ -11,8 +11,8 @@ use testkit::until_some;
 use super::configs::{config, revise};
 use super::offers::{Poller, assign, until_state};
 use super::rollout_gates::set_health;
+use crate::fixture::{TestServer, simulate, uid};
 use crate::fleet::first_admin;
-use crate::world::{TestServer, simulate, uid};
 
 const COLLECTOR: &str = "
 receivers: {otlp: {}}
@@ -69,7 +69,7 @@ pub(crate) async fn own_metrics_need_the_agents_own_credential_and_feed_its_grap
     operator.call_ok("PUT", "/connections/metrics", json!({ "own_metrics": { "this_server": true } })).await;
     let assignment = assign(&operator, "connection/metrics", 1, 100).await;
     let mut agent = Poller::new(&server, 1, "amd64", &[Bit::ReportsOwnMetrics]);
-    agent.state.effective_config = Some(crate::world::config("", COLLECTOR));
+    agent.state.effective_config = Some(crate::fixture::config("", COLLECTOR));
     let offer = own_metrics(&mut agent).await;
     assert_eq!(offer.destination_endpoint, format!("http://{}/v1/opamp/metrics", server.opamp));
     let credential = offer.headers.unwrap().headers.remove(0).value;

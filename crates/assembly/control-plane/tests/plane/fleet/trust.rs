@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::world::{TestServer, full_report, settings, uid};
+use crate::fixture::{TestServer, full_report, settings, uid};
 
 struct Server {
     test_server: TestServer,

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, until_async};
 
 use super::hosts::{Api, RunningHost, deploy_ok};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 const NAMED: &str =
     "{services: {db: {image: 'db:1', volumes: ['data:/data']}}, volumes: {data: {name: shop_data}}}";

@@ -6,7 +6,7 @@ use serde_json::json;
 use testkit::{HelloOptions, Machine, until_async};
 
 use super::hosts::{Api, deploy_ok, start_host_with};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 fn app(host: &str) -> String {
     let env = "{OTEL_EXPORTER_OTLP_PROTOCOL: grpc, OTEL_RESOURCE_ATTRIBUTES: 'service.name=till,team=a%2Cb'}";

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use testkit::{HelloOptions, Machine, SimHost, until_async};
 
 use super::hosts::{Api, deploy_ok};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 const BIND: &str = "services: {web: {image: 'web:1', volumes: ['./a:/a:ro']}}";
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use testkit::{HelloOptions, ImageBehavior, Machine, until_some};
 
 use super::hosts::{Api, RunningHost, deploy_ok, start_host_with};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 /// A service that is ready as soon as it runs.
 const WEB: &str = "image: 'web:1', healthcheck: {test: 'true'}";

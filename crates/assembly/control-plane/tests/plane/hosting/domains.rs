@@ -15,7 +15,7 @@ use testkit::{HelloOptions, Machine, SimHost, until_async, until_some};
 use tokio::sync::mpsc;
 
 use super::hosts::{Api, deploy_ok};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 const NAME: &str = "shop.test";
 
@@ -256,7 +256,7 @@ async fn a_certificates_expiry_is_a_metric_and_it_is_renewed_when_the_ca_asks() 
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start_with(control_plane::RawConfig {
         public_metrics: true,
-        ..crate::world::settings(dir.path())
+        ..crate::fixture::settings(dir.path())
     })
     .await;
     let (api, test_ca) = (Api::admin(&server).await, TestCa::new("CA"));

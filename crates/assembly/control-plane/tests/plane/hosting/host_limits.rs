@@ -14,7 +14,7 @@ use testkit::{HelloOptions, Machine, SimHost, until_some, with_deadline, within}
 use tokio::time::Instant;
 
 use super::hosts::Api;
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 async fn get_host(api: &Api<'_>) -> Value {
     let (status, body) = api.call("GET", "/hosts/h1", None).await;

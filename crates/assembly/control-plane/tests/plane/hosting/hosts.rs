@@ -16,7 +16,7 @@ use testkit::{
 };
 use tokio::task::JoinHandle;
 
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 /// An API client logged in as the administrator.
 pub(crate) struct Api<'a> {

@@ -10,7 +10,7 @@ use serde_json::json;
 use testkit::{HelloOptions, Machine, SimHost};
 
 use super::hosts::{Api, RunningHost, deploy_ok, files, start_host_with};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 fn web(version: u32, replicas: u32) -> String {
     format!("services: {{web: {{image: 'web:{version}', deploy: {{replicas: {replicas}}}}}}}\n")

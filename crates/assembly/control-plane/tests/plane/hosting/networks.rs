@@ -6,7 +6,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::hosts::{Api, RunningHost, deploy_ok};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 fn compose_with_back_network(options: &str) -> String {
     format!("services: {{web: {{image: 'web:1', networks: [back]}}}}\nnetworks: {{back: {{{options}}}}}\n")

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 use testkit::{ImageBehavior, Operator};
 
 use super::hosts::{Api, RunningHost, deploy_ok};
-use crate::world::{PASSWORD, TestServer, simulate};
+use crate::fixture::{PASSWORD, TestServer, simulate};
 
 const SHOP: &str = "# comment-in-the-file
 services:

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use testkit::{HelloOptions, Machine, SimHost, until_async, until_some};
 
 use super::hosts::{Api, deploy_ok, start_host_with};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 #[tokio::test]
 async fn wait_for_server_service_runs_only_on_agents_that_support_it() {

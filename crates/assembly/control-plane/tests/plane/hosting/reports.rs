@@ -12,7 +12,7 @@ use serde_json::Value;
 use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, until, until_some};
 
 use super::hosts::{Api, RunningHost, start_host};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 const STORE: &str = "services: {db: {image: 'db:1', volumes: ['data:/data']}}\nvolumes: {data: {}}\n";
 

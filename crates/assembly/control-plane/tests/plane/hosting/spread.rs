@@ -5,7 +5,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::hosts::Api;
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 const WEB: &str =
     "services: {web: {image: 'web:1', deploy: {replicas: 3}, x-muster: {placement: {spread: zone}}}}\n";

@@ -5,7 +5,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::hosts::{Api, deploy_ok};
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 /// A Compose file with `replicas` replicas and `variables` variables of 15 kB each.
 fn large_compose(replicas: u32, variables: usize) -> String {

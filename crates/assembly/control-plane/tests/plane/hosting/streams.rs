@@ -4,7 +4,7 @@ use api::streams::StreamRequest;
 use serde_json::json;
 
 use super::hosts::{Api, deploy_ok};
-use crate::world::TestServer;
+use crate::fixture::TestServer;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stream_errors_name_their_cause_and_a_protocol_1_0_host_stays_connected() {

@@ -4,7 +4,7 @@ use host_proto::message::{SubnetUser, UsedSubnet};
 use testkit::{HelloOptions, Machine, SimHost, until};
 
 use super::hosts::Api;
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 const WEB: &str = "services: {web: {image: 'web:1', deploy: {replicas: 2}}}\n";
 

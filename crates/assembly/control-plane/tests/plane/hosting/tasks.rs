@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testkit::{HelloOptions, Machine, SimHost, until_some};
 
 use super::hosts::Api;
-use crate::world::{TestServer, simulate};
+use crate::fixture::{TestServer, simulate};
 
 fn request(context: &str, ids: &[&str]) -> Option<Value> {
     let text = format!("x-muster: {{build: {{host: h1}}}}\nservices: {{web: {{build: '{context}'}}}}");

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testkit::{HelloOptions, Machine, SimHost, poll_until_some, with_deadline};
 
 use super::hosts::Api;
-use crate::world::TestServer;
+use crate::fixture::TestServer;
 
 /// SHA-256 of "abc".
 const SHA256: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";

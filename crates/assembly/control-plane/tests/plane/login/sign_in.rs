@@ -15,7 +15,7 @@ use reqwest::{Response, Url};
 use serde_json::{Value, from_value, json};
 use testkit::until_async;
 
-use crate::world::TestServer;
+use crate::fixture::TestServer;
 use provider::{Provider, key, now};
 
 struct Setup {

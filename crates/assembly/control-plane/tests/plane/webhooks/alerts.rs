@@ -11,11 +11,11 @@ use testkit::raw::Connection;
 use testkit::{Operator, until_some};
 
 use super::{Receiver, Request};
+use crate::fixture::{TestServer, bearer, full_report, settings, simulate, uid};
 use crate::fleet::first_admin;
 use crate::fleet::offers::{Poller, assign};
 use crate::fleet::telemetry_gate::{counter_export, own_metrics};
 use crate::hosting::hosts::{Api, deploy_ok, start_host};
-use crate::world::{TestServer, bearer, full_report, settings, simulate, uid};
 
 async fn disable_delays(operator: &Operator, rules: &[&str]) {
     for rule in rules {
@@ -251,7 +251,7 @@ async fn each_service_gets_its_format_and_an_outage_keeps_messages_in_order() {
     let mut agents = Vec::new();
     for number in 1..=25 {
         let (mut agent, mut report) = (server.websocket().await, full_report(number));
-        let name = crate::world::attribute("service.name", &format!("{HOSTILE}{}", "&".repeat(200)));
+        let name = crate::fixture::attribute("service.name", &format!("{HOSTILE}{}", "&".repeat(200)));
         report.agent_description.as_mut().unwrap().identifying_attributes[0] = name;
         report.health.as_mut().unwrap().healthy = false;
         agent.round_trip(&report).await;

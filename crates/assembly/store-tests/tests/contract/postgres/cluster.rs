@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use fleet_model::ConnectionState;
-use fleet_store::{AgentQuery, AgentWrite, ForgetOutcome, Mark, Store};
+use fleet_store::{AgentQuery, AgentWrite, ForgetOutcome, PresenceChange, Store};
 use model::{Selector, UnixMillis};
 use opamp_proto::Part;
 use store::{OpenOptions, StoreError};
 use testkit::{Postgres, with_deadline};
 
-use crate::world::{Fixture, NOW, entry, health, join, uid, with_part};
+use crate::fixture::{Fixture, NOW, entry, health, join, uid, with_part};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -88,8 +88,8 @@ async fn an_agent_moves_in_both_directions_and_late_writes_change_nothing() {
         assert_eq!((report.written, report.moved), (1, vec![(uid(1), old_epoch)]));
         let old = AgentWrite::new(uid(1), old_epoch, at(since - 1));
         for late in [
-            AgentWrite { mark: Some(Mark::Disconnected(at(since + 1))), ..old.clone() },
-            AgentWrite { mark: Some(Mark::Silent(at(since + 1))), ..old.clone() },
+            AgentWrite { mark: Some(PresenceChange::Disconnected(at(since + 1))), ..old.clone() },
+            AgentWrite { mark: Some(PresenceChange::Silent(at(since + 1))), ..old.clone() },
             with_part(old, Part::Health, &health(false, "late")),
             from.session(1, old_epoch.session, at(since - 1)),
         ] {
@@ -102,7 +102,7 @@ async fn an_agent_moves_in_both_directions_and_late_writes_change_nothing() {
     }
     // A server whose clock is behind gets the agent once its old session has ended.
     let disconnect = AgentWrite {
-        mark: Some(Mark::Disconnected(at(400))),
+        mark: Some(PresenceChange::Disconnected(at(400))),
         ..AgentWrite::new(uid(1), two.epoch(4), at(400))
     };
     assert!(is_written(&two, disconnect).await);

@@ -7,7 +7,7 @@ use testkit::postgres::psql;
 use testkit::{Postgres, TestCa, with_deadline};
 
 use super::{error_chain, try_open};
-use crate::world::{entry, join};
+use crate::fixture::{entry, join};
 
 #[tokio::test]
 async fn calls_fail_while_the_database_is_down_and_nothing_acknowledged_is_lost() {

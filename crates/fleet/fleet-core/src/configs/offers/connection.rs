@@ -69,7 +69,7 @@ impl Status {
             .and_then(|goal| plan.revision(goal)?.profile())
             .is_some_and(|goal| goal.segment(capabilities) == 0)
         {
-            return Outcome::Incapable(slot.unsupported_message().into());
+            return Outcome::Unsupported(slot.unsupported_message().into());
         }
         match plan.profile(desired).map(|profile| profile.segment(capabilities)) {
             None | Some(0) => Outcome::Unreleased,
@@ -117,7 +117,7 @@ fn compose(
 ) -> Option<wire::ConnectionSettingsOffers> {
     let capabilities = agent.read(|session| session.capabilities());
     let profiles = SLOTS.map(|slot| {
-        plan.profile(offers.slots.iter().find(|assigned| assigned.slot == slot)?.tracked.desired)
+        plan.profile(offers.slots.iter().find(|assigned| assigned.slot == slot)?.slot_status.desired)
     });
     let slots = profiles.map(|profile| profile.map_or(0, |profile| profile.segment(capabilities)));
     let mut credential = credential(agent, offers, plan);

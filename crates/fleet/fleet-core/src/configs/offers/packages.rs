@@ -126,7 +126,7 @@ impl Statuses {
         }
         let build = |revision: Option<RevisionId>| plan.catalogue.build(revision?, &self.platform);
         if build(goal).is_none() {
-            return Outcome::Incapable(sanitize_text(&format!("no build for {}", self.platform)));
+            return Outcome::Unsupported(sanitize_text(&format!("no build for {}", self.platform)));
         }
         let Some(hash) = build(desired.revision()).map(|build| Some(build.hash)) else {
             return Outcome::Unreleased;
@@ -201,7 +201,7 @@ fn compose(
     let endpoint = agent.principal().origin.endpoint(Transport::Http, tls);
     // Agents delete what an offer omits, so a package stays in it until an assignment replaces or clears it.
     let (mut packages, mut managed) = (offers.packages.installed(plan, &endpoint), false);
-    for desired in slots.map(|assigned| assigned.tracked.desired) {
+    for desired in slots.map(|assigned| assigned.slot_status.desired) {
         let build =
             desired.revision().and_then(|revision| plan.catalogue.build(revision, &offers.packages.platform));
         match (build, desired) {

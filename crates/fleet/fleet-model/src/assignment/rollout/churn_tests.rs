@@ -1,6 +1,6 @@
 //! Rollouts under constant agent churn, on a virtual clock.
 
-use super::super::strategy::Record;
+use super::super::strategy::RolloutRecord;
 use super::super::tests::assignment;
 use super::super::{ApplyStatus, Assignment, Grant, RevisionId, Strategy};
 use super::tests::uid;
@@ -61,7 +61,7 @@ fn roll_out(
             Step::Wait(_) => {}
             Step::Release(size) => {
                 config.rollout_strategy.record =
-                    Some(Record { fleet: rollout.fleet_size(candidates), ..Record::default() });
+                    Some(RolloutRecord { fleet: rollout.fleet_size(candidates), ..RolloutRecord::default() });
                 config.batches += 1;
                 stages.push(size);
                 for (number, released) in pods.iter_mut().filter(|pod| pod.1.is_none()).take(size as usize) {

@@ -9,7 +9,7 @@ use opamp_proto::InstanceUid;
 use super::released::{Gates, Incarnation, Released};
 use super::{APPLY_TIMEOUT, Coverage, Fault, FaultKind, Phase, Status, Step};
 use crate::assignment::delivery::{ControlGroup, Sample, Update, Verdict};
-use crate::assignment::strategy::{DEFAULT_SOAK, Record};
+use crate::assignment::strategy::{DEFAULT_SOAK, RolloutRecord};
 use crate::assignment::{ApplyStatus, ApprovalState, Assignment, Grant, Slot, Strategy};
 
 /// Minimum number of graceful disconnects that can implicate a revision.
@@ -29,7 +29,7 @@ pub struct Rollout {
     approval: ApprovalState,
     /// Whether a stage has taken every candidate.
     drained: bool,
-    record: Record,
+    record: RolloutRecord,
     /// How long the revision may intentionally buffer data.
     hold: Duration,
     /// Number of unreleased agents that disconnected gracefully.
@@ -55,7 +55,7 @@ impl Rollout {
         self.batch_size = assignment.batch_size;
         self.stage = assignment.batches;
         self.approval = assignment.approval;
-        self.record = Record::of(assignment).unwrap_or_default();
+        self.record = RolloutRecord::of(assignment).unwrap_or_default();
     }
 
     /// Sets how long the telemetry gate lets the revision intentionally buffer data.

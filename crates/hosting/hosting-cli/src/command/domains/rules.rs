@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _};
 
 use cli_base::args::Global;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -40,7 +40,7 @@ pub(super) async fn run(verb: RulesVerb, global: &Global) -> Result<(), Failure>
                 || vec![set.id()],
             )
         }
-        RulesVerb::Rm { domain, consent, connection } => {
+        RulesVerb::Rm { domain, confirmation, connection } => {
             let (target, client) =
                 (domain::parse(&domain).map_err(Failure::usage)?, client(&connection, global)?);
             let missing = || {
@@ -51,7 +51,7 @@ pub(super) async fn run(verb: RulesVerb, global: &Global) -> Result<(), Failure>
             };
             let old = find(&client, &target).await?.ok_or_else(missing)?;
             if confirm_changes(
-                consent,
+                confirmation,
                 &sanitize(&format!("Remove the rules of {target}: {}.", describe(&old).join("; "))),
             )? {
                 client.remove_domain_rules(&target.name, &target.path).await?;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cli_base::args::{Format, Global};
-use cli_base::consent::confirm_changes_as;
+use cli_base::confirmation::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output;
@@ -38,7 +38,7 @@ pub(super) async fn upgrade(args: HostsUpgrade, global: &Global) -> Result<(), F
     let pending = plan.hosts.iter().filter(|it| it.state == "pending").count();
     let question = format!("{}\nUpgrade the agent on {}.", table(&plan), pluralize(pending, "host", "hosts"));
     let format = args.output.format;
-    if !confirm_changes_as(args.consent, format, &plan, &question)? {
+    if !confirm_changes_as(args.confirmation, format, &plan, &question)? {
         return Ok(());
     }
     for (path, binary) in args.binary.iter().zip(&new.binaries) {

@@ -158,5 +158,6 @@ pub(super) async fn redeploy(args: ProjectsRedeploy, global: &Global) -> Result<
     request.force = args.force;
     request.allow_host_access = args.allow_host_access;
     let (client, request) = (client(&args.connection, global)?, (request, BTreeMap::new()));
-    plan_and_deploy(&client, &args.project, request, args.consent, &args.wait_args, args.output.format).await
+    plan_and_deploy(&client, &args.project, request, args.confirmation, &args.wait_args, args.output.format)
+        .await
 }

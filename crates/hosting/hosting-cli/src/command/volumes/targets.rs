@@ -1,7 +1,7 @@
 //! `muster volumes targets`.
 
 use cli_base::args::Global;
-use cli_base::consent::confirm_changes;
+use cli_base::confirmation::confirm_changes;
 use cli_base::failure::Failure;
 use cli_base::input::read_secret;
 use cli_base::output;
@@ -47,9 +47,9 @@ pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failur
                 list.items.iter().map(|it| it.id.clone()).collect()
             })
         }
-        TargetsVerb::Rm { name, consent, connection } => {
+        TargetsVerb::Rm { name, confirmation, connection } => {
             let client = client(&connection, global)?;
-            if confirm_changes(consent, &format!("Remove the backup target {}.", sanitize(&name)))? {
+            if confirm_changes(confirmation, &format!("Remove the backup target {}.", sanitize(&name)))? {
                 client.delete_backup_target(&name).await?;
                 output::line(&format!("backup-target/{} removed", sanitize(&name)))?;
             }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use api_base::ClientError;
 use cli_base::args::Format;
-use cli_base::consent::confirm_changes_as;
+use cli_base::confirmation::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output;
@@ -111,7 +111,15 @@ async fn find(client: &Client, name: &str) -> Result<Backup, Failure> {
 
 pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(), Failure> {
     let VolumesRestore {
-        backups, host, project, empty_volumes, restore_command, wait, consent, output, ..
+        backups,
+        host,
+        project,
+        empty_volumes,
+        restore_command,
+        wait,
+        confirmation,
+        output,
+        ..
     } = args;
     let mut request =
         NewRestore { backups: Vec::new(), host, project, empty_volumes, restore_command, dry_run: true };
@@ -127,7 +135,7 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
         lines.push(format!("Then restart {} on them. The old volumes are kept.", plan.services.join(", ")));
     }
     if !confirm_changes_as(
-        consent,
+        confirmation,
         output.format,
         &plan,
         &lines.iter().map(|it| sanitize(it)).collect::<Vec<_>>().join("\n"),

@@ -195,7 +195,7 @@ fn host_is_in_sync_after_acknowledging_latest_state() {
     assert!(tracker.is_in_sync());
     assert_eq!(tracker.generation(), 3);
     tracker.record_sent(SentState::of(&DesiredState::empty("f", 1), DepartingReplicas::default()));
-    assert!(!tracker.is_in_sync(), "a history that begins anew begins with small numbers");
+    assert!(!tracker.is_in_sync(), "a history that begins again begins with small numbers");
     assert_eq!(tracker.generation(), 0);
 }
 

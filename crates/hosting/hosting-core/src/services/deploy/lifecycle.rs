@@ -2,7 +2,7 @@
 //! stay pinned and volumes, including anonymous ones, pass to the next replicas.
 
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
-use hosting_model::service::image_update::Tracked;
+use hosting_model::service::image_update::TrackedImage;
 use hosting_model::service::{ANY_HOST, Scale, ServiceSpec};
 use server_base::clock;
 
@@ -29,7 +29,7 @@ impl Services {
     pub async fn plan_image_update(
         &self,
         snapshot: &ProjectSnapshot,
-        services: &[(&Service, Tracked<'_>)],
+        services: &[(&Service, TrackedImage<'_>)],
     ) -> Result<DeploymentPlan, DeployError> {
         let mut all = Vec::new();
         for (service, tracked) in services {

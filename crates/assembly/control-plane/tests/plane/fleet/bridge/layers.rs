@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{deletions, files, start, until, until_state};
+use crate::fixture::simulate;
 use crate::fleet::configs::assign;
-use crate::world::simulate;
 
 #[tokio::test]
 async fn each_layer_changes_rolls_back_and_deletes_only_its_own_resources() {

@@ -6,7 +6,7 @@ use testkit::Operator;
 
 use super::sim::{Bridge, REPORTING, resource};
 use super::{RESOURCE_NAMES, start, until, until_config};
-use crate::world::simulate;
+use crate::fixture::simulate;
 
 const RESOURCE: &str = "\
 apiVersion: opentelemetry.io/v1beta1
@@ -154,7 +154,7 @@ async fn a_bridge_that_restarts_keeps_its_identity_labels_and_pin() {
 async fn a_bridge_without_resources_is_known_by_the_only_cluster_name_of_its_token() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let server = crate::world::TestServer::start(dir.path()).await;
+    let server = crate::fixture::TestServer::start(dir.path()).await;
     let mut paths = Vec::new();
     for (starts, name) in [(1, "prod"), (2, "prod"), (3, "stage"), (4, "prod")] {
         let mut bridge = Bridge::new(&server, &[]);

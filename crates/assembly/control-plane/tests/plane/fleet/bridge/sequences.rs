@@ -8,8 +8,8 @@ use testkit::Operator;
 
 use super::sim::{Bridge, MANAGED, resource};
 use super::{deletions, start, until, with_rollback};
+use crate::fixture::simulate;
 use crate::fleet::configs::{GOOD, assign, file};
-use crate::world::simulate;
 
 const REVISIONS: [&str; 4] =
     ["ns/a=one", "ns/a=two ns/new=two", "ns/b=typo ns/new=three", "ns/a=four ns/new=delete"];

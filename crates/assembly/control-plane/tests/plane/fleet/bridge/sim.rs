@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use testkit::raw::Connection;
 use testkit::sim_agent::uid;
 
-use crate::world::{TestServer, attribute};
+use crate::fixture::{TestServer, attribute};
 
 pub(super) const MANAGED: &str = "opentelemetry.io/opamp-managed";
 pub(super) const REPORTING: &str = "opentelemetry.io/opamp-reporting";

@@ -5,11 +5,11 @@ use opamp_proto::wire::AgentCapabilities as Bit;
 use serde_json::{Value, json};
 use testkit::{Operator, until_some};
 
+use crate::fixture::{TestServer, simulate, uid};
 use crate::fleet::configs::{GOOD, assign, config};
 use crate::fleet::first_admin;
 use crate::fleet::offers::Poller;
 use crate::fleet::rollout_gates::{apply, poller};
-use crate::world::{TestServer, simulate, uid};
 
 async fn disconnect(agent: &mut Poller) {
     agent.state.agent_disconnect = Some(Default::default());

@@ -6,7 +6,7 @@ use serde_json::{from_value, json};
 use testkit::until_some;
 
 use super::{Agent, Server};
-use crate::world::{uid, wait_for_agent};
+use crate::fixture::{uid, wait_for_agent};
 
 const PAUSE: &str = "com.example.pause/v2";
 

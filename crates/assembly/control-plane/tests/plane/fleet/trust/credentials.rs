@@ -4,7 +4,7 @@ use opamp_proto::wire::{ConnectionSettingsStatus, ConnectionSettingsStatuses};
 use serde_json::json;
 
 use super::{Agent, Server};
-use crate::world::{full_report, uid};
+use crate::fixture::{full_report, uid};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rofu_2_rofu_4_rofu_5_agents_trade_a_shared_token_for_their_own_and_are_revoked_singly() {

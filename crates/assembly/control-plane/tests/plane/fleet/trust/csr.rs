@@ -7,7 +7,7 @@ use serde_json::{from_value, json};
 use x509_parser::pem::parse_x509_pem;
 
 use super::{Agent, Server};
-use crate::world::uid;
+use crate::fixture::uid;
 
 /// Returns a CSR that requests far more privileges than an agent may have.
 fn csr(key: &KeyPair, common_name: &str, dns_name: &str) -> String {

@@ -1,9 +1,9 @@
 //! Renewal and expiry on a virtual clock.
 
-use fleet_model::trust::{Action, Approval, Denied, Issued, Origin, Policy, Presented, Record};
+use fleet_model::trust::{Action, Approval, Denied, Issued, Origin, Policy, Presented, TrustRecord};
 use model::{TokenHash, UnixMillis};
 
-use crate::world::uid;
+use crate::fixture::uid;
 
 const ANONYMOUS: Presented = Presented::Shared(Origin::Anonymous);
 
@@ -12,7 +12,7 @@ fn day(number: i64) -> UnixMillis {
 }
 
 /// Issues a credential if one is due.
-fn issue(record: &mut Record, now: UnixMillis) -> Option<Presented> {
+fn issue(record: &mut TrustRecord, now: UnixMillis) -> Option<Presented> {
     let request = record.due_credential(&Policy::default(), true, now)?;
     record.add(Issued {
         serial: 0,
@@ -30,7 +30,7 @@ fn issue(record: &mut Record, now: UnixMillis) -> Option<Presented> {
 
 #[test]
 fn a_credential_is_renewed_at_two_thirds_and_an_expired_one_needs_approval_again() {
-    let mut record = Record::new(uid(1), Origin::Anonymous, Approval::Pending, day(0));
+    let mut record = TrustRecord::new(uid(1), Origin::Anonymous, Approval::Pending, day(0));
     record.record_csr(b"key", ANONYMOUS, &Policy::default());
     assert_eq!(issue(&mut record, day(0)), None);
     record.decide(Action::Approve, "admin", day(0));
@@ -49,7 +49,7 @@ fn a_credential_is_renewed_at_two_thirds_and_an_expired_one_needs_approval_again
 
 #[test]
 fn approving_an_anonymous_csr_approves_no_other_key() {
-    let mut record = Record::new(uid(1), Origin::Anonymous, Approval::Pending, day(0));
+    let mut record = TrustRecord::new(uid(1), Origin::Anonymous, Approval::Pending, day(0));
     record.record_csr(b"key", ANONYMOUS, &Policy::default());
     record.decide(Action::Approve, "admin", day(0));
     record.record_csr(b"other", ANONYMOUS, &Policy::default());

@@ -7,8 +7,8 @@ use serde_json::json;
 use testkit::until_async;
 
 use super::{IngressHost, NAME, assert_refused, until_response_contains, web};
+use crate::fixture::{TestServer, simulate};
 use crate::hosting::hosts::{Api, deploy_ok};
-use crate::world::{TestServer, simulate};
 
 #[tokio::test]
 async fn canary_needs_current_ingress_and_advances_on_traffic_or_approval() {

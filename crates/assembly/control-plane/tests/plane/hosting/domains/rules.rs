@@ -6,8 +6,8 @@ use host_proto::message::IngressStatus;
 use serde_json::{Value, json};
 
 use super::{IngressHost, NAME, assert_refused, until_response_contains, web};
+use crate::fixture::{PASSWORD, TestServer, simulate};
 use crate::hosting::hosts::{Api, deploy_ok};
-use crate::world::{PASSWORD, TestServer, simulate};
 
 async fn set_rules(api: &Api<'_>, target: &str, change: Value) -> Value {
     let (status, body) = api.call("PATCH", &format!("/domain-rules/{target}"), Some(change)).await;

@@ -5,33 +5,37 @@ use fleet_model::{ConfigPlacement, ConfigState};
 
 /// An agent's state in one slot, as a rollout sees it.
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Tracked {
+pub(crate) struct SlotStatus {
     pub(crate) desired: Desired,
-    pub(crate) place: ConfigPlacement,
+    #[serde(rename = "place")]
+    pub(crate) placement: ConfigPlacement,
     /// `None` while nothing is released to it.
-    pub(crate) standing: Option<ApplyStatus>,
+    #[serde(rename = "standing")]
+    pub(crate) apply_status: Option<ApplyStatus>,
     /// Whether it was healthy when `desired` last changed.
     pub(crate) was_healthy: bool,
 }
 
-impl Tracked {
+impl SlotStatus {
     pub(crate) const UNMANAGED: Self = Self {
         desired: Desired::Unmanaged,
-        place: ConfigPlacement::UNMANAGED,
-        standing: None,
+        placement: ConfigPlacement::UNMANAGED,
+        apply_status: None,
         was_healthy: true,
     };
 
     /// Whether the agent can accept the assigned revision.
     pub(crate) fn is_capable(&self) -> bool {
-        self.place.state != ConfigState::NotConfigurable
+        self.placement.state != ConfigState::NotConfigurable
     }
 
     pub(crate) fn record(&mut self, outcome: Outcome) {
         let (state, apply_status, reason) = match outcome {
             _ if self.desired == Desired::Unmanaged => (ConfigState::Unmanaged, None, String::new()),
             // Nothing can be expected of such an agent, so no rollout waits for it.
-            Outcome::Incapable(reason) => (ConfigState::NotConfigurable, Some(ApplyStatus::Applied), reason),
+            Outcome::Unsupported(reason) => {
+                (ConfigState::NotConfigurable, Some(ApplyStatus::Applied), reason)
+            }
             Outcome::Unreleased => (ConfigState::Unmanaged, None, "not released to this agent".into()),
             Outcome::Unreported => {
                 (ConfigState::Offered, Some(ApplyStatus::Applied), "the agent reports no status".into())
@@ -41,8 +45,8 @@ impl Tracked {
             Outcome::Applied => (ConfigState::InSync, Some(ApplyStatus::Applied), String::new()),
             Outcome::Failed(error) => (ConfigState::Failed, Some(ApplyStatus::Failed), error),
         };
-        self.standing = apply_status;
-        self.place = ConfigPlacement {
+        self.apply_status = apply_status;
+        self.placement = ConfigPlacement {
             state,
             assignment: self.desired.assignment(),
             revision: self.desired.revision(),
@@ -54,7 +58,7 @@ impl Tracked {
 /// The agent's progress with its desired revision.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) enum Outcome {
-    Incapable(String),
+    Unsupported(String),
     Unreleased,
     /// Offered to an agent that lacks the capability to report a status.
     Unreported,

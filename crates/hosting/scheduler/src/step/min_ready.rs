@@ -1,11 +1,11 @@
-//! Probation of an update without a health check. Uptime is the only evidence that such a release works, so one of its
-//! replicas must stay up for [`PROBATION_MS`] before an old replica is replaced start-first, and before the update is done.
+//! Minimum ready time of an update without a health check. Uptime is the only evidence that such a release works, so one of its
+//! replicas must stay up for [`MIN_READY_MS`] before an old replica is replaced start-first, and before the update is done.
 
 use host_proto::id::ServiceId;
 use hosting_model::hosting::{DeploymentState, Phase, ProjectSnapshot, Replica};
 use model::UnixMillis;
 
-use crate::readiness::{PROBATION_MS, Verdict, evaluate_with_uptime};
+use crate::readiness::{MIN_READY_MS, Verdict, evaluate_with_uptime};
 
 /// `Ready` unless the running deployment updates this service and no new replica has passed yet.
 pub(super) fn verdict(snapshot: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Verdict {
@@ -23,7 +23,7 @@ pub(super) fn verdict(snapshot: &ProjectSnapshot, service: &ServiceId, now: Unix
             .replicas_of(service)
             .filter(is_new)
             .filter(|it| it.has_container() && !it.has_health_check());
-        started.map(|it| evaluate_with_uptime(it, to, PROBATION_MS, now)).min_by_key(
+        started.map(|it| evaluate_with_uptime(it, to, MIN_READY_MS, now)).min_by_key(
             |verdict| match verdict {
                 Verdict::Ready => (0, now),
                 Verdict::Pending { recheck_at } => (1, *recheck_at),
@@ -34,7 +34,7 @@ pub(super) fn verdict(snapshot: &ProjectSnapshot, service: &ServiceId, now: Unix
     pending().unwrap_or(Verdict::Ready)
 }
 
-/// The end of the probation, if it is under way.
+/// The end of the minimum ready time, if it has not passed.
 pub(super) fn ends_at(
     snapshot: &ProjectSnapshot,
     service: &ServiceId,

@@ -9,13 +9,13 @@ use crate::failure::{Failure, Kind};
 use crate::output;
 
 /// Shows a plan and asks for confirmation. Returns `false` for a dry run.
-pub fn confirm_changes(consent: ConfirmFlags, plan: &str) -> Result<bool, Failure> {
-    if consent.dry_run {
+pub fn confirm_changes(confirmation: ConfirmFlags, plan: &str) -> Result<bool, Failure> {
+    if confirmation.dry_run {
         output::line(plan)?;
         output::line("Nothing was changed (--dry-run).")?;
         return Ok(false);
     }
-    if !consent.yes {
+    if !confirmation.yes {
         if !io::stdin().is_terminal() {
             output::line(plan)?;
             return Err(Failure::new(
@@ -31,16 +31,16 @@ pub fn confirm_changes(consent: ConfirmFlags, plan: &str) -> Result<bool, Failur
 
 /// Like `confirm_changes`, but a dry run with JSON or YAML output prints `value` instead of the plan text.
 pub fn confirm_changes_as<T: Serialize>(
-    consent: ConfirmFlags,
+    confirmation: ConfirmFlags,
     format: Format,
     value: &T,
     plan: &str,
 ) -> Result<bool, Failure> {
-    if consent.dry_run && matches!(format, Format::Json | Format::Yaml) {
+    if confirmation.dry_run && matches!(format, Format::Json | Format::Yaml) {
         output::value(format, value, String::new, Vec::new)?;
         return Ok(false);
     }
-    confirm_changes(consent, plan)
+    confirm_changes(confirmation, plan)
 }
 
 /// Prompts on the terminal. Fails if there is no terminal or the user declines.

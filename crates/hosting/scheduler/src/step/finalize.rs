@@ -1,4 +1,4 @@
-//! Settles a deployment as a whole: it is done when every service has reached its target, and rolls back entirely when
+//! Finalizes a deployment as a whole: it is done when every service has reached its target, and rolls back entirely when
 //! one cannot, so that releases that belong together stay together.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,9 +13,9 @@ use hosting_model::hosting::{
 use hosting_model::service::Port;
 use model::UnixMillis;
 
-use super::{Change, Failures, Step, probation};
+use super::{Change, Failures, Step, min_ready};
+use crate::host_view::{HostView, Presence, age_ms, offline_host};
 use crate::readiness::{ERROR_GRACE_MS, takes_traffic};
-use crate::world::{HostView, Presence, age_ms, offline_host};
 
 /// Maximum wait for a host to confirm its routes, once everything else is ready.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -182,7 +182,7 @@ fn advance_running(
                 .or_else(|| labelled(stop_deadline(snapshot, hosts, item, now), "its old replicas to stop"))
                 .or_else(|| {
                     labelled(
-                        probation::ends_at(snapshot, &item.service_id, now),
+                        min_ready::ends_at(snapshot, &item.service_id, now),
                         "its new release to stay up",
                     )
                 })
