@@ -234,6 +234,7 @@ def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expire
 
     plane.until_host("h1", "online")
     plane.must("hosts", "set", "h1", "--adopting=false", "--yes")
+    plane.must("holds", "release", "history:server", "--yes")
     fails(plane, 2, "--restore-command", "restore", old_dump["id"], "--yes")
     for argv, file, row in (
         (("app/data",), "/data/row", "newest"), ((dump["id"],), "/data/row", "dump"), ((SCRATCH,), "/scratch/row", "files"),

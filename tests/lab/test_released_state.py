@@ -251,6 +251,7 @@ def test_compat_released_backup_restores_with_its_key_file(world, release):
     )
     check(done.returncode == 0, done.stderr)
     plane = start_server(world, lab(world, 1, "none"), without_backup_files(expected), "--key-file", key)
+    plane.must("holds", "release", "history:server", "--yes")
     if release in WITH_STORES:
         check_blobs_and_secrets(plane)
     if release in WITH_SOURCES:

@@ -15,11 +15,12 @@ use server_base::auth::{LoginThrottle, Passwords};
 use server_base::ca::CertificateSource;
 use server_base::cluster::Cluster;
 use server_base::events::Hub;
+use server_base::history::History;
 use server_base::http::context::{Inner, ServerMetadata};
 use server_base::http::serve::{serve, serve_stream};
 use server_base::secrets::Sealer;
 use server_base::tasks::{Supervisor, stopped};
-use store::StoreError;
+use store::{OpenOptions, StoreError};
 use tokio::io::DuplexStream;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -49,6 +50,7 @@ pub struct App {
     sealer: Sealer,
     certificates: Option<Arc<CertificateSource>>,
     hub: Arc<Hub>,
+    history: History,
     fleet: fleet::Runtime,
     cluster: Arc<Cluster>,
     blobs: server_base::blobs::files::FileBlobs,
@@ -67,8 +69,8 @@ pub enum ServeError {
     /// rustls rejected the TLS configuration.
     #[error("cannot set up TLS")]
     Tls(#[from] rustls::Error),
-    /// The other servers evicted this one. It can be built and served again.
-    #[error("this server was evicted from the cluster because its lease expired")]
+    /// The other servers evicted this one, or the database lost commits. It can be built and served again.
+    #[error("this server was evicted from the cluster because its lease expired or was lost")]
     Evicted,
 }
 
@@ -96,8 +98,10 @@ impl App {
         let supervisor = Supervisor::default();
         let cluster = Cluster::join(store.base(), &sealer, &supervisor)?;
         let hub = Arc::new(Hub::new(store.server_epoch().0));
+        let history = History::load(store.base()).await?;
         let settings = fleet::Settings {
             terminates_tls: certificates.is_some(),
+            history: history.clone(),
             max_agents: config.max_agents,
             max_admissions: config.max_admissions,
             max_message: config.max_message,
@@ -122,6 +126,7 @@ impl App {
             sealer,
             certificates,
             hub,
+            history,
             fleet,
             cluster,
             blobs,
@@ -262,7 +267,7 @@ impl App {
         let agents = self.fleet.start(&base, opamp)?;
         server_base::start(&base);
         let retention = self.config.retention;
-        base.supervise("retention", &base.store, move |store| server_base::retention::run(store, retention));
+        base.supervise("retention", &base, move |base| server_base::retention::run(base, retention));
         let mut context = Context {
             sources: crate::sources::Sources::new(base.clone(), &self.config.data_dir),
             base,
@@ -270,6 +275,7 @@ impl App {
             cluster: self.cluster.clone(),
             hosting: None,
             readiness: Arc::default(),
+            holds: Arc::default(),
             public_metrics: self.config.public_metrics,
         };
         let (promote, leader) = watch::channel(None);
@@ -312,8 +318,27 @@ impl App {
             let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.store.leave()).await;
             peers.abort();
         }
-        let _ = tokio::task::spawn_blocking(move || self.store.close()).await;
+        self.close().await;
         if evicted { Err(ServeError::Evicted) } else { Ok(()) }
+    }
+
+    /// Closes the store. If the database has lost commits, first repeats the revocations that only memory still knows.
+    async fn close(self) {
+        if self.store.is_rewound()
+            && let Err(error) = self.repeat_revocations().await
+        {
+            tracing::error!(error = &error as &dyn std::error::Error, "cannot revoke enrolment tokens again");
+        }
+        let _ = tokio::task::spawn_blocking(move || self.store.close()).await;
+    }
+
+    async fn repeat_revocations(&self) -> Result<(), BuildError> {
+        let options = OpenOptions::administer(self.config.database(), self.config.version.clone());
+        let options = self.config.storage().options(options);
+        let store = setup::blocking(move || Store::open(options, server_base::clock::now())).await??;
+        let revoked = self.fleet.repeat_revocations(&store).await;
+        setup::blocking(move || store.close()).await?;
+        Ok(revoked?)
     }
 
     /// Starts the cluster listener and advertises its address. Returns the router of the console port.
@@ -386,6 +411,7 @@ impl App {
             sealer: self.sealer.clone(),
             access_changed: watch::Sender::new(0),
             hub: self.hub.clone(),
+            history: self.history.clone(),
             passwords: Passwords::new(),
             throttle: LoginThrottle::default(),
             logins_failed: AtomicU64::new(0),
@@ -405,6 +431,7 @@ fn start_leader(context: &Context) -> Router {
     context.fleet.lead(&context.base);
     context.hosting.iter().for_each(|hosting| hosting.start(&context.base));
     server_base::start_leader_tasks(&context.base);
+    crate::holds::start(context);
     let router = router(context.clone());
     context.sources.start(router.clone());
     router

@@ -6,6 +6,7 @@ mod create;
 mod restore;
 
 pub use create::{BackupSummary, backup};
+pub(crate) use restore::STAGING;
 pub use restore::{Restored, restore};
 use serde::{Deserialize, Serialize};
 use server_base::blobs::files;

@@ -22,5 +22,12 @@ pub(crate) struct Context {
     pub(crate) hosting: Option<hosting::Runtime>,
     pub(crate) sources: crate::sources::Sources,
     pub(crate) readiness: Arc<health::Readiness>,
+    pub(crate) holds: Arc<crate::holds::Holds>,
     pub(crate) public_metrics: bool,
+}
+
+impl AsRef<server_base::Context> for Context {
+    fn as_ref(&self) -> &server_base::Context {
+        &self.base
+    }
 }

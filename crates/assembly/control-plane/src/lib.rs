@@ -7,6 +7,7 @@ pub mod archive;
 mod cluster;
 pub mod config;
 pub mod doctor;
+mod holds;
 mod http;
 mod installation;
 pub mod listen;

@@ -18,10 +18,13 @@ use server_base::ca::{CaError, CertificateAuthority, CertificateSource, FilesErr
 use server_base::secrets::{KeyError, MasterKey, SealError, Sealer};
 use server_base::simulation::Simulation;
 use server_base::{clock, random};
-use store::{AuditEntry, FIRST_LOGIN, NewUser, OpenOptions, RESTORED_AT, RESTORED_FROM, StoreError};
+use store::{
+    AuditEntry, DatabaseCopy, FIRST_LOGIN, NewUser, OpenOptions, RESTORED_AT, RESTORED_FROM, StoreError,
+};
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
+use crate::archive::STAGING;
 use crate::config::{Config, DATABASE, TlsMode};
 use crate::installation::{self, LocateError, POSTGRES_MARKER, write_atomically};
 
@@ -56,6 +59,18 @@ pub enum SetupError {
     /// Another server is using the data directory.
     #[error("--data-dir: another muster server is running on {}; stop it first, or use another directory", .0.display())]
     InUse(PathBuf),
+    /// The database of an existing installation is gone.
+    #[error(
+        "the database {location} is missing or empty, but {} shows that it had data; put it back, or run `muster \
+         restore FILE --data-dir NEW-DIRECTORY`. To start a new installation, use an empty --data-dir",
+        trace.display()
+    )]
+    DatabaseLost {
+        /// Its path, or its URL without the password.
+        location: String,
+        /// A file that the installation left.
+        trace: PathBuf,
+    },
     /// The database cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -123,6 +138,9 @@ pub(crate) async fn prepare(config: &Config) -> Result<Prepared, SetupError> {
     let storage = config.storage();
     storage.check_marker()?;
     let backend = storage.blobs()?;
+    if config.database_url.is_none() {
+        require_database(config)?;
+    }
     create_data_dir(&config.data_dir)?;
     let key = match &config.database_url {
         Some(url) => Some(postgres::check(config, url).await?),
@@ -188,6 +206,28 @@ fn create_data_dir(path: &Path) -> Result<(), SetupError> {
         fs::set_permissions(path, fs::Permissions::from_mode(0o700)).map_err(io_error("protect"))?;
     }
     Ok(())
+}
+
+/// Refuses to start a new installation in place of one whose SQLite file is gone. A first start creates the schema
+/// before any of these files. A key outside the data directory proves nothing, since it may be provisioned in advance.
+fn require_database(config: &Config) -> Result<(), SetupError> {
+    let traces = [
+        Some(config.data_dir.join("master.key")),
+        Some(config.data_dir.join(STAGING)),
+        config.key_file.exists().then(|| config.ca_file()),
+    ];
+    let Some(trace) = traces.into_iter().flatten().find(|path| path.exists()) else { return Ok(()) };
+    let database = config.database();
+    // The size is checked first: SQLite deletes the WAL of an empty file when it opens it.
+    let is_empty = match fs::metadata(&database) {
+        Ok(file) => file.len() == 0 || DatabaseCopy::open(&database).is_ok_and(|copy| copy.schema() == 0),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    };
+    if is_empty {
+        Err(SetupError::DatabaseLost { location: database.display().to_string(), trace })
+    } else {
+        Ok(())
+    }
 }
 
 async fn open(config: &Config) -> Result<Store, SetupError> {

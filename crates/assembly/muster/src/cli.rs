@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use cli_base::args::{
-    Connection, Global, LoginArgs, WhoamiArgs, access, alerts, cluster, contexts, parse_count, sign_in,
-    webhooks,
+    Connection, Global, LoginArgs, WhoamiArgs, access, alerts, cluster, contexts, holds, parse_count,
+    sign_in, webhooks,
 };
 use fleet_cli::args::certificates;
 use hosting_cli::args::{builds, images, ingress, jobs, mesh, sources, streams, telemetry, volumes};
@@ -47,7 +47,7 @@ impl Cli {
 
     /// The complete command definition, with grouped help.
     pub(crate) fn full_command() -> clap::Command {
-        help::grouped(with_negative_numbers(Self::command()))
+        help::grouped(with_negative_numbers(cli_base::args::with_trimmed_lists(Self::command())))
     }
 }
 
@@ -146,6 +146,8 @@ pub(crate) enum Command {
     Cluster(cluster::ClusterArgs),
     /// Show what is wrong, and manage notifications
     Alerts(alerts::AlertsArgs),
+    /// List, release and discard changes that wait for a person
+    Holds(holds::HoldsArgs),
     /// Send signed notifications about failures
     Webhooks(webhooks::WebhooksArgs),
     /// Run a Collector or another program under OpAMP management

@@ -70,6 +70,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Images(args) => hosting_cli::command::images(args, global),
         Command::Cluster(args) => cli_base::command::cluster(args, global),
         Command::Alerts(args) => cli_base::command::alerts(args, global),
+        Command::Holds(args) => cli_base::command::holds(args, global),
         Command::Sources(args) => hosting_cli::command::sources(args, global),
         Command::Telemetry(args) => hosting_cli::command::telemetry(args, global),
         Command::Webhooks(args) => cli_base::command::webhooks(args, global),

@@ -3,6 +3,7 @@
 
 mod access;
 mod alerts;
+mod holds;
 mod mask;
 pub mod path;
 mod scopes;

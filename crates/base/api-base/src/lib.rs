@@ -9,6 +9,7 @@ pub mod audit;
 pub mod blobs;
 pub mod client;
 pub mod cluster;
+pub mod holds;
 pub mod problem;
 pub mod scopes;
 pub mod secrets;

@@ -32,6 +32,7 @@ publish! {
     AlertState = model::alert::State::ALL,
     Database = model::states::Database::ALL,
     DeliveryState = model::states::DeliveryState::ALL,
+    HoldKind = model::hold::HoldKind::ALL,
     Role = model::Role::ALL,
     Severity = model::document::Severity::ALL,
 }

@@ -28,6 +28,7 @@ stored_states! {
         AgentsUnhealthy = "agents_unhealthy",
         AgentsGone = "agents_gone",
         AgentsNotDelivering = "agents_not_delivering",
+        ChangeHeld = "change_held",
     }
 
     /// How urgent an alert is, in ascending order.
@@ -76,6 +77,7 @@ impl Rule {
             Self::AgentsUnhealthy => (Warning, 5, 2, "Agents report that they are unhealthy"),
             Self::AgentsGone => (Warning, 10, 2, "Agents went away without a disconnect message"),
             Self::AgentsNotDelivering => (Critical, 5, 2, "Collectors cannot export their telemetry"),
+            Self::ChangeHeld => (Warning, 1, 1, "A change is held until a person releases or discards it"),
         }
     }
 
@@ -258,6 +260,7 @@ impl Silence {
     /// Whether it applies to a condition now.
     pub fn matches(&self, condition: &Condition, now: UnixMillis) -> bool {
         now < self.until
+            && self.created_at <= now.horizon()
             && self.rule.is_none_or(|it| it == condition.rule)
             && self.project.as_deref().is_none_or(|it| Some(it) == condition.owner.project())
             && self.subject.as_ref().is_none_or(|it| *it == condition.subject)

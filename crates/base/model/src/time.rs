@@ -29,6 +29,18 @@ impl UnixMillis {
         Self(self.0.saturating_sub(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)))
     }
 
+    /// The latest time that a correct clock can have recorded by now, allowing for skew between servers. Anything
+    /// later comes from a clock that was ahead, and nothing should wait for it.
+    #[must_use]
+    pub fn horizon(self) -> Self {
+        self.after(Duration::from_mins(10))
+    }
+
+    /// Whether a deadline that was set at most `max_wait` ahead has passed, or was set by a clock that was ahead.
+    pub fn is_due(self, now: Self, max_wait: Duration) -> bool {
+        self <= now || self > now.horizon().after(max_wait)
+    }
+
     /// Returns the time since `earlier`, or zero if that is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))

@@ -67,7 +67,8 @@ pub fn watch<F, E>(
                 Ok(Vec::new())
             };
             last_run = (Instant::now(), started_at.elapsed().saturating_sub(MIN_INTERVAL));
-            let since = *watched_since.get_or_insert_with(clock::now);
+            let now = clock::now();
+            let since = *watched_since.insert(watched_since.map_or(now, |since: UnixMillis| since.min(now)));
             let applied = match conditions {
                 Ok(conditions) => apply(&context, source_rules, (&conditions[..], &rules), since)
                     .await

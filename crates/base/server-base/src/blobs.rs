@@ -16,7 +16,6 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use model::Role;
 use sha2::{Digest, Sha256};
-use store::Store;
 
 use crate::http::caller::Caller;
 use crate::http::context::Context;
@@ -75,14 +74,19 @@ pub fn seal_name(sha256: &str) -> String {
 const UNUSED_UPLOAD_TTL: Duration = Duration::from_hours(24);
 
 /// Deletes unused uploads every ten minutes.
-pub(super) async fn expire(store: Store) {
+pub(super) async fn expire(context: Context) {
     let mut ticks = crate::tasks::every(Duration::from_secs(600));
     loop {
-        match store.expire_content(clock::now().before(UNUSED_UPLOAD_TTL)).await {
-            Ok(0) => {}
-            Ok(_) => continue,
-            Err(error) => tracing::warn!(error = %error_chain(&error), "failed to delete unused uploads"),
-        }
         ticks.tick().await;
+        while context.history.allows_deletion() {
+            match context.store.expire_content(clock::now().before(UNUSED_UPLOAD_TTL)).await {
+                Ok(0) => break,
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::warn!(error = %error_chain(&error), "failed to delete unused uploads");
+                    break;
+                }
+            }
+        }
     }
 }

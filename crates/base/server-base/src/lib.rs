@@ -10,6 +10,7 @@ pub mod charts;
 pub mod clock;
 pub mod cluster;
 pub mod events;
+pub mod history;
 pub mod http;
 pub mod random;
 pub mod retention;
@@ -42,6 +43,7 @@ pub fn api() -> OpenApiRouter<Context> {
 /// Starts the background tasks of every server. They end when the server stops.
 pub fn start(context: &Context) {
     context.supervise("events", &context.hub, events::task::run);
+    context.supervise("history", &context.history, history::run);
     if let Some(certificates) = context.certificates.clone() {
         context.supervise("server certificate", &certificates, ca::task::run);
     }
@@ -49,9 +51,9 @@ pub fn start(context: &Context) {
 
 /// Starts the background tasks that only the leader runs.
 pub fn start_leader_tasks(context: &Context) {
-    context.supervise("session expiry", &context.store, auth::task::run);
+    context.supervise("session expiry", context, auth::task::run);
     context.supervise("single sign-on checks", context, auth::sign_in::recheck::run);
-    context.supervise("blob expiry", &context.store, blobs::expire);
+    context.supervise("blob expiry", context, blobs::expire);
     context.supervise("alert notifications", &context.store, alerts::notifier::run);
     context.supervise("webhooks", context, webhooks::run);
 }

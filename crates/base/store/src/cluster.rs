@@ -62,6 +62,7 @@ impl Store {
     pub async fn renew_lease(&self, address: &str) -> Result<Vec<Member>, StoreError> {
         let (epoch, address) = (signed(self.server_epoch().0), address.to_owned());
         let renew = move |conn: &Connection| {
+            verify_commits(conn)?;
             let sql = format!(
                 "UPDATE server_lease SET address = ?2, renewed_at = {} WHERE epoch = ?1",
                 now_sql(conn)
@@ -113,6 +114,14 @@ pub(crate) fn join(conn: &Connection, started_at: UnixMillis) -> Result<u64, Sto
         format!("INSERT INTO server_lease (epoch, address, renewed_at) VALUES (?1, '', {})", now_sql(conn));
     conn.execute(&sql, [epoch])?;
     Ok(unsigned(epoch))
+}
+
+/// Keeps up with the commits of the other servers, so that this one notices their loss too.
+fn verify_commits(conn: &Connection) -> Result<(), StoreError> {
+    match conn {
+        Connection::Postgres(session) => Ok(session.verify_commits()?),
+        Connection::Sqlite(_) => Ok(()),
+    }
 }
 
 fn now_sql(conn: &Connection) -> &'static str {

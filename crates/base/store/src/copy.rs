@@ -8,6 +8,7 @@ use model::UnixMillis;
 use rusqlite::{Connection, OpenFlags, OptionalExtension};
 
 use crate::error::StoreError;
+use crate::history::{LOSS, Loss};
 use crate::{backup, migrate};
 
 /// The setting that holds the time of the restore, in Unix milliseconds.
@@ -17,7 +18,7 @@ pub const RESTORED_FROM: &str = "restored_from";
 
 /// Epoch increment on restore. The lost server may have restarted this many times since the backup, and its messages
 /// must not look newer than the restored server's.
-const RESTORE_EPOCH_JUMP: i64 = 1_000;
+pub(crate) const RESTORE_EPOCH_JUMP: i64 = 1_000;
 
 /// A database file that no server has open.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -120,7 +121,7 @@ impl DatabaseCopy {
         attempt().map_err(|error| error.with_path(&self.path))
     }
 
-    /// Durably marks the database as restored, and raises the epoch of the next server.
+    /// Durably marks the database as restored, which freezes unattended work, and raises the epoch of the next server.
     pub fn mark_restored(&self, now: UnixMillis, backup_time: UnixMillis) -> Result<(), StoreError> {
         let mark = || -> Result<(), StoreError> {
             let conn = Connection::open(&self.path)?;
@@ -130,11 +131,17 @@ impl DatabaseCopy {
                  SELECT coalesce(max(epoch), 0) + ?1, ?2, ?2 FROM server_start",
                 (RESTORE_EPOCH_JUMP, now.0),
             )?;
-            for (name, at) in [(RESTORED_AT, now), (RESTORED_FROM, backup_time)] {
+            let evidence = "the data was restored from a backup".to_owned();
+            let loss = serde_json::json!(Loss { at: now, evidence, is_released: false });
+            for (name, value) in [
+                (RESTORED_AT, now.0.to_string()),
+                (RESTORED_FROM, backup_time.0.to_string()),
+                (LOSS, loss.to_string()),
+            ] {
                 conn.execute(
                     "INSERT INTO setting (name, value) VALUES (?1, ?2)
                      ON CONFLICT (name) DO UPDATE SET value = excluded.value",
-                    (name, at.0.to_string()),
+                    (name, value),
                 )?;
             }
             conn.execute_batch("COMMIT; PRAGMA wal_checkpoint(TRUNCATE)")?;

@@ -172,6 +172,7 @@ impl From<PostgresError> for StoreError {
         match error.kind {
             ErrorKind::Disconnected | ErrorKind::Unavailable => Self::Unavailable(error),
             ErrorKind::Refused => Self::Refused(error),
+            ErrorKind::Rewound => Self::Evicted,
             ErrorKind::Constraint | ErrorKind::Other => Self::Postgres(error),
         }
     }

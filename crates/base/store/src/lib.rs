@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod copy;
 
 pub mod error;
+pub mod history;
 pub mod idempotency;
 mod migrate;
 mod open;

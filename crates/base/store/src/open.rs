@@ -12,7 +12,7 @@ use crate::error::StoreError;
 use crate::options::{OpenOptions, Purpose};
 use crate::postgres::{Session, SessionRole, Target, schema};
 use crate::sql::Connection;
-use crate::value::unsigned;
+use crate::value::{signed, unsigned};
 use crate::{cluster, migrate, reader};
 
 pub(crate) struct OpenedDatabase {
@@ -56,6 +56,9 @@ pub(crate) fn postgres(
         Purpose::Administer => (last_epoch(&conn)?, SessionRole::Write(0)),
     };
     conn.commit()?;
+    if options.purpose == Purpose::Serve {
+        target.commits.track(signed(epoch));
+    }
     let readers = (0..options.readers.max(1)).map(|_| Session::connection(target, SessionRole::Read));
     let writer = Session::connection(target, role)?;
     Ok(OpenedDatabase { epoch, writer, readers: readers.collect::<Result<_, _>>()?, lock: None })

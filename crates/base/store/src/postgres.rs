@@ -3,6 +3,7 @@
 //! Each store thread drives its own connection on its own single-threaded runtime.
 
 mod certificate;
+mod commits;
 mod connect;
 mod defaults;
 mod dialect;

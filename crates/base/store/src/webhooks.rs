@@ -224,12 +224,14 @@ impl Store {
     pub async fn due_deliveries(&self, now: UnixMillis) -> Result<Vec<Delivery>, StoreError> {
         self.read(move |reader| {
             let sql = format!(
-                "{SELECT_DELIVERY} FROM webhook_delivery WHERE due_at <= $1 AND (webhook, number) IN
+                "{SELECT_DELIVERY} FROM webhook_delivery WHERE (due_at <= $1 OR due_at > $2) AND (webhook, number) IN
                  (SELECT webhook, min(number) FROM webhook_delivery
-                  WHERE due_at IS NOT NULL AND (due_at <= $1 OR event LIKE 'alert.%') GROUP BY webhook)"
+                  WHERE due_at IS NOT NULL AND (due_at <= $1 OR due_at > $2 OR event LIKE 'alert.%') GROUP BY webhook)"
             );
             let mut statement = reader.conn.prepare_cached(&sql)?;
-            Ok(statement.query_map([now.0], delivery_from_row)?.collect::<Result<_, _>>()?)
+            // No retry waits for a day, so a later one was scheduled by a clock that was ahead.
+            let latest = now.after(std::time::Duration::from_hours(24));
+            Ok(statement.query_map([now.0, latest.0], delivery_from_row)?.collect::<Result<_, _>>()?)
         })
         .await
     }

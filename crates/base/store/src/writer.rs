@@ -14,6 +14,7 @@ use crate::cluster::LiveEpochs;
 use crate::error::StoreError;
 use crate::queue::{PopResult, Queue};
 use crate::sql::Connection;
+use crate::value::signed;
 
 /// Whether a write must survive a machine crash. Both kinds survive a process crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -173,6 +174,7 @@ pub(crate) fn run(
         writer.publish_index_state();
     }
     writer.catch_up();
+    writer.checkpoint();
 }
 
 /// Collects queued jobs, up to the weight limit.
@@ -235,11 +237,41 @@ impl Writer<'_> {
             .and_then(|()| self.flush())
             .and_then(|()| self.run_jobs(group))
             .and_then(|()| self.flush())
-            .and_then(|()| Ok(self.db.conn.commit()?));
+            .and_then(|()| self.commit(durability));
         if outcome.is_err() {
             self.roll_back();
         }
         outcome
+    }
+
+    /// On PostgreSQL, a server counts its durable commits in order to notice their loss. Losing only reports does no
+    /// harm, because agents and hosts send them again.
+    fn commit(&self, durability: Durability) -> Result<(), StoreError> {
+        let conn = self.db.conn;
+        match conn {
+            Connection::Postgres(session)
+                if durability == Durability::Durable && self.index_stale.is_some() =>
+            {
+                let epoch = signed(self.db.epoch);
+                let count = session.commits().count(epoch) + 1;
+                conn.prepare_cached("UPDATE server_start SET commits = ?2 WHERE epoch = ?1")?
+                    .submit((epoch, count))?;
+                conn.commit()?;
+                session.commits().observe(epoch, count);
+                Ok(())
+            }
+            _ => Ok(conn.commit()?),
+        }
+    }
+
+    /// Moves the WAL into the database file, so that the file of a stopped server is complete.
+    fn checkpoint(&self) {
+        if self.index_stale.is_some()
+            && !self.db.conn.is_postgres()
+            && let Err(error) = self.db.conn.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")
+        {
+            tracing::warn!(error = &error as &dyn std::error::Error, "cannot checkpoint the database");
+        }
     }
 
     /// Fails if this server was evicted. An administrative process has no epoch, so it always passes.

@@ -21,11 +21,7 @@ pub(crate) async fn reload(server: &Server<Endpoint>) -> Result<(), StoreError> 
     for (hash, credential) in store.credential_hashes().await? {
         let id = credential.id;
         if known.remove(&hash) == Some(true) && credential.revoked_at.is_none() {
-            tracing::error!(
-                token = id.0,
-                "the database lost the revocation of enrolment token {id}; revoking it again"
-            );
-            store.revoke_credential(id, AuditEntry::system(clock::now(), "token.revoke", "token")).await?;
+            revoke_again(store, id).await?;
             peers.publish(Notice::Tokens);
         }
         if credentials.merge(hash, &credential) {
@@ -36,6 +32,28 @@ pub(crate) async fn reload(server: &Server<Endpoint>) -> Result<(), StoreError> 
         tracing::error!(token = id.0, "the database lost enrolment token {id}; create a new one");
         end_sessions(server, id);
     }
+    Ok(())
+}
+
+impl crate::runtime::Runtime {
+    /// Revokes the tokens that this server knows to be revoked, in a database that has lost commits.
+    pub async fn repeat_revocations(&self, store: &fleet_store::Store) -> Result<(), StoreError> {
+        let known = self.credentials.snapshot();
+        for (hash, credential) in store.credential_hashes().await? {
+            if known.get(&hash) == Some(&true) && credential.revoked_at.is_none() {
+                revoke_again(store, credential.id).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn revoke_again(store: &fleet_store::Store, id: CredentialId) -> Result<(), StoreError> {
+    tracing::error!(
+        token = id.0,
+        "the database lost the revocation of enrolment token {id}; revoking it again"
+    );
+    store.revoke_credential(id, AuditEntry::system(clock::now(), "token.revoke", "token")).await?;
     Ok(())
 }
 

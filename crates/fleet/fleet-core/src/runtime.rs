@@ -70,6 +70,8 @@ pub struct Settings {
     pub public_tls: bool,
     /// The server's own CA in PEM, if it issued the server's certificate.
     pub server_ca: Option<String>,
+    /// Whether the database has lost changes.
+    pub history: server_base::history::History,
 }
 
 /// The fleet's state in one server process. Clones share it.
@@ -199,7 +201,7 @@ impl Runtime {
     pub fn lead(&self, base: &server_base::Context) {
         self.configs.become_leader();
         crate::alerts::start(base, &self.server);
-        base.supervise("trust cleanup", &self.store, trust::task::prune);
+        base.supervise("trust cleanup", &(self.store.clone(), base.history.clone()), trust::task::prune);
         base.supervise("agent restarts", &self.server, crate::restarts::run);
         base.supervise("agent expiry", self, agents::expiry::run);
         base.supervise("throughput chart", &self.server, crate::throughput::sample);

@@ -1,5 +1,7 @@
 //! Cron schedules in a time zone.
 
+use std::time::Duration;
+
 use croner::Cron;
 use croner::parser::CronParser;
 use jiff::tz::TimeZone;
@@ -57,6 +59,13 @@ impl Schedule {
         Some(latest.filter(|it| *it <= now).map_or(first, |it| it.max(first)))
     }
 
+    /// Whether `last` was recorded by a clock that was ahead, so that the schedule must count from `now` again. A small
+    /// correction that would only repeat the latest run does not count.
+    pub fn is_ahead(&self, last: UnixMillis, now: UnixMillis) -> bool {
+        let second = || self.next(self.next(now)?);
+        last > now && (last > now.after(Duration::from_hours(24)) || second().is_some_and(|at| at <= last))
+    }
+
     fn local(&self, at: UnixMillis) -> Option<ZonedDateTime> {
         Some(Timestamp::from_second(at.0.div_euclid(1000)).ok()?.to_zoned_datetime(self.zone.clone()))
     }
@@ -101,6 +110,21 @@ mod tests {
             Some(at("2026-01-01T03:00Z"))
         );
         assert_eq!(schedule.due(at("2026-01-01T03:00:30Z"), at("2026-01-01T03:00:59Z")), None);
+    }
+
+    #[test]
+    fn a_clock_correction_restarts_a_schedule_unless_that_would_only_repeat_its_latest_run() {
+        for (cron, last, is_ahead) in [
+            ("0 3 * * *", "2026-02-01T03:00Z", true),
+            ("@monthly", "2026-02-01T00:00Z", true),
+            ("* * * * *", "2026-01-01T03:00Z", true),
+            ("0 3 * * *", "2026-01-01T03:00Z", false),
+            ("* * * * *", "2026-01-01T02:11Z", false),
+            ("* * * * *", "2026-01-01T01:00Z", false),
+        ] {
+            let schedule = Schedule::parse(cron, None).unwrap();
+            assert_eq!(schedule.is_ahead(at(last), at("2026-01-01T02:10:55Z")), is_ahead, "{cron} {last}");
+        }
     }
 
     #[test]

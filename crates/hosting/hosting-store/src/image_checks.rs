@@ -26,15 +26,15 @@ impl Store {
         .await
     }
 
-    /// Stores a check, unless a later one is known. Durable.
+    /// Stores a check, unless a later one is known that is not in the future. Durable.
     pub async fn put_image_check(&self, project: ProjectId, check: Check) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "INSERT INTO image_check (project_id, image, digest, error, checked_at) VALUES (?1, ?2, ?3, ?4, ?5)
                        ON CONFLICT (project_id, image) DO UPDATE
                        SET digest = excluded.digest, error = excluded.error, checked_at = excluded.checked_at
-                       WHERE excluded.checked_at >= image_check.checked_at";
+                       WHERE excluded.checked_at >= image_check.checked_at OR image_check.checked_at > ?6";
             let (digest, error) = (check.result.clone().ok(), check.result.clone().err());
-            db.conn.execute(sql, (project.as_str(), &check.image, digest, error, check.at.0))?;
+            db.conn.execute(sql, (project.as_str(), &check.image, digest, error, check.at.0, check.at.horizon().0))?;
             Ok(())
         })
         .await

@@ -36,9 +36,11 @@ pub(crate) fn start(context: &Context) {
     let (services, skipped) = (context.services.clone(), Arc::<SkippedProjects>::default());
     let shared = (services.clone(), skipped.clone());
     server_base::alerts::watch(context, RULES, move || conditions(shared.clone()));
-    context.supervise("image updates", &(services, skipped), |(services, skipped)| async move {
+    let state = (services, skipped, context.history.clone());
+    context.supervise("image updates", &state, |(services, skipped, history)| async move {
         loop {
             tokio::time::sleep(TICK_INTERVAL).await;
+            history.thawed().await;
             for snapshot in projects_with_updates(&services, &skipped).await.unwrap_or_default() {
                 if let Err(error) = update_images(&services, &snapshot.project.id).await {
                     tracing::warn!(

@@ -37,6 +37,9 @@ pub(crate) async fn run(context: Context) {
     loop {
         tokio::time::sleep(Duration::from_hours(1)).await;
         context.uploads.expire();
+        if !context.history.allows_deletion() {
+            continue;
+        }
         let keep = RetentionPolicy { since: clock::now().before(GRACE), releases: None };
         let entry = AuditEntry::system(clock::now(), "image.prune", "images");
         if let Err(error) = collect(&context, keep, Some(entry)).await {

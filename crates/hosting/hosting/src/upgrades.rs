@@ -41,6 +41,7 @@ pub(crate) async fn run(context: Context) {
                 let started = context.services.live.upgrade_started.notified();
                 let idle = tokio::time::timeout(Duration::from_hours(1), started).await.is_err();
                 if idle
+                    && context.history.allows_deletion()
                     && context
                         .store
                         .expire_agent_binaries(clock::now().before(BINARY_RETENTION))

@@ -31,6 +31,7 @@ use host_proto::task::{JOBS, Job, JobKind, Outcome};
 use hosting_model::hosting::{ProjectSnapshot, Task};
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
+use model::UnixMillis;
 use records::{BackupRecord, BackupState, RestoreRecord};
 pub(crate) use routes::router;
 use scheduler::Presence;
@@ -112,13 +113,14 @@ impl Transfers {
     fn ensure(&mut self, context: &Context, backup: BackupRecord) {
         while self.tasks.try_join_next().is_some() {}
         self.running.retain(|_, (_, task)| !task.is_finished());
+        let is_due = UnixMillis(backup.retry_at).is_due(clock::now(), Duration::from_hours(1));
         match self.running.get(&backup.id) {
             Some((BackupState::Uploading | BackupState::Verifying, task))
                 if backup.state == BackupState::Deleting =>
             {
                 task.abort();
             }
-            None if backup.retry_at <= clock::now().0 && self.running.len() < Self::MAX_CONCURRENT => {
+            None if is_due && self.running.len() < Self::MAX_CONCURRENT => {
                 let (id, state) = (backup.id.clone(), backup.state);
                 self.running.insert(id, (state, self.tasks.spawn(backup::transfer(context.clone(), backup))));
             }

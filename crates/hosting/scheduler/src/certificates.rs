@@ -185,6 +185,10 @@ impl CertificateInputs<'_> {
             Some((_, host)) if !self.hosts.contains(host) => {
                 Some(Decision::Update(Order { attempt: None, due_at: now, ..order.clone() }))
             }
+            // No backoff is this long, so the clock was ahead when it began.
+            _ if order.due_at > now.horizon().after(MAX_RETRY_AFTER) => {
+                Some(Decision::Update(Order { due_at: now, limited_until: now, ..order.clone() }))
+            }
             // The backoff outlives the domain, so removing and adding it does not get around the CA's limits.
             _ if now < order.due_at => None,
             Some(_) => {

@@ -42,6 +42,7 @@ pub struct Monitor {
     held_until: Option<Moment>,
     /// Lower bound for the start of any timer: the server's start time (OFF-4), or the end of the last hold.
     earliest_start: Moment,
+    is_paused: bool,
 }
 
 impl Monitor {
@@ -53,6 +54,11 @@ impl Monitor {
     /// Marks a host as failed over until it responds again.
     pub fn fail_over(&mut self, host: HostId) {
         self.outages.insert(host, Outage { stage: Stage::FailedOver, failover_at: None });
+    }
+
+    /// While paused, hosts go offline but no timer fails them over.
+    pub const fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
     }
 
     /// The unresponsive hosts.
@@ -98,17 +104,17 @@ impl Monitor {
         let outage = |(host, since): (&HostId, &Moment)| {
             let offline_at = self.earliest_start.max(*since) + offline_after;
             let failover_at = offline_at + failover_after;
+            let is_due = now >= failover_at || (expired && now >= *since + offline_after + failover_after);
             let stage = match self.stage(host) {
                 Some(Stage::FailedOver) => Stage::FailedOver,
-                _ if expired && now >= *since + offline_after + failover_after => Stage::FailedOver,
-                _ if now >= failover_at => Stage::FailedOver,
+                _ if is_due && !self.is_paused => Stage::FailedOver,
                 // A host that was offline before a hold does not return to the routes.
                 Some(Stage::Offline) => Stage::Offline,
                 _ if holds => Stage::Held,
                 _ if now >= offline_at => Stage::Offline,
                 _ => Stage::Silent,
             };
-            let counts_down = !holds && stage != Stage::FailedOver;
+            let counts_down = !holds && !self.is_paused && stage != Stage::FailedOver;
             (host.clone(), Outage { stage, failover_at: counts_down.then_some(failover_at) })
         };
         self.outages = silent.iter().map(outage).collect();

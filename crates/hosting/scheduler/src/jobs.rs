@@ -34,6 +34,8 @@ pub struct JobInputs<'a> {
     pub deployed: &'a BTreeSet<ReleaseId>,
     /// The hosts that can run jobs. Needed only while a run is queued.
     pub hosts: &'a [HostView],
+    /// Whether the database has lost changes, so that a cron job may have run already, or been removed.
+    pub is_frozen: bool,
     pub now: UnixMillis,
 }
 
@@ -212,8 +214,11 @@ impl<'a> JobInputs<'a> {
                 schedule.next(self.now).into_iter().for_each(|at| step.requeue_by(at));
                 let text =
                     [&job.schedule, &job.timezone].map(|it| it.as_deref().unwrap_or_default()).join(" ");
-                // A new or changed schedule counts from now.
-                if let Some((_, last)) = self.cursors.get(&key).filter(|(known, _)| *known == text) {
+                // A new or changed schedule counts from now, as does one that was evaluated by a clock that was ahead.
+                let cursor = self.cursors.get(&key);
+                if let Some((_, last)) =
+                    cursor.filter(|(known, last)| *known == text && !schedule.is_ahead(*last, self.now))
+                {
                     let Some(due) = schedule.due(*last, self.now) else { continue };
                     let outcome = self.skip_reason(service, (name, job), due, step);
                     let outcome = outcome.map(|cause| Outcome::new(Status::Skipped, cause));
@@ -234,6 +239,9 @@ impl<'a> JobInputs<'a> {
         due: UnixMillis,
         step: &mut JobStep,
     ) -> Option<&'static str> {
+        if self.is_frozen {
+            return Some("cron jobs are on hold after a restore or a database failover; see muster holds");
+        }
         if !job.catch_up && self.now.since(due) > MISSED_AFTER {
             return Some("the server was down when it was due");
         }

@@ -1,10 +1,10 @@
-//! Restores a backup into a new data directory. The archive is untrusted: only files that both the manifest and this
-//! build know are written, each checked against its size and checksum, into a staging directory that is renamed on
-//! success.
+//! Restores a backup into an empty data directory. The archive is untrusted: only files that both the manifest and this
+//! build know are written, each checked against its size and checksum, into a staging directory. That is inside the data
+//! directory, which may be a mount point, and its files move up on success.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{BufReader, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
@@ -20,6 +20,10 @@ use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, MAX_MANIFEST_BYTES, Ma
 use crate::admin::migrate::{copy_files, has_own_blob_store, migrate_database, require_empty};
 use crate::config::{DATABASE, Storage};
 
+/// The staging directory. It remains only after a crash.
+pub(crate) const STAGING: &str = ".restoring";
+/// Entries that an empty data directory may have. They are never touched.
+const KEPT: [&str; 2] = ["lost+found", "master.key"];
 /// Maximum padding after the last file: two blocks, which some tar writers round up to a full record.
 const MAX_PADDING: u64 = 64 * 1024;
 
@@ -39,16 +43,31 @@ pub struct Restored {
 /// store, if `storage` has them. If a key file is given, it must match the backup. Blocks.
 pub fn restore(archive: &Path, storage: &Storage, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
     let data_dir = &storage.data_dir;
-    if fs::read_dir(data_dir).is_ok_and(|mut all| all.next().is_some()) {
+    if entries(data_dir).iter().any(|path| !path.ends_with(STAGING)) {
         return Err(ArchiveError::NotEmpty(data_dir.to_owned()));
     }
     storage.database_url.iter().try_for_each(require_empty)?;
-    let restored = extract(archive, data_dir, key_file)?;
-    if let Err(error) = move_to_external_storage(storage) {
-        let _ = fs::remove_dir_all(data_dir);
-        return Err(error);
+    let existed = data_dir.exists();
+    let restored =
+        extract(archive, data_dir, key_file).and_then(|it| move_to_external_storage(storage).map(|()| it));
+    if restored.is_ok() {
+        // Only the owner of a mount point can do this. The server checks the mode again.
+        let _ = fs::set_permissions(data_dir, fs::Permissions::from_mode(0o700));
+    } else {
+        for path in entries(data_dir) {
+            let _ = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+        }
+        if !existed {
+            let _ = fs::remove_dir(data_dir);
+        }
     }
-    Ok(restored)
+    restored
+}
+
+/// The entries of a directory, other than [`KEPT`].
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let all = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    all.filter(|path| !KEPT.iter().any(|name| path.ends_with(name))).collect()
 }
 
 /// Moves what belongs in PostgreSQL or the blob store out of the data directory.
@@ -69,21 +88,24 @@ fn move_to_external_storage(storage: &Storage) -> Result<(), ArchiveError> {
 }
 
 fn extract(archive: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
-    let mut name = data_dir.as_os_str().to_owned();
-    name.push(".restoring");
-    let staging = PathBuf::from(name);
-    let _ = fs::remove_dir_all(&staging);
-    let restored = unpack(archive, &staging, key_file).and_then(|restored| {
-        if data_dir.exists() {
-            fs::remove_dir(data_dir).map_err(file_error("replace", data_dir))?;
-        }
-        fs::rename(&staging, data_dir).map_err(file_error("make", data_dir))?;
-        Ok(restored)
-    });
-    if restored.is_err() {
-        let _ = fs::remove_dir_all(&staging);
+    // Failing to list it must not pass for being empty.
+    if data_dir.exists() {
+        fs::read_dir(data_dir).map_err(file_error("read", data_dir))?;
     }
-    restored
+    let staging = data_dir.join(STAGING);
+    let _ = fs::remove_dir_all(&staging);
+    let restored = unpack(archive, &staging, key_file)?;
+    let mut files = entries(&staging);
+    // The database comes last, so that no server starts on a partial restore.
+    files.sort_by_key(|path| path.ends_with(DATABASE));
+    for file in files {
+        let target = data_dir.join(file.file_name().unwrap_or_default());
+        fs::rename(&file, &target).map_err(file_error("make", &target))?;
+    }
+    fs::remove_dir(&staging)
+        .and_then(|()| File::open(data_dir)?.sync_all())
+        .map_err(file_error("write", data_dir))?;
+    Ok(restored)
 }
 
 fn unpack(path: &Path, staging: &Path, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {

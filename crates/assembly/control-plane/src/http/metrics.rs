@@ -18,7 +18,9 @@ pub(super) async fn show(State(context): State<Context>, request: Request) -> Re
         Some(hosting) => Some(hosting.metrics().await?),
         None => None,
     };
-    let snapshot = Snapshot::take(&context.base, &context.cluster, &context.fleet, hosting).await?;
+    let snapshot =
+        Snapshot::take(&context.base, &context.cluster, &context.fleet, hosting, context.holds.kinds())
+            .await?;
     let page = write(snapshot).map_err(|error| ApiError::internal(&error))?;
     let mut response = page.into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));

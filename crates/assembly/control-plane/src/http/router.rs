@@ -24,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub fn openapi_document() -> OpenApi {
     let resources = server_base::api().into_openapi().merge_from(fleet::api().into_openapi());
     let resources = resources.merge_from(crate::sources::router().into_openapi());
+    let resources = resources.merge_from(crate::holds::router().into_openapi());
     describe(resources.merge_from(hosting::api().into_openapi()))
 }
 
@@ -40,6 +41,7 @@ fn api(context: &Context) -> (Router<Context>, OpenApi) {
         .merge(fleet::api().with_state(fleet::Context::new(&context.fleet, base.clone())))
         .merge(hosting.unwrap_or_default())
         .merge(crate::sources::router().with_state(context.sources.clone()))
+        .merge(crate::holds::router())
         .layer(middleware::from_fn(with_timeout))
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .split_for_parts();

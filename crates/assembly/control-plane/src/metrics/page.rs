@@ -9,6 +9,7 @@ use fleet_core::metrics::OUTCOMES;
 use fleet_model::ConfigState;
 use hosting::metrics::HostingMetrics;
 use model::alert::Severity;
+use model::hold::HoldKind;
 use opamp_server::Transport;
 use opamp_server::traffic::{Count, Flow, Reason};
 use prometheus_client::collector::Collector;
@@ -98,6 +99,9 @@ impl Snapshot {
         let firing = |severity| self.firing.iter().filter(|it| **it == severity).count() as u64;
         let firing = Severity::ALL.map(|it| (it.as_str(), firing(it)));
         page.gauges("muster_alerts_firing", "Firing alerts, by severity", "severity", firing)?;
+        let held = |kind| self.holds.iter().filter(|it| **it == kind).count() as u64;
+        let held = HoldKind::ALL.map(|it| (it.as_str(), held(it)));
+        page.gauges("muster_holds", "Changes that wait for a person, by kind", "kind", held)?;
         let HostingMetrics {
             hosts,
             adopting,

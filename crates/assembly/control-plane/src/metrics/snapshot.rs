@@ -9,6 +9,7 @@ use fleet_model::ConfigState;
 use fleet_store::AgentCounts;
 use hosting::metrics::HostingMetrics;
 use model::alert::{Severity, State};
+use model::hold::HoldKind;
 use server_base::Context;
 use server_base::cluster::Cluster;
 use store::StoreError;
@@ -24,6 +25,8 @@ pub(crate) struct Snapshot {
     pub(super) hosting: Option<HostingMetrics>,
     /// The severities of the firing alerts.
     pub(super) firing: Vec<Severity>,
+    /// The kinds of the open holds.
+    pub(super) holds: Vec<HoldKind>,
     pub(super) servers: usize,
     /// Live sessions over WebSocket and over HTTP.
     pub(super) sessions: [u64; 2],
@@ -48,6 +51,7 @@ impl Snapshot {
         cluster: &Cluster,
         fleet: &fleet::Runtime,
         hosting: Option<HostingMetrics>,
+        holds: Vec<HoldKind>,
     ) -> Result<Self, StoreError> {
         let (store, fleet) = (&fleet.store, fleet.metrics());
         let (backlog_bytes, backlog_age) = fleet.write_backlog();
@@ -63,6 +67,7 @@ impl Snapshot {
             agents: store.agent_counts().await?,
             configs: store.config_counts().await?,
             hosting,
+            holds,
             servers: cluster.members().len(),
             sessions: fleet.sessions(),
             backlog_bytes,

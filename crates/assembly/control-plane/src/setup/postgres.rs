@@ -6,13 +6,20 @@ use store::OpenOptions;
 
 use super::{KEY_ID, SetupError, blocking};
 use crate::config::{Config, DatabaseUrl};
-use crate::installation::{self, LocateError};
+use crate::installation::{self, LocateError, POSTGRES_MARKER};
 
 /// Loads the key and checks it against the database. In an empty database, the first server's key wins.
 pub(super) async fn check(config: &Config, url: &DatabaseUrl) -> Result<MasterKey, SetupError> {
     let key = MasterKey::load_existing(&config.key_file)?;
     let (storage, database_url) = (config.storage(), url.clone());
-    if storage.database().exists() && blocking(move || installation::is_empty(&database_url)).await?? {
+    let marker = config.data_dir.join(POSTGRES_MARKER);
+    let was_used = std::fs::read_to_string(&marker).is_ok_and(|location| location.trim() == url.to_string());
+    if (was_used || storage.database().exists())
+        && blocking(move || installation::is_empty(&database_url)).await??
+    {
+        if !storage.database().exists() {
+            return Err(SetupError::DatabaseLost { location: url.to_string(), trace: marker });
+        }
         return Err(LocateError::NotMigrated {
             data_dir: config.data_dir.clone(),
             location: url.to_string(),

@@ -64,7 +64,10 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ),
     (
         "Server",
-        &["server", "dev", "cluster", "backup", "restore", "doctor", "alerts", "webhooks", "admin", "bench"],
+        &[
+            "server", "dev", "cluster", "backup", "restore", "doctor", "alerts", "holds", "webhooks",
+            "admin", "bench",
+        ],
     ),
     ("Other", &["completion", "version"]),
 ];

@@ -93,6 +93,12 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         }
         (None, _) => lines.push(format!("Start it with: {start}")),
     }
+    lines.push(
+        "Hosts and agents keep what they run. Git sources, image updates, cron jobs, failover, retention and \
+         expiries are on hold.\nOnce the server runs, review `muster holds`, then resume them with: muster holds \
+         release history:server"
+            .into(),
+    );
     if nix::unistd::geteuid().is_root() {
         lines.push(format!(
             "The directory is owned by root. If the server runs as another user, first run: chown -R USER \

@@ -210,6 +210,7 @@ fn a_backup_moves_between_both_databases_and_doctor_checks_it() {
     fails(&sandbox, &format!("restore first --data-dir again {shared}"), "empty");
     assert!(!sandbox.path("again").exists());
     assert_serves(&sandbox, &format!("--data-dir new {shared}"), &password);
+    assert!(sql(&url, "SELECT value FROM setting WHERE name = 'history_loss'").contains("restored"));
 
     let doctor =
         "doctor --data-dir new --key-file old/master.key --listen 127.0.0.1:0 --opamp-listen 127.0.0.1:0";
@@ -262,6 +263,52 @@ fn a_failover_that_loses_a_revocation_is_reported_and_the_token_is_revoked_again
     until("SELECT count(*) > 0 FROM audit WHERE action = 'database.rewind'");
     assert_eq!(status(), 401);
     stop(server);
+}
+
+#[test]
+fn a_failover_to_a_replica_that_lagged_restarts_every_server_and_opens_a_hold() {
+    let (postgres, sandbox, other) = (Postgres::start(), Sandbox::new(), Sandbox::new());
+    let url = create_database(&postgres, "muster");
+    succeeds(&sandbox, "admin generate-key key");
+    let (key, store) = (sandbox.path("key"), sandbox.path("store"));
+    let flags = format!(
+        "--database-url {url} --key-file {} --blob-store {} --insecure-http",
+        key.display(),
+        store.display()
+    );
+    let servers = [start(&sandbox, &flags), start(&other, &flags)];
+    let logs = || servers[0].log() + &servers[1].log();
+    let until = |line: &str, expected: &str| {
+        wait_until_some(logs, || text(&run(&sandbox, line).0.stdout).contains(expected).then_some(()));
+    };
+    let while_disconnected = |statements: &str| {
+        postgres.psql(&format!(
+            "ALTER DATABASE muster ALLOW_CONNECTIONS false;
+             SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'muster';
+             {statements}; ALTER DATABASE muster ALLOW_CONNECTIONS true"
+        ));
+    };
+    assert!(sandbox.log_in(&servers[0], &[]).status.success());
+    while_disconnected("CREATE DATABASE replica TEMPLATE muster");
+    until("holds", "Nothing is held.");
+    let token = sql(&url, "SELECT id FROM credential WHERE id > 0");
+    succeeds(&sandbox, &format!("tokens revoke {token} --yes"));
+
+    while_disconnected("DROP DATABASE muster WITH (FORCE); ALTER DATABASE replica RENAME TO muster");
+    let rejoined = "SELECT count(*) FROM server_lease WHERE epoch > 1000 AND address <> ''";
+    wait_until_some(logs, || (sql(&url, rejoined) == "2").then_some(()));
+    until("holds show history:server", "as after a failover");
+    assert_eq!(sql(&url, "SELECT count(*) FROM audit WHERE action = 'database.rewind'"), "1");
+    assert_eq!(sql(&url, "SELECT count(*) FROM credential WHERE id > 0 AND revoked_at IS NULL"), "0");
+    fails(&sandbox, "holds discard history:server --yes", "cannot be discarded");
+    fails(&sandbox, "holds release history:server", "--yes");
+    succeeds(&sandbox, "holds release history:server --dry-run");
+    succeeds(&sandbox, "holds release history:server --yes");
+    until("holds", "Nothing is held.");
+    servers.into_iter().for_each(stop);
+
+    postgres.psql("DROP DATABASE muster WITH (FORCE); CREATE DATABASE muster");
+    fails(&sandbox, &format!("server {flags}"), "muster restore");
 }
 
 #[test]

@@ -44,6 +44,9 @@ pub fn step(open: &[Alert], evaluation: Evaluation<'_>) -> Changes {
     let mut changes = Changes::default();
     for before in open {
         let mut alert = before.clone();
+        // Delays count from now if the clock has been set back.
+        let times = [Some(&mut alert.started_at), alert.fired_at.as_mut(), alert.clear_since.as_mut()];
+        times.into_iter().flatten().filter(|at| **at > now.horizon()).for_each(|at| *at = now);
         match found.remove(&before.condition.key()) {
             Some(condition) if condition.is_unknown && alert.fired_at.is_none() => {
                 clear(&mut alert, evaluation)

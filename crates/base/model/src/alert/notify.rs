@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Alert, Route, Rule, Rules, Silence, State};
-use crate::UnixMillis;
+use crate::{Scope, UnixMillis};
 
 /// Maximum time that a message waits for more alerts of its rule.
 const GROUP_WAIT: Duration = Duration::from_secs(15);
@@ -76,14 +76,24 @@ pub fn due_messages(
         .filter(|it| receiver.route.matches(&it.condition))
         .map(|it| (it.condition.key(), it))
         .collect();
+    let silences_of = |alert: &Alert| -> Vec<&Silence> {
+        let applies =
+            |it: &&Silence| it.matches(&alert.condition, snapshot.now) && reaches(it, alert, receiver.route);
+        snapshot.silences.iter().filter(applies).collect()
+    };
+    // A silenced cause is never sent, so it can stand in only for the alerts in the scope of a silence.
+    let inhibits = |cause: &Alert, effect: &Alert| {
+        let silences = silences_of(cause);
+        silences.is_empty()
+            || receiver.sent.contains_key(&cause.id)
+            || silences.iter().any(|it| effect.condition.owner.is_in(it.scope.as_ref()))
+    };
     let is_new = |alert: &Alert| {
         let condition = &alert.condition;
-        let is_inhibited = condition
-            .cause_key()
-            .is_some_and(|cause| causes.contains_key(&cause) || alert.clear_since.is_some());
-        receiver.route.matches(condition)
-            && !is_inhibited
-            && !snapshot.silences.iter().any(|it| it.matches(condition, snapshot.now))
+        let is_inhibited = condition.cause_key().is_some_and(|cause| {
+            causes.get(&cause).is_some_and(|it| inhibits(it, alert)) || alert.clear_since.is_some()
+        });
+        receiver.route.matches(condition) && !is_inhibited && silences_of(alert).is_empty()
     };
     let is_ongoing =
         |thread: &str| open().any(|it| receiver.sent.get(&it.id).is_some_and(|it| it.thread == thread));
@@ -108,10 +118,21 @@ pub fn due_messages(
     }
     let has_waited = |rule: Rule, group: &[&Alert]| {
         let wait = GROUP_WAIT.min(snapshot.rules.delay(rule) / 2);
-        group.iter().filter_map(|it| it.resolved_at.or(it.fired_at)).any(|at| snapshot.now.since(at) >= wait)
+        group
+            .iter()
+            .filter_map(|it| it.resolved_at.or(it.fired_at))
+            .any(|at| at.after(wait).is_due(snapshot.now, wait))
     };
     let ready = groups.into_iter().filter(|((_, rule, _), group)| has_waited(*rule, group));
     ready.filter_map(|(_, group)| message(snapshot, receiver, &group)).collect()
+}
+
+/// Whether a silence applies to a channel. Teams can share a host, and each keeps its alerts on its own channels.
+fn reaches(silence: &Silence, alert: &Alert, route: &Route) -> bool {
+    let team =
+        route.scope.as_ref().filter(|it| !it.projects.is_empty() && alert.condition.owner.host().is_some());
+    team.is_none()
+        || Scope::intersection(silence.scope.as_ref(), team).is_some_and(|it| !it.projects.is_empty())
 }
 
 fn message(

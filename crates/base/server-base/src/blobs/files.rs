@@ -172,6 +172,10 @@ impl FileBlobs {
             {
                 self.restore(name).await?;
             }
+            // The changes that the database has lost may refer to the other files.
+            if store.history_state().await.map_err(io::Error::other)?.held_loss().is_some() {
+                return Ok(());
+            }
             for name in stored.iter().filter(|name| is_digest(name) && !used.contains(*name)) {
                 self.record_deletions(store, format!("{unfinished} {name}")).await?;
                 self.delete(store, name, &unfinished).await?;

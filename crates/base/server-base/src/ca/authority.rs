@@ -14,6 +14,8 @@ use time::{Duration, OffsetDateTime};
 const CA_DAYS: i64 = 3650;
 /// Validity of a server certificate.
 const LEAF_DAYS: i64 = 90;
+/// Age at which a server certificate is renewed.
+pub(super) const RENEW_AFTER: Duration = Duration::days(LEAF_DAYS * 2 / 3);
 /// How far certificates are backdated, so that clients with slow clocks accept them.
 pub(super) const BACKDATE: Duration = Duration::hours(25);
 
@@ -107,7 +109,7 @@ impl CertificateAuthority {
         let signing = any_supported_type(&private).map_err(CaError::Key)?;
         // Include the CA in the chain, so that clients that pin its key can find it.
         let chain = vec![leaf.der().clone(), self.certificate.clone()];
-        Ok((CertifiedKey::new(chain, signing), now + Duration::days(LEAF_DAYS * 2 / 3)))
+        Ok((CertifiedKey::new(chain, signing), now + RENEW_AFTER))
     }
 }
 

@@ -51,6 +51,8 @@ pub enum ResourceKind {
     Projects,
     /// Alerts, their rules, silences and channels. These events carry no names.
     Alerts,
+    /// Holds. These events carry no names.
+    Holds,
 }
 
 impl ResourceKind {
@@ -61,6 +63,7 @@ impl ResourceKind {
             Self::Hosts => "hosts",
             Self::Projects => "projects",
             Self::Alerts => "alerts",
+            Self::Holds => "holds",
         }
     }
 }
@@ -164,6 +167,11 @@ impl Hub {
     /// Records that alerts, their rules, silences or channels changed.
     pub fn alerts_changed(&self) {
         self.named_changed(ResourceKind::Alerts, []);
+    }
+
+    /// Records that a hold began, changed or ended.
+    pub fn holds_changed(&self) {
+        self.named_changed(ResourceKind::Holds, []);
     }
 
     fn named_changed(&self, kind: ResourceKind, names: impl IntoIterator<Item = String>) {

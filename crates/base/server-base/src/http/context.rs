@@ -12,6 +12,7 @@ use super::streams::Streams;
 use crate::auth::{LoginThrottle, Passwords};
 use crate::ca::CertificateSource;
 use crate::events::Hub;
+use crate::history::History;
 use crate::secrets::Sealer;
 use crate::tasks::{Supervisor, stopped};
 
@@ -27,6 +28,8 @@ pub struct Inner {
     pub sealer: Sealer,
     /// Change notifications for consoles.
     pub hub: Arc<Hub>,
+    /// Whether unattended work is frozen.
+    pub history: History,
     /// Password hashing.
     pub passwords: Passwords,
     /// Rate limit for failed logins and joins.

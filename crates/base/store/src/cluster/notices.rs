@@ -62,6 +62,7 @@ impl Store {
             let last = last_id(conn)?;
             let mut notices = Notices { last: unsigned(last), ..Notices::default() };
             let Some(id) = id.map(signed).filter(|id| *id != last) else { return Ok(notices) };
+            super::verify_commits(conn)?;
             let mut select = conn.prepare_cached(
                 "SELECT origin, payload FROM notice WHERE id > ?1 AND id <= ?2 ORDER BY id",
             )?;

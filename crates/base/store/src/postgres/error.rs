@@ -18,6 +18,8 @@ pub(crate) enum ErrorKind {
     Unavailable,
     /// The credentials, the database name or the TLS settings are wrong.
     Refused,
+    /// The database has lost commits that this server has seen.
+    Rewound,
     Constraint,
     Other,
 }
@@ -28,7 +30,7 @@ impl PostgresError {
     }
 
     pub(super) const fn is_transient(&self) -> bool {
-        matches!(self.kind, ErrorKind::Disconnected | ErrorKind::Unavailable)
+        matches!(self.kind, ErrorKind::Disconnected | ErrorKind::Unavailable | ErrorKind::Rewound)
     }
 }
 

@@ -9,6 +9,7 @@ use rusqlite::types::Value;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
+use super::commits::Commits;
 use super::connect::{self, SessionRole};
 use super::link::PipelinedConnection;
 use super::prefetch::Prefetched;
@@ -61,6 +62,16 @@ impl Session {
 
     pub(crate) fn prefetched(&self) -> RefMut<'_, Prefetched> {
         self.prefetched.borrow_mut()
+    }
+
+    pub(crate) fn commits(&self) -> &Commits {
+        &self.target.commits
+    }
+
+    /// Learns the commit counts of the other servers, and fails if the database has lost any. Call it outside a
+    /// transaction.
+    pub(crate) fn verify_commits(&self) -> Result<()> {
+        self.run(async |link| self.commits().verify(link.drained().await?).await)
     }
 
     pub(crate) fn execute_batch(&self, sql: &str) -> Result<()> {
@@ -168,13 +179,21 @@ impl Session {
         state: &mut State,
         work: &mut impl AsyncFnMut(&mut PipelinedConnection) -> Result<T>,
     ) -> Result<T> {
+        self.commits().require_intact()?;
+        let is_new = state.link.is_none();
         let link = match &mut state.link {
             Some(link) => link,
             none => none.insert(self.connect(&mut state.backoff)?),
         };
         let limit = self.role.timeout();
+        let verified_work = async {
+            if is_new {
+                self.commits().verify(link.drained().await?).await?;
+            }
+            work(link).await
+        };
         let outcome =
-            self.runtime.block_on(async { timeout(limit, work(link)).await }).unwrap_or_else(|_| {
+            self.runtime.block_on(async { timeout(limit, verified_work).await }).unwrap_or_else(|_| {
                 Err(PostgresError::new(
                     ErrorKind::Unavailable,
                     format!("no response within {} s", limit.as_secs()),

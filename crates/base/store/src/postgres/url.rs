@@ -10,6 +10,7 @@ use tokio_postgres::Config;
 use tokio_postgres::config::TargetSessionAttrs;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::commits::Commits;
 use super::defaults::{self, Env, process_env};
 use super::tls;
 use crate::error::StoreError;
@@ -43,6 +44,7 @@ pub(crate) struct Target {
     pub(crate) location: String,
     /// Whether a probe has confirmed that connections keep their session, so there is no transaction pooler.
     pub(super) keeps_sessions: AtomicBool,
+    pub(crate) commits: Commits,
     passfile: Option<String>,
 }
 
@@ -62,7 +64,8 @@ impl Target {
         }
         config.ssl_mode(mode).target_session_attrs(TargetSessionAttrs::ReadWrite);
         let passfile = local.remove("passfile").or_else(|| defaults::home_file(".pgpass", env));
-        Ok(Self { config, hosts, tls, location, keeps_sessions: AtomicBool::new(false), passfile })
+        let keeps_sessions = AtomicBool::new(false);
+        Ok(Self { config, hosts, tls, location, keeps_sessions, commits: Commits::default(), passfile })
     }
 
     /// The configuration for one host. The password file is read each time, so a password can be rotated.

@@ -21,21 +21,24 @@ async fn run_global_expiry(runtime: &Runtime) {
     let mut ticker = server_base::tasks::every(SWEEP_INTERVAL);
     loop {
         ticker.tick().await;
-        log_error(sweep(runtime).await);
+        if runtime.settings.history.allows_deletion() {
+            log_error(sweep(runtime).await);
+        }
     }
 }
 
 /// Agents cannot connect while no server runs, so expiry is counted from the start of this task at the earliest.
 async fn run_token_expiry(runtime: &Runtime) {
-    let since = clock::now();
+    let mut since = clock::now();
     loop {
+        since = since.min(clock::now());
         let added = runtime.credentials.expiry_added.notified();
         let Some(shortest) = runtime.credentials.shortest_expiry() else {
             added.await;
             continue;
         };
         let period = (shortest / 4).clamp(Duration::from_secs(1), SWEEP_INTERVAL);
-        if tokio::time::timeout(period, added).await.is_err() {
+        if tokio::time::timeout(period, added).await.is_err() && runtime.settings.history.allows_deletion() {
             log_error(expire_ephemeral(runtime, since).await);
         }
     }

@@ -12,6 +12,7 @@ use opamp_proto::wire::{self, Message};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use serde_json::json;
+use server_base::history::History;
 use server_base::tasks::every;
 use server_base::{clock, error_chain};
 use store::{AuditEntry, StoreError};
@@ -59,10 +60,12 @@ pub(crate) async fn run(server: Server<Endpoint>) {
 }
 
 /// Removes the records of forgotten agents, hourly.
-pub(crate) async fn prune(store: Store) {
+pub(crate) async fn prune((store, history): (Store, History)) {
     loop {
         tokio::time::sleep(Duration::from_secs(3600)).await;
-        if let Err(error) = store.prune_trust(clock::now()).await {
+        if history.allows_deletion()
+            && let Err(error) = store.prune_trust(clock::now()).await
+        {
             tracing::warn!(error = %error_chain(&error), "cannot remove the trust records of forgotten agents");
         }
     }

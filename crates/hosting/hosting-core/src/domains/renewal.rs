@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_hours(6);
 impl Ingress {
     /// Background task that polls renewal windows.
     pub async fn poll_renewal_windows(self: Arc<Self>) {
-        let mut next = BTreeMap::new();
+        let mut next = BTreeMap::<_, model::UnixMillis>::new();
         loop {
             tokio::time::sleep(TICK_INTERVAL).await;
             let Ok(snapshot) = self.snapshot().await else { continue };
@@ -28,8 +28,9 @@ impl Ingress {
                 lock(&self.suggested_renewals).retain(|id, _| stored(id));
             }
             let now = clock::now();
-            let is_due =
-                |it: &&Certificate| now < it.not_after && next.get(&it.id).is_none_or(|at| *at <= now);
+            let is_due = |it: &&Certificate| {
+                now < it.not_after && next.get(&it.id).is_none_or(|at| at.is_due(now, 4 * POLL_INTERVAL))
+            };
             let Some(certificate) = snapshot.renewable().find(is_due) else { continue };
             let window = fetch(&snapshot.rows.settings, certificate).await;
             let wait = window.map(|it| it.retry_after).filter(|it| !it.is_zero()).unwrap_or(POLL_INTERVAL);

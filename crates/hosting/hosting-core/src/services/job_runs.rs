@@ -43,9 +43,17 @@ impl Services {
             hosts = self.host_views(&HostViewQuery::project_hosts(snapshot, false).all_hosts()).await?;
             self.limit_to_job_hosts(&mut hosts);
         }
+        let is_frozen = self.store.history_state().await?.held_loss().is_some();
         let now = clock::now();
-        let jobs =
-            JobInputs { snapshot, runs: &runs, cursors: &cursors, deployed: &deployed, hosts: &hosts, now };
+        let jobs = JobInputs {
+            snapshot,
+            runs: &runs,
+            cursors: &cursors,
+            deployed: &deployed,
+            hosts: &hosts,
+            is_frozen,
+            now,
+        };
         let mut step = scheduler::jobs::step(&jobs);
         if step.changes.is_empty() {
             if let Some((_, run, reason)) = &mut step.failed {

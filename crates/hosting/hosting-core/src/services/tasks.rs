@@ -11,6 +11,7 @@ use host_proto::{Frame, ToAgent};
 use hosting_model::hosting::{Task, TaskKind};
 use hosting_store::tasks::{TaskFilter, TaskWrite};
 use serde::Serialize;
+use server_base::history::History;
 use server_base::{clock, error_chain, lock};
 use store::{AuditEntry, StoreError};
 use tokio::sync::watch;
@@ -52,7 +53,7 @@ pub fn sealed_as(id: &TaskId) -> String {
 }
 
 /// Sends requests until the server stops.
-pub async fn run(services: Arc<Services>) {
+pub async fn run((services, history): (Arc<Services>, History)) {
     let mut changed = services.tasks.changed.subscribe();
     let mut daily = server_base::tasks::every(Duration::from_hours(24));
     loop {
@@ -63,7 +64,9 @@ pub async fn run(services: Arc<Services>) {
         tokio::select! {
             _ = changed.changed() => {}
             () = tokio::time::sleep(POLL_INTERVAL), if busy => {}
-            _ = daily.tick() => if let Err(error) = services.store.expire_tasks(clock::now().before(RETENTION)).await {
+            _ = daily.tick() => if history.allows_deletion()
+                && let Err(error) = services.store.expire_tasks(clock::now().before(RETENTION)).await
+            {
                 tracing::warn!(error = %error_chain(&error), "cannot delete old builds and jobs");
             },
         }

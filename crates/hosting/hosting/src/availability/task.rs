@@ -12,14 +12,19 @@ use server_base::{charts, clock, error_chain, lock};
 use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, StoreError};
 
+use crate::Context;
+
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Advances the failover timers and applies the resulting changes.
-pub(crate) async fn watch(services: Arc<Services>) {
+pub(crate) async fn watch(Context { services, base, .. }: Context) {
     let mut applied = services.live.monitor().clone();
     let mut ticks = every(TICK_INTERVAL);
     loop {
         ticks.tick().await;
+        // A database that has lost changes may not know where the replicas of an offline host run now.
+        let is_paused = base.history.state().held_loss().is_some();
+        services.live.monitor().set_paused(is_paused);
         let current = services.live.tick();
         match apply(&services, &applied, &current).await {
             Ok(()) => applied = current,

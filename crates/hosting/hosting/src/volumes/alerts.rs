@@ -21,8 +21,11 @@ pub(crate) async fn overdue(store: Store) -> Result<Vec<Condition>, StoreError> 
 fn condition(schedule: &ScheduleRecord, backups: &[BackupRecord], now: UnixMillis) -> Option<Condition> {
     let succeeded =
         backups.iter().filter(|it| it.volume == schedule.volume && it.state == BackupState::Succeeded);
-    let (last, cron, subject) =
-        (succeeded.map(|it| it.created_at).max(), schedule.schedule()?, schedule.id());
+    let (last, cron, subject) = (
+        succeeded.map(|it| it.created_at).filter(|at| *at <= now.horizon().0).max(),
+        schedule.schedule()?,
+        schedule.id(),
+    );
     let due_after = |at: i64| cron.next(UnixMillis(at)).filter(|due| *due <= now);
     due_after(last.unwrap_or(0))?;
     // Setting the schedule again neither counts as a backup nor makes one overdue.

@@ -6,12 +6,15 @@ use hosting_store::backups::{Filter, Record};
 use model::UnixMillis;
 use scheduler::Presence;
 use server_base::clock;
+use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
+use store::accounts::owners::Kind;
 use store::{AuditEntry, RESTORED_AT};
 
 use super::records::{BackupRecord, BackupState, ScheduleRecord};
 use super::{backup, invalid, notify_changed, retention};
 use crate::Context;
+use crate::context::scope::require_no_host_access;
 
 const DEFAULT_RETENTION: BackupRetention = BackupRetention { last: 7, daily: 0, weekly: 0, monthly: 0 };
 
@@ -67,7 +70,16 @@ pub(super) async fn set(
 pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
     for record in context.store.records::<ScheduleRecord>(Filter::Project(None)).await? {
         let now = clock::now();
-        if record.schedule().and_then(|it| it.due(UnixMillis(record.checked_at), now)).is_none() {
+        let Some(schedule) = record.schedule() else { continue };
+        let check = move |it: &mut ScheduleRecord| {
+            it.checked_at = now.0;
+            it.set_at = it.set_at.min(now.0);
+            true
+        };
+        if schedule.is_ahead(UnixMillis(record.checked_at), now) {
+            context.store.change_record(&record.id(), None, check).await?;
+        }
+        if schedule.due(UnixMillis(record.checked_at), now).is_none() {
             continue;
         }
         let object = format!("volume/{}", record.id());
@@ -82,7 +94,11 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
         }
         let (id, entry) = (record.id(), AuditEntry::system(now, "backup.start", object));
         let request = NewBackup { project: record.project, volume: record.volume, options: record.options };
-        if let Err(error) = backup::start(context, request.clone(), entry.clone(), true).await {
+        let started = async {
+            check_owner(context, &id, &request).await?;
+            backup::start(context, request.clone(), entry.clone(), true).await
+        };
+        if let Err(error) = started.await {
             let (state, error, finished_at) =
                 (BackupState::Failed, Some(error.detail().to_owned()), Some(now.0));
             let failed =
@@ -91,26 +107,34 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
             backup::report_failure(context, &failed).await?;
             notify_changed(context, &failed.project);
         }
-        let check = move |it: &mut ScheduleRecord| {
-            it.checked_at = now.0;
-            true
-        };
         context.store.change_record(&id, None, check).await?;
     }
     Ok(())
+}
+
+/// A dump command runs only where the schedule's owner may run commands.
+async fn check_owner(context: &Context, id: &str, request: &NewBackup) -> Result<(), ApiError> {
+    let owner = context.store.owner(Kind::BACKUP_SCHEDULE, id.to_owned()).await?;
+    let Some(owner) = owner.filter(|_| request.options.dump_command.is_some()) else { return Ok(()) };
+    let caller =
+        Caller::unattended(owner.name, owner.scope, Vec::new()).map_err(|it| ApiError::internal(&it))?;
+    require_no_host_access(&context.store, &caller, &request.project).await
 }
 
 /// Deletes the expired backups of the volume that `newest` belongs to.
 pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) -> Result<(), ApiError> {
     let schedule =
         context.store.record::<ScheduleRecord>(&format!("{}/{}", newest.project, newest.volume)).await?;
-    let Some(schedule) = schedule else { return Ok(()) };
+    let Some(schedule) = schedule.filter(|_| context.history.frozen_since().is_none()) else { return Ok(()) };
     let backups: Vec<BackupRecord> = context.store.records(Filter::Project(Some(schedule.project))).await?;
     // A restored schedule may keep less than the lost one did, so it spares earlier backups until it is set again.
     let restored_at = context.store.setting(RESTORED_AT).await?.and_then(|it| it.parse::<i64>().ok());
-    let since = restored_at.filter(|at| *at > schedule.set_at).unwrap_or(i64::MIN);
+    let lost_at = restored_at.max(context.history.lost_at().map(|at| at.0));
+    let since = lost_at.filter(|at| *at > schedule.set_at).unwrap_or(i64::MIN);
+    // A backup that is dated in the future would displace every new one.
+    let period = since..=clock::now().horizon().0;
     let backups: Vec<_> =
-        backups.iter().filter(|it| it.volume == schedule.volume && it.created_at >= since).collect();
+        backups.iter().filter(|it| it.volume == schedule.volume && period.contains(&it.created_at)).collect();
     for expired in retention::expired(&backups, schedule.retention) {
         let entry = AuditEntry::system(clock::now(), "backup.expire", format!("backup/{}", expired.id));
         if let Err(error) = backup::delete(context, expired, entry).await {

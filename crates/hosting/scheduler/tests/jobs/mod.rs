@@ -101,6 +101,7 @@ impl Jobs {
                 cursors,
                 deployed,
                 hosts: &fleet.hosts,
+                is_frozen: false,
                 now,
             });
             if step.changes.is_empty() {

@@ -67,17 +67,19 @@ impl Store {
         self.read(|reader| select(&reader.conn, "1 = 1", [])).await
     }
 
-    /// Returns the users last checked before `due` who have a valid session, API token or CI rule at `now`.
+    /// Returns the users last checked before `due` who have a valid session, API token, CI rule or Git source at `now`.
     pub async fn sso_identities_due(
         &self,
         due: UnixMillis,
         now: UnixMillis,
     ) -> Result<Vec<Identity>, StoreError> {
-        let condition = "i.checked_at <= ?1 AND i.refresh_token IS NOT NULL AND a.disabled_at IS NULL AND (
-            a.id IN (SELECT account_id FROM session WHERE expires_at > ?2 UNION SELECT account_id FROM ci_rule)
+        let condition = "(i.checked_at <= ?1 OR i.checked_at > ?3) AND i.refresh_token IS NOT NULL
+            AND a.disabled_at IS NULL AND (
+            a.id IN (SELECT account_id FROM session WHERE expires_at > ?2 UNION SELECT account_id FROM ci_rule
+                UNION SELECT account_id FROM ownership WHERE kind = 'source')
             OR a.name IN (SELECT created_by FROM api_token
                 WHERE revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?2)))";
-        self.read(move |reader| select(&reader.conn, condition, (due.0, now.0))).await
+        self.read(move |reader| select(&reader.conn, condition, (due.0, now.0, now.horizon().0))).await
     }
 
     /// Creates or updates the account of an issuer and subject. `None` if no group gives access, in which case an

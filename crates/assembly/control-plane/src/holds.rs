@@ -1,0 +1,218 @@
+//! /api/v1/holds: the changes of every product that wait for a person, and the alert about them. Each product derives
+//! its holds and carries out decisions; this module checks the caller and writes the audit entry.
+
+use std::convert::Infallible;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use api_base::holds::{self as json, HoldAnswer, HoldList};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use model::Role;
+use model::alert::{Condition, Owner, Rule};
+use model::hold::{Decision, Hold, HoldKind};
+use server_base::clock::rfc3339;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, PathParam};
+use server_base::lock;
+use store::history::HistoryState;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::http::Context;
+
+/// How often the leader looks for holds that began or ended.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What the leader keeps in memory about holds.
+#[derive(Debug, Default)]
+pub(crate) struct Holds {
+    /// The result of the last poll, for alerts and metrics.
+    latest: Mutex<Vec<Hold>>,
+    /// Held during a decision, so that two people cannot answer one hold.
+    deciding: tokio::sync::Mutex<()>,
+}
+
+impl Holds {
+    /// The kind of each open hold.
+    pub(crate) fn kinds(&self) -> Vec<HoldKind> {
+        lock(&self.latest).iter().map(|hold| hold.kind).collect()
+    }
+
+    /// A held commit raises `git_sync_failed` instead.
+    fn conditions(&self) -> Vec<Condition> {
+        let condition = |hold: &Hold| {
+            let summary = format!("{} See muster holds show {}", hold.summary, hold.id());
+            Condition::new(Rule::ChangeHeld, hold.id(), hold.owner.clone(), summary)
+        };
+        lock(&self.latest).iter().filter(|hold| hold.kind != HoldKind::Source).map(condition).collect()
+    }
+}
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new().routes(routes!(list)).routes(routes!(release)).routes(routes!(discard))
+}
+
+/// Starts watching for holds. Call it on the leader.
+pub(crate) fn start(context: &Context) {
+    context.base.supervise("holds", context, poll);
+    let holds = context.holds.clone();
+    server_base::alerts::watch(&context.base, &[Rule::ChangeHeld], move || {
+        std::future::ready(Ok::<_, Infallible>(holds.conditions()))
+    });
+}
+
+async fn poll(context: Context) {
+    let mut ticks = server_base::tasks::every(POLL_INTERVAL);
+    loop {
+        ticks.tick().await;
+        if let Err(error) = refresh(&context).await {
+            tracing::warn!("cannot list the holds: {}", error.detail());
+        }
+    }
+}
+
+/// Collects the holds of all products, and notifies consoles of a change.
+async fn refresh(context: &Context) -> Result<Vec<Hold>, ApiError> {
+    let mut holds = Vec::from_iter(history_hold(&context.base.history.state()));
+    holds.extend(hosting::holds::list(&hosting_context(context)?).await?);
+    holds.extend(fleet::holds::list(&fleet::Context::new(&context.fleet, context.base.clone())).await?);
+    holds.extend(crate::sources::list(&context.sources).await?);
+    if std::mem::replace(&mut *lock(&context.holds.latest), holds.clone()) != holds {
+        context.base.hub.holds_changed();
+    }
+    Ok(holds)
+}
+
+fn hosting_context(context: &Context) -> Result<hosting::Context, ApiError> {
+    let hosting = context.hosting.as_ref().map(|hosting| hosting.context(context.base.clone()));
+    hosting.ok_or_else(|| ApiError::unavailable("the cluster is changing its leader", POLL_INTERVAL))
+}
+
+/// Lists the changes that wait for a person.
+#[utoipa::path(get, path = "/holds", operation_id = "list_holds", tag = "server",
+    responses((status = OK, description = "The holds in the caller's scope.", body = HoldList)))]
+async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<HoldList>, ApiError> {
+    let holds = refresh(&context).await?.into_iter().filter(|hold| hold.owner.is_in(caller.scope()));
+    Ok(Json(HoldList { items: holds.map(hold_json).collect() }))
+}
+
+/// Lets a held change go ahead. Requires the operator role, or the admin role for the `history` hold.
+#[utoipa::path(post, path = "/holds/{id}/release", operation_id = "release_hold", tag = "server",
+    params(("id" = String, Path, description = "The hold's ID, such as `project:shop`.")), request_body = HoldAnswer,
+    responses((status = NO_CONTENT, description = "Released.")))]
+async fn release(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(id): PathParam,
+    Body(answer): Body<HoldAnswer>,
+) -> Result<StatusCode, ApiError> {
+    decide(&context, &caller, &id, &answer, Decision::Release).await
+}
+
+/// Drops a held change and keeps what runs. Requires the operator role.
+#[utoipa::path(post, path = "/holds/{id}/discard", operation_id = "discard_hold", tag = "server",
+    params(("id" = String, Path, description = "The hold's ID, such as `project:shop`.")), request_body = HoldAnswer,
+    responses((status = NO_CONTENT, description = "Discarded.")))]
+async fn discard(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(id): PathParam,
+    Body(answer): Body<HoldAnswer>,
+) -> Result<StatusCode, ApiError> {
+    decide(&context, &caller, &id, &answer, Decision::Discard).await
+}
+
+async fn decide(
+    context: &Context,
+    caller: &Caller,
+    id: &str,
+    answer: &HoldAnswer,
+    decision: Decision,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Operator)?;
+    let _deciding = context.holds.deciding.lock().await;
+    let hold = refresh(context).await?.into_iter().find(|it| it.id() == id && it.owner.is_in(caller.scope()));
+    let hold =
+        hold.ok_or_else(|| ApiError::not_found(format!("hold {id:?} not found; see `muster holds`")))?;
+    if hold.kind == HoldKind::History {
+        caller.require(Role::Admin)?;
+    }
+    if decision == Decision::Discard && hold.on_discard.is_none() {
+        return Err(ApiError::conflict(format!(
+            "hold {id} cannot be discarded; release it, or leave it open"
+        )));
+    }
+    if hold.effects.iter().any(|effect| !answer.effects.contains(effect)) {
+        return Err(ApiError::conflict(format!(
+            "hold {id} has effects that the request does not list; review them with `muster holds show {id}`"
+        )));
+    }
+    match hold.kind {
+        HoldKind::Project | HoldKind::Host => {
+            hosting::holds::decide(&hosting_context(context)?, caller, &hold, decision).await?;
+        }
+        HoldKind::Agents => {
+            let fleet = fleet::Context::new(&context.fleet, context.base.clone());
+            fleet::holds::decide(&fleet, caller, &hold, decision).await?;
+        }
+        HoldKind::Source => crate::sources::decide(&context.sources, caller, &hold, decision).await?,
+        HoldKind::History => context.base.history.release().await?,
+    }
+    context.base.hub.holds_changed();
+    let action = match decision {
+        Decision::Release => "hold.release",
+        Decision::Discard => "hold.discard",
+    };
+    let details = serde_json::json!({ "summary": hold.summary, "effects": hold.effects });
+    context
+        .base
+        .store
+        .record_action(caller.entry(action, format!("hold/{id}")).with(Some(details), None))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn history_hold(state: &HistoryState) -> Option<Hold> {
+    let mut effects = vec![
+        "Retention periods and expiries delete old backups, files, images, history and agents",
+        "Git sources and image updates deploy again",
+    ];
+    let summary = if let Some(loss) = state.held_loss() {
+        effects.push("Cron jobs run again, as the database defines them");
+        effects.push("Replicas of offline hosts start on other hosts");
+        format!("Unattended changes are on hold, because {}.", loss.evidence)
+    } else {
+        let jump = state.held_jump()?;
+        let direction = if jump.offset_ms < 0 { "back" } else { "forward" };
+        let days = (jump.offset_ms.unsigned_abs() + 43_200_000) / 86_400_000;
+        format!(
+            "Unattended changes are on hold for a day, because the server's clock jumped {direction} by {days} days."
+        )
+    };
+    Some(Hold {
+        kind: HoldKind::History,
+        subject: "server".to_owned(),
+        owner: Owner::Server,
+        summary,
+        effects: effects.into_iter().map(str::to_owned).collect(),
+        since: state.frozen_since(),
+        on_release: "Unattended changes resume. Hosts and agents have their own holds.".to_owned(),
+        on_discard: None,
+    })
+}
+
+fn hold_json(hold: Hold) -> json::Hold {
+    json::Hold {
+        id: hold.id(),
+        kind: hold.kind.into(),
+        subject: hold.subject,
+        summary: hold.summary,
+        effects: hold.effects,
+        since: hold.since.map(rfc3339),
+        on_release: hold.on_release,
+        on_discard: hold.on_discard,
+    }
+}

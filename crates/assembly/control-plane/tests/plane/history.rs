@@ -1,0 +1,211 @@
+//! When time goes backwards: restores, clock jumps and lost database files. The failover of PostgreSQL is tested with
+//! the binary, which rejoins its cluster.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use control_plane::config::Storage;
+use control_plane::{App, RawConfig, archive};
+use serde_json::{Value, json};
+use server_base::clock;
+use server_base::simulation::Simulation;
+use testkit::{Operator, until_async};
+use tokio::time::{advance, sleep};
+
+use crate::fixture::{TestServer, settings, simulate, validated_config};
+use crate::fleet::first_admin;
+use crate::hosting::hosts::{Api, deploy_ok};
+
+pub(crate) const RELEASE: &str = "/holds/history:server/release";
+const HOUR: Duration = Duration::from_hours(1);
+const SHOP: &str = "services: {db: {image: db, volumes: ['data:/data'], \
+    x-muster: {jobs: {report: {command: [a], schedule: '*/10 * * * * *'}}}}}\nvolumes: {data: {}}";
+
+pub(crate) async fn holds(operator: &Operator) -> Vec<Value> {
+    items(operator, "/holds").await
+}
+
+async fn items(operator: &Operator, path: &str) -> Vec<Value> {
+    operator.call_ok("GET", path, Value::Null).await["items"].as_array().unwrap().clone()
+}
+
+async fn release(admin: &Operator) {
+    admin.call_ok("POST", RELEASE, json!({ "effects": holds(admin).await[0]["effects"] })).await;
+}
+
+/// Stops the server in `dir/data`, and starts one on its backup in `dir/new`.
+pub(crate) async fn restore(
+    server: TestServer,
+    dir: &Path,
+    configure: impl Fn(RawConfig) -> RawConfig,
+) -> (TestServer, Operator) {
+    let first_start = server.first_start.clone();
+    server.stop().await;
+    let [data, file, new] = ["data", "backup", "new"].map(|name| dir.join(name));
+    let copy = move || {
+        archive::backup(&Storage::local(&data), &file, "1").unwrap();
+        archive::restore(&file, &Storage::local(&new), None).unwrap();
+        fs::copy(data.join("master.key"), new.join("master.key")).unwrap();
+    };
+    tokio::task::spawn_blocking(copy).await.unwrap();
+    let mut server = TestServer::start_with(configure(settings(&dir.join("new")))).await;
+    server.first_start = first_start;
+    let admin = first_admin(&server).await;
+    (server, admin)
+}
+
+/// Steps the wall clock, but not the monotonic one.
+fn jump(days: i64) {
+    let now = clock::now_utc() + time::Duration::days(days);
+    Simulation::install(now, now.unix_timestamp().unsigned_abs());
+}
+
+fn with_retention(raw: RawConfig) -> RawConfig {
+    RawConfig { audit_retention: "30d".to_owned(), ..raw }
+}
+
+/// Starts a server that has an audit entry to expire.
+async fn start_with_entry(dir: &Path) -> TestServer {
+    let server = TestServer::start_with(with_retention(settings(dir))).await;
+    first_admin(&server).await.call_ok("POST", "/views", json!({ "name": "a", "query": {} })).await;
+    server
+}
+
+/// Lets time pass, including a run of the hourly retention. Returns the number of holds, and whether the entry remains.
+async fn after(server: &TestServer, time: Duration) -> (usize, bool) {
+    advance(time).await;
+    sleep(Duration::from_secs(2)).await;
+    let admin = first_admin(server).await;
+    (holds(&admin).await.len(), !items(&admin, "/audit?action=view.create").await.is_empty())
+}
+
+#[tokio::test]
+async fn retention_waits_after_a_restore_until_a_person_releases_it() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let (server, _) =
+        restore(start_with_entry(&dir.path().join("data")).await, dir.path(), with_retention).await;
+    assert_eq!(after(&server, 40 * 24 * HOUR).await, (1, true));
+    release(&first_admin(&server).await).await;
+    assert_eq!(after(&server, HOUR).await, (0, false));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_clock_jump_holds_retention_until_the_clock_returns_or_has_run_for_a_day() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = start_with_entry(dir.path()).await;
+    jump(2);
+    assert_eq!(after(&server, HOUR).await, (0, true), "a suspend");
+    jump(60);
+    assert_eq!(after(&server, HOUR).await, (1, true));
+    jump(-60);
+    assert_eq!(after(&server, HOUR).await, (0, true));
+    jump(60);
+    assert_eq!(after(&server, HOUR).await, (1, true));
+    assert_eq!(after(&server, 24 * HOUR).await, (0, false));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_start_after_long_downtime_delays_retention_for_a_day_without_a_hold() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = start_with_entry(dir.path()).await;
+    let first_start = server.first_start.clone();
+    server.stop().await;
+    jump(60);
+    let mut server = TestServer::start_with(with_retention(settings(dir.path()))).await;
+    server.first_start = first_start;
+    assert_eq!(after(&server, HOUR).await, (0, true));
+    assert_eq!(after(&server, 24 * HOUR).await, (0, false));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn cron_jobs_and_failover_wait_after_a_restore() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(&dir.path().join("data")).await;
+    let api = Api::admin(&server).await;
+    let _host = api.live_host("h1").await;
+    deploy_ok(&api, SHOP).await;
+    let timers =
+        |raw| RawConfig { host_offline_after: "10s".to_owned(), failover_after: "10s".to_owned(), ..raw };
+    let (server, admin) = restore(server, dir.path(), timers).await;
+    let is_skipped =
+        async || items(&admin, "/jobs").await[0]["last_run"].to_string().contains("see muster holds");
+    let has_failed_over = async || !items(&admin, "/audit?action=host.failover").await.is_empty();
+    sleep(Duration::from_secs(40)).await;
+    assert_eq!((is_skipped().await, has_failed_over().await), (true, false));
+    release(&admin).await;
+    until_async("a run and the failover", async || !is_skipped().await && has_failed_over().await).await;
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn cron_jobs_and_backups_that_last_ran_a_month_ahead_run_after_the_clock_is_corrected() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    jump(30);
+    let api = Api::admin(&server).await;
+    let _host = api.live_host("h1").await;
+    deploy_ok(&api, SHOP).await;
+    let admin = first_admin(&server).await;
+    let schedule = json!({ "project": "shop", "volume": "data", "cron": "*/10 * * * * *" });
+    admin.call_ok("PUT", "/backup-schedules", schedule).await;
+    for days in [0, -30] {
+        jump(days);
+        let period = clock::now()..clock::now().after(HOUR);
+        let is_new = |it: &Value| period.contains(&clock::parse(it["created_at"].as_str().unwrap()).unwrap());
+        sleep(Duration::from_secs(20)).await;
+        for path in ["/tasks?name=report", "/backups"] {
+            admin.poll_until("a run", path, |it| it["items"].as_array().unwrap().iter().any(is_new)).await;
+        }
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_fills_a_mount_point_in_place_and_a_failure_leaves_it_as_it_was() {
+    let dir = tempfile::tempdir().unwrap();
+    let [data, file, cut, mount] = ["data", "backup", "cut", "mount"].map(|name| dir.path().join(name));
+    TestServer::start(&data).await.stop().await;
+    crate::archive::backup(&data, &file, "1").unwrap();
+    let content = fs::read(&file).unwrap();
+    fs::write(&cut, &content[..content.len() / 2]).unwrap();
+    fs::create_dir_all(mount.join("lost+found")).unwrap();
+    fs::copy(data.join("master.key"), mount.join("master.key")).unwrap();
+    let inode = mount.metadata().unwrap().ino();
+
+    crate::archive::restore(&cut, &mount, None).unwrap_err();
+    assert_eq!(fs::read_dir(&mount).unwrap().count(), 2);
+    crate::archive::restore(&file, &mount, None).unwrap();
+    assert!(mount.metadata().unwrap().ino() == inode && mount.join("lost+found").exists());
+    let server = TestServer::start(&mount).await;
+    assert_eq!(server.first_start.admin_password, None);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_lost_database_file_prevents_a_start_but_an_interrupted_first_start_does_not() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let (database, key) = (dir.path().join("muster.db"), dir.path().join("master.key"));
+    TestServer::start(dir.path()).await.stop().await;
+    assert_eq!(fs::metadata(dir.path().join("muster.db-wal")).map_or(0, |wal| wal.len()), 0, "checkpointed");
+    fs::remove_file(&database).unwrap();
+    for _ in ["missing", "empty"] {
+        let error = App::build(validated_config(settings(dir.path()))).await.unwrap_err().to_string();
+        assert!(error.contains("is missing or empty") && error.contains("muster restore"), "{error}");
+        fs::write(&database, "").unwrap();
+    }
+    fs::remove_file(&key).unwrap();
+    let server = TestServer::start(dir.path()).await;
+    assert!(server.first_start.admin_password.is_some());
+    server.stop().await;
+}
