@@ -40,6 +40,7 @@ impl Telemetry {
         let mut next_line = 1;
         // The engine facts last reported.
         let mut engine = None;
+        let mut foreign = (0, 0);
         let (mut metrics_at, mut lines_at) = (Instant::now(), Instant::now());
         loop {
             let intervals = *self.online.borrow_and_update();
@@ -59,7 +60,10 @@ impl Telemetry {
                     if changed.is_err() { return }
                 }
                 Ok(Ok(())) | Err(_) = tokio::time::timeout(PERMISSION_CHECK_INTERVAL, self.snapshot.changed()) => {
-                    if engine_facts(&self.options, self.snapshot.borrow_and_update().docker.clone()) != engine {
+                    let snapshot = self.snapshot.borrow_and_update();
+                    // A foreign container may have taken or freed a port, which placement depends on.
+                    let before = std::mem::replace(&mut foreign, foreign_containers(&snapshot));
+                    if foreign != before || engine_facts(&self.options, snapshot.docker.clone()) != engine {
                         metrics_at = Instant::now();
                     }
                 }
@@ -95,6 +99,13 @@ impl Telemetry {
         }
         engine
     }
+}
+
+/// The number of foreign containers, and of those in the inventory that run.
+fn foreign_containers(snapshot: &Snapshot) -> (u64, usize) {
+    let Some(actual) = &snapshot.actual else { return (0, 0) };
+    let managed = actual.containers.known().map_or(0, Vec::len) as u64;
+    (snapshot.containers.saturating_sub(managed), actual.foreign.iter().filter(|it| it.running).count())
 }
 
 /// Reads the counters. Blocks for a few milliseconds.

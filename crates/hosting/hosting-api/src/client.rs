@@ -6,6 +6,7 @@ pub mod hosting;
 mod ingress;
 mod jobs;
 mod mesh;
+pub mod plans;
 mod registry;
 pub mod streams;
 mod upgrades;

@@ -71,6 +71,9 @@ pub struct Deploy {
     /// Allow the host access that each service already has, and no more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_host_access: bool,
+    /// Services to leave as they are, whatever the files say about them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keep_services: Vec<String>,
     /// Start from the stored source. Variables and the contents of files in this request override stored ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redeploy: Option<crate::services::source::Redeploy>,
@@ -82,11 +85,14 @@ impl std::fmt::Debug for Deploy {
     }
 }
 
-/// What a deployment would do.
+/// What a deployment or another change would do.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Plan {
-    /// The project.
+    /// The project; empty for a change to a host.
     pub project: String,
+    /// The change in one sentence; empty for a deployment of Compose files.
+    #[serde(default)]
+    pub summary: String,
     /// Volumes that start empty, files that are deleted and foreign containers that are stopped. `text` begins with these.
     #[serde(default)]
     #[schema(required)]
@@ -101,6 +107,14 @@ pub struct Plan {
     pub text: Vec<String>,
 }
 
+impl Plan {
+    /// Creates a plan whose text has the destructive effects first, each marked with `!`.
+    pub fn new(summary: String, destructive: Vec<String>, lines: impl IntoIterator<Item = String>) -> Self {
+        let text = destructive.iter().map(|it| format!("! {it}")).chain(lines).collect();
+        Self { summary, destructive, text, ..Self::default() }
+    }
+}
+
 /// What a deployment would do to a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedService {
@@ -111,6 +125,9 @@ pub struct PlannedService {
     pub change: String,
     /// Human-readable changes, such as `image nginx:1 → nginx:2`.
     pub changes: Vec<String>,
+    /// The existing release that it keeps or returns to; absent for a new one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<u32>,
     /// Replicas before.
     pub replicas_before: u32,
     /// Replicas after.
@@ -343,7 +360,7 @@ pub struct ReleaseList {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rollback {
-    /// Target release. Default: the latest successful release before the current one.
+    /// Target release. Default: the latest earlier successful release that differs from the current one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u32>,
     /// Deployment message.

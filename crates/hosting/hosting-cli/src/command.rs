@@ -1,4 +1,4 @@
-//! Commands for hosts and their workloads. Start with `deploy` (plan, confirmation, deployment) and `deployments`
+//! Commands for hosts and their workloads. Start with `deploy`, `plans` (confirmation) and `deployments`
 //! (waiting for one to finish); the other modules cover one resource each.
 
 mod availability;
@@ -14,6 +14,7 @@ mod jobs;
 mod join;
 mod logs;
 mod mesh;
+mod plans;
 mod projects;
 mod registries;
 mod scale;

@@ -250,6 +250,7 @@ impl LiveHosts {
             refused_subnets: refused,
             ..
         } = host_state;
+        let listening = host_state.metrics.iter().flat_map(|it| &it.foreign_ports);
         SchedulerInputs {
             presence: self.presence_of(entry),
             engine_down: entry.is_some_and(Entry::is_without_engine),
@@ -257,7 +258,7 @@ impl LiveHosts {
             routes: routes.clone(),
             isolated: isolated.clone(),
             drained: drained.clone(),
-            foreign_ports: foreign_ports.clone(),
+            foreign_ports: foreign_ports.iter().chain(listening).copied().collect(),
             occupied_subnets: taken.clone(),
             refused_subnets: refused.clone(),
             unknown_replicas: host_state.unknown_replicas.len(),

@@ -3,5 +3,6 @@
 
 mod drain;
 mod placement;
+mod plans;
 pub(crate) mod routes;
 pub(crate) mod task;

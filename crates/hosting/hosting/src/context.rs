@@ -1,5 +1,6 @@
 //! Shared state for hosting routes.
 
+pub(crate) mod plans;
 pub(crate) mod scope;
 
 use std::ops::Deref;

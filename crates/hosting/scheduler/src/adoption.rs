@@ -8,13 +8,15 @@ use std::time::Duration;
 
 use host_proto::desired::Takeover;
 use host_proto::report::{ItemState, ReplicaState};
-use hosting_model::hosting::{Phase, ProjectSnapshot, Release};
-use hosting_model::service::MountSource;
+use hosting_model::hosting::{Phase, ProjectSnapshot, Release, VolumePlacement};
+use hosting_model::service::{MountSource, bind};
 use model::UnixMillis;
 pub use plan::{AdoptionPlan, Request, plan};
 
+use crate::desired::engine_volume_name;
 use crate::host_view::{HostView, Presence};
 use crate::place::Refusal;
+use crate::restore::{REPLACED, base_name};
 use crate::step::Change;
 
 /// Timeout for pulling the images and stopping the original containers.
@@ -112,6 +114,22 @@ pub(crate) fn end(snapshot: &ProjectSnapshot, hosts: &[HostView]) -> Option<Chan
         && adopted_host_view(snapshot, hosts)
             .is_some_and(|it| progress(&takeover, false, it) == Progress::Done);
     (succeeded || restored).then_some(Change::EndAdoption { succeeded })
+}
+
+/// Warns that Docker Compose does not know a volume of an adopted project, because a restore or a later deployment
+/// created it.
+pub fn unknown_to_compose(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> Option<String> {
+    snapshot.adoption.as_ref()?;
+    let (key, name) = (&volume.spec.name, engine_volume_name(snapshot, volume));
+    let is_restored =
+        snapshot.volumes.iter().any(|it| it.spec.name.strip_prefix(REPLACED) == Some(key.as_str()));
+    let is_current = !volume.pending_deletion && base_name(key) == key && key != bind::UPLOAD_VOLUME;
+    (is_current && (is_restored || volume.spec.engine_name.is_none())).then(|| {
+        format!(
+            "Docker Compose would start without the current data of volume {key}; to go back to Compose, mount the \
+             Docker volume {name} there as an external volume"
+        )
+    })
 }
 
 /// Returns why a host is ineligible: during an adoption every replica starts on the adopted host, and a service that

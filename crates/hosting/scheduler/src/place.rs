@@ -5,8 +5,8 @@ use std::fmt;
 
 use host_proto::desired::VolumeOrigin;
 use host_proto::id::HostId;
-use hosting_model::hosting::{FileKind, Host, HostMode, ProjectSnapshot, Release, Service};
-use hosting_model::service::{MountSource, Placement, Scale, bind};
+use hosting_model::hosting::{FileKind, Host, HostMode, Phase, ProjectSnapshot, Release, Service};
+use hosting_model::service::{MountSource, Placement, Port, Protocol, Scale, bind};
 use model::{Attributes, Selector};
 
 use crate::blocks::usable_network;
@@ -40,11 +40,6 @@ pub enum Refusal {
         port: String,
         /// The service that publishes it.
         by: String,
-    },
-    /// A process outside Muster listens on the port.
-    PortForeign {
-        /// The port, as `8080/tcp`.
-        port: String,
     },
     /// The host does not allow that path.
     PathNotAllowed { path: String },
@@ -100,9 +95,6 @@ impl fmt::Display for Refusal {
                 write!(f, "does not have the volume {volume}, which is on {host}")
             }
             Self::PortTaken { port, by } => write!(f, "has port {port} in use by {by}"),
-            Self::PortForeign { port } => {
-                write!(f, "has port {port} in use by a process outside Muster")
-            }
             Self::PathNotAllowed { path } => {
                 write!(f, "does not allow the path {path} (muster hosts set NAME --allow-path {path})")
             }
@@ -215,10 +207,6 @@ pub fn place(
             None => eligible_hosts.push(view),
         }
     }
-    // Any host may have existing data for a new volume.
-    let needs_all_hosts = leftover::new_volumes(snapshot, release).next().is_some()
-        || release.spec.scale == Scale::Global
-        || hosts.iter().all(|view| missing_networks(snapshot, &release.spec.shared.networks, view) > 0);
     let project_hosts = hosts_in_use(snapshot);
     let spread_counts = spread::count_replicas(snapshot, service, release, hosts, pending);
     // An image from a registry may or may not exist for other platforms.
@@ -226,34 +214,41 @@ pub fn place(
     let is_unproven =
         |view: &HostView| proven.as_ref().is_some_and(|it| !platform::is_native(&view.host, it));
     let chosen = eligible_hosts.into_iter().min_by_key(|view| {
-        let same = snapshot
-            .replicas_of(&service.id)
-            .filter(|it| it.host_id == view.host.id && it.is_active())
-            .count();
+        let same =
+            snapshot.replicas_of(&service.id).filter(|it| it.host_id == view.host.id && it.is_active());
         let is_new_host = !project_hosts.contains(&view.host.id);
         (
             !(spread_counts.is_none() && crate::storage::has_host_paths(snapshot, release, &view.host.id)),
+            foreign_port(snapshot, release, view).is_some(),
             view.mesh_failed && (is_new_host || spread_counts.is_some()),
             spread_counts.as_ref().map(|it| it.rank(view)),
             is_unproven(view),
             missing_networks(snapshot, &release.spec.shared.networks, view),
             is_new_host,
             project_mismatch(snapshot, view),
-            same,
+            same.count(),
             view.replicas,
             view.host.id.clone(),
         )
     });
+    let is_settled = |view: &HostView| project_hosts.contains(&view.host.id) && !is_unproven(view);
     PlacementResult {
         // A spread service may go to hosts that the project does not use yet.
         fits_current_hosts: spread_counts.is_none()
-            && !needs_all_hosts
-            && chosen.is_some_and(|view| project_hosts.contains(&view.host.id) && !is_unproven(view)),
+            && !needs_all_hosts(snapshot, release, hosts)
+            && chosen.is_some_and(|view| is_settled(view) && foreign_port(snapshot, release, view).is_none()),
         host: chosen.map(|view| view.host.id.clone()),
         transient: chosen.is_none() && refusals.values().any(|it| *it == Refusal::Awaited),
         refusals,
         blocked_by: None,
     }
+}
+
+fn needs_all_hosts(snapshot: &ProjectSnapshot, release: &Release, hosts: &[HostView]) -> bool {
+    // Any host may have existing data for a new volume.
+    leftover::new_volumes(snapshot, release).next().is_some()
+        || release.spec.scale == Scale::Global
+        || hosts.iter().all(|view| missing_networks(snapshot, &release.spec.shared.networks, view) > 0)
 }
 
 /// Returns the hosts that a project uses, ignoring what global services put on every host.
@@ -274,6 +269,7 @@ fn project_mismatch(snapshot: &ProjectSnapshot, view: &HostView) -> (bool, usize
     let unmet = snapshot.releases.values().any(|release| {
         crate::requirements::unmet(snapshot, release, view).is_some()
             || platform::missing_platform(snapshot, release, view, &[]).is_some()
+            || foreign_port(snapshot, release, view).is_some()
     });
     (unmet, missing_networks(snapshot, &snapshot.project.networks, view))
 }
@@ -463,7 +459,6 @@ fn check_ports(
     release: &Release,
     view: &HostView,
 ) -> Option<Refusal> {
-    // Ports that this service already publishes on the host are its own, even if the host reports them as foreign.
     let runs_on_host = |other: &Service| {
         snapshot.replicas_of(&other.id).any(|it| it.host_id == view.host.id && it.is_active())
     };
@@ -473,23 +468,30 @@ fn check_ports(
         if let Some(by) = view.ports.get(&key) {
             return Some(Refusal::PortTaken { port: text, by: by.clone() });
         }
-        let mut is_own_port = false;
-        for other in snapshot.services.iter().filter(|other| runs_on_host(other)) {
-            let current = other.current.as_ref().and_then(|id| snapshot.releases.get(id));
-            let has = |it: &Release| it.spec.ports.iter().any(|own| own.collides(port));
-            let desired = snapshot.desired(other).release;
-            let publishes = current.is_some_and(has) || desired.is_some_and(has);
-            if publishes && other.id != service.id && desired.is_some_and(has) {
-                let by = format!("{}/{}", snapshot.project.name, other.name);
-                return Some(Refusal::PortTaken { port: text, by });
-            }
-            is_own_port |= publishes;
-        }
-        if !is_own_port && view.foreign_ports.contains(&port.host) {
-            return Some(Refusal::PortForeign { port: text });
+        let has = |it: &Release| it.spec.ports.iter().any(|own| own.collides(port));
+        let mut others = snapshot.services.iter().filter(|it| it.id != service.id && runs_on_host(it));
+        if let Some(other) = others.find(|it| snapshot.desired(it).release.is_some_and(has)) {
+            let by = format!("{}/{}", snapshot.project.name, other.name);
+            return Some(Refusal::PortTaken { port: text, by });
         }
     }
     None
+}
+
+/// Returns a port of a release on which a process outside Muster listens. Such a host is the last choice rather than
+/// ineligible: its report may be out of date, and does not say which addresses are bound.
+pub fn foreign_port(snapshot: &ProjectSnapshot, release: &Release, view: &HostView) -> Option<u16> {
+    let is_own = |port: &Port| {
+        let local =
+            snapshot.replicas.iter().filter(|it| it.host_id == view.host.id && it.phase == Phase::Serving);
+        local
+            .filter_map(|it| snapshot.release_of(it))
+            .any(|it| it.spec.ports.iter().any(|own| own.collides(port)))
+    };
+    let mut ports = release.spec.ports.iter().filter(|it| it.protocol == Protocol::Tcp);
+    let taken = ports.find(|it| view.foreign_ports.contains(&it.host) && !is_own(it))?;
+    // An adoption stops the containers that hold its ports.
+    crate::adoption::pending(snapshot).is_none().then_some(taken.host)
 }
 
 /// Whether a service is leaving a mesh member. It must stay in the mesh to reach its peers and to be reached.

@@ -209,7 +209,8 @@ fn promoted(
     VolumePlacement { spec, ..staged.clone() }
 }
 
-fn retired(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> VolumePlacement {
+/// Renames a volume so that no service mounts it. It keeps its data and its name in the engine.
+pub fn retired(snapshot: &ProjectSnapshot, volume: &VolumePlacement) -> VolumePlacement {
     let mut retired = volume.clone();
     retired
         .spec

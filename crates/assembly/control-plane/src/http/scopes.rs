@@ -37,8 +37,12 @@ enum Rule {
 fn rule(method: &str, route: &str) -> Option<Rule> {
     let route = route.strip_prefix(BASE).unwrap_or(route);
     let applies = |methods: &str| methods.split(' ').any(|it| it == method);
-    let mut all = [fleet_rules::RULES, hosting_rules::RULES, rules::RULES].into_iter().flatten();
-    all.find(|(methods, path, _)| *path == route && applies(methods)).map(|(.., rule)| *rule)
+    let find = |route: &str| {
+        let mut all = [fleet_rules::RULES, hosting_rules::RULES, rules::RULES].into_iter().flatten();
+        all.find(|(methods, path, _)| *path == route && applies(methods)).map(|(.., rule)| *rule)
+    };
+    // The plan of a change has the rule of that change.
+    find(route).or_else(|| find(route.strip_suffix("/plan")?))
 }
 
 /// Whether a route, written as in the OpenAPI document, has a rule for callers that have a scope.

@@ -235,10 +235,48 @@ fn replicas_share_a_volume_only_with_share_volumes_and_a_warning() {
     run_ok(sandbox, &["deploy", "--yes"]);
     let warning = "its 3 replicas share the volume data, which is on h1: all of them run there";
     let (code, _, stderr) = run(sandbox, &["services", "scale", "shop/db=3", "--dry-run"]);
-    assert!(code == 0 && stderr.contains(&format!("warning: shop/db: {warning}")), "{code} {stderr}");
+    assert!(code == 0 && stderr.contains(&format!("warning: db: {warning}")), "{code} {stderr}");
     compose(3, true);
     let (code, _, stderr) = run(sandbox, &["diff"]);
     assert!(code == 0 && stderr.contains(&format!("warning: db: {warning}")), "{code} {stderr}");
+    fixture.server.stop();
+}
+
+#[test]
+fn commands_print_the_servers_plan_and_a_dry_run_changes_nothing() {
+    let fixture = Fixture::new();
+    let sandbox = &fixture.sandbox;
+    for volume in ["old", "new"] {
+        let service = format!("{{image: 'db:1', volumes: ['{volume}:/data']}}");
+        write(
+            sandbox,
+            "compose.yaml",
+            &format!("{{name: shop, services: {{db: {service}}}, volumes: {{{volume}: {{}}}}}}"),
+        );
+        let (code, _, stderr) = run(sandbox, &["deploy", "--yes"]);
+        assert!(code == 0 && stderr.contains(" db: 1 replica"), "{code} {stderr}");
+    }
+    let changes = || json(sandbox, &["audit"]);
+    let before = changes();
+    for (command, expected) in [
+        ("services rollback shop/db", "\n  ! db "),
+        ("services restart shop/db", "stop first"),
+        ("services stop shop/db", "it stops; volumes are kept"),
+        ("services start shop/db", "= db: 1 replica"),
+        ("services rm shop/db", "- db: 1 replica"),
+        ("projects rm shop --volumes", "! deletes volume new on h1"),
+        ("hosts drain h1 --stop", "- shop/db-1 stays and stops"),
+        ("hosts undrain h1", "End the drain"),
+        ("hosts set h1 --cordon", "Change host h1"),
+        ("hosts rm h1 --force", "! volume shop/new on h1 is treated as lost"),
+    ] {
+        let plan = run_ok(sandbox, &command.split(' ').chain(["--dry-run"]).collect::<Vec<_>>());
+        assert!(plan.contains(expected) && plan.contains("Nothing was changed"), "{command}: {plan}");
+    }
+    assert_eq!(changes(), before);
+    let (code, out, stderr) = run(sandbox, &["services", "rollback", "shop/db", "--yes"]);
+    assert_eq!((code, out.trim()), (0, "deployment/3 of shop is done"), "{stderr}");
+    assert!(stderr.contains("  ! db "), "{stderr}");
     fixture.server.stop();
 }
 
@@ -303,10 +341,7 @@ fn host_is_updated_and_removed_once_nothing_is_scheduled_on_it() {
     assert!(code == 1 && stderr.contains("cannot be deployed"), "{code} {stderr}");
     run_ok(sandbox, &["hosts", "set", "h1", "--uncordon"]);
     run_ok(sandbox, &["deploy", "--yes"]);
-    assert!(
-        run_err(sandbox, &["hosts", "rm", "h1", "--yes"], 1)
-            .contains("cannot remove h1: 1 replica is scheduled on it")
-    );
+    assert!(run_err(sandbox, &["hosts", "rm", "h1", "--yes"], 1).contains("h1 still has service shop/web"));
     assert!(run(sandbox, &["projects", "rm", "shop"]).1.contains("1 service will stop (web)"));
     assert_eq!(run_ok(sandbox, &["projects", "rm", "shop", "--yes"]), "project/shop removed\n");
     run_err(sandbox, &["projects", "show", "shop"], 3);

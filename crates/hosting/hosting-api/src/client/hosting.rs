@@ -15,12 +15,12 @@ use serde::Deserialize;
 use super::Client;
 use crate::adoption::{Adoption, ComposeProjectList};
 use crate::hosts::{ChangeHost, CreatedJoinToken, Host, HostList, HostLog, JoinTokenList, NewJoinToken};
-use crate::services::image_updates::{ImageUpdateList, UpdateImages};
+use crate::services::image_updates::ImageUpdateList;
 use crate::services::source::{ChangeVariables, ProjectSource, ProjectVariableList};
 use crate::services::telemetry::{AppTelemetry, SetAppTelemetry};
 use crate::services::{
     Deploy, Deployment, DeploymentList, LogLine, Logs, Plan, Project, ProjectList, RegistryList, ReleaseList,
-    Rollback, Scale, SecretList, Service, ServiceList, SetRegistry,
+    SecretList, Service, ServiceList, SetRegistry,
 };
 
 /// Idle timeout for log streams: more than three of the server's 15-second keep-alive intervals.
@@ -88,24 +88,21 @@ impl LogStream {
     }
 }
 
-fn host_path(host: &str) -> String {
+pub(super) fn host_path(host: &str) -> String {
     format!("/hosts/{}", percent_encode(host))
 }
 
-fn project_path(project: &str) -> String {
+pub(super) fn project_path(project: &str) -> String {
     format!("/projects/{}", percent_encode(project))
 }
 
-fn service_path(project: &str, service: &str) -> String {
+pub(super) fn service_path(project: &str, service: &str) -> String {
     format!("/services/{}/{}", percent_encode(project), percent_encode(service))
 }
 
 fn secret_path(project: &str, name: &str) -> String {
     format!("{}/secrets/{}", project_path(project), percent_encode(name))
 }
-
-/// Result of a call that starts a deployment; `None` if there is nothing to do.
-type DeploymentResult = Result<Option<Deployment>, ClientError>;
 
 impl Client {
     /// `GET /hosts`.
@@ -127,12 +124,6 @@ impl Client {
     ) -> Result<Host, ClientError> {
         let call = (Method::PATCH, &*host_path(host));
         self.exchange(call, if_match, Some(change)).await.map(|response| response.value)
-    }
-
-    /// `DELETE /hosts/{host}`. With `force`, removes the host even if workloads are assigned to it.
-    pub async fn remove_host(&self, host: &str, force: bool) -> Result<(), ClientError> {
-        let force = force.then(|| "true".to_owned());
-        self.delete(&with_query(&host_path(host), &[("force", force)])).await
     }
 
     /// `GET /hosts/{host}/log`.
@@ -172,8 +163,9 @@ impl Client {
     }
 
     /// `POST /projects/{project}/deployments`. Returns `None` if the project is already up to date.
-    pub async fn deploy(&self, project: &str, deploy: &Deploy) -> DeploymentResult {
-        self.request_deployment((Method::POST, &(project_path(project) + "/deployments")), Some(deploy)).await
+    pub async fn deploy(&self, project: &str, deploy: &Deploy) -> Result<Option<Deployment>, ClientError> {
+        let path = project_path(project) + "/deployments";
+        self.exchange((Method::POST, &path), None, Some(deploy)).await.map(|response| response.value)
     }
 
     /// `GET /projects/{project}/adoption`.
@@ -223,12 +215,6 @@ impl Client {
         self.execute(&path, request.timeout(Duration::from_secs(90)).body(content)).await.map(drop)
     }
 
-    /// `DELETE /projects/{project}`. Returns `None` if no service had to be stopped.
-    pub async fn remove_project(&self, project: &str, volumes: bool) -> DeploymentResult {
-        let path = format!("{}?volumes={volumes}", project_path(project));
-        self.request_deployment((Method::DELETE, &path), None::<&()>).await
-    }
-
     /// `GET /deployments`.
     pub async fn deployments(
         &self,
@@ -244,16 +230,6 @@ impl Client {
         self.get(&format!("/deployments/{}", percent_encode(id))).await
     }
 
-    /// `POST /deployments/{id}/abort`.
-    pub async fn abort_deployment(&self, id: &str) -> Result<Deployment, ClientError> {
-        self.send(Method::POST, &format!("/deployments/{}/abort", percent_encode(id)), None::<&()>).await
-    }
-
-    /// `POST /deployments/{id}/approve`.
-    pub async fn approve_deployment(&self, id: &str) -> Result<Deployment, ClientError> {
-        self.send(Method::POST, &format!("/deployments/{}/approve", percent_encode(id)), None::<&()>).await
-    }
-
     /// `GET /deployments/{id}/canary`.
     pub async fn canary_stages(
         &self,
@@ -265,12 +241,6 @@ impl Client {
     /// `POST /projects/{project}/image-updates/check`.
     pub async fn check_images(&self, project: &str) -> Result<ImageUpdateList, ClientError> {
         self.send(Method::POST, &(project_path(project) + "/image-updates/check"), None::<&()>).await
-    }
-
-    /// `POST /projects/{project}/image-updates`.
-    pub async fn update_images(&self, project: &str, update: &UpdateImages) -> DeploymentResult {
-        self.request_deployment((Method::POST, &(project_path(project) + "/image-updates")), Some(update))
-            .await
     }
 
     /// `GET /app-telemetry`.
@@ -296,41 +266,6 @@ impl Client {
     /// `GET /services/{project}/{service}/releases`.
     pub async fn releases(&self, project: &str, service: &str) -> Result<ReleaseList, ClientError> {
         self.get(&(service_path(project, service) + "/releases")).await
-    }
-
-    /// `POST /services/{project}/{service}/rollback`. Returns `None` if the service already runs that release.
-    pub async fn roll_back(&self, project: &str, service: &str, target: &Rollback) -> DeploymentResult {
-        self.request_deployment((Method::POST, &(service_path(project, service) + "/rollback")), Some(target))
-            .await
-    }
-
-    /// `POST /services/{project}/{service}/restart`.
-    pub async fn restart_service(&self, project: &str, service: &str) -> DeploymentResult {
-        self.request_deployment((Method::POST, &(service_path(project, service) + "/restart")), None::<&()>)
-            .await
-    }
-
-    /// `POST /services/{project}/{service}/stop`. Returns `None` if the service is already stopped.
-    pub async fn stop_service(&self, project: &str, service: &str) -> DeploymentResult {
-        self.request_deployment((Method::POST, &(service_path(project, service) + "/stop")), None::<&()>)
-            .await
-    }
-
-    /// `POST /services/{project}/{service}/start`. Returns `None` if the service is not stopped.
-    pub async fn start_service(&self, project: &str, service: &str) -> DeploymentResult {
-        self.request_deployment((Method::POST, &(service_path(project, service) + "/start")), None::<&()>)
-            .await
-    }
-
-    /// `DELETE /services/{project}/{service}`.
-    pub async fn remove_service(&self, project: &str, service: &str) -> DeploymentResult {
-        self.request_deployment((Method::DELETE, &service_path(project, service)), None::<&()>).await
-    }
-
-    /// `POST /services/{project}/{service}/scale`. Returns `None` if the replica count is unchanged.
-    pub async fn scale(&self, project: &str, service: &str, target: Scale) -> DeploymentResult {
-        self.request_deployment((Method::POST, &(service_path(project, service) + "/scale")), Some(&target))
-            .await
     }
 
     /// `GET /services/{project}/{service}/logs`.
@@ -382,14 +317,6 @@ impl Client {
     /// `DELETE /registries/{registry}`.
     pub async fn remove_registry(&self, registry: &str) -> Result<(), ClientError> {
         self.delete(&format!("/registries/{}", percent_encode(registry))).await
-    }
-
-    async fn request_deployment<B: serde::Serialize>(
-        &self,
-        call: (Method, &str),
-        body: Option<&B>,
-    ) -> DeploymentResult {
-        self.exchange(call, None, body).await.map(|response| response.value)
     }
 
     async fn put<B: serde::Serialize>(&self, path: &str, body: &B) -> Result<(), ClientError> {

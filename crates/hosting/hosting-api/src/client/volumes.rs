@@ -6,8 +6,8 @@ use reqwest::Method;
 
 use super::Client;
 use crate::volumes::{
-    Backup, BackupKey, BackupList, BackupSchedule, BackupTarget, BackupTargetList, NewBackup, NewRestore,
-    Restore, SetBackupSchedule, SetBackupTarget, VolumeList,
+    Backup, BackupKey, BackupList, BackupSchedule, BackupTarget, BackupTargetList, NewBackup, Restore,
+    SetBackupSchedule, SetBackupTarget, VolumeList,
 };
 
 fn path_with_filters(path: &str, project: Option<&str>, volume: Option<&str>) -> String {
@@ -18,11 +18,6 @@ impl Client {
     /// `GET /volumes`.
     pub async fn volumes(&self, project: Option<&str>) -> Result<VolumeList, ClientError> {
         self.get(&path_with_filters("/volumes", project, None)).await
-    }
-
-    /// `DELETE /volumes/{id}`.
-    pub async fn delete_volume(&self, id: &str) -> Result<(), ClientError> {
-        self.delete(&format!("/volumes/{}", percent_encode(id))).await
     }
 
     /// `GET /backups`.
@@ -47,11 +42,6 @@ impl Client {
     /// `DELETE /backups/{id}`.
     pub async fn delete_backup(&self, id: &str) -> Result<(), ClientError> {
         self.delete(&format!("/backups/{}", percent_encode(id))).await
-    }
-
-    /// `POST /restores`.
-    pub async fn start_restore(&self, restore: &NewRestore) -> Result<Restore, ClientError> {
-        self.send(Method::POST, "/restores", Some(restore)).await
     }
 
     /// `GET /restores/{id}`.

@@ -29,7 +29,7 @@ pub(crate) enum HostsVerb {
     /// Move a host's replicas to other hosts for maintenance
     Drain(HostsDrain),
     /// End a drain: stopped replicas start, and the host takes new ones
-    Undrain(HostsShow),
+    Undrain(HostsUndrain),
     /// List unresponsive hosts with their countdown, or fail one over now
     Failover(HostsFailover),
     /// Declare an offline host dead and start its stranded replicas elsewhere
@@ -225,12 +225,25 @@ pub(crate) struct HostsDrain {
     pub(crate) confirmation: ConfirmFlags,
 }
 
+/// `muster hosts undrain`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsUndrain {
+    #[command(flatten)]
+    pub(crate) target: HostsShow,
+    /// Show the changes without applying them
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
 /// `muster hosts failover`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostsFailover {
     /// Offline hosts whose stateless replicas should start elsewhere now
     #[arg(value_name = "HOST", add = names(ResourceKind::Host))]
     pub(crate) hosts: Vec<String>,
+    /// Show the changes without applying them
+    #[arg(long, requires = "hosts")]
+    pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

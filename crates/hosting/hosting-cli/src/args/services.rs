@@ -99,7 +99,7 @@ pub(crate) struct ServicesRollback {
     /// Service name
     #[arg(value_name = "PROJECT/SERVICE", add = names(ResourceKind::Service))]
     pub(crate) service: String,
-    /// Target release [default: the latest earlier release that ran successfully]
+    /// Target release [default: the latest earlier release that ran successfully and differs from the current one]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) to: Option<u32>,
     /// Message to record in the history

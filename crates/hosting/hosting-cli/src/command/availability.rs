@@ -2,18 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use cli_base::args::Global;
-use cli_base::confirmation::{confirm_changes, confirm_changes_as};
+use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
 use hosting_api::Client;
 use hosting_api::availability::{Drain, DrainItem, DrainRequest, FenceRequest};
+use hosting_api::client::plans::Change;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::{or_dash, split_project_name};
-use crate::args::hosts::{HostsDrain, HostsFailover, HostsFence, HostsShow};
+use super::{or_dash, plans, split_project_name};
+use crate::args::hosts::{HostsDrain, HostsFailover, HostsFence, HostsUndrain};
 use crate::args::services::ServicesShow;
 use crate::client;
 
@@ -24,22 +24,18 @@ pub(super) async fn drain(args: &HostsDrain, global: &Global) -> Result<(), Fail
     let (client, format) = (client(&args.target.connection, global)?, args.target.output.format);
     let preview = client.drain_status(&args.target.host).await?;
     let (host, name) = (&preview.host, sanitize(&preview.host));
-    let remaining_action =
-        if args.stop { "are stopped afterwards" } else { "keep running (--stop stops them)" };
-    let plan =
-        format!("Drain host {name}. Replicas that stay {remaining_action}.{}", replica_table(&preview));
-    if !confirm_changes_as(args.confirmation, format, &preview, &plan)? {
+    let change = |stop| Change::host(host, "drain").with_body(&DrainRequest { stop });
+    let plan = plans::fetch(&client, &change(args.stop)).await?;
+    if !plans::confirm(args.confirmation, format, &preview, &plans::text(&plan))? {
         return Ok(());
     }
     let deadline = Instant::now() + timeout;
-    let mut status = client.drain_host(host, &DrainRequest { stop: false }).await?;
+    let mut status: Drain = client.apply(&change(false)).await?;
     if !args.no_wait {
         status = wait_for_drain(&client, status, deadline).await?;
     }
     if args.stop {
-        status =
-            wait_for_drain(&client, client.drain_host(host, &DrainRequest { stop: true }).await?, deadline)
-                .await?;
+        status = wait_for_drain(&client, client.apply(&change(true)).await?, deadline).await?;
     }
     let state = if status.drained { "drained" } else { "draining" };
     output::value(
@@ -89,16 +85,30 @@ fn replica_table(drain: &Drain) -> String {
     format!("\n\n{}", output::table(&["replica", "state", "action", "reason"], drain.items.iter().map(row)))
 }
 
-pub(super) async fn undrain(args: &HostsShow, global: &Global) -> Result<(), Failure> {
-    let status = client(&args.connection, global)?.undrain_host(&args.host).await?;
+pub(super) async fn undrain(args: &HostsUndrain, global: &Global) -> Result<(), Failure> {
+    let (client, format) = (client(&args.target.connection, global)?, args.target.output.format);
+    let change = Change::host(&args.target.host, "undrain");
+    if !plans::confirm_change(&client, &change, ConfirmFlags { yes: true, dry_run: args.dry_run }, format)
+        .await?
+    {
+        return Ok(());
+    }
+    let status: Drain = client.apply(&change).await?;
     let text = || format!("host/{} accepts replicas again", sanitize(&status.host));
-    output::value(args.output.format, &status, text, || vec![status.host.clone()])
+    output::value(format, &status, text, || vec![status.host.clone()])
 }
 
 pub(super) async fn failover(args: &HostsFailover, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
+    let confirmation = ConfirmFlags { yes: true, dry_run: args.dry_run };
     for host in &args.hosts {
-        client.fail_over_host(host).await?;
+        let change = Change::host(host, "failover");
+        if plans::confirm_change(&client, &change, confirmation, args.output.format).await? {
+            client.apply::<()>(&change).await?;
+        }
+    }
+    if args.dry_run {
+        return Ok(());
     }
     let status = client.failover().await?;
     let text = || {
@@ -128,23 +138,11 @@ fn countdown(until: &str) -> Option<String> {
 
 pub(super) async fn fence(args: &HostsFence, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let mut preview = client.drain_status(&args.host).await?;
-    preview.items.retain(|it| args.project.as_ref().is_none_or(|project| *project == it.project));
-    let name = sanitize(&preview.host);
-    let data = match args.empty_volumes {
-        true => "Services with data start with EMPTY volumes; the old data stays on the host.",
-        false => "Services with data stay stranded (--empty-volumes moves them without their data).",
-    };
-    let rows = preview.items.iter().map(|it| vec![label(it), or_dash(it.reason.as_deref())]);
-    let plan = format!(
-        "Declare host {name} dead, cordon it, and start its replicas elsewhere.\n{data}\n\
-         Make sure that it is powered off: otherwise its singletons run twice until it reconnects.\n\
-         So they do if it boots again, unless they set x-muster.wait_for_server.\n\n{}",
-        output::table(&["replica", "stranded because"], rows)
-    );
-    if confirm_changes(args.confirmation, &plan)? {
-        let request = FenceRequest { project: args.project.clone(), empty_volumes: args.empty_volumes };
-        client.fence_host(&preview.host, &request).await?;
+    let request = FenceRequest { project: args.project.clone(), empty_volumes: args.empty_volumes };
+    let change = Change::host(&args.host, "fence").with_body(&request);
+    if plans::confirm_change(&client, &change, args.confirmation, Format::Table).await? {
+        client.apply::<()>(&change).await?;
+        let name = sanitize(&args.host);
         output::line(&format!("host/{name} fenced; follow its replicas with muster ps --watch"))?;
     }
     Ok(())

@@ -5,7 +5,6 @@ use std::path::Path;
 use api_base::ClientError;
 use bundle::Blobs;
 use cli_base::args::{ConfirmFlags, Format, Global};
-use cli_base::confirmation::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -14,7 +13,7 @@ use hosting_api::Client;
 use hosting_api::adoption::Adopt;
 use hosting_api::services::{Deploy, Plan};
 
-use super::{builds, deployments, timeout, uploads, wait_limit};
+use super::{builds, deployments, plans, timeout, uploads, wait_limit};
 use crate::args::deploy::{AdoptArgs, ComposeArgs, DeployArgs, DeployWaitArgs, DiffArgs};
 use crate::client;
 
@@ -69,16 +68,15 @@ pub(super) async fn plan_and_deploy(
         }
         return Err(refusal_failure(&plan));
     }
-    if plan.services.iter().all(|service| service.change == "unchanged") && !confirmation.dry_run {
+    let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
+    if is_unchanged && !confirmation.dry_run {
         ensure_services_up(client, project).await?;
     }
-    if !confirm_changes_as(confirmation, format, &plan, &plan_text(&plan))? {
+    // Without changes, the result says all that the plan would.
+    let is_silent = is_unchanged && confirmation.yes && !confirmation.dry_run;
+    if !is_silent && !plans::confirm(confirmation, format, &plan, &plan_text(&plan))? {
         return Ok(());
     }
-    if confirmation.yes {
-        plan.destructive.iter().for_each(|line| output::note(&format!("! {}", sanitize(line))));
-    }
-    let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
     if !is_unchanged {
         uploads::send(client, blobs).await?;
     }
@@ -200,13 +198,7 @@ async fn ensure_services_up(client: &Client, project: &str) -> Result<(), Failur
 /// Fetches the server's plan and prints its warnings.
 async fn fetch_plan(client: &Client, project: &str, deploy: &Deploy) -> Result<Plan, Failure> {
     let plan = client.plan(project, deploy).await.map_err(server_failure)?;
-    plan.warnings.iter().for_each(|warning| {
-        // Warnings with a file location already contain the word "warning".
-        match warning.contains(": warning: ") {
-            true => output::note(&sanitize(warning)),
-            false => output::warning(&sanitize(warning)),
-        }
-    });
+    plans::print_warnings(&plan);
     Ok(plan)
 }
 
@@ -224,20 +216,13 @@ fn plan_text(plan: &Plan) -> String {
     if is_unchanged && plan.refusals.is_empty() {
         return format!("project/{} is up to date: nothing to do", sanitize(&plan.project));
     }
-    let head = format!("project/{}:", sanitize(&plan.project));
-    let lines = plan.text.iter().map(|line| format!("  {}", sanitize(line)));
-    std::iter::once(head).chain(lines).collect::<Vec<_>>().join("\n")
+    plans::text(plan)
 }
 
 fn refusal_failure(plan: &Plan) -> Failure {
-    let reasons: Vec<_> = plan
-        .refusals
-        .iter()
-        .map(|reason| reason.lines().map(sanitize).collect::<Vec<_>>().join("\n"))
-        .collect();
     Failure::new(
         Kind::Conflict,
-        format!("{} cannot be deployed: {}", sanitize(&plan.project), reasons.join("; ")),
+        format!("{} cannot be deployed: {}", sanitize(&plan.project), plans::refusals(plan)),
     )
 }
 

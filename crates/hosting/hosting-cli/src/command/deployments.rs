@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use cli_base::args::{Format, Global};
-use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output;
@@ -11,11 +10,12 @@ use cli_base::output::sanitize;
 use cli_base::progress::ProgressDisplay;
 use cli_base::runtime::runtime;
 use hosting_api::Client;
+use hosting_api::client::plans::Change;
 use hosting_api::services::canary::{CanaryStage, ReleaseTraffic};
 use hosting_api::services::{DeployedService, Deployment};
 use tokio::time::Instant;
 
-use super::{key_value_lines, or_dash, print_or_watch};
+use super::{key_value_lines, or_dash, plans, print_or_watch};
 use crate::args::deploy::{
     DeploymentsAbort, DeploymentsArgs, DeploymentsList, DeploymentsShow, DeploymentsVerb,
 };
@@ -29,8 +29,8 @@ pub fn deployments(args: DeploymentsArgs, global: &Global) -> Result<(), Failure
     match args.verb {
         DeploymentsVerb::List(args) => runtime.block_on(list(&args, global)),
         DeploymentsVerb::Show(args) => runtime.block_on(show(&args, global)),
-        DeploymentsVerb::Abort(args) => runtime.block_on(abort(&args, global)),
-        DeploymentsVerb::Approve(args) => runtime.block_on(approve(&args, global)),
+        DeploymentsVerb::Abort(args) => runtime.block_on(decide(&args, "abort", global)),
+        DeploymentsVerb::Approve(args) => runtime.block_on(decide(&args, "approve", global)),
     }
 }
 
@@ -121,44 +121,17 @@ fn canary_table(stages: &[CanaryStage]) -> String {
     format!("\n\n{}", output::table(&["canary", "share", "state", "new release", "old release"], rows))
 }
 
-async fn approve(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> {
-    let client = client(&args.connection, global)?;
-    let stages = canary_table(&client.canary_stages(&args.id).await?.items);
-    let plan = format!(
-        "Approve deployment {}: each waiting canary gets its next share of requests.{stages}",
-        sanitize(&args.id)
-    );
-    if !confirm_changes(args.confirmation, &plan)? {
+/// Aborts or approves a deployment.
+async fn decide(args: &DeploymentsAbort, action: &str, global: &Global) -> Result<(), Failure> {
+    let (client, change) = (client(&args.connection, global)?, Change::deployment(&args.id, action));
+    let plan = plans::fetch(&client, &change).await?;
+    // An older server has no such route.
+    let stages = client.canary_stages(&args.id).await.unwrap_or_default().items;
+    let text = plans::text(&plan) + &canary_table(&stages);
+    if !plans::confirm(args.confirmation, args.output.format, &plan, &text)? {
         return Ok(());
     }
-    let deployment = client.approve_deployment(&args.id).await?;
-    output::value(
-        args.output.format,
-        &deployment,
-        || status_line(&deployment),
-        || vec![deployment.id.clone()],
-    )
-}
-
-async fn abort(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> {
-    let client = client(&args.connection, global)?;
-    let deployment = client.deployment(&args.id).await?;
-    if deployment.state != "running" {
-        let text = format!(
-            "deployment {} is {}; only a running deployment can be aborted",
-            deployment.id, deployment.state
-        );
-        return Err(Failure::new(Kind::Conflict, text));
-    }
-    let plan = format!(
-        "Abort deployment {}: the services of {} roll back to their previous releases.",
-        deployment.id,
-        sanitize(&deployment.project)
-    );
-    if !confirm_changes(args.confirmation, &plan)? {
-        return Ok(());
-    }
-    let deployment = client.abort_deployment(&deployment.id).await?;
+    let deployment: Deployment = client.apply(&change).await?;
     output::value(
         args.output.format,
         &deployment,

@@ -2,16 +2,17 @@
 
 mod upgrades;
 
-use cli_base::args::Global;
-use cli_base::confirmation::{confirm, confirm_changes};
+use cli_base::args::{Format, Global};
+use cli_base::confirmation::confirm;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::{bytes, sanitize};
 use cli_base::runtime::runtime;
 use hosting_api::adoption::ComposeProject;
+use hosting_api::client::plans::Change;
 use hosting_api::hosts::{ChangeHost, Host, JoinToken};
 
-use super::{availability, join, key_value_lines, or_dash, pluralize, print_or_watch};
+use super::{availability, join, key_value_lines, or_dash, plans, pluralize, print_or_watch};
 use crate::args::hosts::{
     HostTokensArgs, HostTokensList, HostTokensRevoke, HostTokensVerb, HostsArgs, HostsList, HostsLog,
     HostsRm, HostsSet, HostsShow, HostsVerb,
@@ -183,21 +184,19 @@ async fn set(args: HostsSet, global: &Global) -> Result<(), Failure> {
     let response = client.host(&args.host).await?;
     let host = &response.value;
     let change = build_change(&args, host)?;
-    let mut plan = format!("Change host {}.", sanitize(&host.name));
-    if change.adopting == Some(false) {
-        let detail = host.problems.iter().find(|problem| problem.contains("--adopting=false"));
-        let detail = detail.map_or_else(String::new, |text| format!(" ({})", sanitize(text)));
-        plan = format!(
-            "Allow host {} to remove all Muster containers unknown to this server{detail}.",
-            sanitize(&host.name)
-        );
-    }
     // Ask for confirmation only if the change removes something.
     let confirmation = cli_base::args::ConfirmFlags {
         yes: args.confirmation.yes || change.adopting != Some(false),
         ..args.confirmation
     };
-    if !confirm_changes(confirmation, &plan)? {
+    if !plans::confirm_change(
+        &client,
+        &Change::update_host(&host.id, &change),
+        confirmation,
+        args.output.format,
+    )
+    .await?
+    {
         return Ok(());
     }
     let host = client.change_host(&host.id, response.etag.as_deref(), &change).await?;
@@ -235,30 +234,9 @@ fn build_change(args: &HostsSet, host: &Host) -> Result<ChangeHost, Failure> {
 async fn rm(args: &HostsRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let host = client.host(&args.host).await?.value;
-    let count = pluralize(usize::try_from(host.replicas).unwrap_or(usize::MAX), "replica", "replicas");
-    if host.replicas > 0 && !args.force {
-        let name = sanitize(&host.name);
-        let verb = if host.replicas == 1 { "is" } else { "are" };
-        let text = format!("cannot remove {name}: {count} {verb} scheduled on it");
-        return Err(Failure::new(Kind::Conflict, text).hint(format!(
-            "See them with muster ps; remove their services, or move them with muster hosts \
-             drain {name}. If {name} is permanently down: muster hosts rm {name} --force"
-        )));
-    }
-    let force_note = match args.force {
-        true => format!(
-            " Its {count} will be rescheduled where possible; its volumes are treated as lost and \
-             recreated empty elsewhere."
-        ),
-        false => String::new(),
-    };
-    let plan = format!(
-        "Remove host {} ({}): its token is revoked, and its containers are left running.{force_note}",
-        sanitize(&host.name),
-        state(&host)
-    );
-    if confirm_changes(args.confirmation, &plan)? {
-        client.remove_host(&host.id, args.force).await?;
+    let change = Change::remove_host(&host.id, args.force);
+    if plans::confirm_change(&client, &change, args.confirmation, Format::Table).await? {
+        client.apply::<()>(&change).await?;
         output::line(&format!("host/{} removed", sanitize(&host.name)))?;
     }
     Ok(())

@@ -1,14 +1,14 @@
 //! `muster images check` and `update`.
 
 use cli_base::args::Format;
-use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
 use hosting_api::Client;
+use hosting_api::client::plans::Change;
 use hosting_api::services::image_updates::{ImageUpdate, UpdateImages};
 
-use super::{deployments, or_dash, wait_limit};
+use super::{deployments, or_dash, plans, wait_limit};
 use crate::args::images::ImagesUpdate;
 
 pub(super) async fn check(client: &Client, project: &str, format: Format) -> Result<(), Failure> {
@@ -37,13 +37,13 @@ pub(super) async fn update(client: &Client, args: &ImagesUpdate) -> Result<(), F
     ensure_checks_succeeded(&items)?;
     let mut update = UpdateImages::default();
     update.digests.extend(items.iter().filter_map(|it| Some((it.service.clone(), it.available.clone()?))));
-    let count = output::pluralize(update.digests.len(), "service", "services");
+    let change = Change::update_images(project, &update);
     if !update.digests.is_empty()
-        && !confirm_changes(args.confirmation, &format!("{}\n\nUpdate {count}.", table(&items)))?
+        && !plans::confirm_change(client, &change, args.confirmation, args.output.format).await?
     {
         return Ok(());
     }
-    let started = client.update_images(project, &update).await?;
+    let started = client.apply(&change).await?;
     deployments::finish(client, args.output.format, started, "no image update is available", limit).await
 }
 

@@ -5,19 +5,19 @@ mod source;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cli_base::args::Global;
-use cli_base::confirmation::confirm_changes;
+use cli_base::args::{Format, Global};
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
 use hosting_api::Client;
-use hosting_api::services::{Project, Service};
+use hosting_api::client::plans::Change;
+use hosting_api::services::{Deployment, Project, Service};
 use tokio::time::Instant;
 
 use super::deployments::wait_for_deployment;
 use super::services::service_row;
-use super::{key_value_lines, pluralize, print_or_watch, wait_limit};
+use super::{key_value_lines, plans, print_or_watch, wait_limit};
 use crate::args::deploy::{ProjectsArgs, ProjectsList, ProjectsRm, ProjectsShow, ProjectsVerb};
 use crate::client;
 
@@ -97,12 +97,13 @@ async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let limit = wait_limit(&args.wait_args)?;
     let project = client.project(&args.project).await?;
-    if !confirm_changes(args.confirmation, &plan(&project, args.volumes))? {
+    let change = Change::remove_project(&project.name, args.volumes);
+    if !plans::confirm_change(&client, &change, args.confirmation, Format::Table).await? {
         return Ok(());
     }
     let name = sanitize(&project.name);
     let Some(limit) = limit else {
-        let started = client.remove_project(&project.name, args.volumes).await?;
+        let started: Option<Deployment> = client.apply(&change).await?;
         let text = match started {
             Some(one) => format!(
                 "deployment/{} is stopping the services of {name}; run this again when it finishes",
@@ -116,32 +117,10 @@ async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
     match remaining.as_slice() {
         [] => output::line(&format!("project/{name} removed")),
         volumes => output::line(&format!(
-            "services of project/{name} removed; volumes kept: {}. To remove them too: muster projects rm \
-             {name} --volumes",
+            "services of project/{name} removed; volumes kept: {}. See them with muster volumes list",
             volumes.join(", ")
         )),
     }
-}
-
-fn plan(project: &Project, with_volumes: bool) -> String {
-    let names = |names: Vec<String>| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-    let services = names(project.services.iter().map(|service| sanitize(&service.name)).collect());
-    let volumes = names(
-        project
-            .volumes
-            .iter()
-            .map(|one| format!("{} on {}", sanitize(&one.name), sanitize(&one.host)))
-            .collect(),
-    );
-    let count = pluralize(project.services.len(), "service", "services");
-    let volume_note = match with_volumes {
-        true => "its volumes and their data are permanently deleted",
-        false => "its volumes are kept",
-    };
-    format!(
-        "Remove project {}: {count} will stop ({services}); {volume_note} ({volumes}).",
-        sanitize(&project.name)
-    )
 }
 
 /// Waits until the project is removed. Returns the names of the volumes that are kept.
@@ -152,7 +131,7 @@ async fn wait_for_removal(
     deadline: Instant,
 ) -> Result<Vec<String>, Failure> {
     loop {
-        match client.remove_project(name, volumes).await {
+        match client.apply::<Option<Deployment>>(&Change::remove_project(name, volumes)).await {
             Err(error) if error.status() == Some(404) => return Ok(Vec::new()),
             Err(error) => return Err(error.into()),
             Ok(Some(deployment)) => {

@@ -5,16 +5,17 @@ mod transfers;
 
 use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::confirmation::confirm_changes;
-use cli_base::failure::{Failure, Kind};
+use cli_base::failure::Failure;
 use cli_base::output;
 use cli_base::output::{bytes, sanitize};
 use cli_base::runtime::runtime;
 use hosting_api::Client;
+use hosting_api::client::plans::Change;
 use hosting_api::volumes::{
     Backup, BackupMode, BackupOptions, BackupRetention, HostVolume, SetBackupSchedule,
 };
 
-use super::or_dash;
+use super::{or_dash, plans};
 use crate::args::volumes::{BackupModeArgs, VolumesArgs, VolumesSchedule, VolumesVerb};
 use crate::client;
 
@@ -188,19 +189,9 @@ async fn rm(client: &Client, id: &str, confirmation: ConfirmFlags) -> Result<(),
         }
         return Ok(());
     }
-    let Some(HostVolume { project, name, host, state, .. }) =
-        client.volumes(None).await?.items.into_iter().find(|it| it.id == id)
-    else {
-        return Err(Failure::new(
-            Kind::NotFound,
-            format!("no volume has the ID {id:?}; see muster volumes list"),
-        ));
-    };
-    if confirm_changes(
-        confirmation,
-        &sanitize(&format!("Delete volume {project}/{name} ({state}) on {host}, with all its data.")),
-    )? {
-        client.delete_volume(id).await?;
+    let change = Change::delete_volume(id);
+    if plans::confirm_change(client, &change, confirmation, Format::Table).await? {
+        client.apply::<()>(&change).await?;
         output::line(&format!("volume/{} is being deleted", sanitize(id)))?;
     }
     Ok(())

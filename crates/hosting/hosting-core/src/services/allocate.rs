@@ -324,7 +324,9 @@ fn end_adoption(snapshot: &ProjectSnapshot, succeeded: bool, writes: &mut Vec<Pr
         .volumes
         .iter()
         .filter(|it| !succeeded && Some(&it.host_id) == host && it.spec.engine_name.is_some());
-    writes.extend(returned.map(|it| ProjectWrite::AbandonVolume(it.id.clone())));
+    writes.extend(ProjectWrite::confirmed(
+        returned.map(|it| ProjectWrite::AbandonVolume(it.id.clone())).collect(),
+    ));
     ProjectWrite::Adoption(
         snapshot.adoption.clone().filter(|_| succeeded).map(|it| Adoption { pending: None, ..it }),
     )

@@ -12,6 +12,7 @@ mod deletions;
 mod domains;
 mod error;
 mod host_access;
+mod keep;
 mod lifecycle;
 mod namespaces;
 mod plan;
@@ -29,11 +30,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use compose::{ConfigSource, Problem, SecretSource, SourceFile};
 use host_proto::id::{FileId, ProjectId, ReleaseId, ServiceId};
-use hosting_model::hosting::{Deployment, FileKind, FileVersion, Project, ProjectSnapshot, Release, Service};
+use hosting_model::hosting::{
+    Deployment, Effect, FileKind, FileVersion, Project, ProjectSnapshot, Release, Service,
+};
 use hosting_model::service::{MountSource, ServiceSpec, bind};
 pub(crate) use hosting_model::states::ServiceChange as Change;
-use hosting_store::NewDeployment;
 use hosting_store::project_sources::NewSource;
+use hosting_store::{NewDeployment, ProjectWrite};
 use model::UnixMillis;
 pub use planner::{DeploymentPlan, ServicePlan};
 use scheduler::hash::container_hash;
@@ -211,11 +214,13 @@ impl Services {
         Ok(self.warn_about_credentials(plan).await?)
     }
 
-    /// Starts a deployment. The deployment is `None` if there is nothing to do.
+    /// Starts a deployment. The deployment is `None` if there is nothing to do. It is refused unless the author
+    /// `confirms` each destructive line of its plan.
     pub async fn deploy(
         &self,
         project: &str,
         validated: &ValidatedDeployment,
+        confirms: impl Fn(&str) -> bool + Send,
         author: &str,
         entry: &AuditEntry,
     ) -> Result<(DeploymentPlan, Option<Deployment>), DeployError> {
@@ -238,6 +243,9 @@ impl Services {
         } else {
             self.store_files_and_plan(project, validated, author, entry).await?
         };
+        if let Some(line) = plan.destructive.iter().find(|it| !confirms(it)) {
+            return Err(DeployError::Refused(vec![format!("a person must approve this first: {line}")]));
+        }
         let source = validated.source.to_store()?;
         if plan.is_noop() {
             self.store_noop_source(&plan.project.id, source, entry).await?;
@@ -302,6 +310,8 @@ impl Services {
                 }
             }
         }
+        let removed = plan.planned.iter().filter(|it| it.release.is_none());
+        let removals = removed.map(|it| ProjectWrite::Confirm(Effect::ServiceRemoved(it.service.id.clone())));
         let new = NewDeployment {
             project: plan.project.clone(),
             source,
@@ -309,7 +319,7 @@ impl Services {
             services,
             releases,
             items: plan.items(),
-            writes: plan.writes.clone(),
+            writes: plan.writes.iter().cloned().chain(removals).collect(),
             created_by: author.to_owned(),
             message: message.to_owned(),
             created_at: now,
@@ -321,7 +331,7 @@ impl Services {
         self.hub.projects_changed([plan.project.name.clone()]);
         self.enqueue_reconcile(plan.project.id.clone());
         for write in &plan.writes {
-            if let hosting_store::ProjectWrite::Adoption(Some(adoption)) = write {
+            if let ProjectWrite::Adoption(Some(adoption)) = write {
                 self.live.state_changed(&adoption.host_id);
             }
         }

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use host_proto::Moment;
 use hosting_api::availability::{
     Drain, DrainRequest, Failover, FenceRequest, HostOutage, ServicePlacement, Usage, UsagePoint,
@@ -22,17 +23,19 @@ use store::{AuditEntry, Expected};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{drain, placement};
+use super::{drain, placement, plans};
+use crate::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
 use crate::context::{Context, find_host};
 use crate::services::actions::find_service;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(show_failover))
-        .routes(routes!(fail_over_host))
-        .routes(routes!(fence_host))
-        .routes(routes!(show_drain, drain_host))
-        .routes(routes!(undrain_host))
+        .merge(with_plan(routes!(fail_over_host)))
+        .merge(with_plan(routes!(fence_host)))
+        .routes(routes!(show_drain))
+        .merge(with_plan(routes!(drain_host)))
+        .merge(with_plan(routes!(undrain_host)))
         .routes(routes!(show_placement))
         .routes(routes!(total_usage))
         .routes(routes!(host_usage))
@@ -72,11 +75,17 @@ async fn show_failover(State(context): State<Context>, caller: Caller) -> Result
 async fn fail_over_host(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     PathParam(name): PathParam,
-) -> Result<StatusCode, ApiError> {
+) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    fail_over(&context, &caller, &find_host(&context, &name).await?).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let host = find_host(&context, &name).await?;
+    if dry_run {
+        require_offline(&context, &host)?;
+        return Ok(preview(plans::failover(&host, &context.store.projects_on(host.id.clone()).await?)));
+    }
+    fail_over(&context, &caller, &host).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// Declares an offline host dead: cordons it and starts its stranded replicas elsewhere. Requires the admin role.
@@ -87,11 +96,22 @@ async fn fail_over_host(
 async fn fence_host(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     PathParam(name): PathParam,
     Body(request): Body<FenceRequest>,
-) -> Result<StatusCode, ApiError> {
+) -> Response {
+    retry_on_conflict(|| try_fence(&context, &caller, dry_run, &name, &request)).await
+}
+
+async fn try_fence(
+    context: &Context,
+    caller: &Caller,
+    dry_run: bool,
+    name: &str,
+    request: &FenceRequest,
+) -> Result<Response, ApiError> {
     caller.require(Role::Admin)?;
-    let host = find_host(&context, &name).await?;
+    let host = find_host(context, name).await?;
     let mut projects = context.store.projects_on(host.id.clone()).await?;
     if let Some(project) = &request.project {
         projects.retain(|it| it.project.name == *project);
@@ -99,19 +119,22 @@ async fn fence_host(
             return Err(ApiError::not_found(format!("there is no project {project} on {}", host.name)));
         }
     }
-    require_offline(&context, &host)?;
+    require_offline(context, &host)?;
     for snapshot in &projects {
         let hosts =
             context.services.host_views(&HostViewQuery::project_hosts(snapshot, true).all_hosts()).await?;
         scheduler::mobility::check_fence(snapshot, &host, request.empty_volumes, &hosts)
             .map_err(ApiError::conflict)?;
     }
+    if dry_run {
+        return Ok(preview(plans::fence(&host, request, &projects)));
+    }
     for snapshot in projects {
         let (replicas, volumes) = scheduler::mobility::fenced(&snapshot, &host, request.empty_volumes);
         let names: Vec<_> = volumes.iter().map(|it| &it.spec.name).collect();
         let detail =
             json!({ "project": snapshot.project.name, "replicas": replicas.len(), "volumes": names });
-        let entries = vec![entry(&caller, "host.fence", &host).with(None, Some(detail))];
+        let entries = vec![entry(caller, "host.fence", &host).with(None, Some(detail))];
         let writes = replicas.iter().map(|it| ProjectWrite::DeleteReplica(it.id.clone()));
         let writes =
             writes.chain(volumes.iter().map(|it| ProjectWrite::AbandonVolume(it.id.clone()))).collect();
@@ -121,14 +144,20 @@ async fn fence_host(
         let expected = Expected::OneOf(vec![snapshot.project.version]);
         context
             .store
-            .write_steps(snapshot.project.id.clone(), expected, writes, entries, clock::now())
+            .write_steps(
+                snapshot.project.id.clone(),
+                expected,
+                ProjectWrite::confirmed(writes),
+                entries,
+                clock::now(),
+            )
             .await?;
         context.services.enqueue_reconcile(snapshot.project.id);
         context.hub.projects_changed([snapshot.project.name]);
     }
-    set_mode(&context, &host, HostMode::Cordoned, entry(&caller, "host.change", &host)).await?;
-    fail_over(&context, &caller, &host).await?;
-    Ok(StatusCode::NO_CONTENT)
+    set_mode(context, &host, HostMode::Cordoned, entry(caller, "host.change", &host)).await?;
+    fail_over(context, caller, &host).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// Previews a drain, or shows its progress.
@@ -152,22 +181,30 @@ async fn show_drain(
 async fn drain_host(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     PathParam(name): PathParam,
     Body(request): Body<DrainRequest>,
-) -> Result<Json<Drain>, ApiError> {
+) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let host = find_host(&context, &name).await?;
+    // Only an undrain starts stopped replicas again.
+    let stops = request.stop || host.mode == HostMode::Maintenance;
+    if dry_run {
+        return Ok(preview(plans::drain(
+            &host,
+            stops,
+            &drain::status(&context.services, &host).await?.items,
+        )));
+    }
     if request.stop && host.mode != HostMode::Maintenance {
         let items = drain::status(&context.services, &host).await?.items;
         if items.iter().any(|it| it.action != "stay") {
             return Err(ApiError::conflict("some replicas can still move; drain without stop first"));
         }
     }
-    // Only an undrain starts stopped replicas again.
-    let stops = request.stop || host.mode == HostMode::Maintenance;
     let mode = if stops { HostMode::Maintenance } else { HostMode::Draining };
     let host = set_mode(&context, &host, mode, entry(&caller, "host.drain", &host)).await?;
-    Ok(Json(drain::status(&context.services, &host).await?))
+    Ok(Json(drain::status(&context.services, &host).await?).into_response())
 }
 
 /// Ends a drain: stopped replicas start, and the host takes new ones. Requires the operator role.
@@ -178,12 +215,16 @@ async fn drain_host(
 async fn undrain_host(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     PathParam(name): PathParam,
-) -> Result<Json<Drain>, ApiError> {
+) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let host = find_host(&context, &name).await?;
+    if dry_run {
+        return Ok(preview(plans::undrain(&host, &drain::status(&context.services, &host).await?.items)));
+    }
     let host = set_mode(&context, &host, HostMode::Normal, entry(&caller, "host.undrain", &host)).await?;
-    Ok(Json(drain::status(&context.services, &host).await?))
+    Ok(Json(drain::status(&context.services, &host).await?).into_response())
 }
 
 /// Explains where a service's replicas are.

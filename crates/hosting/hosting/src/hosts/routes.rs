@@ -2,6 +2,7 @@
 
 mod endpoint;
 pub(crate) mod hosts;
+mod plans;
 mod supervisor;
 
 use axum::Router;
@@ -11,11 +12,13 @@ use utoipa_axum::routes;
 
 use super::install::INSTALL_PATH;
 use crate::context::Context;
+use crate::context::plans::with_plan;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(hosts::list))
-        .routes(routes!(hosts::show, hosts::change, hosts::remove))
+        .routes(routes!(hosts::show))
+        .merge(with_plan(routes!(hosts::change, hosts::remove)))
         .routes(routes!(hosts::log))
         .routes(routes!(hosts::tokens, hosts::create_token))
         .routes(routes!(hosts::revoke_token))

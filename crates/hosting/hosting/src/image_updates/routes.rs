@@ -16,12 +16,13 @@ use utoipa_axum::routes;
 
 use super::{ACTION, message, tracked};
 use crate::context::Context;
+use crate::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
 use crate::context::scope::require_no_host_access;
 use crate::services::actions::require_own_hosts;
 use crate::services::{deployment_response, find};
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
-    OpenApiRouter::new().routes(routes!(list, update)).routes(routes!(check))
+    OpenApiRouter::new().routes(routes!(list)).merge(with_plan(routes!(update))).routes(routes!(check))
 }
 
 /// Compares each service's image with the latest check of its tag.
@@ -67,12 +68,23 @@ async fn check(
 async fn update(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     PathParam(project): PathParam,
     Body(body): Body<UpdateImages>,
+) -> Response {
+    retry_on_conflict(|| try_update(&context, &caller, dry_run, &project, &body)).await
+}
+
+async fn try_update(
+    context: &Context,
+    caller: &Caller,
+    dry_run: bool,
+    project: &str,
+    body: &UpdateImages,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let world = find(&context, &project).await?;
-    require_no_host_access(&context.store, &caller, &world.project.name).await?;
+    let world = find(context, project).await?;
+    require_no_host_access(&context.store, caller, &world.project.name).await?;
     let checks = context.store.image_checks(world.project.id.clone()).await?;
     let mut chosen = tracked(&world, &checks);
     chosen.retain(|(service, it)| {
@@ -84,11 +96,17 @@ async fn update(
         )));
     }
     let mut plan = context.services.plan_image_update(&world, &chosen).await?;
-    plan.refusals.append(&mut plan.destructive);
-    require_own_hosts(&context, &caller, &plan).await?;
+    // Scripts run this to follow a tag, which is no consent to losing data.
+    plan.refusals.extend_from_slice(&plan.destructive);
+    require_own_hosts(context, caller, &plan).await?;
+    if dry_run {
+        return Ok(preview(
+            plan.with_summary(format!("Update the images of {}.", world.project.name)).to_api(),
+        ));
+    }
     let entry = caller.entry(ACTION, format!("project/{}", world.project.name));
     deployment_response(
-        &context,
+        context,
         context.services.start_planned(&plan, &caller.name(), &message(&plan), &entry).await?,
     )
     .await

@@ -6,6 +6,8 @@ use axum::response::Response;
 use hosting_api::services::{
     Release as ReleaseJson, ReleaseList, Rollback, Scale, Service as ServiceJson, ServiceList,
 };
+use hosting_core::services::Services;
+use hosting_core::services::deploy::{DeployError, DeploymentPlan};
 use hosting_model::hosting::{ProjectSnapshot, Release};
 use model::Role;
 use scheduler::describe;
@@ -17,6 +19,7 @@ use server_base::http::request::{Body, Parameters, PathParams};
 use super::projects::{deployment_response, find};
 use super::service_json;
 use crate::context::Context;
+use crate::context::plans::{DryRun, preview, retry_on_conflict};
 
 /// Maximum number of releases listed.
 const MAX_RELEASES: u32 = 200;
@@ -106,16 +109,11 @@ pub(super) async fn releases(
 pub(super) async fn roll_back(
     State(context): State<Context>,
     caller: Caller,
-    PathParams((project, name)): PathParams<(String, String)>,
+    dry_run: DryRun,
+    PathParams(names): PathParams<(String, String)>,
     Body(body): Body<Rollback>,
-) -> Result<Response, ApiError> {
-    caller.require(Role::Operator)?;
-    let plan = context.services.plan_rollback(&project, &name, body.to).await?;
-    require_own_hosts(&context, &caller, &plan).await?;
-    let entry = caller.entry("service.rollback", format!("service/{project}/{name}"));
-    let message = if body.message.is_empty() { "roll back".to_owned() } else { body.message };
-    let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
-    deployment_response(&context, deployment).await
+) -> Response {
+    change(&context, &caller, dry_run, &names, &Action::Rollback(body)).await
 }
 
 /// Scales a service. The next deployment resets the count to that in the Compose files. Requires the
@@ -130,16 +128,11 @@ pub(super) async fn roll_back(
 pub(super) async fn scale(
     State(context): State<Context>,
     caller: Caller,
-    PathParams((project, name)): PathParams<(String, String)>,
+    dry_run: DryRun,
+    PathParams(names): PathParams<(String, String)>,
     Body(body): Body<Scale>,
-) -> Result<Response, ApiError> {
-    caller.require(Role::Operator)?;
-    let plan = context.services.plan_scale(&project, &name, body.replicas).await?;
-    require_own_hosts(&context, &caller, &plan).await?;
-    let entry = caller.entry("service.scale", format!("service/{project}/{name}"));
-    let message = format!("scale {name} to {}", body.replicas);
-    let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
-    deployment_response(&context, deployment).await
+) -> Response {
+    change(&context, &caller, dry_run, &names, &Action::Scale(body.replicas)).await
 }
 
 /// Replaces the replicas of a service with new ones of the same release. Requires the operator role.
@@ -151,18 +144,10 @@ pub(super) async fn scale(
 pub(super) async fn restart(
     State(context): State<Context>,
     caller: Caller,
-    PathParams((project, name)): PathParams<(String, String)>,
-) -> Result<Response, ApiError> {
-    caller.require(Role::Operator)?;
-    let plan = context.services.plan_restart(&project, &name).await?;
-    require_own_hosts(&context, &caller, &plan).await?;
-    let entry = caller.entry("service.restart", format!("service/{project}/{name}"));
-    let message = format!("restart {name}");
-    deployment_response(
-        &context,
-        context.services.start_planned(&plan, &caller.name(), &message, &entry).await?,
-    )
-    .await
+    dry_run: DryRun,
+    PathParams(names): PathParams<(String, String)>,
+) -> Response {
+    change(&context, &caller, dry_run, &names, &Action::Restart).await
 }
 
 /// Stops a service and keeps its volumes. The next deployment of the project starts it again. Requires the
@@ -176,17 +161,10 @@ pub(super) async fn restart(
 pub(super) async fn stop(
     State(context): State<Context>,
     caller: Caller,
-    PathParams((project, name)): PathParams<(String, String)>,
-) -> Result<Response, ApiError> {
-    caller.require(Role::Operator)?;
-    let plan = context.services.plan_stop(&project, &name).await?;
-    let entry = caller.entry("service.stop", format!("service/{project}/{name}"));
-    let message = format!("stop {name}");
-    deployment_response(
-        &context,
-        context.services.start_planned(&plan, &caller.name(), &message, &entry).await?,
-    )
-    .await
+    dry_run: DryRun,
+    PathParams(names): PathParams<(String, String)>,
+) -> Response {
+    change(&context, &caller, dry_run, &names, &Action::Stop).await
 }
 
 /// Starts a stopped service with as many replicas as it last had. Requires the operator role.
@@ -199,18 +177,10 @@ pub(super) async fn stop(
 pub(super) async fn start(
     State(context): State<Context>,
     caller: Caller,
-    PathParams((project, name)): PathParams<(String, String)>,
-) -> Result<Response, ApiError> {
-    caller.require(Role::Operator)?;
-    let plan = context.services.plan_start(&project, &name).await?;
-    require_own_hosts(&context, &caller, &plan).await?;
-    let entry = caller.entry("service.start", format!("service/{project}/{name}"));
-    let message = format!("start {name}");
-    deployment_response(
-        &context,
-        context.services.start_planned(&plan, &caller.name(), &message, &entry).await?,
-    )
-    .await
+    dry_run: DryRun,
+    PathParams(names): PathParams<(String, String)>,
+) -> Response {
+    change(&context, &caller, dry_run, &names, &Action::Start).await
 }
 
 /// Removes a service and keeps its volumes. Requires the operator role.
@@ -222,22 +192,97 @@ pub(super) async fn start(
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
-    PathParams((project, name)): PathParams<(String, String)>,
-) -> Result<Response, ApiError> {
-    caller.require(Role::Operator)?;
-    let plan = context.services.plan_removal(&project, Some(&name)).await?;
-    let entry = caller.entry("service.remove", format!("service/{project}/{name}"));
-    let message = format!("remove {name}");
-    let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
-    deployment_response(&context, deployment).await
+    dry_run: DryRun,
+    PathParams(names): PathParams<(String, String)>,
+) -> Response {
+    change(&context, &caller, dry_run, &names, &Action::Remove).await
+}
+
+/// A change to one service that needs no Compose files.
+enum Action {
+    Rollback(Rollback),
+    Scale(u32),
+    Restart,
+    Stop,
+    Start,
+    Remove,
+}
+
+impl Action {
+    async fn plan(
+        &self,
+        services: &Services,
+        project: &str,
+        name: &str,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let (plan, summary) = match self {
+            Self::Rollback(body) => return services.plan_rollback(project, name, body.to).await,
+            Self::Scale(count) => (
+                services.plan_scale(project, name, *count).await?,
+                format!("Scale {project}/{name} to {count}."),
+            ),
+            Self::Restart => {
+                (services.plan_restart(project, name).await?, format!("Restart {project}/{name}."))
+            }
+            Self::Stop => (
+                services.plan_stop(project, name).await?,
+                format!("Stop {project}/{name} until it is started or deployed again."),
+            ),
+            Self::Start => (services.plan_start(project, name).await?, format!("Start {project}/{name}.")),
+            Self::Remove => (
+                services.plan_removal(project, Some(name)).await?,
+                format!(
+                    "Remove {project}/{name}. The next deployment recreates it if it is still in the Compose files."
+                ),
+            ),
+        };
+        Ok(plan.with_summary(summary))
+    }
+
+    /// The audit action and the deployment's message.
+    fn describe(&self, name: &str) -> (&'static str, String) {
+        match self {
+            Self::Rollback(body) if body.message.is_empty() => ("service.rollback", "roll back".to_owned()),
+            Self::Rollback(body) => ("service.rollback", body.message.clone()),
+            Self::Scale(count) => ("service.scale", format!("scale {name} to {count}")),
+            Self::Restart => ("service.restart", format!("restart {name}")),
+            Self::Stop => ("service.stop", format!("stop {name}")),
+            Self::Start => ("service.start", format!("start {name}")),
+            Self::Remove => ("service.remove", format!("remove {name}")),
+        }
+    }
+}
+
+/// Plans an action and, unless it is a dry run, starts its deployment.
+async fn change(
+    context: &Context,
+    caller: &Caller,
+    DryRun(dry_run): DryRun,
+    (project, name): &(String, String),
+    action: &Action,
+) -> Response {
+    retry_on_conflict(|| async move {
+        caller.require(Role::Operator)?;
+        let plan = action.plan(&context.services, project, name).await?;
+        require_own_hosts(context, caller, &plan).await?;
+        if dry_run {
+            return Ok(preview(plan.to_api()));
+        }
+        let (audited, message) = action.describe(name);
+        let entry = caller.entry(audited, format!("service/{project}/{name}"));
+        let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
+        deployment_response(context, deployment).await
+    })
+    .await
 }
 
 /// Checks that a plan uses only the caller's hosts. A release that was deployed without a scope is not limited to them.
 pub(crate) async fn require_own_hosts(
     context: &Context,
     caller: &Caller,
-    plan: &hosting_core::services::deploy::DeploymentPlan,
+    plan: &DeploymentPlan,
 ) -> Result<(), ApiError> {
+    crate::context::scope::check_planned_domains(context, caller, plan).await?;
     let growing = plan.planned.iter().filter(|it| caller.scope().is_some() && it.after() > 0);
     let names: Vec<String> = growing.flat_map(|it| it.hosts.clone()).collect();
     for name in names {

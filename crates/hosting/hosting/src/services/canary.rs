@@ -2,9 +2,10 @@
 
 use axum::Json;
 use axum::extract::State;
+use axum::response::{IntoResponse, Response};
 use host_proto::canary::Sample;
-use hosting_api::services::Deployment;
 use hosting_api::services::canary::{CanaryStage, CanaryStageList, ReleaseTraffic};
+use hosting_api::services::{Deployment, Plan};
 use hosting_model::service::canary::StageState;
 use hosting_store::ProjectWrite;
 use model::Role;
@@ -18,6 +19,7 @@ use store::Expected;
 
 use super::projects::{find, find_deployment, load_deployment_json};
 use crate::context::Context;
+use crate::context::plans::{DryRun, preview, retry_on_conflict};
 
 /// Lists the canary stages of a deployment, with the errors and latency of both releases.
 #[utoipa::path(get, path = "/deployments/{id}/canary", operation_id = "list_canary_stages", tag = "services",
@@ -75,11 +77,21 @@ fn traffic(sample: &Sample) -> ReleaseTraffic {
 pub(super) async fn approve(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     PathParam(id): PathParam,
-) -> Result<Json<Deployment>, ApiError> {
+) -> Response {
+    retry_on_conflict(|| try_approve(&context, &caller, dry_run, &id)).await
+}
+
+async fn try_approve(
+    context: &Context,
+    caller: &Caller,
+    dry_run: bool,
+    id: &str,
+) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let deployment = find_deployment(&context, &id).await?;
-    let project = find(&context, deployment.project_id.as_str()).await?;
+    let deployment = find_deployment(context, id).await?;
+    let project = find(context, deployment.project_id.as_str()).await?;
     let (mut writes, mut approved) = (Vec::new(), Vec::new());
     for item in project.deployment.iter().filter(|it| it.id == deployment.id).flat_map(|it| &it.items) {
         if let Some(canary) =
@@ -96,6 +108,12 @@ pub(super) async fn approve(
             "deployment {id} has no canary stage that waits for approval"
         )));
     }
+    if dry_run {
+        let summary =
+            format!("Approve deployment {id}: each waiting canary gets its next share of requests.");
+        let lines = approved.iter().map(|it| format!("~ the stage of {it} ends"));
+        return Ok(preview(Plan { project: project.project.name, ..Plan::new(summary, Vec::new(), lines) }));
+    }
     let after = json!({ "project": project.project.name, "stages": approved });
     let entry = caller.entry("deployment.approve", format!("deployment/{id}")).with(None, Some(after));
     let expected = Expected::OneOf(vec![project.project.version]);
@@ -104,5 +122,5 @@ pub(super) async fn approve(
         .write_steps(project.project.id.clone(), expected, writes, vec![entry], clock::now())
         .await?;
     context.services.enqueue_reconcile(project.project.id);
-    Ok(Json(load_deployment_json(&context, &deployment).await?))
+    Ok(Json(load_deployment_json(context, &deployment).await?).into_response())
 }

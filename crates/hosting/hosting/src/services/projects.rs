@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use host_proto::desired::VolumeOrigin;
 use hosting_api::services::{
     Deploy, DeployedService, Deployment as DeploymentJson, DeploymentList, Plan, Project as ProjectJson,
     ProjectList, Volume,
@@ -12,6 +13,7 @@ use hosting_core::services::deploy::DeployError;
 use hosting_model::hosting::{
     Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectSnapshot, Replica,
 };
+use hosting_model::service::bind;
 use hosting_model::states::DeployedState;
 use model::Role;
 use server_base::clock::rfc3339;
@@ -21,6 +23,7 @@ use server_base::http::request::{HugeBody, Parameters, PathParam};
 
 use super::service_json;
 use crate::context::Context;
+use crate::context::plans::{DryRun, preview, retry_on_conflict};
 
 /// Lists projects with their services.
 #[utoipa::path(get, path = "/projects", operation_id = "list_projects", tag = "services",
@@ -79,14 +82,7 @@ pub(super) async fn plan(
     match planned.await {
         Ok(plan) => Ok(Json(plan)),
         // A refusal during planning is returned as a plan that cannot start.
-        Err(DeployError::Refused(refusals)) => Ok(Json(Plan {
-            project: name,
-            services: Vec::new(),
-            warnings: Vec::new(),
-            refusals,
-            text: Vec::new(),
-            destructive: Vec::new(),
-        })),
+        Err(DeployError::Refused(refusals)) => Ok(Json(Plan { project: name, refusals, ..Plan::default() })),
         Err(error) => Err(error.into()),
     }
 }
@@ -101,10 +97,19 @@ pub(super) async fn deploy(
     caller: Caller,
     PathParam(name): PathParam,
     HugeBody(body): HugeBody<Deploy>,
+) -> Response {
+    retry_on_conflict(|| try_deploy(&context, &caller, &name, &body)).await
+}
+
+async fn try_deploy(
+    context: &Context,
+    caller: &Caller,
+    name: &str,
+    body: &Deploy,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let name = project_name(&name)?;
-    let (validated, builds) = context.read_deployment(&caller, &name, &body).await?;
+    let name = project_name(name)?;
+    let (validated, builds) = context.read_deployment(caller, &name, body).await?;
     if let Some(build) = builds.iter().find(|it| it.image().is_none()) {
         let text =
             format!("the image of {} is not built; deploy it with the CLI: muster deploy", build.service);
@@ -112,8 +117,11 @@ pub(super) async fn deploy(
     }
     let action = if body.adopt.is_some() { "project.adopt" } else { "project.deploy" };
     let entry = caller.entry(action, format!("project/{name}"));
-    let (_, deployment) = context.services.deploy(&name, &validated, &caller.name(), &entry).await?;
-    deployment_response(&context, deployment).await
+    let (_, deployment) = context
+        .services
+        .deploy(&name, &validated, |line| caller.confirms(line), &caller.name(), &entry)
+        .await?;
+    deployment_response(context, deployment).await
 }
 
 /// Removes a project and stops its services. Requires the operator role. `volumes=true` also deletes its
@@ -127,6 +135,7 @@ pub(super) async fn deploy(
 pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     PathParam(name): PathParam,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
@@ -134,15 +143,61 @@ pub(super) async fn remove(
         parameters.only(&["volumes"])?.parse("volumes", "true or false", |text| text.parse().ok())?;
     let volumes: bool = volumes.unwrap_or(false);
     caller.require(if volumes { Role::Admin } else { Role::Operator })?;
-    let snapshot = find(&context, &name).await?;
+    if dry_run {
+        return Ok(preview(removal_plan(&context, &find(&context, &name).await?, volumes).await?));
+    }
+    Ok(retry_on_conflict(|| try_remove(&context, &caller, &name, volumes)).await)
+}
+
+async fn removal_plan(context: &Context, snapshot: &ProjectSnapshot, delete: bool) -> Result<Plan, ApiError> {
+    let (project, hosts) = (&snapshot.project.name, service_json::hosts(context).await?);
+    let services = context.services.plan_removal(project, None).await?.to_api().services;
+    let (mut destructive, mut lines) = (Vec::new(), Vec::new());
+    for volume in snapshot.volumes.iter().filter(|it| it.spec.name != bind::UPLOAD_VOLUME) {
+        let name =
+            format!("volume {} on {}", volume.spec.name, service_json::host_name(&hosts, &volume.host_id));
+        match volume.spec.engine_name.as_ref().map(|(origin, _)| *origin) {
+            Some(VolumeOrigin::Named) if delete => {
+                destructive.push(format!("deletes {name} with all its data, if Muster created it"));
+            }
+            None | Some(VolumeOrigin::Anonymous) if delete => {
+                destructive.push(format!("deletes {name} with all its data"));
+            }
+            _ => {
+                destructive.extend(scheduler::adoption::unknown_to_compose(snapshot, volume));
+                lines.push(format!("= {name} is kept"));
+            }
+        }
+    }
+    let names: Vec<&str> = services.iter().map(|it| it.name.as_str()).collect();
+    let summary = match names.as_slice() {
+        [] => format!("Remove project {project}."),
+        [one] => format!("Remove project {project}: 1 service will stop ({one})."),
+        all => format!("Remove project {project}: {} services will stop ({}).", all.len(), all.join(", ")),
+    };
+    Ok(Plan { project: project.clone(), services, ..Plan::new(summary, destructive, lines) })
+}
+
+async fn try_remove(
+    context: &Context,
+    caller: &Caller,
+    name: &str,
+    volumes: bool,
+) -> Result<Response, ApiError> {
+    let snapshot = find(context, name).await?;
     let entry = caller.entry("project.remove", format!("project/{name}"));
     if volumes {
-        context.services.mark_volumes_for_deletion(&snapshot, &entry).await?;
+        context
+            .services
+            .mark_volumes_for_deletion(&snapshot, &caller.entry("volume.delete", "volume"))
+            .await?;
     }
     if let Some(removal) = snapshot.deployment.as_ref().filter(|it| removes_all_services(it, &snapshot)) {
-        return deployment_response(&context, Some(removal.clone())).await;
+        return deployment_response(context, Some(removal.clone())).await;
     }
-    let deployment = context.services.begin_removal(&name, &caller.name(), &entry).await?;
+    let plan = context.services.plan_removal(name, None).await?;
+    let deployment =
+        context.services.start_planned(&plan, &caller.name(), "remove the project", &entry).await?;
     // An adoption is kept until its containers are restored and, if it has directories, until the data is deleted.
     let adopted = snapshot
         .adoption
@@ -155,10 +210,10 @@ pub(super) async fn remove(
     {
         context.store.remove_project(snapshot.project.id, entry).await?;
         context.services.topology.invalidate();
-        context.hub.projects_changed([name]);
+        context.hub.projects_changed([name.to_owned()]);
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    deployment_response(&context, deployment).await
+    deployment_response(context, deployment).await
 }
 
 /// Whether a deployment already removes every service.
@@ -219,21 +274,33 @@ pub(super) async fn show_deployment(
 pub(super) async fn abort(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     PathParam(id): PathParam,
-) -> Result<Json<DeploymentJson>, ApiError> {
+) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let deployment = find_deployment(&context, &id).await?;
+    let state = deployment.state.as_str();
+    let not_running = || {
+        ApiError::conflict(format!("deployment {id} is {state}; only a running deployment can be aborted"))
+    };
+    if dry_run {
+        if deployment.state != DeploymentState::Running {
+            return Err(not_running());
+        }
+        let snapshot = find(&context, deployment.project_id.as_str()).await?;
+        let project = &snapshot.project.name;
+        let summary =
+            format!("Abort deployment {id}: the services of {project} roll back to their previous releases.");
+        return Ok(preview(context.services.plan_abort(snapshot).await?.with_summary(summary).to_api()));
+    }
     let entry = caller.entry("deployment.abort", format!("deployment/{id}"));
     let reason = format!("aborted by {}", caller.name());
     if !context.store.abort_deployment(deployment.id, reason, entry).await? {
-        let state = deployment.state.as_str();
-        return Err(ApiError::conflict(format!(
-            "deployment {id} is {state}; only a running deployment can be aborted"
-        )));
+        return Err(not_running());
     }
     context.services.enqueue_reconcile(deployment.project_id);
     let deployment = find_deployment(&context, &id).await?;
-    Ok(Json(load_deployment_json(&context, &deployment).await?))
+    Ok(Json(load_deployment_json(&context, &deployment).await?).into_response())
 }
 
 /// Builds the response to a request that may have started a deployment.

@@ -7,6 +7,7 @@ use host_proto::Secret;
 use host_proto::id::VolumeId;
 use host_proto::task::JobKind;
 use host_proto::task::backup::{BackupLocation, RestoreItem, XATTRS};
+use hosting_api::services::Plan;
 use hosting_api::volumes::{BackupMode, NewRestore};
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::views::HostViewQuery;
@@ -31,12 +32,12 @@ const MAX_BACKUPS: usize = 32;
 /// Timeout for services to become ready after the switch.
 const START_TIMEOUT: Duration = Duration::from_mins(15);
 
-/// Checks a request, chooses the host, and records the restore.
+/// Checks a request, chooses the host, and records the restore unless it is a dry run. Also returns its plan.
 pub(super) async fn start(
     context: &Context,
     request: NewRestore,
     entry: AuditEntry,
-) -> Result<RestoreRecord, ApiError> {
+) -> Result<(RestoreRecord, Plan), ApiError> {
     let _changes = context.backups.changes.lock().await;
     let (snapshot, items) = items(context, &request).await?;
     let project = &snapshot.project.name;
@@ -54,18 +55,19 @@ pub(super) async fn start(
         return Err(ApiError::conflict(format!("{project} has no service {service} to load the dump")));
     }
     let hosts = all_hosts(context, &snapshot).await?;
-    let (target, plan) = choose_host(&snapshot, &hosts, &items, &request)?;
+    let (target, switch) = choose_host(&snapshot, &hosts, &items, &request)?;
     let host = super::require_host(context, &target.host.id).await?;
     if items.iter().any(|it| it.xattrs) && !context.services.live.supports(&target.host.id, XATTRS) {
         return Err(ApiError::conflict(format!(
             "the agent on {host} would drop the backup's extended attributes; upgrade it, or choose another host"
         )));
     }
+    let plan = describe(context, &snapshot, &items, &switch, &host).await?;
     let restore = RestoreRecord {
         id: hosting_core::services::tasks::new_id()?.as_str().replace("tsk_", "rst_"),
         project: snapshot.project.name.clone(),
         items,
-        services: plan.services.into_iter().collect(),
+        services: switch.services.into_iter().collect(),
         host_id: target.host.id.clone(),
         host,
         empty_volumes: request.empty_volumes,
@@ -82,7 +84,39 @@ pub(super) async fn start(
         context.store.put_record(restore.clone(), Vec::new(), Some(entry), clock::now()).await?;
         notify_changed(context, &restore.project);
     }
-    Ok(restore)
+    Ok((restore, plan))
+}
+
+async fn describe(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    items: &[RestoreVolume],
+    switch: &VolumeSwitch,
+    host: &str,
+) -> Result<Plan, ApiError> {
+    let mut destructive = Vec::new();
+    for item in items {
+        let backup: BackupRecord = super::routes::find(context, "backup", &item.backup).await?;
+        let (volume, time) = (&item.volume, clock::rfc3339(UnixMillis(backup.created_at)));
+        destructive
+            .push(format!("volume {volume} returns to {time:.19}Z ({}), without later writes", backup.id));
+    }
+    let after = ProjectSnapshot { volumes: switch.volumes.clone(), ..snapshot.clone() };
+    for volume in &switch.volumes {
+        let replaced = volume.spec.name.strip_prefix(REPLACED);
+        let left_behind = replaced.filter(|name| items.iter().all(|it| it.volume != *name));
+        destructive.extend(left_behind.map(|name| format!("volume {name} starts empty on {host}")));
+        if scheduler::adoption::unknown_to_compose(&after, volume).is_some() {
+            let name = &volume.spec.name;
+            destructive.push(format!(
+                "volume {name} gets a new Docker name, so Docker Compose would start on its old data"
+            ));
+        }
+    }
+    let project = snapshot.project.name.clone();
+    let summary = format!("Restore into new volumes of {project} on {host}. The old volumes are kept.");
+    let lines = switch.services.iter().map(|it| format!("~ {it} restarts on them"));
+    Ok(Plan { project, ..Plan::new(summary, destructive, lines) })
 }
 
 /// Returns the target project and the volumes to restore.
@@ -406,7 +440,13 @@ pub(super) async fn write(
 ) -> Result<(), StoreError> {
     context
         .store
-        .write_steps(snapshot.project.id.clone(), expected, writes, Vec::from_iter(entry), clock::now())
+        .write_steps(
+            snapshot.project.id.clone(),
+            expected,
+            ProjectWrite::confirmed(writes),
+            Vec::from_iter(entry),
+            clock::now(),
+        )
         .await?;
     snapshot.hosts().into_iter().for_each(|host| context.services.live.state_changed(host));
     context.services.enqueue_reconcile(snapshot.project.id.clone());

@@ -6,6 +6,8 @@ mod targets;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use hosting_api::services::Plan;
 use hosting_api::volumes::{Backup, BackupSchedule, HostVolume, Restore, VolumeList};
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::service::bind;
@@ -26,16 +28,18 @@ use utoipa_axum::routes;
 use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use crate::Context;
 use crate::context::hide_task_output;
+use crate::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
 use crate::services::service_json;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(list))
-        .routes(routes!(delete))
+        .merge(with_plan(routes!(delete)))
         .routes(routes!(backups::list, backups::start))
         .routes(routes!(backups::show, backups::delete))
         .routes(routes!(backups::set_schedule, backups::delete_schedule))
-        .routes(routes!(backups::restores, backups::restore))
+        .routes(routes!(backups::restores))
+        .merge(with_plan(routes!(backups::restore)))
         .routes(routes!(backups::show_restore))
         .routes(routes!(targets::list))
         .routes(routes!(targets::set, targets::delete))
@@ -155,10 +159,20 @@ async fn list(
 async fn delete(
     State(context): State<Context>,
     caller: Caller,
+    DryRun(dry_run): DryRun,
     PathParam(id): PathParam,
-) -> Result<StatusCode, ApiError> {
+) -> Response {
+    retry_on_conflict(|| try_delete(&context, &caller, dry_run, &id)).await
+}
+
+async fn try_delete(
+    context: &Context,
+    caller: &Caller,
+    dry_run: bool,
+    id: &str,
+) -> Result<Response, ApiError> {
     caller.require(Role::Admin)?;
-    let projects = load_projects(&context).await?;
+    let projects = load_projects(context).await?;
     let found = projects
         .iter()
         .find_map(|snapshot| Some((snapshot, snapshot.volumes.iter().find(|it| it.id.as_str() == id)?)));
@@ -169,12 +183,23 @@ async fn delete(
             "the volume is in use; only an unused or replaced volume can be deleted",
         ));
     }
+    if dry_run {
+        let (project, state) = (snapshot.project.name.clone(), state(snapshot, volume).as_str());
+        let host = service_json::host_name(&service_json::hosts(context).await?, &volume.host_id);
+        let summary = format!(
+            "Delete volume {project}/{} ({state}). Its backups are kept.",
+            base_name(&volume.spec.name)
+        );
+        let name = scheduler::desired::engine_volume_name(snapshot, volume);
+        let destructive = vec![format!("deletes the Docker volume {name} on {host} with all its data")];
+        return Ok(preview(Plan { project, ..Plan::new(summary, destructive, []) }));
+    }
     let entry =
         caller.entry("volume.delete", format!("volume/{}/{}", snapshot.project.name, volume.spec.name));
     let (expected, deletion) = (
         Expected::OneOf(vec![snapshot.project.version]),
         ProjectWrite::MarkVolumeForDeletion(volume.id.clone()),
     );
-    super::restore::write(&context, snapshot, expected, vec![deletion], Some(entry)).await?;
-    Ok(StatusCode::NO_CONTENT)
+    super::restore::write(context, snapshot, expected, vec![deletion], Some(entry)).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }

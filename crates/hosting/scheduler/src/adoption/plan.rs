@@ -283,11 +283,12 @@ impl AdoptionPlan {
                 || placement.host_id != self.adoption.host_id
                 || name != Some(engine_volume_name(snapshot, placement))
             {
-                let project = &snapshot.project.name;
+                let (project, key) = (&snapshot.project.name, &placement.spec.name);
                 return Err(format!(
-                    "project {project} still has a volume {} from an earlier deployment; delete it with muster projects rm {project} \
-                     --volumes, or adopt under another name with --project",
-                    placement.spec.name
+                    "project {project} has other data for volume {key}, in the Docker volume {}, which may be newer \
+                     than that of Docker Compose; to run on it, stop the Compose project and use muster deploy, or \
+                     keep it and adopt under another name with --project",
+                    engine_volume_name(snapshot, placement)
                 ));
             }
         }

@@ -1,9 +1,13 @@
 //! The switch to a restored volume.
 
+use std::collections::BTreeMap;
+
+use host_proto::desired::VolumeOrigin;
 use host_proto::id::VolumeId;
-use hosting_model::hosting::{HostMode, Phase, VolumePlacement};
+use hosting_model::hosting::{Adoption, HostMode, Phase, VolumePlacement};
 use model::UnixMillis;
 use scheduler::Presence;
+use scheduler::adoption::unknown_to_compose;
 use scheduler::desired::engine_volume_name;
 use scheduler::restore::{VolumeSwitch, staged, switch};
 
@@ -49,6 +53,25 @@ fn a_stranded_service_follows_its_restored_volume_and_both_volumes_keep_their_en
     fleet.snapshot.volumes = plan.volumes;
     fleet.snapshot.replicas = Vec::new();
     assert_eq!(fleet.added(), ["h2"]);
+}
+
+#[test]
+fn leaving_an_adopted_project_after_a_restore_names_the_volume_with_the_current_data() {
+    let mut fleet = running();
+    fleet.snapshot.volumes[0].spec.engine_name = Some((VolumeOrigin::Named, "wiki_data".to_owned()));
+    fleet.snapshot.adoption = Some(Adoption {
+        host_id: fleet.hosts[0].host.id.clone(),
+        compose_project: "wiki".to_owned(),
+        directory: String::new(),
+        paths: BTreeMap::new(),
+        pending: None,
+    });
+    assert_eq!(unknown_to_compose(&fleet.snapshot, &fleet.snapshot.volumes[0]), None);
+    fleet.snapshot.volumes = plan(&fleet, "data", false).unwrap().volumes;
+    let [restored, replaced] = [0, 1].map(|index| &fleet.snapshot.volumes[index]);
+    let warning = unknown_to_compose(&fleet.snapshot, restored).unwrap();
+    assert!(warning.contains(&engine_volume_name(&fleet.snapshot, restored)), "{warning}");
+    assert_eq!(unknown_to_compose(&fleet.snapshot, replaced), None);
 }
 
 #[test]

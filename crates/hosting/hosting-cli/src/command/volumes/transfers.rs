@@ -4,17 +4,18 @@ use std::time::{Duration, Instant};
 
 use api_base::ClientError;
 use cli_base::args::Format;
-use cli_base::confirmation::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
 use cli_base::output;
 use cli_base::output::{bytes, sanitize};
 use cli_base::progress::ProgressDisplay;
 use hosting_api::Client;
+use hosting_api::client::plans::Change;
 use hosting_api::volumes::{Backup, BackupMode, BackupOptions, NewBackup, NewRestore, Restore};
 
-use super::{format_time, split};
+use super::split;
 use crate::args::volumes::{VolumesRestore, Wait};
+use crate::command::plans;
 
 /// Returns the wait timeout, or `None` with `--no-wait`.
 fn limit(wait: &Wait) -> Result<Option<Duration>, Failure> {
@@ -123,27 +124,17 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
     } = args;
     let mut request =
         NewRestore { backups: Vec::new(), host, project, empty_volumes, restore_command, dry_run: true };
-    let (limit, mut lines) = (limit(&wait)?, Vec::new());
+    let limit = limit(&wait)?;
     for name in &backups {
-        let backup = find(client, name).await?;
-        lines.push(format!("  {} as of {} ({})", backup.volume, format_time(&backup.created_at), backup.id));
-        request.backups.push(backup.id);
+        request.backups.push(find(client, name).await?.id);
     }
-    let plan = client.start_restore(&request).await?;
-    lines.insert(0, format!("Restore into new volumes of {} on {}:", plan.project, plan.host));
-    if !plan.services.is_empty() {
-        lines.push(format!("Then restart {} on them. The old volumes are kept.", plan.services.join(", ")));
-    }
-    if !confirm_changes_as(
-        confirmation,
-        output.format,
-        &plan,
-        &lines.iter().map(|it| sanitize(it)).collect::<Vec<_>>().join("\n"),
-    )? {
+    let planned: Restore = client.apply(&Change::restore(&request)).await?;
+    let change = Change::restore(&NewRestore { host: Some(planned.host.clone()), dry_run: false, ..request });
+    let plan = plans::fetch(client, &change).await?;
+    if !plans::confirm(confirmation, output.format, &planned, &plans::text(&plan))? {
         return Ok(());
     }
-    let started =
-        client.start_restore(&NewRestore { host: Some(plan.host), dry_run: false, ..request }).await?;
+    let started: Restore = client.apply(&change).await?;
     let id = started.id.clone();
     let progress =
         |it: &Restore| it.finished_at.is_none().then(|| format!("restore/{id}: {} on {}", it.state, it.host));

@@ -62,8 +62,7 @@ pub(super) fn blocked_by_adopting(
     release: &Release,
     hosts: &[HostView],
 ) -> Option<String> {
-    let desired = snapshot.services.iter().filter_map(|it| snapshot.desired(it).release);
-    if scheduler::storage::order(snapshot, release, desired) == Order::StartFirst
+    if scheduler::storage::desired_order(snapshot, release) == Order::StartFirst
         && !scheduler::anonymous::in_use(snapshot, service)
     {
         return None;

@@ -42,6 +42,8 @@ impl Services {
         }
         let mut plan = self.plan_for_services(snapshot.clone(), all).await?;
         self.plan_canaries(&mut plan, snapshot).await?;
+        // Following a tag confirms no effect.
+        plan.writes.clear();
         Ok(plan)
     }
 

@@ -6,16 +6,20 @@ use super::planner::describe_update;
 use super::{Change, DeploymentPlan, ServicePlan};
 
 impl DeploymentPlan {
+    /// Sets the sentence that heads the plan.
+    #[must_use]
+    pub fn with_summary(self, summary: String) -> Self {
+        Self { summary, ..self }
+    }
+
     /// Converts the plan to its API representation.
     pub fn to_api(&self) -> Plan {
-        let destructive = self.destructive.iter().map(|line| format!("! {line}"));
         Plan {
             project: self.project.name.clone(),
             services: self.planned.iter().map(service_to_api).collect(),
             warnings: self.warnings.clone(),
             refusals: self.refusals.clone(),
-            text: destructive.chain(self.planned.iter().flat_map(lines)).collect(),
-            destructive: self.destructive.clone(),
+            ..Plan::new(self.summary.clone(), self.destructive.clone(), self.planned.iter().flat_map(lines))
         }
     }
 }
@@ -25,6 +29,7 @@ fn service_to_api(planned: &ServicePlan) -> PlannedService {
         name: planned.service.name.clone(),
         change: planned.change.as_str().to_owned(),
         changes: details(planned),
+        release: planned.release.as_ref().map(|it| it.number).filter(|it| *it > 0),
         replicas_before: planned.before,
         replicas_after: planned.after(),
         update: describe_update(planned),

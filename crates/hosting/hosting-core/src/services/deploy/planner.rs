@@ -1,11 +1,13 @@
 //! Computes a deployment plan from the requested and the current state.
 
+mod volumes;
+
 use std::collections::BTreeMap;
 
 use host_proto::id::{FileId, HostId};
 use hosting_model::hosting::{
     Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, Phase, Project, ProjectSnapshot,
-    Release, Replica, Service, VolumePlacement,
+    Release, Replica, Service,
 };
 use hosting_model::service::{Order, Scale, ServiceSpec, Spread};
 pub(crate) use hosting_model::states::ServiceChange as Change;
@@ -28,11 +30,13 @@ use crate::services::views::{HostViewQuery, has_ports};
 pub struct DeploymentPlan {
     /// The project after the deployment.
     pub(crate) project: Project,
+    /// The change in one sentence; empty for a deployment of Compose files.
+    pub(super) summary: String,
     /// Services in dependency order, followed by those being removed.
     pub planned: Vec<ServicePlan>,
     /// Volumes that start empty, files that are deleted and foreign containers that are stopped.
     pub destructive: Vec<String>,
-    /// Adoption writes to store with the deployment.
+    /// Confirmations, and changes to volumes and adoptions, to store with the deployment.
     pub(super) writes: Vec<ProjectWrite>,
     pub(crate) warnings: Vec<String>,
     /// Reasons why the deployment could not complete.
@@ -48,6 +52,7 @@ impl DeploymentPlan {
     pub(super) fn new(project: Project, planned: Vec<ServicePlan>) -> Self {
         Self {
             project,
+            summary: String::new(),
             planned,
             destructive: Vec::new(),
             writes: Vec::new(),
@@ -160,15 +165,16 @@ impl Services {
         let mut services = self.with_host_ports(&snapshot, &validated.compose.services).await?;
         let adopted = match &validated.adopt {
             Some(adopt) => self.adopt(&mut snapshot, adopt, &services).await?,
-            None => Default::default(),
+            None => volumes::redefine(&mut snapshot, &stored.project.volumes)?,
         };
         self.resolve_containers(&snapshot, &mut services).await?;
         super::storage::use_in_place(&snapshot, &mut services);
         super::binds::separate_read_only(&snapshot, &mut services);
+        let mut kept = Vec::new();
         for requested in dependency_order(&services) {
             let excluded_host = self.find_excluded_host(&snapshot, requested).await?;
             let next = plan_service(&snapshot, requested, files, validated.force, excluded_host, &planned)?;
-            planned.push(next);
+            planned.extend(validated.keep_or(&snapshot, next, &mut kept));
         }
         for service in &snapshot.services {
             let is_defined = validated.compose.services.iter().any(|it| it.name == service.name);
@@ -179,6 +185,7 @@ impl Services {
             }
         }
         let mut plan = DeploymentPlan::new(project, planned);
+        plan.warnings = kept;
         (plan.writes, plan.destructive) = adopted;
         let deleted = self.deleted_files(&plan, &snapshot, &validated.upload_files).await?;
         plan.destructive.extend(deleted);
@@ -306,7 +313,7 @@ impl DeploymentPlan {
             planned.hosts = names.into_iter().collect();
             self.warnings.extend(planned.shared_volumes().filter(|_| grows));
             if grows {
-                self.warnings.extend(volume_option_warnings(snapshot, planned));
+                self.warnings.extend(volumes::option_warnings(snapshot, planned));
             }
         }
         self.place_collector();
@@ -359,27 +366,6 @@ fn unknown_state_warning(snapshot: &ProjectSnapshot, view: &HostView) -> Option<
     let reason = view.presence.unknown_reason(&view.host.name, view.engine_down)?;
     let existing = snapshot.replicas.iter().any(|it| it.host_id == view.host.id && it.is_active());
     existing.then(|| format!("{reason}: the state of the project's replicas there is unknown"))
-}
-
-/// Warns about existing volumes whose options differ from the requested ones. A volume with data is never recreated.
-fn volume_option_warnings(snapshot: &ProjectSnapshot, planned: &ServicePlan) -> Vec<String> {
-    let desired = planned.release.iter().flat_map(|it| &it.spec.shared.volumes);
-    let mismatched = desired.filter(|desired| {
-        let is_other = |it: &VolumePlacement| {
-            it.spec.name == desired.name
-                && (&it.spec.options, &it.spec.driver) != (&desired.options, &desired.driver)
-                && !it.pending_deletion
-        };
-        snapshot.volumes.iter().any(is_other)
-    });
-    let messages = mismatched.map(|it| {
-        let (service, volume) = (&planned.service.name, &it.name);
-        format!(
-            "{service}: volume {volume} already exists and keeps its options; use a new volume name to \
-             apply these"
-        )
-    });
-    messages.collect()
 }
 
 fn view_of<'a>(hosts: &'a [HostView], id: &HostId) -> Option<&'a HostView> {
@@ -584,6 +570,7 @@ pub(crate) fn describe_update(planned: &ServicePlan) -> String {
     match (planned.change, release.spec.update.order) {
         (Change::New, _) => "starts".to_owned(),
         (Change::Unchanged, _) => "left as is".to_owned(),
+        (Change::Scaled, _) if planned.after() == 0 => "it stops; volumes are kept".to_owned(),
         (Change::Scaled, _) => "replicas are kept".to_owned(),
         (_, Order::StartFirst) if !planned.stop_first => "one replica at a time, start first".to_owned(),
         _ => "one replica at a time, stop first".to_owned(),

@@ -1,22 +1,22 @@
-//! Deployments that need no Compose files: rollback, scaling and removal.
+//! Deployments that need no Compose files: rollback, abort, scaling and removal.
 
+use std::collections::BTreeMap;
+
+use host_proto::id::ReleaseId;
 use hosting_model::hosting::{
-    Deployment, DeploymentState, Project, ProjectSnapshot, Release, Replica, Service,
+    Deployment, DeploymentState, Phase, Project, ProjectSnapshot, Release, Replica, Service,
 };
 use hosting_model::service::{MAX_REPLICAS, NetworkSpec, Scale};
 use hosting_store::ProjectWrite;
 use scheduler::storage::rollback_conflict;
 use server_base::clock;
-use store::{AuditEntry, Expected, StoreError};
+use store::{AuditEntry, Expected};
 
 use super::planner::compare_releases;
 use super::{Change, DeployError, DeploymentPlan, ServicePlan, Services, new_release};
 
-/// Maximum attempts to plan a removal while the project changes concurrently.
-const MAX_ATTEMPTS: u32 = 10;
-
 impl Services {
-    /// Plans a rollback. The default target is the last successful release with replicas before the current one.
+    /// Plans a rollback. The default target is the last successful release with replicas that differs from the current one.
     pub async fn plan_rollback(
         &self,
         project: &str,
@@ -26,14 +26,16 @@ impl Services {
         let (snapshot, service) = self.find(project, service).await?;
         let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
         let releases = self.store.releases(service.id.clone(), 1000).await?;
+        let successful = self.store.successful_releases(service.id.clone()).await?;
+        // A release without replicas never served traffic.
+        let served = |it: &Release| successful.contains(&it.id) && it.spec.scale.count() > 0;
         let target = match (to, current) {
-            (Some(number), _) => releases.into_iter().find(|it| it.number == number),
-            (None, current) => {
-                let successful = self.store.successful_releases(service.id.clone()).await?;
-                let before = current.map_or(u32::MAX, |current| current.number);
-                // A release without replicas never served traffic.
-                let served = |it: &Release| successful.contains(&it.id) && it.spec.scale.count() > 0;
-                releases.into_iter().find(|it| it.number < before && served(it))
+            (Some(number), _) => releases.iter().find(|it| it.number == number),
+            (None, None) => releases.iter().find(|it| served(it)),
+            (None, Some(current)) => {
+                let replaced = self.store.replaced_releases(service.id.clone()).await?;
+                let before = original_number(current, &releases, &replaced);
+                releases.iter().find(|it| it.number < before && served(it) && !is_copy_of(current, it))
             }
         };
         let target = target.ok_or_else(|| {
@@ -43,24 +45,26 @@ impl Services {
                     "{project}/{name} has no release {number}; see muster services releases {project}/{name}"
                 ),
                 None => format!(
-                    "{project}/{name} has no earlier successful release; deploy different files, or \
-                     choose a release from muster services releases {project}/{name}"
+                    "{project}/{name} has no earlier successful release that differs; deploy different files, or \
+                     pass --to with one from muster services releases {project}/{name}"
                 ),
             })
         })?;
         // Equal hashes would keep the running containers although the tag has moved since.
-        let pins = &target.spec.image_pins;
-        let retagged = current.filter(|it| {
-            it.spec.container.image == target.spec.container.image
-                && pins.iter().any(|(scope, pin)| it.spec.image_pins.get(scope) != Some(pin))
-        });
+        let retagged = current
+            .filter(|it| it.spec.container.image == target.spec.container.image && !has_pins_of(it, target));
         let note = retagged.map(|_| {
             format!("image {} as it was in release {}", target.spec.container.image.short(), target.number)
         });
         let is_copy = retagged.is_some_and(|it| it.container_hash == target.container_hash);
-        let mut target = target;
+        let skipped = target.number..current.map_or(u32::MAX, |it| it.number);
+        let unserved =
+            releases.iter().filter(|it| (skipped.contains(&it.number) || it.id == target.id) && !served(it));
+        let summary = rollback_summary(&format!("{project}/{}", service.name), current, target, unserved);
+        let mut target = target.clone();
         if is_copy {
-            target = new_release(&service.id, target.spec, target.files, clock::now())?;
+            let copy = new_release(&service.id, target.spec, target.files, clock::now())?;
+            target = Release { number: target.number, ..copy };
             target.container_hash = format!("{}-{}", target.container_hash, target.id);
         }
         let (change, mut changes) =
@@ -71,7 +75,34 @@ impl Services {
         let planned = service_plan(&snapshot, &service, Some(target), is_copy, (change, changes));
         let mut plan = self.plan_for_services(snapshot, vec![planned]).await?;
         plan.refusals.extend(conflict);
-        Ok(plan)
+        Ok(plan.with_summary(summary))
+    }
+
+    /// Plans the return of a running deployment's services to the releases that they had before it.
+    pub async fn plan_abort(&self, mut snapshot: ProjectSnapshot) -> Result<DeploymentPlan, DeployError> {
+        let mut planned = Vec::new();
+        for item in snapshot.deployment.take().map(|it| it.items).unwrap_or_default() {
+            let has_started = |id: &ReleaseId| {
+                snapshot.replicas.iter().any(|it| it.release_id == *id && it.phase != Phase::Preparing)
+            };
+            // Only a release that has started can have data to leave behind.
+            let running = item.to.and_then(|to| Some(to).filter(has_started).or_else(|| item.from.clone()));
+            let Some(service) = snapshot.services.iter_mut().find(|it| it.id == item.service_id) else {
+                continue;
+            };
+            service.current = running;
+            let service = service.clone();
+            let [current, previous] =
+                [&service.current, &item.from].map(|id| snapshot.releases.get(id.as_ref()?));
+            let change = match (current, previous) {
+                (_, None) => (Change::Removed, Vec::new()),
+                (None, Some(_)) => (Change::New, Vec::new()),
+                (Some(current), Some(previous)) => compare_releases(current, previous, false),
+            };
+            planned.push(service_plan(&snapshot, &service, previous.cloned(), false, change));
+        }
+        // An abort is never refused.
+        Ok(DeploymentPlan { refusals: Vec::new(), ..self.plan_for_services(snapshot, planned).await? })
     }
 
     /// Plans a change of the replica count.
@@ -139,25 +170,6 @@ impl Services {
         Ok(DeploymentPlan::new(snapshot.project, planned))
     }
 
-    /// Starts removing a project. Returns `None` if nothing has to stop. Retries if the controller concurrently updates
-    /// a running deployment.
-    pub async fn begin_removal(
-        &self,
-        project: &str,
-        author: &str,
-        entry: &AuditEntry,
-    ) -> Result<Option<Deployment>, DeployError> {
-        let mut attempts = 0;
-        loop {
-            let plan = self.plan_removal(project, None).await?;
-            attempts += 1;
-            match self.start_planned(&plan, author, "remove the project", entry).await {
-                Err(DeployError::Store(StoreError::Changed(_))) if attempts < MAX_ATTEMPTS => {}
-                result => return result,
-            }
-        }
-    }
-
     /// Starts a planned deployment. Returns `None` if there is nothing to do.
     pub async fn start_planned(
         &self,
@@ -175,22 +187,25 @@ impl Services {
         self.start_deployment(plan, None, author, message, entry).await.map(Some)
     }
 
-    /// Marks a project's volumes for deletion, including their data, once they are no longer in use.
+    /// Marks a project's volumes for deletion, including their data, once they are no longer in use. Records `entry`
+    /// for each.
     pub async fn mark_volumes_for_deletion(
         &self,
         snapshot: &ProjectSnapshot,
         entry: &AuditEntry,
     ) -> Result<(), DeployError> {
+        let volumes = || snapshot.volumes.iter().filter(|it| !it.pending_deletion);
         let deletions: Vec<_> =
-            snapshot.volumes.iter().map(|it| ProjectWrite::MarkVolumeForDeletion(it.id.clone())).collect();
+            volumes().map(|it| ProjectWrite::MarkVolumeForDeletion(it.id.clone())).collect();
         if deletions.is_empty() {
             return Ok(());
         }
-        let names: Vec<&str> = snapshot.volumes.iter().map(|it| it.spec.name.as_str()).collect();
-        tracing::warn!(user = %entry.actor.name, "deleting volumes {} of {}",
-            names.join(", "), snapshot.project.name);
-        let project = snapshot.project.id.clone();
-        self.store.write_steps(project, Expected::Any, deletions, Vec::new(), clock::now()).await?;
+        let project = &snapshot.project;
+        let entries = volumes()
+            .map(|it| entry.with_object(format!("volume/{}/{}", project.name, it.spec.name)))
+            .collect();
+        let writes = ProjectWrite::confirmed(deletions);
+        self.store.write_steps(project.id.clone(), Expected::Any, writes, entries, clock::now()).await?;
         snapshot.volumes.iter().for_each(|it| self.live.state_changed(&it.host_id));
         Ok(())
     }
@@ -225,6 +240,50 @@ impl Services {
         }
         Ok(self.place_plan(plan, &snapshot).await?)
     }
+}
+
+fn rollback_summary<'a>(
+    service: &str,
+    current: Option<&Release>,
+    target: &Release,
+    unserved: impl Iterator<Item = &'a Release>,
+) -> String {
+    let describe = |it: &Release| format!("release {} ({})", it.number, it.spec.container.image.short());
+    let from = current.map(|it| format!(" from {}", describe(it))).unwrap_or_default();
+    let note = match unserved.map(|it| it.number.to_string()).collect::<Vec<_>>().as_slice() {
+        [] => String::new(),
+        [one] => format!("; release {one} never served"),
+        all => format!("; releases {} never served", all.join(", ")),
+    };
+    format!("Roll {service} back{from} to {}{note}.", describe(target))
+}
+
+fn has_pins_of(release: &Release, other: &Release) -> bool {
+    other.spec.image_pins.iter().all(|(scope, pin)| release.spec.image_pins.get(scope) == Some(pin))
+}
+
+/// Whether a release runs the same as an earlier one, as after a restart, or a stop and a start.
+fn is_copy_of(release: &Release, earlier: &Release) -> bool {
+    let mut spec = release.spec.clone();
+    spec.image_pins.clone_from(&earlier.spec.image_pins);
+    spec.update.replaces_running = earlier.spec.update.replaces_running;
+    spec == earlier.spec && release.files == earlier.files && has_pins_of(release, earlier)
+}
+
+/// The number of the release that `current` was copied from, or its own. Releases after that one were rolled back, so
+/// a restart must not make them the target of the next rollback.
+fn original_number(
+    current: &Release,
+    releases: &[Release],
+    replaced: &BTreeMap<ReleaseId, ReleaseId>,
+) -> u32 {
+    let previous = |release: &Release| {
+        let id = replaced.get(&release.id)?;
+        releases.iter().find(|it| it.id == *id && it.number < release.number)
+    };
+    let history = std::iter::successors(previous(current), |it| previous(it));
+    let served = history.filter(|it| it.spec.scale.count() > 0);
+    served.take_while(|it| is_copy_of(current, it)).last().unwrap_or(current).number
 }
 
 /// Checks whether a release conflicts with the other services' current releases: if they disagree on whether a shared

@@ -8,7 +8,7 @@ use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::service::{Mount, MountSource, Order, SharedResources};
 use hosting_store::ProjectWrite;
 use scheduler::HostView;
-use scheduler::storage::{Proposed, order, review};
+use scheduler::storage::{Proposed, desired_order, review};
 use server_base::clock;
 use store::StoreError;
 
@@ -28,11 +28,8 @@ impl Services {
         let unknown =
             || DeployError::NotFound(format!("host {:?} not found; see muster hosts list", adopt.host));
         let host = self.store.host(adopt.host.as_str()).await?.ok_or_else(unknown)?;
-        let host_query = HostViewQuery {
-            project: &snapshot.project.id,
-            hosts: Some([host.id.clone()].into()),
-            ports: false,
-        };
+        let host_query =
+            HostViewQuery { project: &snapshot.project, hosts: Some([host.id.clone()].into()), ports: false };
         let view = self.host_views(&host_query).await?.pop().ok_or_else(unknown)?;
         let request = scheduler::adoption::Request {
             id: hex::encode(random::<8>()?),
@@ -80,10 +77,9 @@ impl Services {
         }
         let mut findings = review(snapshot, &proposed, hosts, &neighbours);
         let releases = plan.planned.iter().flat_map(|it| &it.release);
-        let forced = |it: &&hosting_model::hosting::Release| {
-            order(snapshot, it, releases.clone()) != it.spec.update.order
-        };
-        let forced: Vec<_> = releases.clone().filter(forced).map(|it| it.service_id.clone()).collect();
+        let forced =
+            |it: &&hosting_model::hosting::Release| desired_order(snapshot, it) != it.spec.update.order;
+        let forced: Vec<_> = releases.filter(forced).map(|it| it.service_id.clone()).collect();
         for planned in plan.planned.iter_mut().filter(|it| forced.contains(&it.service.id)) {
             planned.stop_first = true;
             findings.warnings.extend((planned.change == Change::Changed).then(|| {
@@ -96,6 +92,7 @@ impl Services {
         plan.destructive.append(&mut findings.destructive);
         plan.warnings.append(&mut findings.warnings);
         plan.refusals.append(&mut findings.refusals);
+        plan.writes.extend(findings.effects.into_iter().map(ProjectWrite::Confirm));
         Ok(())
     }
 }

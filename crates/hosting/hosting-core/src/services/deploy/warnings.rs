@@ -8,7 +8,7 @@ use compose::{Priority, Problem, Severity};
 use hosting_model::hosting::{ProjectSnapshot, Release, Service};
 use hosting_model::service::has_byte_order_mark;
 use scheduler::blocks::existing_network;
-use scheduler::place::matches_placement;
+use scheduler::place::{foreign_port, matches_placement};
 use scheduler::{HostView, anonymous};
 
 /// Warns about byte order marks, because secret files are mounted unchanged. `files` maps paths to base64 content.
@@ -46,6 +46,11 @@ pub(super) fn host_warnings(
         if outdated && snapshot.replicas_of(&service.id).any(|it| it.host_id == view.host.id) {
             warnings.push(format!("the agent on {host} deletes the data in an image's VOLUME when it replaces a container; upgrade it first"));
         }
+        warnings.extend(foreign_port(snapshot, release, view).map(|port| {
+            format!(
+                "a process outside Muster listens on port {port} of {host}; stop it, or publish another port"
+            )
+        }));
         for network in release.spec.shared.networks.iter().filter(|it| it.external) {
             let name = network.global_name(&snapshot.project.name);
             if !view.subnets.shared.contains_key(&name)

@@ -25,6 +25,8 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParam};
 use server_base::http::version::{IfMatch, WithEtag};
 
+use super::plans;
+use crate::context::plans::{DryRun, preview};
 use crate::context::{Context, find_host};
 use crate::services::service_json::HostPresence;
 
@@ -70,18 +72,24 @@ pub(super) async fn change(
     State(context): State<Context>,
     caller: Caller,
     PathParam(name): PathParam,
+    DryRun(dry_run): DryRun,
     IfMatch(expected): IfMatch,
     Body(body): Body<ChangeHost>,
 ) -> Result<Response, ApiError> {
     caller.require(if body.allowed_paths.is_some() { Role::Admin } else { Role::Operator })?;
     let host = find_host(&context, &name).await?;
-    let change = validate_change(body)?;
+    let change = HostChange { scope: caller.scope().cloned(), ..validate_change(body)? };
     // Placements and the audit log refer to a host by name, and resuming removals affects every project's containers.
     if change.name.as_ref().is_some_and(|name| *name != host.name) || change.adopting.is_some() {
         caller.require_unscoped("renaming a host or allowing removals on it")?;
     }
     if let Some((scope, labels)) = caller.scope().zip(change.labels.as_ref()) {
         crate::context::scope::check_host_labels(&context.store, scope, &host, labels).await?;
+    }
+    if dry_run {
+        let projects = context.store.projects_on(host.id.clone()).await?;
+        let held = crate::holds::host_effects(&context, &host).await?;
+        return Ok(preview(plans::change(&host, &change, &projects, held)));
     }
     let entry = caller.entry("host.change", format!("host/{}", host.name));
     let host = context.store.change_host(host.id, change, expected, entry).await?;
@@ -115,7 +123,7 @@ fn validate_change(body: ChangeHost) -> Result<HostChange, ApiError> {
         let text = format!("{path:?} must be an absolute path without .. or control characters");
         return Err(field("allowed_paths", text));
     }
-    Ok(HostChange { name, labels, mode, allowed_paths, adopting })
+    Ok(HostChange { name, labels, mode, allowed_paths, adopting, scope: None })
 }
 
 fn is_valid_path(path: &str) -> bool {
@@ -136,12 +144,14 @@ pub(super) async fn remove(
     State(context): State<Context>,
     caller: Caller,
     PathParam(name): PathParam,
+    DryRun(dry_run): DryRun,
     parameters: Parameters,
-) -> Result<StatusCode, ApiError> {
+) -> Result<Response, ApiError> {
     let force = parameters.only(&["force"])?.parse("force", "true or false", |text| text.parse().ok())?;
     let force: bool = force.unwrap_or(false);
     caller.require(if force { Role::Admin } else { Role::Operator })?;
     let host = find_host(&context, &name).await?;
+    crate::context::scope::check_host_removal(&caller, &host)?;
     let live = &context.services.live;
     let is_offline = live.presence(&host.id) == Presence::Offline;
     let guard = match (force, is_offline) {
@@ -149,6 +159,9 @@ pub(super) async fn remove(
         (false, true) => RemovalGuard::DesiredResource,
         (false, false) => RemovalGuard::AnyResource,
     };
+    if dry_run {
+        return Ok(preview(plans::removal(&host, guard, &context.store.projects_on(host.id.clone()).await?)));
+    }
     let entry = caller.entry("host.remove", format!("host/{}", host.name));
     match context.store.remove_host(host.id.clone(), guard, entry).await? {
         HostRemovalOutcome::Removed(host, projects) => {
@@ -157,15 +170,9 @@ pub(super) async fn remove(
             context.hub.hosts_changed([host.id.to_string()]);
             context.services.ingress.hosts_changed();
             projects.into_iter().for_each(|project| context.services.enqueue_reconcile(project));
-            Ok(StatusCode::NO_CONTENT)
+            Ok(StatusCode::NO_CONTENT.into_response())
         }
-        HostRemovalOutcome::InUse(users) => {
-            let (name, users) = (&host.name, users.join(", "));
-            Err(ApiError::conflict(format!(
-                "{name} still has {users}; remove them first, or, if the host is permanently down, treat \
-                 them as lost: muster hosts rm {name} --force"
-            )))
-        }
+        HostRemovalOutcome::InUse(users) => Err(ApiError::conflict(plans::in_use(&host.name, &users))),
     }
 }
 

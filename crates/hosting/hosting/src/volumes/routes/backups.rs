@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use hosting_api::volumes::{
     Backup, BackupList, BackupSchedule, NewBackup, NewRestore, Restore, RestoreList, SetBackupSchedule,
 };
@@ -14,6 +15,7 @@ use server_base::http::request::{Body, Parameters, PathParam};
 
 use super::{backup_view, find, find_for, restore_view};
 use crate::Context;
+use crate::context::plans::{DryRun, preview};
 use crate::context::scope::{may_place, require_no_host_access};
 use crate::volumes::records::{BackupRecord, RestoreRecord, ScheduleRecord};
 use crate::volumes::{self, backup, notify_changed, schedule};
@@ -139,15 +141,17 @@ pub(super) async fn restores(
 pub(super) async fn restore(
     State(context): State<Context>,
     caller: Caller,
-    Body(request): Body<NewRestore>,
-) -> Result<(StatusCode, Json<Restore>), ApiError> {
+    DryRun(dry_run): DryRun,
+    Body(mut request): Body<NewRestore>,
+) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     if caller.scope().is_some() {
         check_restore(&context, &caller, &request).await?;
     }
-    let restore =
+    request.dry_run |= dry_run;
+    let (restore, plan) =
         volumes::restore::start(&context, request, caller.entry("restore.start", "project")).await?;
-    Ok((StatusCode::CREATED, Json(restore.view())))
+    Ok(if dry_run { preview(plan) } else { (StatusCode::CREATED, Json(restore.view())).into_response() })
 }
 
 /// Refuses a restore that reads or writes outside the caller's scope.

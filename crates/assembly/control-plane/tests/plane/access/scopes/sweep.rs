@@ -56,8 +56,10 @@ fn body(operation: &str, uid: &str, backup: &str) -> Option<Value> {
     Some(match operation {
         "forget_agents" | "restart_agents" => json!({ "agents": [uid] }),
         "decide_trust" => json!({ "action": "approve", "agents": [uid] }),
-        "change_labels" => json!({ "agents": [uid], "set": { "a": "b" } }),
-        "set_labels" | "change_host" => json!({ "labels": { "team": "zebra", "c": "d" } }),
+        "change_labels" | "preview_labels" => json!({ "agents": [uid], "set": { "a": "b" } }),
+        "set_labels" | "change_host" | "plan_change_host" => {
+            json!({ "labels": { "team": "zebra", "c": "d" } })
+        }
         "validate_config_on_agent" => json!({ "selector": "", "files": file("a: ${secret:zebra-secret}") }),
         "pin_agent" | "preview_pin" => json!({ "config": config }),
         "create_assignment" | "preview_assignment" => json!({ "config": config, "selector": "" }),
@@ -69,14 +71,16 @@ fn body(operation: &str, uid: &str, backup: &str) -> Option<Value> {
         "diff_drafts" => json!({ "config": config, "to": { "files": files } }),
         "create_revision" => json!({ "files": files }),
         "change_config" => json!({ "description": "a" }),
-        "set_config_secret" | "set_secret" => json!({ "content": "b3RoZXItdmFsdWU=" }),
+        "set_config_secret" | "preview_config_secret" | "set_secret" => {
+            json!({ "content": "b3RoZXItdmFsdWU=" })
+        }
         "create_token" => json!({ "label": "a", "agent_labels": { "team": "zebra" } }),
         "create_api_token" => {
             json!({ "label": "a", "role": "viewer", "scope": { "projects": ["zebra-shop"] } })
         }
         "create_view" => json!({ "name": "zebra-view", "query": {} }),
         "deploy" | "plan_deployment" | "start_builds" => compose(SHOP),
-        "scale_service" => json!({ "replicas": 1 }),
+        "scale_service" | "plan_scale_service" => json!({ "replicas": 1 }),
         "run_job" => json!({ "job": "zebra-job" }),
         "add_domain" => {
             json!({ "name": "a.test", "project": "zebra-shop", "service": "zebra-web", "https": false })
@@ -85,7 +89,7 @@ fn body(operation: &str, uid: &str, backup: &str) -> Option<Value> {
         "set_backup_schedule" => {
             json!({ "project": "zebra-shop", "volume": "zebra-data", "cron": "0 0 1 1 *" })
         }
-        "start_restore" => json!({ "backups": [backup] }),
+        "start_restore" | "plan_start_restore" => json!({ "backups": [backup] }),
         _ => return None,
     })
 }
