@@ -3,8 +3,8 @@
 //!
 //! `lines` scans YAML block style, `flow` YAML flow style and JSON, `xml` tags, and `directives` other line-based
 //! formats. `names` decides which keys are secret. `patterns` is the fallback for text that reveals a secret in any
-//! context, and `aliases` follows YAML aliases to their anchors. Malformed input is never an error. Secrets under keys
-//! that do not look sensitive are not detected.
+//! context, and `aliases` follows YAML aliases to their anchors. Under any other key, and in the calls that `ottl`
+//! finds, `opaque` masks the values that do not read as settings. Malformed input is never an error.
 
 use std::ops::Range;
 
@@ -16,6 +16,8 @@ mod flow;
 mod lines;
 mod message;
 pub mod names;
+mod opaque;
+mod ottl;
 mod patterns;
 pub mod reference;
 #[cfg(test)]
@@ -61,6 +63,17 @@ pub fn redact_message(text: &str) -> String {
     marks.apply().text
 }
 
+/// Masks the secrets in a command line.
+pub fn redact_arguments(words: &[String]) -> Vec<String> {
+    let previous = [""].into_iter().chain(words.iter().map(String::as_str));
+    let mask = |(previous, word): (&str, &String)| {
+        let is_secret_flag =
+            previous.starts_with('-') && !previous.contains('=') && names::is_secret(previous);
+        if is_secret_flag { MASK.to_owned() } else { redact(&redact_message(word)).text }
+    };
+    previous.zip(words).map(mask).collect()
+}
+
 /// Shortens `text` to at most `limit` bytes by dropping its middle: a wrapped error ends with its cause. Mask it first,
 /// because a secret that is cut in two is no longer recognised.
 pub fn abbreviate(text: &str, limit: usize) -> String {
@@ -79,6 +92,11 @@ fn find_marks(text: &str, is_message: bool) -> Marks<'_> {
         aliases::scan(text, marks);
         xml::scan(text, marks);
         patterns::scan(text, marks);
+        ottl::scan(text, marks);
+        // Messages are full of hashes and IDs, and rarely say what they are.
+        if !is_message {
+            opaque::scan(text, marks);
+        }
     };
     let (mut marks, normalized) = (Marks::new(text), normalize(text));
     marks.include(&normalized, scan);

@@ -50,8 +50,23 @@ const SECRET_NAMES: &[&str] = &[
 ];
 
 /// Final words that mark a name as secret: `db_pass` is a secret, `bypass` is not.
-const LAST_WORDS: &[&str] =
-    &["pass", "pwd", "pw", "psk", "dsn", "community", "jwt", "sas", "signature", "salt"];
+const LAST_WORDS: &[&str] = &[
+    "pass",
+    "pwd",
+    "pw",
+    "psk",
+    "dsn",
+    "community",
+    "jwt",
+    "sas",
+    "signature",
+    "salt",
+    "auth",
+    "assertion",
+    "pin",
+    "passcode",
+    "otp",
+];
 
 /// Words before `key` that make it a lookup key. Any other `…_key` is treated as a credential.
 const LOOKUP_KEYS: &[&str] = &[
@@ -273,7 +288,7 @@ pub(super) fn holds_key(parent: &str) -> bool {
 }
 
 /// The words of a snake_case, kebab-case or camelCase name, in lower case and separated by spaces.
-fn words(name: &str) -> String {
+pub(super) fn words(name: &str) -> String {
     let (mut words, mut previous) = (String::new(), ' ');
     for c in name.chars() {
         if c.is_ascii_uppercase() && previous.is_ascii_lowercase() {

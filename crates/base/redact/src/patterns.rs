@@ -56,7 +56,7 @@ fn header_list(text: &str, name: &str, start: usize) -> Option<Range<usize>> {
     Some(start..start + list.find(['\n', '"', '\'', '\\']).unwrap_or(list.len()))
 }
 
-fn is_name_byte(byte: &u8) -> bool {
+pub(super) fn is_name_byte(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || b"_-.".contains(byte)
 }
 

@@ -246,6 +246,56 @@ fn credentials_inside_a_value_are_masked_in_files_and_messages() {
 }
 
 #[test]
+fn ottl_literals_are_masked_unless_they_read_as_settings() {
+    for statement in [
+        r#"set(attributes["token"], "«plain»")"#,
+        r#"set(resource.attributes["db"]["password"], "«a) b»") where name == "checkout""#,
+        r#"set(attributes["auth"], Concat(["«Splunk»", attributes["kept"], "«plain»"], " "))"#,
+        r#"set(attributes["http.request.header.x-custom"], "«plain»")"#,
+        r#"set(attributes["upstream"], "«hunter2»")"#,
+        r#"replace_pattern(body, "placeholder", "«Tr0ub4dor-3»")"#,
+        r#"set(cache["ok"], true) where attributes["api_key"] == "«plain»""#,
+        r#"set(attributes["token"], "${secret:A}")"#,
+        r#"set(attributes["deployment.environment"], "production") where severity_text == "WARNING""#,
+        r#"replace_pattern(attributes["url"], "^/users/[0-9]+", "/users/{id}")"#,
+        r#"delete_key(attributes, "password")"#,
+    ] {
+        let escaped = statement.replace('"', "\\\"");
+        check(&format!("statements:\n- {statement}\n- '{statement}'\n- \"{escaped}\"\n"));
+        check_with(redact_message, &format!("cannot parse \"{escaped}\": unknown path"));
+    }
+    check("- set(attributes[\"token\"],\n    \"«plain»\")\n- set(name, \"kept\")\n");
+}
+
+#[test]
+fn a_value_under_an_unknown_key_is_masked_unless_it_reads_as_a_setting() {
+    check("client_assertion: «plain»\ntls:\n  tpm:\n    owner_auth: «plain»\n    path: /dev/tpmrm0\n");
+    for secret in
+        ["hunter2", "P@ssw0rd!", "CANARY-VALUE", "c2VjcmV0dmFsdWU=", "3f2b8c1e-7d4a-4b9e-a1c5-6e0f9d8b7a21"]
+    {
+        check(&format!(
+            "a: «{secret}» # note\nb: {{c: '«{secret}»'}}\n{{\"d\":\"«{secret}»\"}}\ne = «{secret}»\n"
+        ));
+    }
+    let token = "9f8A7b6C5d4E3f2a1B0c";
+    check(&format!("list:\n- «sk_{token}»\nvalue: «a/{token}»\nblock: |\n  send «{token}» along\n"));
+    check(&format!(
+        "endpoint: https://{token}.example.com/in/«{token}»/v1\nclient_id: {token}\na: ${{secret:{token}}}\n"
+    ));
+    check(
+        "a: [512MiB, k8s.pod.name]\nb: 1h30m15s\nc: eu-west-1\nd: 1024MiB\ne: Payments\nprotocol: rfc5424\n\
+         auth_type: serviceAccount\nf: ${env:POD_NAME}\ng: [ProcessorQueueLength, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\n",
+    );
+}
+
+#[test]
+fn a_command_line_keeps_all_but_its_secrets() {
+    let words = ["env", "PGPASSWORD=a", "psql", "--password", "b", "pg://me:c@db", "-c", "select 1"];
+    let masked = redact_arguments(&words.map(str::to_owned)).join(" ").replace(MASK, "?");
+    assert_eq!(masked, "env PGPASSWORD=? psql --password ? pg://me:?@db -c select 1");
+}
+
+#[test]
 fn a_message_loses_its_secrets_and_keeps_its_cause() {
     for text in [
         "failed to refresh token: connection refused",
@@ -524,6 +574,8 @@ fn s18_a_large_hostile_text_keeps_its_lines() {
         "&a token: *a ",
         "a::",
         "pwd={",
+        "set(a[\"",
+        "a==\"",
         "headers: [{",
         "headers:\n - a: b\n",
     ] {

@@ -172,7 +172,9 @@ fn open_message(
         StreamRequest::Exec(exec) => {
             let ExecRequest { command, env, user, workdir, tty, .. } = exec.clone();
             let names: Vec<_> = env.keys().collect();
-            let detail = json!({ "command": command, "user": user, "env": names, "tty": tty.is_some() });
+            // Arguments can hold secrets, and audit entries cannot be edited.
+            let logged = redact::redact_arguments(&command);
+            let detail = json!({ "command": logged, "user": user, "env": names, "tty": tty.is_some() });
             let env = env.into_iter().map(|(name, value)| (name, Secret::new(value))).collect();
             let open = ExecOpen { stream_id, replica_id, command, tty: tty.map(size), env, user, workdir };
             Some(("service.exec", detail, ToAgent::ExecOpen(Box::new(open))))
