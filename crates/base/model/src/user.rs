@@ -91,6 +91,8 @@ pub struct Session {
     pub role: Role,
     /// Where the role applies; `None` means everywhere.
     pub scope: Option<Scope>,
+    /// Whether the server requires a second factor that the user has yet to add.
+    pub lacks_totp: bool,
     /// SHA-256 of the session's CSRF token.
     pub csrf_hash: TokenHash,
     pub created_at: UnixMillis,

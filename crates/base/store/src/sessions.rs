@@ -2,6 +2,7 @@
 
 use model::{Session, TokenHash, UnixMillis, UserId};
 
+use crate::accounts::sign_in::TOTP_REQUIRED;
 use crate::accounts::{parse_role, parse_scope};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
@@ -50,13 +51,15 @@ impl Store {
     pub async fn session(&self, hash: TokenHash, now: UnixMillis) -> Result<Option<Session>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
-                "SELECT s.account_id, a.name, a.role, s.csrf_sha256, s.created_at, s.expires_at, a.scope
+                "SELECT s.account_id, a.name, a.role, s.csrf_sha256, s.created_at, s.expires_at, a.scope,
+                     a.access_until IS NULL AND EXISTS (SELECT 1 FROM setting WHERE name = ?3)
+                     AND NOT EXISTS (SELECT 1 FROM totp t WHERE t.account_id = a.id AND t.last_step IS NOT NULL)
                  FROM session s JOIN account a ON a.id = s.account_id
                  WHERE s.sha256 = ?1 AND s.expires_at > ?2 AND a.disabled_at IS NULL
                  AND (a.access_until IS NULL OR a.access_until > ?2)",
             )?;
             statement
-                .query_row((hash.0, now.0), |row| Ok(session_from_row(hash, row)))
+                .query_row((hash.0, now.0, TOTP_REQUIRED), |row| Ok(session_from_row(hash, row)))
                 .optional()?
                 .transpose()
         })
@@ -91,6 +94,7 @@ fn session_from_row(hash: TokenHash, row: &Row<'_>) -> Result<Session, StoreErro
         user_name: row.get(1)?,
         role: parse_role(&row.get::<_, String>(2)?)?,
         scope: parse_scope(row.get(6)?)?,
+        lacks_totp: row.get(7)?,
         csrf_hash: value::hash(row, 3)?,
         created_at: value::millis(row, 4)?,
         expires_at: value::millis(row, 5)?,

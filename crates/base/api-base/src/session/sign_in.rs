@@ -45,6 +45,9 @@ pub struct SsoCode {
 pub struct SignInSettings {
     /// Whether local users can log in with a password.
     pub password_login: bool,
+    /// Whether local users need a second factor.
+    #[serde(default)]
+    pub require_totp: bool,
     /// The redirect URI to register at the provider.
     pub redirect_uri: String,
     /// The provider, with defaults filled in and without its secret.
@@ -76,7 +79,8 @@ pub struct SsoProvider {
     /// The claim that lists a user's groups; dots select a nested claim. Default: `groups`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub groups_claim: Option<String>,
-    /// Additional parameters of the authorization request, such as `prompt`.
+    /// Additional parameters of the authorization request, such as `prompt`. The ID token must confirm `hd`,
+    /// `acr_values` and `max_age`.
     #[serde(default)]
     pub parameters: BTreeMap<String, String>,
     /// How often users are checked with the provider. Default: `5m`.
@@ -136,8 +140,12 @@ pub struct SsoIdentity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PasswordLogin {
-    /// Whether local users can log in with a password.
-    pub enabled: bool,
+    /// Whether local users can log in with a password; omitted: unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enabled: Option<bool>,
+    /// Whether they need a second factor; omitted: unchanged. One who has none can log in only to add it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require_totp: Option<bool>,
 }
 
 /// Body of `POST /sign-in/totp`.
@@ -160,6 +168,9 @@ pub struct TotpLogin {
 pub struct TotpStatus {
     /// Whether the user is local. Users of the provider have neither a password nor a second factor here.
     pub local: bool,
+    /// Whether the server requires a second factor. Until it is enabled, only the routes under `/session` work.
+    #[serde(default)]
+    pub required: bool,
     /// Whether logins require a code.
     pub enabled: bool,
     /// Unused recovery codes.

@@ -154,6 +154,14 @@ pub enum TotpVerb {
         #[command(flatten)]
         connection: Connection,
     },
+    /// Require a second factor of every local user, or stop requiring it (admin only)
+    Require {
+        /// Whether a second factor is required
+        #[arg(value_name = "STATE", value_parser = ["on", "off"], action = ArgAction::Set)]
+        state: String,
+        #[command(flatten)]
+        remove: RemoveFlags,
+    },
     /// Remove another user's second factor (admin only)
     Reset {
         /// Username

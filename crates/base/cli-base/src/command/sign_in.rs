@@ -111,6 +111,7 @@ fn print_settings(show: &ShowFlags, settings: &SignInSettings) -> Result<(), Fai
         };
         lines.push(("redirect URI", settings.redirect_uri.clone()));
         lines.push(("password login", if settings.password_login { "on" } else { "off" }.to_owned()));
+        lines.push(("second factor", if settings.require_totp { "required" } else { "optional" }.to_owned()));
         lines.retain(|(_, value)| !value.is_empty());
         let summary: String =
             lines.iter().map(|(name, value)| format!("{name:<16}{}\n", sanitize(value))).collect();
@@ -173,6 +174,15 @@ async fn totp(verb: TotpVerb, global: &Global) -> Result<(), Failure> {
             let client = client(&connection, global)?;
             client.disable_totp(code.map_or_else(|| prompt_line("Code or recovery code: "), Ok)?).await?;
             output::line("Second factor removed.")
+        }
+        TotpVerb::Require { state, mut remove } => {
+            remove.yes |= state == "off";
+            let question = "Require a second factor, and end the sessions of local users who have none.";
+            confirm_and_connect(&remove, question, global)?.require_totp(state == "on").await?;
+            output::line(match state.as_str() {
+                "on" => "A second factor is required. Users who have none log in and run: muster totp enable",
+                _ => "A second factor is optional.",
+            })
         }
         TotpVerb::Reset { name, remove } => {
             let question = format!("Remove the second factor of {}.", sanitize(&name));

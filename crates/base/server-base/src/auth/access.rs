@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
+use axum::extract::MatchedPath;
+use axum::http::request::Parts;
 use model::{ApiTokenText, Scope, Session, UnixMillis};
 use store::{ApiAccess, Store, StoreError};
 
 use super::session::PresentedSecret;
+use crate::http::openapi::BASE;
+use crate::http::problem::ApiError;
 
 /// Resolution of a token's last-used time.
 const LAST_USED_RESOLUTION: Duration = Duration::from_secs(60);
@@ -24,6 +28,20 @@ impl Access {
         match self {
             Self::Session(session) => session.scope.as_ref(),
             Self::ApiToken(access) => access.scope.as_ref(),
+        }
+    }
+
+    /// Limits a user who lacks a required second factor to the routes under `/session`, where they can add one.
+    pub(crate) fn require_second_factor(&self, request: &Parts) -> Result<(), ApiError> {
+        let route = request.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
+        let route = route.strip_prefix(BASE).unwrap_or(route);
+        match self {
+            Self::Session(session) if session.lacks_totp && route.split('/').nth(1) != Some("session") => {
+                Err(ApiError::forbidden(
+                    "this server requires a second factor; add one with muster totp enable",
+                ))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Sign-in methods other than a plain password: OpenID Connect for users (`flow`, `recheck`) and for CI jobs (`ci`),
-//! and second factors (`totp`). `provider`, `issuer` and `jwt` implement the protocol.
+//! and second factors (`totp`). `provider`, `issuer`, `jwt` and `claims` implement the protocol.
 
 mod ci;
+mod claims;
 mod flow;
 mod issuer;
 mod jwt;
@@ -53,7 +54,7 @@ enum OidcError {
     /// A token or a response that fails a check.
     #[error("{0}")]
     Invalid(String),
-    /// The provider no longer honours the code or the refresh token.
+    /// The provider no longer vouches for the user.
     #[error("{0}")]
     Revoked(String),
 }

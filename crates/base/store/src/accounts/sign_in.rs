@@ -28,6 +28,8 @@ pub const CLIENT_SECRET: &str = "sso/client-secret";
 const PROVIDER: &str = "sso_provider";
 /// Present while password login is off.
 const PASSWORD_LOGIN_OFF: &str = "password_login_off";
+/// Present while local users need a second factor.
+pub(crate) const TOTP_REQUIRED: &str = "totp_required";
 /// Maximum number of pending sign-ins per address, and in total.
 const MAX_PENDING: (i64, i64) = (100, 20_000);
 

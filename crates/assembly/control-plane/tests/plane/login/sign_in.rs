@@ -2,6 +2,7 @@
 
 mod ci;
 mod provider;
+mod requirements;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -59,7 +59,14 @@ impl Client {
 
     /// `PUT /sign-in/password`.
     pub async fn set_password_login(&self, enabled: bool) -> Result<SignInSettings, ClientError> {
-        self.send(Method::PUT, "/sign-in/password", Some(&PasswordLogin { enabled })).await
+        let change = PasswordLogin { enabled: Some(enabled), require_totp: None };
+        self.send(Method::PUT, "/sign-in/password", Some(&change)).await
+    }
+
+    /// `PUT /sign-in/password`.
+    pub async fn require_totp(&self, required: bool) -> Result<SignInSettings, ClientError> {
+        let change = PasswordLogin { enabled: None, require_totp: Some(required) };
+        self.send(Method::PUT, "/sign-in/password", Some(&change)).await
     }
 
     /// `GET /sign-in/ci-rules`.

@@ -132,6 +132,9 @@ pub(super) async fn fetch(url: &str, bearer: Option<&str>) -> Result<Value, Oidc
     match send(url, request).await? {
         (StatusCode::OK, body) if body.is_object() => Ok(body),
         (StatusCode::OK, _) => Err(OidcError::Unavailable(format!("{url} did not answer with JSON"))),
+        (status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN), _) if bearer.is_some() => Err(
+            OidcError::Revoked(format!("the provider refused the user: {url} answered with HTTP {status}")),
+        ),
         (status, _) => Err(OidcError::Unavailable(format!("{url} answered with HTTP {status}"))),
     }
 }

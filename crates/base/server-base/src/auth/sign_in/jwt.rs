@@ -12,7 +12,7 @@ use super::{OidcError, quoted};
 use crate::clock::rfc3339;
 
 /// Allowed clock skew, in milliseconds.
-const MAX_SKEW_MS: i64 = 60_000;
+pub(super) const MAX_SKEW_MS: i64 = 60_000;
 
 /// A token whose signature has not been checked.
 pub(super) struct Jwt<'t> {

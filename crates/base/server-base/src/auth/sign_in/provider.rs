@@ -7,9 +7,9 @@ use store::accounts::sign_in::{CLIENT_SECRET, Provider};
 use url::form_urlencoded::{Serializer, byte_serialize};
 
 use super::issuer::{self, Issuers, KEY_CACHE_TTL};
-use super::{OidcError, jwt, quoted};
-use crate::Context;
+use super::{OidcError, claims, quoted};
 use crate::http::problem::ApiError;
+use crate::{Context, clock};
 
 /// The name under which refresh tokens are sealed.
 pub(super) const REFRESH_TOKEN: &str = "sso/refresh-token";
@@ -85,7 +85,7 @@ impl<'i> OidcClient<'i> {
         match (status, error) {
             (StatusCode::OK, "") => serde_json::from_value(body)
                 .map_err(|_| OidcError::Unavailable(format!("{url} answered without an access token"))),
-            (_, "invalid_grant") => {
+            _ if is_refusal(status, error) => {
                 Err(OidcError::Revoked(format!("the provider refused the user: {reason}")))
             }
             (_, "invalid_client" | "unauthorized_client") => Err(OidcError::Unavailable(format!(
@@ -96,9 +96,9 @@ impl<'i> OidcClient<'i> {
         }
     }
 
-    /// Verifies the ID token, and queries the UserInfo endpoint if the token has no groups claim.
+    /// Verifies the ID token, and queries the UserInfo endpoint if the token has no usable groups claim.
     pub(super) async fn user_info(&self, tokens: &Tokens, expect: Expect<'_>) -> Result<UserInfo, OidcError> {
-        let Provider { issuer, client_id, groups_claim, .. } = &self.provider;
+        let Provider { issuer, client_id, groups_claim, parameters, .. } = &self.provider;
         let fail = |detail: &str| Err(OidcError::Invalid(detail.to_owned()));
         let claims = match (&tokens.id_token, &expect) {
             (Some(token), _) => self.issuers.verify(issuer, client_id, token).await?,
@@ -117,8 +117,14 @@ impl<'i> OidcClient<'i> {
             }
             _ => {}
         }
+        if tokens.id_token.is_some() {
+            claims::check_hosted_domain(&claims, parameters)?;
+        }
+        if matches!(expect, Expect::Nonce(_)) {
+            claims::check_authentication(&claims, parameters, clock::now())?;
+        }
         let mut info = Value::Null;
-        if groups(&claims, groups_claim).is_none()
+        if !claims::has_groups(&claims, groups_claim)
             && let Some(url) = &self.issuers.get(issuer, KEY_CACHE_TTL).await?.metadata.userinfo_endpoint
         {
             info = issuer::fetch(url, Some(&tokens.access_token)).await?;
@@ -130,13 +136,42 @@ impl<'i> OidcClient<'i> {
         Ok(UserInfo {
             subject: text("sub").unwrap_or_default(),
             name: text("preferred_username").or_else(|| text("email")).unwrap_or_default(),
-            groups: groups(&claims, groups_claim).or_else(|| groups(&info, groups_claim)),
+            groups: claims::groups(&claims, &info, groups_claim)?,
         })
     }
 }
 
-/// Returns the groups from the claim with this name, or else from the nested claim at this dotted path.
-fn groups(claims: &Value, name: &str) -> Option<Vec<String>> {
-    let nested = || name.split('.').try_fold(claims, |value, key| value.get(key));
-    claims.get(name).or_else(nested).map(jwt::claim_strings)
+/// Whether an error of the token endpoint is about the user. Providers disagree on the code for a revoked token, so any
+/// rejection counts unless it is known to be about this server or to be temporary.
+fn is_refusal(status: StatusCode, error: &str) -> bool {
+    match error {
+        "invalid_grant" => true,
+        // Without an OAuth error, the response may come from a proxy.
+        "" => false,
+        "invalid_client" | "unauthorized_client" | "unsupported_grant_type" => false,
+        "temporarily_unavailable" | "server_error" | "slow_down" => false,
+        _ => matches!(status.as_u16(), 200 | 400 | 401 | 403),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_or_a_wrong_client_secret_is_no_refusal_of_the_user() {
+        let refuses = |(status, error)| is_refusal(StatusCode::from_u16(status).unwrap(), error);
+        for response in [(400, "invalid_request"), (403, "access_denied"), (400, "interaction_required")] {
+            assert!(refuses(response), "{response:?}");
+        }
+        for response in [
+            (500, "invalid_request"),
+            (429, "too_many_requests"),
+            (401, "invalid_client"),
+            (403, ""),
+            (404, "not_found"),
+        ] {
+            assert!(!refuses(response), "{response:?}");
+        }
+    }
 }

@@ -62,8 +62,12 @@ pub(super) async fn set_provider(
     let provider = validate(&issuers, &new).await?;
     let before = context.store.sso_provider().await?;
     let before = before.filter(|it| it.issuer == provider.issuer && it.client_id == provider.client_id);
-    let keeps_groups = before.as_ref().is_some_and(|it| it.groups_claim == provider.groups_claim);
-    if !keeps_groups && !context.store.password_login().await? {
+    let keeps_access = before.as_ref().is_some_and(|it| {
+        let is_kept =
+            |name: &str| provider.parameters.get(name).is_none_or(|new| it.parameters.get(name) == Some(new));
+        it.groups_claim == provider.groups_claim && ["hd", "acr_values", "max_age"].into_iter().all(is_kept)
+    });
+    if !keeps_access && !context.store.password_login().await? {
         return Err(would_lock_out());
     }
     let secret = match new.secret.as_deref() {
@@ -123,24 +127,36 @@ pub(super) async fn delete_group(
     finish_change(&context, context.store.put_sso_group(name, None, entry).await)
 }
 
-/// Switches password login on or off. Switching it off ends the sessions of local users, and requires an admin who
-/// signed in through the provider.
+/// Switches password login on or off, or sets whether it requires a second factor. Switching it off ends the sessions
+/// of local users, and requires an admin who signed in through the provider.
 #[utoipa::path(put, path = "/sign-in/password", operation_id = "set_password_login", tag = "access",
     request_body = PasswordLogin, responses((status = OK, description = "The settings.", body = SignInSettings)))]
 pub(super) async fn set_password_login(
     State(context): State<Context>,
     caller: Caller,
-    Body(PasswordLogin { enabled }): Body<PasswordLogin>,
+    Body(PasswordLogin { enabled, require_totp }): Body<PasswordLogin>,
 ) -> Result<Json<SignInSettings>, ApiError> {
     require_admin_session(&caller)?;
-    if !enabled && context.store.user_by_name(caller.user_name()).await?.is_none_or(|it| it.is_local()) {
+    let is_local = context.store.user_by_name(caller.user_name()).await?.is_none_or(|it| it.is_local());
+    if require_totp == Some(true)
+        && is_local
+        && !context.store.totp_users().await?.contains(&caller.user_id())
+    {
+        return Err(ApiError::conflict("add your own second factor first, with muster totp enable"));
+    }
+    if enabled == Some(false) && is_local {
         return Err(ApiError::conflict(
             "only an admin who signed in through the provider can switch password login off; map a group to the \
              admin role and sign in with single sign-on first",
         ));
     }
     let entry = caller.entry("password-login.set", "password-login");
-    finish_change(&context, context.store.set_password_login(enabled, entry).await)?;
+    if let Some(enabled) = enabled {
+        finish_change(&context, context.store.set_password_login(enabled, entry.clone()).await)?;
+    }
+    if let Some(required) = require_totp {
+        finish_change(&context, context.store.set_totp_required(required, entry).await)?;
+    }
     settings(&context).await
 }
 
@@ -186,6 +202,9 @@ async fn validate(issuers: &Issuers, new: &SsoProvider) -> Result<Provider, ApiE
     if let Some(name) = RESERVED_PARAMETERS.iter().find(|name| new.parameters.contains_key(**name)) {
         return Err(invalid("parameters", format!("the parameter {name} is set by the server; remove it")));
     }
+    if new.parameters.get("max_age").is_some_and(|it| it.parse::<u32>().is_err()) {
+        return Err(invalid("parameters", "max_age must be a number of seconds, such as 3600"));
+    }
     let issuer = issuers.get(&new.issuer, Duration::ZERO).await.map_err(unusable)?;
     for endpoint in [&issuer.metadata.authorization_endpoint, &issuer.metadata.token_endpoint] {
         let missing =
@@ -229,7 +248,8 @@ async fn settings(context: &Context) -> Result<Json<SignInSettings>, ApiError> {
     let users = store.users().await?.into_iter().map(user).collect();
     let groups = store.sso_groups().await?.into_iter().map(group).collect();
     let (password_login, redirect_uri) = (store.password_login().await?, flow::url(context, "callback"));
-    Ok(Json(SignInSettings { password_login, redirect_uri, provider, groups, users }))
+    let require_totp = store.totp_required().await?;
+    Ok(Json(SignInSettings { password_login, require_totp, redirect_uri, provider, groups, users }))
 }
 
 fn identity_to_api(identity: Identity) -> SsoIdentity {

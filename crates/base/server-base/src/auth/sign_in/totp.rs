@@ -62,8 +62,10 @@ pub(super) async fn show(
     caller: Caller,
 ) -> Result<Json<TotpStatus>, ApiError> {
     let totp = context.store.totp(caller.session()?.user).await?.filter(|it| it.enabled);
+    let local = context.store.user_by_name(caller.user_name()).await?.is_some_and(|it| it.is_local());
     Ok(Json(TotpStatus {
-        local: context.store.user_by_name(caller.user_name()).await?.is_some_and(|it| it.is_local()),
+        local,
+        required: local && context.store.totp_required().await?,
         enabled: totp.is_some(),
         recovery_codes_left: totp.map_or(0, |it| it.recovery_codes),
     }))

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use model::{TokenHash, UnixMillis, UserId};
+use serde_json::json;
 
+use super::{TOTP_REQUIRED, put_setting};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::sql::OptionalExtension;
@@ -45,6 +47,25 @@ pub enum TotpVerdict {
 }
 
 impl Store {
+    /// Whether every local user needs a second factor.
+    pub async fn totp_required(&self) -> Result<bool, StoreError> {
+        Ok(self.setting(TOTP_REQUIRED).await?.is_some())
+    }
+
+    /// Sets whether local users need a second factor. Requiring it ends the sessions of those who have none. Durable.
+    pub async fn set_totp_required(&self, required: bool, entry: AuditEntry) -> Result<(), StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            put_setting(db, TOTP_REQUIRED, required.then(|| entry.at.0.to_string()))?;
+            if required {
+                let sql = "DELETE FROM session WHERE account_id IN (SELECT id FROM account WHERE access_until IS NULL)
+                           AND account_id NOT IN (SELECT account_id FROM totp WHERE last_step IS NOT NULL)";
+                db.conn.execute(sql, [])?;
+            }
+            audit::record(db, &entry.with(None, Some(json!({ "require_totp": required }))))
+        })
+        .await
+    }
+
     /// A user's second factor.
     pub async fn totp(&self, user: UserId) -> Result<Option<Totp>, StoreError> {
         self.read(move |reader| {

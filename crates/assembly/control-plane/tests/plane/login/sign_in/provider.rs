@@ -47,6 +47,8 @@ pub(super) struct Script {
     pub(super) forged_key: Option<KeyPair>,
     /// The token endpoint's error.
     pub(super) error: Option<&'static str>,
+    /// The status of the UserInfo endpoint, which then is the only one to return groups.
+    pub(super) user_info: Option<StatusCode>,
     pub(super) is_down: bool,
     /// Number of refresh tokens issued. Each is valid only once.
     refreshes: u32,
@@ -94,14 +96,25 @@ async fn handle(State(provider): State<Arc<Provider>>, uri: Uri, form: String) -
             let x = URL_SAFE_NO_PAD.encode(provider.key.public_key_raw());
             json!({"keys": [{"kty": "future"}, {"kty": "OKP", "crv": "Ed25519", "kid": "k", "x": x}]})
         }
+        ("/userinfo", _) => {
+            let mut info = json!({"sub": "1"});
+            if script.user_info.is_some() {
+                info["groups"] = script.claims["groups"].clone();
+            }
+            return (script.user_info.unwrap_or(StatusCode::OK), Json(info));
+        }
         ("/token", Some(error)) => return (StatusCode::BAD_REQUEST, Json(json!({ "error": error }))),
         ("/token", None) => {
             script.refreshes += 1;
-            let id_token = provider.token(&script.claims, script.forged_key.as_ref());
+            let mut claims = script.claims.clone();
+            if script.user_info.is_some() {
+                claims.as_object_mut().unwrap().remove("groups");
+            }
+            let id_token = provider.token(&claims, script.forged_key.as_ref());
             json!({"access_token": "a", "id_token": id_token, "refresh_token": format!("r{}", script.refreshes)})
         }
         _ => json!({
-            "issuer": issuer, "jwks_uri": format!("{issuer}/keys"),
+            "issuer": issuer, "jwks_uri": format!("{issuer}/keys"), "userinfo_endpoint": format!("{issuer}/userinfo"),
             "authorization_endpoint": format!("{issuer}/authorize"), "token_endpoint": format!("{issuer}/token"),
         }),
     };
