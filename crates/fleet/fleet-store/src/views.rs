@@ -38,7 +38,7 @@ pub enum CreateViewOutcome {
     Full,
 }
 
-/// Maximum number of views, which are listed without pagination.
+/// Maximum number of views per author. Views are listed without pagination.
 pub const MAX_VIEWS: i64 = 500;
 
 impl Store {
@@ -60,7 +60,8 @@ impl Store {
         entry: AuditEntry,
     ) -> Result<CreateViewOutcome, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            let count: i64 = db.conn.query_row("SELECT count(*) FROM saved_view", [], |row| row.get(0))?;
+            let sql = "SELECT count(*) FROM saved_view WHERE created_by = ?1";
+            let count: i64 = db.conn.query_row(sql, [&view.created_by], |row| row.get(0))?;
             if count >= MAX_VIEWS {
                 return Ok(CreateViewOutcome::Full);
             }

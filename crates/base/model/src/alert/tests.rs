@@ -186,6 +186,20 @@ fn a_silence_delays_what_still_fires_and_stays_in_its_scope() {
 }
 
 #[test]
+fn a_teams_silence_of_a_shared_host_hides_nothing_from_another_team() {
+    let team = |project: &str| Scope::parse(&[project.to_owned()], &["*".to_owned()], &[], &[]).ok();
+    let titles = |silenced_in, receiver| {
+        let silence = Silence { scope: silenced_in, until: UnixMillis(3_600_000), ..Silence::default() };
+        let route = Route { scope: receiver, ..ROUTE_ALL };
+        Sim { silences: vec![silence], route, ..Sim::new() }.run(600, &[host("h1"), on_host("web")])
+    };
+    assert_eq!(titles(team("blog"), None), ["[CRITICAL] service_down: shop/web"]);
+    assert_eq!(titles(team("blog"), team("shop")), ["[CRITICAL] host_offline: h1"]);
+    assert_eq!(titles(team("shop"), team("shop")), [""; 0]);
+    assert_eq!(titles(None, team("shop")), [""; 0]);
+}
+
+#[test]
 fn a_route_has_a_lowest_severity_and_a_disabled_rule_ends_its_alerts() {
     let mut sim = Sim { route: Route { min_severity: Severity::Critical, ..ROUTE_ALL }, ..Sim::new() };
     let conditions = [agents_gone(1, sim.now), service("web")];

@@ -153,9 +153,10 @@ async fn create_silence(
         return Err(invalid("duration_seconds", "a silence must last between 1 second and 366 days"));
     }
     let now = clock::now();
-    if context.store.silences(now).await?.iter().filter(|it| is_within_scope(&caller, it)).count()
-        >= MAX_SILENCES
-    {
+    // Scoped and unscoped silences are counted apart, so that neither can use up the other's limit.
+    let is_own =
+        |it: &&Silence| it.scope.is_some() == caller.scope().is_some() && is_within_scope(&caller, it);
+    if context.store.silences(now).await?.iter().filter(is_own).count() >= MAX_SILENCES {
         return Err(ApiError::conflict(format!("there are already {MAX_SILENCES} silences; end one first")));
     }
     let mut silence = Silence {

@@ -1,8 +1,9 @@
 //! Counts the agents that meet alert conditions, per set of operator labels, in one pass.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use model::alert::Rule;
+use model::scope::LabelSet;
 use model::{Labels, UnixMillis};
 use opamp_proto::InstanceUid;
 use store::cluster::LiveEpochs;
@@ -12,7 +13,7 @@ use store::value;
 
 use crate::Store;
 
-/// Maximum number of label sets per rule. Those with an open alert take precedence.
+/// Maximum number of label sets per rule and team. Those with an open alert take precedence.
 const MAX_GROUPS: usize = 200;
 /// Number of example agents per group.
 const MAX_EXAMPLES: usize = 3;
@@ -41,6 +42,9 @@ impl Store {
         stalled: Option<Vec<InstanceUid>>,
         open: HashSet<(Rule, Labels)>,
     ) -> Result<AlertGroups, StoreError> {
+        let routes = self.channels().await?.into_iter().filter_map(|it| it.settings.route.scope);
+        let teams: BTreeSet<_> =
+            self.scopes().await?.into_iter().chain(routes).flat_map(|it| it.agents).collect();
         self.read_snapshot(move |reader| {
             let (conn, live) = (&reader.conn, LiveEpochs::load(&reader.conn)?);
             let connected = format!("(a.disconnected_at IS NULL AND a.owner_epoch IN {live})");
@@ -59,7 +63,7 @@ impl Store {
                      AND a.credential_id NOT IN (SELECT id FROM credential WHERE revoked_at IS NOT NULL)
                      AND NOT EXISTS (SELECT 1 FROM agent_trust t WHERE t.uid = a.uid AND t.approval <> 'approved')"
             ))?;
-            let mut groups = Groups { found: BTreeMap::new(), open: &open, added: BTreeMap::new() };
+            let mut groups = Groups::new(&open, &teams);
             if stalled.is_none() {
                 let mut rows = select.query([])?;
                 while let Some(row) = rows.next_row()? {
@@ -81,11 +85,26 @@ impl Store {
 struct Groups<'a> {
     found: AlertGroups,
     open: &'a HashSet<(Rule, Labels)>,
-    /// Number of open and added groups per rule.
-    added: BTreeMap<Rule, usize>,
+    /// The label sets of all scopes and channels. Agents that match the same ones are a team.
+    teams: &'a BTreeSet<LabelSet>,
+    /// Number of open and added groups per rule and team.
+    added: BTreeMap<(Rule, Vec<&'a LabelSet>), usize>,
 }
 
-impl Groups<'_> {
+impl<'a> Groups<'a> {
+    fn new(open: &'a HashSet<(Rule, Labels)>, teams: &'a BTreeSet<LabelSet>) -> Self {
+        let mut groups = Self { found: BTreeMap::new(), open, teams, added: BTreeMap::new() };
+        for key in open {
+            *groups.added_to_team(key) += 1;
+        }
+        groups
+    }
+
+    fn added_to_team(&mut self, (rule, labels): &(Rule, Labels)) -> &mut usize {
+        let team = self.teams.iter().filter(|set| set.matches(labels)).collect();
+        self.added.entry((*rule, team)).or_default()
+    }
+
     fn add(&mut self, row: &Row<'_>, is_stalled: bool) -> Result<(), StoreError> {
         let missing_since = value::optional_millis(row, 3)?;
         let (is_unhealthy, is_ephemeral): (bool, bool) = (row.get(4)?, row.get(5)?);
@@ -114,13 +133,29 @@ impl Groups<'_> {
 
     fn group(&mut self, key: (Rule, Labels)) -> Option<&mut AlertGroup> {
         if !self.found.contains_key(&key) && !self.open.contains(&key) {
-            let open = || self.open.iter().filter(|(rule, _)| *rule == key.0).count();
-            let added = self.added.entry(key.0).or_insert_with(open);
+            let added = self.added_to_team(&key);
             if *added >= MAX_GROUPS {
                 return None;
             }
             *added += 1;
         }
         Some(self.found.entry(key).or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_team_has_its_own_limit() {
+        let key = |team: &str, number: usize| {
+            (Rule::AgentsGone, Labels::from([("team".into(), team.into()), ("n".into(), number.to_string())]))
+        };
+        let open = (0..MAX_GROUPS).map(|number| key("a", number)).collect();
+        let teams = [LabelSet::try_from("team=a".to_owned()).unwrap()].into();
+        let mut groups = Groups::new(&open, &teams);
+        let admitted = [key("a", MAX_GROUPS), key("a", 0), key("b", 0)].map(|it| groups.group(it).is_some());
+        assert_eq!(admitted, [false, true, true]);
     }
 }

@@ -29,11 +29,16 @@ const IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 pub(crate) struct Uploads(Mutex<HashMap<(String, String), (PartialUpload, Instant)>>);
 
 impl Uploads {
-    /// Deletes idle sessions, and returns how many remain.
-    pub(super) fn expire(&self) -> usize {
+    /// Deletes idle sessions. At the limit, the one that has been idle longest goes too, so that abandoned uploads do not
+    /// block those of other projects.
+    pub(super) fn expire(&self) {
         let mut sessions = lock(&self.0);
         sessions.retain(|_, (_, last_used)| last_used.elapsed() < IDLE_TIMEOUT);
-        sessions.len()
+        if sessions.len() >= MAX_SESSIONS
+            && let Some(key) = sessions.iter().min_by_key(|(_, (_, at))| *at).map(|(key, _)| key.clone())
+        {
+            sessions.remove(&key);
+        }
     }
 
     /// Stores a session and returns the response that tells the client where to continue.
@@ -77,10 +82,7 @@ pub(super) async fn begin(
     {
         return Ok(created(name, mount));
     }
-    if context.uploads.expire() >= MAX_SESSIONS {
-        let message = format!("{MAX_SESSIONS} uploads are unfinished; retry later");
-        return Err(Error::Registry(StatusCode::TOO_MANY_REQUESTS, "TOOMANYREQUESTS", message));
-    }
+    context.uploads.expire();
     let upload = context.blobs.begin().await?;
     if let Some(expected) = query.get("digest") {
         return finish(context, name, digest(expected)?, upload, request).await;
