@@ -15,14 +15,21 @@ pub struct Scope {
     pub agents: Vec<String>,
     /// Configuration names, or prefixes such as `shop-*`.
     pub configs: Vec<String>,
+    /// The domains that its projects may add, such as `shop.example.com` or `*.shop.example.com`; omitted: any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub domains: Option<Vec<String>>,
 }
 
 impl std::fmt::Display for Scope {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { projects, hosts, agents, configs } = self;
+        let Self { projects, hosts, agents, configs, domains } = self;
         let lists = [("projects", projects), ("hosts", hosts), ("agents", agents), ("configs", configs)];
         let parts = lists.iter().filter(|(_, list)| !list.is_empty());
-        let parts: Vec<_> = parts.map(|(kind, list)| format!("{kind} {}", list.join(" "))).collect();
+        let mut parts: Vec<_> = parts.map(|(kind, list)| format!("{kind} {}", list.join(" "))).collect();
+        parts.extend(domains.as_deref().map(|list| match list {
+            [] => "no domains".to_owned(),
+            list => format!("domains {}", list.join(" ")),
+        }));
         if parts.is_empty() { f.write_str("nothing") } else { f.write_str(&parts.join("; ")) }
     }
 }

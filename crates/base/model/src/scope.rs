@@ -2,11 +2,16 @@
 //! role applies everywhere. Hosts and agents are matched by the labels that operators and enrolment tokens assign,
 //! never by the attributes that they report.
 
+mod domains;
+mod labels;
+
 use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::domains::DomainPattern;
+pub use self::labels::ScopedLabels;
 use crate::label::{LabelChange, Labels};
 use crate::selector::{LABEL_PREFIX, Predicate, Requirement, Selector};
 use crate::user::Role;
@@ -26,6 +31,9 @@ pub struct Scope {
     pub agents: BTreeSet<LabelSet>,
     /// Names of configurations.
     pub configs: BTreeSet<Pattern>,
+    /// The domains that its projects may add; `None` allows any that is free.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub domains: Option<BTreeSet<DomainPattern>>,
     /// Hosts on which replicas may run, if an intersection made them differ from `hosts`.
     #[serde(skip)]
     placement: Option<BTreeSet<LabelSet>>,
@@ -50,6 +58,9 @@ pub enum InvalidScope {
     /// Not a [`LabelSet`].
     #[error("invalid selector {0:?} in the scope; use labels such as team=shop,env=prod, or * for all")]
     Selector(String),
+    /// Not a [`DomainPattern`].
+    #[error("invalid domain {0:?} in the scope; use a name such as shop.example.com, or *.shop.example.com")]
+    Domain(String),
     /// More than [`MAX_ENTRIES`].
     #[error("a scope can have at most {MAX_ENTRIES} entries of each kind")]
     TooMany,
@@ -63,21 +74,24 @@ impl Scope {
         agents: &[String],
         configs: &[String],
     ) -> Result<Self, InvalidScope> {
-        fn set<T: Ord + TryFrom<String, Error = InvalidScope>>(
-            texts: &[String],
-        ) -> Result<BTreeSet<T>, InvalidScope> {
-            if texts.len() > MAX_ENTRIES {
-                return Err(InvalidScope::TooMany);
-            }
-            texts.iter().cloned().map(T::try_from).collect()
-        }
         Ok(Self {
-            projects: set(projects)?,
-            hosts: set(hosts)?,
-            agents: set(agents)?,
-            configs: set(configs)?,
+            projects: parse_set(projects)?,
+            hosts: parse_set(hosts)?,
+            agents: parse_set(agents)?,
+            configs: parse_set(configs)?,
+            domains: None,
             placement: None,
         })
+    }
+
+    /// Parses and sets the limit on domains.
+    pub fn with_domains(self, domains: Option<&[String]>) -> Result<Self, InvalidScope> {
+        Ok(Self { domains: domains.map(parse_set).transpose()?, ..self })
+    }
+
+    /// Whether the scope's projects may add a domain with this name.
+    pub fn allows_domain(&self, name: &str) -> bool {
+        self.domains.as_ref().is_none_or(|patterns| patterns.iter().any(|it| it.matches(name)))
     }
 
     /// Caps a role for `scope`. Admin rights cannot be scoped, so the highest scoped role is operator.
@@ -150,18 +164,26 @@ impl Scope {
         Selector::try_new(set.requirements().chain(rest).collect()).ok()
     }
 
-    /// Whether `other` is a subset of this scope.
+    /// Whether `other` names nothing outside this scope. A limit that it omits comes from [`Self::intersection`].
     pub fn contains(&self, other: &Self) -> bool {
         other.projects.iter().all(|it| self.allows_project(&it.0))
             && other.configs.iter().all(|it| self.allows_config(&it.0))
             && other.hosts.iter().all(|it| self.allows_host(&it.0))
             && other.agents.iter().all(|it| self.allows_agent(&it.0))
+            && other.domains.iter().flatten().all(|it| self.allows_domain(it.as_str()))
     }
 
     /// Returns the union of two scopes. Use it only for scopes with the same role, because the result has a single
     /// role.
     #[must_use]
     pub fn union(mut self, other: &Self) -> Self {
+        // A scope without projects adds no domains, so it does not lift the other's limit.
+        self.domains = match (self.domains.take(), other.domains.clone()) {
+            (Some(one), Some(other)) => Some(&one | &other),
+            (Some(limit), None) if other.projects.is_empty() => Some(limit),
+            (None, Some(limit)) if self.projects.is_empty() => Some(limit),
+            _ => None,
+        };
         self.projects.extend(other.projects.iter().cloned());
         self.hosts.extend(other.hosts.iter().cloned());
         self.agents.extend(other.agents.iter().cloned());
@@ -188,8 +210,12 @@ impl Scope {
                 hosts: pairs(&one.hosts, &other.hosts, LabelSet::intersect),
                 agents: pairs(&one.agents, &other.agents, LabelSet::intersect),
                 configs: pairs(&one.configs, &other.configs, Pattern::intersect),
-                placement: None,
+                ..Self::default()
             }
+        };
+        both.domains = match (&one.domains, &other.domains) {
+            (Some(one), Some(other)) => Some(pairs(one, other, DomainPattern::intersect)),
+            (one, other) => one.as_ref().or(other.as_ref()).cloned(),
         };
         if !placement.iter().all(|it| both.allows_placement(&it.0))
             || !both.placement().iter().all(|own| placement.iter().any(|it| it.matches(&own.0)))
@@ -198,6 +224,15 @@ impl Scope {
         }
         Some(both)
     }
+}
+
+fn parse_set<T: Ord + TryFrom<String, Error = InvalidScope>>(
+    texts: &[String],
+) -> Result<BTreeSet<T>, InvalidScope> {
+    if texts.len() > MAX_ENTRIES {
+        return Err(InvalidScope::TooMany);
+    }
+    texts.iter().cloned().map(T::try_from).collect()
 }
 
 /// The labels that a selector requires with `label:key=value`, and with `key=value` too if `or_attributes`.
@@ -368,6 +403,30 @@ mod tests {
         assert!(!scope(json!({"projects": ["shop"]})).contains(&scope(json!({"projects": ["shop*"]}))));
         assert_eq!(Scope::intersection(None, Some(&one)), Some(one));
         assert_eq!(Scope::intersection(None, None), None);
+    }
+
+    #[test]
+    fn a_limit_on_domains_survives_tokens_and_groups() {
+        let shop = scope(json!({"projects": ["shop"], "domains": ["Shop.test.", "*.shop.test"]}));
+        let allowed = |scope: &Scope| {
+            ["shop.test", "a.b.shop.test", "myshop.test", "blog.test"].map(|it| scope.allows_domain(it))
+        };
+        let narrowed = |token| allowed(&Scope::intersection(Some(&scope(token)), Some(&shop)).unwrap());
+        assert_eq!(narrowed(json!({"projects": ["shop"]})), [true, true, false, false]);
+        assert_eq!(narrowed(json!({"domains": ["*.b.shop.test"]})), [false, true, false, false]);
+        assert_eq!(narrowed(json!({"domains": ["blog.test"]})), [false; 4]);
+        assert!(!shop.contains(&scope(json!({"domains": ["*.test"]}))));
+
+        let joined = |group| allowed(&Scope::default().union(&shop).union(&scope(group)));
+        assert_eq!(joined(json!({"agents": ["*"]})), [true, true, false, false]);
+        assert_eq!(
+            joined(json!({"projects": ["blog"], "domains": ["blog.test"]})),
+            [true, true, false, true]
+        );
+        assert_eq!(joined(json!({"projects": ["blog"]})), [true; 4]);
+        for bad in ["", "*", "a*.test", "a..test", "a.test/b", "https://a.test"] {
+            assert!(DomainPattern::try_from(bad.to_owned()).is_err(), "{bad}");
+        }
     }
 
     #[test]

@@ -5,7 +5,8 @@ use std::net::Ipv4Addr;
 
 use host_proto::id::{HostId, ProjectId};
 use hosting_model::hosting::{Host, HostMode};
-use model::{Labels, UnixMillis};
+use model::scope::ScopedLabels;
+use model::{Labels, Scope, UnixMillis};
 use serde_json::{Value, json};
 use store::audit;
 use store::audit::AuditEntry;
@@ -33,6 +34,8 @@ pub struct HostChange {
     pub allowed_paths: Option<Vec<String>>,
     /// Whether it is in adopting mode, where it removes nothing.
     pub adopting: Option<bool>,
+    /// The scope of the operator. Only its projects see the labels that change.
+    pub scope: Option<Scope>,
 }
 
 /// Which resources block the removal of a host.
@@ -88,7 +91,7 @@ impl Store {
             let before = by_id(db.conn, &id)?.ok_or(StoreError::Missing("host"))?;
             expected.check(before.version, "host")?;
             let mut after = before.clone();
-            let HostChange { name, labels, mode, allowed_paths, adopting } = change.clone();
+            let HostChange { name, labels, mode, allowed_paths, adopting, scope } = change.clone();
             after.name = name.unwrap_or(after.name);
             after.labels = labels.unwrap_or(after.labels);
             after.mode = mode.unwrap_or(after.mode);
@@ -107,6 +110,16 @@ impl Store {
             if changed == 0 {
                 return Err(StoreError::Exists("a host with this name"));
             }
+            if !after.adopting {
+                db.conn.execute("DELETE FROM host_hold WHERE host_id = ?1", [id.as_str()])?;
+            }
+            let mut select = db.conn.prepare_cached("SELECT scoped_labels FROM host WHERE id = ?1")?;
+            let mut scoped: ScopedLabels =
+                json::first(&mut select, [id.as_str()], |row| json::read(row, 0, "label"))?
+                    .unwrap_or_default();
+            scoped.record(scope.as_ref(), &before.labels, &after.labels);
+            let sql = "UPDATE host SET scoped_labels = ?2 WHERE id = ?1";
+            db.conn.execute(sql, (id.as_str(), json::encode(&scoped, "label")?))?;
             audit::record(db, &entry.with(Some(audit_state(&before)), Some(audit_state(&after))))?;
             Ok(after)
         })

@@ -6,6 +6,7 @@ use host_proto::id::{HostId, ProjectId, VolumeId};
 use host_proto::inventory::Inventory;
 use hosting_model::hosting::{Host, NetworkPlacement, ProjectSnapshot, RegistryCredential};
 use hosting_model::service::ServiceSpec;
+use model::scope::ScopedLabels;
 use store::error::StoreError;
 use store::secrets::SealedSecret;
 use store::sql::{Connection, Params, Row};
@@ -17,6 +18,8 @@ use crate::Store;
 #[derive(Debug, Clone, PartialEq)]
 pub struct HostLoad {
     pub host: Host,
+    /// The changes to its labels that only some projects see.
+    pub scoped_labels: ScopedLabels,
     /// Number of replicas across all projects.
     pub replicas: usize,
     /// The networks of all projects on it, each with the name under which it can be joined.
@@ -96,8 +99,13 @@ pub(super) fn loads<P: Params + Copy>(
     ports: bool,
 ) -> Result<Vec<HostLoad>, StoreError> {
     let columns = hosts::COLUMNS;
-    let sql = format!("SELECT {columns} FROM host WHERE {} ORDER BY name", condition.replace("{}", "id"));
-    let found = json::rows(&mut conn.prepare_cached(&sql)?, params, hosts::host)?;
+    let sql = format!(
+        "SELECT {columns}, scoped_labels FROM host WHERE {} ORDER BY name",
+        condition.replace("{}", "id")
+    );
+    let last_column = columns.split(',').count();
+    let row = |row: &Row<'_>| Ok((hosts::host(row)?, json::read(row, last_column, "label")?));
+    let found = json::rows(&mut conn.prepare_cached(&sql)?, params, row)?;
     let on_host = condition.replace("{}", "host_id");
     let sql = format!(
         "SELECT id, name, networks, volumes, created_at, version FROM project
@@ -149,7 +157,8 @@ pub(super) fn loads<P: Params + Copy>(
             used.entry(host).or_default().push(host_ports);
         }
     }
-    let load = |host: Host| HostLoad {
+    let load = |(host, scoped_labels): (Host, ScopedLabels)| HostLoad {
+        scoped_labels,
         replicas: counts.get(&host.id).copied().unwrap_or(0),
         networks: networks.remove(&host.id).unwrap_or_default(),
         ports: used.remove(&host.id).unwrap_or_default(),

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use host_proto::desired::{AccessRules, HttpRoute};
 use hosting_model::hosting::ingress::{Claim, Rules, name_covers};
 
-/// Attaches to each route the rules for its name. A name that has rules but is served only by a wildcard gets copies of
-/// the wildcard's routes, so that a host without support for rules does not serve it through the wildcard.
+/// Attaches to each route the rules for its name and project. A name that has rules but is served only by a wildcard
+/// gets copies of the wildcard's routes, so that a host without support for rules does not serve it through the wildcard.
 pub fn apply_rules(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute> {
     let names: BTreeSet<&str> = rules.iter().map(|it| it.name.as_str()).collect();
     for name in names {
@@ -17,7 +17,12 @@ pub fn apply_rules(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute
             routes.extend(copies);
         }
     }
-    routes.iter_mut().for_each(|route| route.rules = effective(rules, &route.domain.name));
+    for route in &mut routes {
+        let project = route.service.split('/').next().unwrap_or_default();
+        let applying =
+            rules.iter().filter(|it| name_covers(&it.name, &route.domain.name) && it.applies_to(project));
+        route.rules = effective(&applying.cloned().collect::<Vec<_>>(), &route.domain.name);
+    }
     routes
 }
 

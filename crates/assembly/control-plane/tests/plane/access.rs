@@ -1,6 +1,6 @@
 //! Users, passwords and API tokens: what they grant, and that revocation is immediate.
 
-mod scopes;
+pub(crate) mod scopes;
 
 use api::api_tokens::{CreatedApiToken, NewApiToken};
 use api::users::{AccountChange, NewAccount, NewPassword};

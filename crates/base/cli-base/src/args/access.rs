@@ -65,6 +65,9 @@ pub struct ScopeFlags {
     /// Limit the role to this configuration, or to a prefix such as 'shop-*' (repeatable)
     #[arg(long, value_name = "NAME")]
     config: Vec<String>,
+    /// Let its projects add only this domain, or those under one such as '*.shop.example.com' (repeatable)
+    #[arg(long, value_name = "NAME")]
+    domain: Vec<String>,
 }
 
 impl ScopeFlags {
@@ -75,6 +78,7 @@ impl ScopeFlags {
             hosts: self.host_selector,
             agents: self.selector,
             configs: self.config,
+            domains: Some(self.domain).filter(|it| !it.is_empty()),
         };
 
         Some(scope).filter(|it| *it != api_base::scopes::Scope::default())
@@ -112,7 +116,7 @@ pub(crate) struct UsersCreate {
 /// `muster users set`.
 #[derive(Debug, Clone, Args)]
 #[command(group(clap::ArgGroup::new("change").multiple(true).required(true)
-    .args(["unscoped", "project", "host_selector", "selector", "config", "role", "disable", "enable", "new_password", "password_stdin"])))]
+    .args(["unscoped", "project", "host_selector", "selector", "config", "domain", "role", "disable", "enable", "new_password", "password_stdin"])))]
 pub(crate) struct UsersSet {
     /// Username
     #[arg(add = names(ResourceKind::User))]
@@ -149,6 +153,9 @@ pub(crate) struct UsersAccess {
     /// Username; the user may already be removed
     #[arg(add = names(ResourceKind::User))]
     pub(crate) name: String,
+    /// Become the owner of the user's objects, which resumes suspended Git sources and silences
+    #[arg(long)]
+    pub(crate) take_over: bool,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

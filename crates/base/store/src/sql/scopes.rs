@@ -49,11 +49,13 @@ impl Store {
         .await
     }
 
-    /// The scopes of all users, and of the API tokens that are not revoked.
+    /// The scopes of all users, group mappings, CI rules and Git sources, and of the API tokens that are not revoked.
     pub async fn scopes(&self) -> Result<Vec<Scope>, StoreError> {
         self.read(|reader| {
             let mut statement = reader.conn.prepare_cached(
-                "SELECT scope FROM account UNION SELECT scope FROM api_token WHERE revoked_at IS NULL",
+                "SELECT scope FROM account UNION SELECT scope FROM api_token WHERE revoked_at IS NULL
+                 UNION SELECT scope FROM sso_group UNION SELECT scope FROM ci_rule
+                 UNION SELECT scope FROM git_source",
             )?;
             let mut all = Vec::new();
             for text in statement.query_map([], |row| row.get(0))? {

@@ -8,7 +8,7 @@ use agent_config::secret::template::{Reference, Template};
 use agent_config::{ConfigFile, ConfigFiles};
 use fleet_core::configs::Configs;
 use fleet_core::plan::Plan;
-use model::selector::LABEL_PREFIX;
+use model::selector::{LABEL_PREFIX, Requirement};
 use model::{AssignmentId, Attributes, Labels, Scope, Selector};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -98,6 +98,8 @@ pub(crate) struct LabelConstraints<'s> {
     scope: &'s Scope,
     /// Label selectors of other scopes and of assignments outside this scope.
     others: Vec<Selector>,
+    /// Selectors of the assignments whose configurations are outside this scope.
+    foreign: Vec<Selector>,
     keys: BTreeSet<String>,
 }
 
@@ -120,6 +122,20 @@ impl LabelConstraints<'_> {
                 "these labels would move an agent into or out of another scope; ask an operator without a scope",
             ));
         }
+        // A term on a key that is no label here may be met by what the agent reports.
+        let may_match = |selector: &Selector, labels: &Labels| {
+            let is_open = |it: &Requirement| {
+                !it.key().starts_with(LABEL_PREFIX)
+                    && !before.contains_key(it.key())
+                    && !after.contains_key(it.key())
+            };
+            selector.requirements().iter().all(|it| is_open(it) || it.matches_labelled(&none, labels))
+        };
+        if self.foreign.iter().any(|it| may_match(it, after) && !may_match(it, before)) {
+            return Err(ApiError::forbidden(
+                "an assignment outside your scope selects these labels; ask an operator without a scope",
+            ));
+        }
         Ok(())
     }
 }
@@ -136,7 +152,13 @@ pub(crate) async fn label_constraints<'s>(
     });
     let others = sets.chain(assigned).filter_map(|it| Selector::try_new(it).ok());
     let others = others.filter(|it| !scope.allows_selector(it)).collect();
-    Ok(LabelConstraints { scope, others, keys: selecting_keys(&plan, scope) })
+    let is_foreign = |id| plan.revision(id).is_some_and(|it| !scope.allows_config(&it.config));
+    // An assignment that is limited to the scope's agents is meant for them.
+    let foreign = plan.assignments().iter().filter(|it| {
+        !scope.allows_selector(&it.selector) && it.settled.into_iter().chain(it.target).any(is_foreign)
+    });
+    let foreign = foreign.map(|it| it.selector.clone()).collect();
+    Ok(LabelConstraints { scope, others, foreign, keys: selecting_keys(&plan, scope) })
 }
 
 /// Returns a predicate for the assignments visible to the caller.

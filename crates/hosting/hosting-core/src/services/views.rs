@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use host_proto::id::{HostId, ProjectId, VolumeId};
+use host_proto::id::{HostId, VolumeId};
 use host_proto::message::OrphanedVolume;
-use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::hosting::{Project, ProjectSnapshot};
 use scheduler::{HostSubnets, HostView};
 use store::StoreError;
 
@@ -16,7 +16,7 @@ use super::Services;
 #[derive(Debug, Clone)]
 pub struct HostViewQuery<'a> {
     /// The project being scheduled. Only other projects' ports count as conflicts.
-    pub(crate) project: &'a ProjectId,
+    pub(crate) project: &'a Project,
     /// The hosts to load; `None` for all.
     pub(crate) hosts: Option<BTreeSet<HostId>>,
     /// Whether to load published ports.
@@ -27,7 +27,7 @@ impl<'a> HostViewQuery<'a> {
     /// Selects the hosts that a project currently uses.
     pub fn project_hosts(snapshot: &'a ProjectSnapshot, ports: bool) -> Self {
         let host_ids = Some(snapshot.hosts().into_iter().cloned().collect());
-        Self { project: &snapshot.project.id, hosts: host_ids, ports }
+        Self { project: &snapshot.project, hosts: host_ids, ports }
     }
 
     /// Widens the selection to all hosts.
@@ -37,7 +37,7 @@ impl<'a> HostViewQuery<'a> {
 }
 
 impl Services {
-    /// Loads host views, including other projects' resources on those hosts.
+    /// Loads host views, including other projects' resources on those hosts. Labels are as the project sees them.
     pub async fn host_views(&self, query: &HostViewQuery<'_>) -> Result<Vec<HostView>, StoreError> {
         let host_ids = query.hosts.as_ref().map(|ids| ids.iter().cloned().collect::<Vec<_>>());
         if host_ids.as_ref().is_some_and(Vec::is_empty) {
@@ -45,9 +45,10 @@ impl Services {
         }
         let loads = self.store.host_loads(host_ids, query.ports).await?;
         let leftover = self.orphaned_volumes(loads.iter().map(|load| &load.host.id)).await?;
-        let views = loads.into_iter().map(|load| {
+        let views = loads.into_iter().map(|mut load| {
+            load.scoped_labels.hide_from(&query.project.name, &mut load.host.labels);
             let mut ports = BTreeMap::new();
-            for other in load.ports.iter().filter(|it| it.project_id != *query.project) {
+            for other in load.ports.iter().filter(|it| it.project_id != query.project.id) {
                 for port in &other.spec.ports {
                     ports.insert((port.host, port.protocol.into()), other.service.clone());
                 }
@@ -77,7 +78,7 @@ impl Services {
                         .networks
                         .into_iter()
                         .rev()
-                        .filter(|(_, it)| it.project_id != *query.project)
+                        .filter(|(_, it)| it.project_id != query.project.id)
                         .map(|(name, it)| (name, it.subnet))
                         .collect(),
                     local: crate::live::local_subnets(&load.host.facts),

@@ -9,7 +9,7 @@ use server_base::http::caller::Caller;
 
 use super::resolve::RequiredImage;
 use crate::Context;
-use crate::context::scope::{enforce_scope, is_foreign_image};
+use crate::context::scope::{enforce_scope, is_foreign_image, network_volume_refusals};
 
 impl Context {
     /// Returns the validated deployment and the images that must be built for it.
@@ -22,8 +22,20 @@ impl Context {
         let (mut deployment, needed) =
             crate::builds::resolve::read_with_builds(&self.services, caller.scope(), project, body).await?;
         self.add_collector(&mut deployment, caller.scope().is_some()).await?;
-        let Some(scope) = caller.scope() else { return Ok((deployment, needed)) };
-        let mut refusals = enforce_scope(self, scope, project, &mut deployment.compose).await?;
+        // An adopted project already mounts its volumes.
+        let host_access = body.allow_host_access || deployment.adopt.is_some();
+        let mut refusals =
+            network_volume_refusals(&self.store, caller, project, &deployment.compose, host_access).await?;
+        let Some(scope) = caller.scope() else {
+            return if refusals.is_empty() {
+                Ok((deployment, needed))
+            } else {
+                Err(DeployError::Refused(refusals))
+            };
+        };
+        refusals.extend(
+            enforce_scope(self, scope, caller.is_unattended(), project, &mut deployment.compose).await?,
+        );
         refusals.extend(
             deployment
                 .adopt

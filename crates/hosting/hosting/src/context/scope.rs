@@ -1,11 +1,12 @@
 //! Prevents a scoped caller from reaching another scope through a host, network, volume, image or domain. A project may
 //! keep what it already has, because an unscoped operator granted it.
 
-use host_proto::desired::{Domain, VolumeOrigin, host_capabilities};
+use host_proto::desired::{Domain, VolumeKind, VolumeOrigin, host_capabilities};
 use host_proto::task::BUILT_IN_REGISTRY;
+use hosting_core::services::deploy::DeploymentPlan;
 use hosting_model::hosting::ingress::Claim;
 use hosting_model::hosting::{Host, ProjectSnapshot, Release};
-use hosting_model::service::ServiceSpec;
+use hosting_model::service::{ServiceSpec, VolumeSpec};
 use hosting_store::Store;
 use model::Scope;
 use model::scope::LabelSet;
@@ -17,6 +18,8 @@ use store::StoreError;
 use crate::{Context, Runtime};
 
 const UNSCOPED_ONLY: &str = "only an operator without a scope can";
+/// Host labels that decide where every project's domains and certificate keys, and its builds, go.
+const SERVER_WIDE_LABELS: [&str; 2] = ["ingress", "builder"];
 
 /// Whether exec into a release's containers gives access to their host.
 pub(crate) fn has_host_access(release: &Release) -> bool {
@@ -62,10 +65,65 @@ pub(crate) fn domain_refusal(scope: &Scope, claims: &[Claim<'_>], new: &Domain) 
     if new.name.starts_with('*') {
         return Some(format!("{UNSCOPED_ONLY} add the wildcard domain {new}"));
     }
+    if !scope.allows_domain(&new.name) {
+        return Some(format!(
+            "domain {} is not among the domains of your scope; see `muster whoami`",
+            new.name
+        ));
+    }
     let covers =
         |name: &str| name == new.name || name.strip_prefix('*').is_some_and(|it| new.name.ends_with(it));
     let is_taken = claims.iter().any(|it| !is_own(&it) && covers(&it.domain.name));
     is_taken.then(|| format!("domain {} is used outside your scope", new.name))
+}
+
+/// Checks the domains of a plan that restores earlier releases, which may no longer be the scope's to claim.
+pub(crate) async fn check_planned_domains(
+    context: &Context,
+    caller: &Caller,
+    plan: &DeploymentPlan,
+) -> Result<(), ApiError> {
+    let Some(scope) = caller.scope() else { return Ok(()) };
+    let snapshot = context.services.ingress.snapshot().await?;
+    let claims = snapshot.rows.domains.claims();
+    plan.domains()
+        .find_map(|it| domain_refusal(scope, &claims, it))
+        .map(ApiError::conflict)
+        .map_or(Ok(()), Err)
+}
+
+/// Returns the refusals for network volumes that the project does not have yet. The host's kernel mounts them, from any
+/// address that the host can reach, so adding one needs host access.
+pub(crate) async fn network_volume_refusals(
+    store: &Store,
+    caller: &Caller,
+    project: &str,
+    compose: &compose::Project,
+    allow_host_access: bool,
+) -> Result<Vec<String>, StoreError> {
+    let volumes = compose
+        .services
+        .iter()
+        .flat_map(|service| service.spec.shared.volumes.iter().map(move |volume| (&service.name, volume)));
+    let remote: Vec<_> = volumes.filter(|(_, it)| it.kind() == VolumeKind::Remote).collect();
+    if remote.is_empty() || (allow_host_access && (caller.scope().is_none() || caller.is_unattended())) {
+        return Ok(Vec::new());
+    }
+    let snapshot = store.project(project).await?;
+    let is_granted = |new: &VolumeSpec| {
+        snapshot.iter().any(|snapshot| {
+            let released = snapshot.releases.values().flat_map(|it| &it.spec.shared.volumes);
+            released.chain(snapshot.volumes.iter().map(|it| &it.spec)).any(|it| it.options == new.options)
+        })
+    };
+    let fix = match caller.scope().filter(|_| !caller.is_unattended()) {
+        Some(_) => "have an operator without a scope deploy it once",
+        None => "add --allow-host-access",
+    };
+    let refusal = |(service, volume): (&String, &VolumeSpec)| {
+        format!("{service}: the network volume {} needs host access; {fix}", volume.name)
+    };
+    Ok(remote.into_iter().filter(|(_, it)| !is_granted(it)).map(refusal).collect())
 }
 
 /// Network and volume names, as they appear on a host.
@@ -97,6 +155,7 @@ fn is_name_in_scope(scope: &Scope, name: &str) -> bool {
 pub(crate) async fn enforce_scope(
     context: &Context,
     scope: &Scope,
+    is_unattended: bool,
     project: &str,
     compose: &mut compose::Project,
 ) -> Result<Vec<String>, StoreError> {
@@ -110,7 +169,7 @@ pub(crate) async fn enforce_scope(
     for service in &mut compose.services {
         let spec = &mut service.spec;
         let domains = spec.domains.iter().filter_map(|it| domain_refusal(scope, &claims, it));
-        let own = service_refusals(context, scope, spec).into_iter().chain(domains);
+        let own = service_refusals(context, scope, spec, is_unattended).into_iter().chain(domains);
         refusals.extend(own.map(|reason| format!("{}: {reason}", service.name)));
         if !scope.allows_placement(&model::Labels::new()) {
             spec.placement.scope = placement.iter().cloned().collect();
@@ -158,11 +217,20 @@ async fn shared_refusals(
     Ok(refusals)
 }
 
-fn service_refusals(context: &Context, scope: &Scope, spec: &ServiceSpec) -> Vec<String> {
+fn service_refusals(
+    context: &Context,
+    scope: &Scope,
+    spec: &ServiceSpec,
+    is_unattended: bool,
+) -> Vec<String> {
     let mut refusals: Vec<_> =
         spec.needed_host_access().iter().map(|it| format!("{UNSCOPED_ONLY} deploy {it}")).collect();
     if spec.host_access && refusals.is_empty() {
         refusals.push(format!("{UNSCOPED_ONLY} allow host access"));
+    }
+    // A Git source has host access only if an operator without a scope approved it.
+    if is_unattended && spec.host_access {
+        refusals.clear();
     }
     let foreign =
         spec.container.images().filter(|it| is_foreign_image(context, scope, it.registry(), it.repository()));
@@ -180,20 +248,33 @@ pub(crate) fn is_foreign_image(context: &Context, scope: &Scope, registry: &str,
     is_built_in && !scope.allows_repository(repository)
 }
 
-/// Rejects label changes that move a host out of the scope, or into or out of another scope.
+/// Rejects a scoped caller's removal of a designated ingress host, whose domains would move to other hosts.
+pub(crate) fn check_host_removal(caller: &Caller, host: &Host) -> Result<(), ApiError> {
+    match host.labels.get("ingress") {
+        Some(value) if value == "true" => caller.require_unscoped("removing a host with ingress=true"),
+        _ => Ok(()),
+    }
+}
+
+/// Rejects label changes that concern every project, or that move a host out of the scope, or into or out of another.
 pub(crate) async fn check_host_labels(
     store: &Store,
     scope: &Scope,
     host: &Host,
     labels: &model::Labels,
 ) -> Result<(), ApiError> {
+    if let Some(key) = SERVER_WIDE_LABELS.iter().find(|key| host.labels.get(**key) != labels.get(**key)) {
+        return Err(ApiError::forbidden(format!(
+            "the label {key} affects every project; {UNSCOPED_ONLY} change it"
+        )));
+    }
     let scopes = store.scopes().await?;
     let crosses =
         |set: &LabelSet| !scope.allows_host(set.labels()) && set.matches(&host.labels) != set.matches(labels);
     if !scope.allows_host(labels) || scopes.iter().flat_map(|it| &it.hosts).any(crosses) {
         return Err(ApiError::forbidden(format!("{UNSCOPED_ONLY} move a host into or out of a scope")));
     }
-    // Another project's selector would send its containers and secrets here.
+    // Other projects do not see the change, but the host would look eligible to their operators.
     for project in store.projects().await?.iter().filter(|it| !scope.allows_project(&it.name)) {
         let releases = store.project(project.id.as_str()).await?.map(|it| it.releases).unwrap_or_default();
         let relabelled = Host { labels: labels.clone(), ..host.clone() };

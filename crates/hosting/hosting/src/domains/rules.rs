@@ -14,7 +14,7 @@ use hosting_core::domains::snapshot::Snapshot;
 use hosting_model::hosting::ingress::{Claim, Rules, name_covers};
 use hosting_model::service::domain;
 use hosting_store::ingress::{IngressRows, IngressWrite};
-use model::Role;
+use model::{Role, Scope};
 use serde_json::{Value, json};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -27,6 +27,8 @@ use crate::context::Context;
 
 /// Maximum number of paths with rules: per name, and in total.
 const MAX_RULES: (usize, usize) = (32, 4096);
+/// The share of the total that one scope can use.
+const MAX_RULES_PER_SCOPE: usize = 1024;
 
 pub(super) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(list, add)).routes(routes!(set, remove))
@@ -41,9 +43,12 @@ fn affected<'a>(claims: &[Claim<'a>], name: &str) -> Vec<Claim<'a>> {
     claims.iter().filter(applies_to).copied().collect()
 }
 
-/// A scoped caller needs access to every project that the rules affect. `adding` means that the caller is about to
-/// claim the name.
+/// A scoped caller needs an exact name that only its projects serve. `adding` means that the caller is about to claim
+/// the name.
 fn authorize(caller: &Caller, rows: &IngressRows, name: &str, adding: bool) -> Result<(), ApiError> {
+    if name.starts_with('*') {
+        return caller.require_unscoped("changing the rules of a wildcard");
+    }
     let affected = affected(&rows.domains.claims(), name);
     let is_own = affected.iter().all(|it| caller.can_access_project(&it.project.project.name));
     if is_own && (adding || !affected.is_empty()) {
@@ -63,7 +68,8 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Dom
         caller.scope().is_none()
             || affected(&claims, &rules.name)
                 .iter()
-                .any(|it| caller.can_access_project(&it.project.project.name))
+                .map(|it| &it.project.project.name)
+                .any(|project| caller.can_access_project(project) && rules.applies_to(project))
     };
     let items = snapshot
         .rows
@@ -88,7 +94,7 @@ async fn add(
         context.services.ingress.hosts_without_access_rules(&*context.services.ingress.snapshot().await?);
     let add_rules = |rows: &IngressRows, new: &domain::Domain, (mut writes, entry): Changes| {
         authorize(&caller, rows, &new.name, true)?;
-        let rules = change::apply(stored(rows, new), rules, users)?;
+        let rules = change::apply(editable(&caller, rows, new), rules, users)?;
         writes.push(write(rows, &rules, &outdated)?);
         let mut after = entry.as_ref().and_then(|it| it.after.clone()).unwrap_or_default();
         after["rules"] = audit_details(&rules, &stored(rows, new));
@@ -116,7 +122,7 @@ async fn set(
     let decide = |rows: &IngressRows| {
         authorize(&caller, rows, &target.name, false)?;
         let old = stored(rows, &target);
-        let new = change::apply(old.clone(), body, users)?;
+        let new = change::apply(editable(&caller, rows, &target), body, users)?;
         let entry = caller
             .entry("domain-rules.change", format!("domain/{target}"))
             .with(Some(audit_details(&old, &old)), Some(audit_details(&new, &old)));
@@ -172,6 +178,18 @@ fn stored(rows: &IngressRows, target: &domain::Domain) -> Rules {
     found.cloned().unwrap_or_else(|| Rules::none(target))
 }
 
+/// Returns the rules that a change starts from, with the caller as their author. Those that another scope left behind
+/// are replaced.
+fn editable(caller: &Caller, rows: &IngressRows, target: &domain::Domain) -> Rules {
+    let old = stored(rows, target);
+    let is_foreign = old.scope.is_some() && !share_projects(old.scope.as_ref(), caller.scope());
+    Rules { scope: caller.scope().cloned(), ..if is_foreign { Rules::none(target) } else { old } }
+}
+
+fn share_projects(one: Option<&Scope>, other: Option<&Scope>) -> bool {
+    Scope::intersection(one, other).is_none_or(|both| !both.projects.is_empty())
+}
+
 /// Builds the write for `new`. A name's first rule is rejected if it would take the name out of service on an
 /// `outdated` host.
 fn write(rows: &IngressRows, new: &Rules, outdated: &[String]) -> Result<IngressWrite, ApiError> {
@@ -181,6 +199,14 @@ fn write(rows: &IngressRows, new: &Rules, outdated: &[String]) -> Result<Ingress
     if is_new && (others.count() >= MAX_RULES.0 || rows.rules.len() >= MAX_RULES.1) {
         let reason =
             format!("at most {} paths of a name can have rules, and {} in all", MAX_RULES.0, MAX_RULES.1);
+        return Err(ApiError::unprocessable(None, reason));
+    }
+    let is_same_team =
+        |it: &&Rules| it.scope.is_some() && share_projects(it.scope.as_ref(), new.scope.as_ref());
+    if is_new && new.scope.is_some() && rows.rules.iter().filter(is_same_team).count() >= MAX_RULES_PER_SCOPE
+    {
+        let reason =
+            format!("a scope can have rules for at most {MAX_RULES_PER_SCOPE} paths; remove some first");
         return Err(ApiError::unprocessable(None, reason));
     }
     let is_first = is_new && !rows.rules.iter().any(|it| name_covers(&it.name, &new.name));
@@ -231,6 +257,11 @@ fn with_warnings(ingress: &Ingress, snapshot: &Snapshot, claims: &[Claim<'_>], r
     );
     if affected.is_empty() {
         warnings.push("no domain has this name; the rules apply once one does".to_owned());
+    }
+    if affected.iter().any(|it| !rules.applies_to(&it.project.project.name)) {
+        let text =
+            "the rules were set within a scope, and do not apply to the other projects that serve this name";
+        warnings.push(text.to_owned());
     }
     if !rules.access.users.is_empty() && affected.iter().any(|it| !it.domain.https) {
         warnings.push("the domain is served without HTTPS, so passwords travel unencrypted".to_owned());

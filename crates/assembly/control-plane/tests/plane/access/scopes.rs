@@ -17,31 +17,31 @@ use crate::fleet::configs::{GOOD, file};
 use crate::fleet::offers::Poller;
 use crate::hosting::hosts::{RunningHost, start_host_with};
 
-struct Team {
+pub(crate) struct Team {
     name: &'static str,
-    user: Operator,
+    pub(crate) user: Operator,
     /// A session's bearer token.
     token: String,
     agent: Poller,
     uid: String,
-    host: RunningHost,
+    pub(crate) host: RunningHost,
 }
 
-struct Teams {
-    server: TestServer,
+pub(crate) struct Teams {
+    pub(crate) server: TestServer,
     client: Client,
-    admin: Operator,
-    ant: Team,
-    zebra: Team,
+    pub(crate) admin: Operator,
+    pub(crate) ant: Team,
+    pub(crate) zebra: Team,
     _dir: tempfile::TempDir,
 }
 
-fn scope(name: &str) -> Value {
+pub(crate) fn scope(name: &str) -> Value {
     let (names, labels) = ([format!("{name}-*")], [format!("team={name}")]);
     json!({ "projects": names, "hosts": labels, "agents": labels, "configs": names })
 }
 
-fn compose(text: &str) -> Value {
+pub(crate) fn compose(text: &str) -> Value {
     json!({ "files": [{ "name": "compose.yaml", "text": text }] })
 }
 
@@ -89,7 +89,7 @@ impl Team {
     }
 
     /// Deploys the project `NAME-shop`, and returns the deployment's ID.
-    async fn deploy(&self, text: &str) -> String {
+    pub(crate) async fn deploy(&self, text: &str) -> String {
         let started = self
             .user
             .call_ok("POST", &format!("/projects/{}-shop/deployments", self.name), compose(text))
@@ -122,7 +122,7 @@ impl Team {
 }
 
 impl Teams {
-    async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let server = TestServer::start(dir.path()).await;
         let admin = crate::fleet::first_admin(&server).await;
@@ -157,7 +157,7 @@ impl Teams {
 }
 
 /// Asserts that a call fails with this status and message.
-async fn assert_refused(
+pub(crate) async fn assert_refused(
     user: &Operator,
     (method, path): (&str, &str),
     body: Value,

@@ -25,12 +25,14 @@ pub fn scope_to_api(scope: &Scope) -> api_base::scopes::Scope {
         hosts: texts(&scope.hosts),
         agents: texts(&scope.agents),
         configs: texts(&scope.configs),
+        domains: scope.domains.as_ref().map(texts),
     }
 }
 
 /// Parses the `scope` field of a request body.
 pub fn scope_from_api(scope: &api_base::scopes::Scope) -> Result<Scope, ApiError> {
     Scope::parse(&scope.projects, &scope.hosts, &scope.agents, &scope.configs)
+        .and_then(|parsed| parsed.with_domains(scope.domains.as_deref()))
         .map_err(|error| ApiError::unprocessable(Some("scope".to_owned()), error.to_string()))
 }
 

@@ -1,7 +1,7 @@
 //! Refuses plans whose domains are taken or cannot be served, or whose ports collide with the ingress.
 
 use host_proto::desired::Domain;
-use hosting_model::hosting::ingress::{Settings, name_covers};
+use hosting_model::hosting::ingress::{Rules, Settings, name_covers};
 use scheduler::certificates::{best, lacks_wildcard, unobtainable};
 use server_base::clock;
 use store::StoreError;
@@ -11,6 +11,13 @@ use crate::domains::conflicts;
 
 pub(super) fn domains_of(planned: &ServicePlan) -> &[Domain] {
     planned.release.as_ref().map_or(&[], |it| &it.spec.domains)
+}
+
+impl DeploymentPlan {
+    /// The domains that the planned releases declare.
+    pub fn domains(&self) -> impl Iterator<Item = &Domain> {
+        self.planned.iter().flat_map(domains_of)
+    }
 }
 
 /// Adds refusals and warnings to a plan whose services are placed.
@@ -47,6 +54,14 @@ pub(super) async fn check(
             } else if domain.https && best(&rows.certificates, &domain.name, now).is_none() {
                 plan.warnings
                     .extend(unobtainable(&domain.name, &rows.settings.acme_directory, dns).map(with_context));
+            }
+            let is_foreign =
+                |it: &Rules| name_covers(&it.name, &domain.name) && !it.applies_to(&plan.project.name);
+            if rows.rules.iter().any(is_foreign) {
+                plan.warnings.push(with_context(
+                    "its name has access rules of another scope, which do not apply to it",
+                ));
+                continue;
             }
             if claims.iter().any(|it| it.domain.name == domain.name) {
                 continue;
