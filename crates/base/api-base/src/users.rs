@@ -40,14 +40,15 @@ pub struct CreatedAccessList {
     pub items: Vec<CreatedAccess>,
 }
 
-/// A resource created by a user that grants access and remains after the user is removed.
+/// An object that a user made or owns, and that keeps acting or grants access.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedAccess {
-    /// `token` (an enrolment token), `host`, `user`, `approval-rule`, `backup-target`, `webhook` or `alert-channel`.
+    /// `token` (an enrolment token), `host`, `user`, `alert-channel`, `approval-rule`, `backup-schedule`, `backup-target`,
+    /// `registry`, `source`, `sso-group`, `sso-provider`, `webhook`, `silence`, `ci-rule`, `api-token` or `join-token`.
     pub kind: String,
     /// Its name or ID.
     pub name: String,
-    /// A token's label or a user's role; otherwise empty.
+    /// A token's label, a silence's comment, or the role of a user or CI rule; otherwise empty.
     pub label: String,
 }
 

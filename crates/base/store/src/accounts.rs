@@ -1,5 +1,6 @@
 //! User accounts. The control plane hashes and verifies passwords; sessions are in `crate::sessions`.
 
+pub mod owners;
 pub mod sign_in;
 
 use model::{Role, Scope, TokenHash, UnixMillis, User, UserId};
@@ -47,47 +48,6 @@ const BY_USER: &str =
     "IN (SELECT CAST(?1 AS TEXT) UNION SELECT label || '#' || id FROM api_token WHERE created_by = ?1)";
 
 impl Store {
-    /// Lists the objects created by a user that grant access and outlive the user, as `kind/name` with a label. Also
-    /// works after the user is deleted.
-    pub async fn access_created_by(&self, name: String) -> Result<Vec<(String, String)>, StoreError> {
-        self.read_snapshot(move |reader| {
-            let audited = format!("SELECT object FROM audit a WHERE actor {BY_USER} AND");
-            let queries = [
-                format!(
-                    "SELECT 'token/' || id, label FROM credential WHERE revoked_at IS NULL
-                     AND 'token/' || id IN ({audited} action = 'token.create') ORDER BY id"
-                ),
-                format!(
-                    "SELECT 'host/' || name, '' FROM host h WHERE (SELECT created_by FROM join_token
-                     WHERE used_by = h.id ORDER BY used_at DESC, id DESC LIMIT 1) {BY_USER} ORDER BY name"
-                ),
-                // The user may know a password that nobody has changed since.
-                format!(
-                    "SELECT 'user/' || name, role FROM account WHERE name <> ?1 AND (
-                         SELECT actor FROM audit WHERE object = 'user/' || account.name AND (
-                             action IN ('user.create', 'user.change-password')
-                             OR (action = 'user.change' AND after LIKE '%\"password\"%'))
-                         ORDER BY id DESC LIMIT 1) {BY_USER} ORDER BY name"
-                ),
-                format!(
-                    "SELECT object, '' FROM ({audited}
-                         action IN ('approval-rule.create', 'backup-target.set', 'webhook.create', 'alert-channel.create')
-                         AND NOT EXISTS (SELECT 1 FROM audit l WHERE l.object = a.object AND l.id > a.id
-                             AND l.action LIKE '%.delete')) found GROUP BY object ORDER BY object"
-                ),
-            ];
-            let mut all = Vec::new();
-            for sql in queries {
-                let mut statement = reader.conn.prepare_cached(&sql)?;
-                for row in statement.query_map([&name], |row| Ok((row.get(0)?, row.get(1)?)))? {
-                    all.push(row?);
-                }
-            }
-            Ok(all)
-        })
-        .await
-    }
-
     /// Creates a user. Durable. Returns `StoreError::Exists` if the name is taken.
     pub async fn create_user(&self, new: NewUser, entry: AuditEntry) -> Result<User, StoreError> {
         self.write(Durability::Durable, 1, move |db| {

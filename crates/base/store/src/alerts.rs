@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::channels::{Channel, ChannelSettings, ChannelStatus};
+use crate::accounts::owners::{self, Kind};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::sql::{Connection, Params};
@@ -92,14 +93,21 @@ impl Store {
         .await
     }
 
-    /// The silences that have not ended, oldest first.
+    /// The silences that have not ended, oldest first. One that its owner could not make any more is suspended.
     pub async fn silences(&self, now: UnixMillis) -> Result<Vec<Silence>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT id, body FROM alert_silence WHERE ends_at > $1 ORDER BY id";
-            Ok(json_rows(&reader.conn, sql, [now.0])?
-                .into_iter()
-                .map(|(id, it)| Silence { id, ..it })
-                .collect())
+            let rows = json_rows(&reader.conn, sql, [now.0])?;
+            let owners = owners::select(&reader.conn, Kind::SILENCE, None)?;
+            let is_in_force = |silence: &Silence| {
+                let Some(owner) = owners.get(&silence.id.to_string()) else { return true };
+                let is_in_scope = owner.scope.as_ref().is_none_or(|scope| match &silence.project {
+                    Some(project) => scope.allows_project(project),
+                    None => silence.scope.as_ref().is_some_and(|it| scope.contains(it)),
+                });
+                owner.is_authorized && is_in_scope
+            };
+            Ok(rows.into_iter().map(|(id, it)| Silence { id, ..it }).filter(is_in_force).collect())
         })
         .await
     }

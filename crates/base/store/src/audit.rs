@@ -12,6 +12,9 @@ use crate::value;
 use crate::webhooks::{self, Event};
 use crate::writer::Db;
 
+/// The name under which the server itself acts.
+pub(crate) const SERVER: &str = "muster";
+
 /// The author of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Actor {
@@ -42,7 +45,7 @@ pub struct AuditEntry {
 impl AuditEntry {
     /// Creates an entry with the server as its actor.
     pub fn system(at: UnixMillis, action: &'static str, object: impl Into<String>) -> Self {
-        let actor = Actor { kind: ActorKind::System, name: "muster".to_owned() };
+        let actor = Actor { kind: ActorKind::System, name: SERVER.to_owned() };
         Self {
             at,
             actor,
@@ -116,7 +119,7 @@ pub enum AuditOrder {
     OldestAfter(i64),
 }
 
-/// Writes an entry in the current transaction.
+/// Writes an entry in the current transaction, and stores the owner of what it makes.
 pub fn record(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> {
     let AuditEntry { at, actor, address, action, object, before, after, event } = entry;
     let mut statement = db.conn.prepare_cached(
@@ -126,6 +129,7 @@ pub fn record(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> {
     let json = |value: &Option<Value>| value.as_ref().map(Value::to_string);
     let kind = actor.kind.as_str();
     statement.submit((at.0, kind, &actor.name, address, action, object, json(before), json(after)))?;
+    crate::accounts::owners::track(db, entry)?;
     event.iter().try_for_each(|event| webhooks::enqueue_event(db, event, *at))
 }
 

@@ -23,8 +23,7 @@ pub struct Retention {
 
 // Each statement deletes one batch older than `?1`, so that other writes do not wait long.
 
-/// Deletes old audit entries, except those that `Store::access_created_by` reads and those covered by
-/// `PRUNE_ASSIGNMENT_AUDIT`.
+/// Deletes old audit entries, except those about access and those covered by `PRUNE_ASSIGNMENT_AUDIT`.
 const PRUNE_AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
     AND action NOT LIKE 'user.%' AND action NOT LIKE 'token.%' AND action NOT LIKE 'webhook.%'
     AND action NOT LIKE 'approval-rule.%' AND action NOT LIKE 'backup-target.%' AND action NOT LIKE 'alert-channel.%'

@@ -109,10 +109,15 @@ fn table() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     ]
 }
 
-/// Rows for trust, restarts and custom messages.
+/// Rows for previews, trust, restarts and custom messages.
 fn trust() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
+        ("GET", "/assignments/{id}/delete-preview", Viewer, Value::Null),
+        ("GET", "/agents/{uid}/config/unpin-preview", Viewer, Value::Null),
+        ("POST", "/labels/preview", Operator, json!({ "selector": "a=b", "set": { "a": "b" } })),
+        ("POST", "/config-secrets/{name}/preview", Operator, json!({ "content": "aHVudGVyMg==" })),
         ("GET", "/users/{name}/access", Admin, Value::Null),
+        ("POST", "/users/{name}/access/take-over", AdminSession, Value::Null),
         ("GET", "/webhooks", Admin, Value::Null),
         ("POST", "/webhooks", Admin, json!({ "name": "", "url": "" })),
         ("DELETE", "/webhooks/{name}", Admin, Value::Null),
@@ -302,6 +307,9 @@ fn storage() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
 /// Rows for alerts.
 fn alerts() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
+        ("GET", "/holds", Viewer, Value::Null),
+        ("POST", "/holds/{id}/release", Operator, json!({ "effects": [] })),
+        ("POST", "/holds/{id}/discard", Operator, json!({ "effects": [] })),
         ("GET", "/alerts", Viewer, Value::Null),
         ("GET", "/alerts/history", Viewer, Value::Null),
         ("GET", "/alert-rules", Viewer, Value::Null),
@@ -348,11 +356,43 @@ fn sources() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     ]
 }
 
+/// Rows for the plans of hosting changes, which need the same access as the changes.
+fn plans() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
+    let planned = [
+        ("PATCH", "/hosts/{host}/plan"),
+        ("DELETE", "/hosts/{host}/plan"),
+        ("POST", "/hosts/{host}/drain/plan"),
+        ("POST", "/hosts/{host}/undrain/plan"),
+        ("POST", "/hosts/{host}/failover/plan"),
+        ("POST", "/hosts/{host}/fence/plan"),
+        ("DELETE", "/projects/{project}/plan"),
+        ("POST", "/projects/{project}/image-updates/plan"),
+        ("POST", "/deployments/{id}/abort/plan"),
+        ("POST", "/deployments/{id}/approve/plan"),
+        ("DELETE", "/services/{project}/{service}/plan"),
+        ("POST", "/services/{project}/{service}/rollback/plan"),
+        ("POST", "/services/{project}/{service}/scale/plan"),
+        ("POST", "/services/{project}/{service}/restart/plan"),
+        ("POST", "/services/{project}/{service}/stop/plan"),
+        ("POST", "/services/{project}/{service}/start/plan"),
+        ("DELETE", "/volumes/{id}/plan"),
+        ("POST", "/restores/plan"),
+    ];
+    let changes = [hosting(), storage(), table()].concat();
+    let row = |(method, path): (&'static str, &'static str)| {
+        let change = changes.iter().find(|it| it.0 == method && path.strip_suffix("/plan") == Some(it.1));
+        let (_, _, access, body) = change.unwrap_or_else(|| panic!("{method} {path} plans no change"));
+        (method, path, *access, body.clone())
+    };
+    planned.map(row).into()
+}
+
 /// Every operation; the one that ends the session comes last.
 fn operations() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     hosting()
         .into_iter()
         .chain(storage())
+        .chain(plans())
         .chain(offers())
         .chain(trust())
         .chain(sign_in())

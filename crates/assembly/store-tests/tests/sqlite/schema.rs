@@ -127,6 +127,35 @@ async fn hosts_from_before_schema_21_keep_their_registry_credentials() {
     }
 }
 
+#[tokio::test]
+async fn objects_from_before_schema_38_get_owners_and_none_is_suspended() {
+    let directory = tempfile::tempdir().unwrap();
+    let conn = raw_connection(directory.path());
+    conn.execute_batch(include_str!("../fixtures/schema-32.sql")).unwrap();
+    conn.execute_batch(
+        "DELETE FROM account;
+         INSERT INTO account (id, name, role, password_hash, created_at)
+             VALUES (1, 'root', 'admin', '', 0), (2, 'ann', 'admin', '', 0);
+         INSERT INTO api_token (id, label, role, sha256, created_by, created_at, revoked_at)
+             VALUES (90, 'ci', 'admin', x'90', 'ann', 0, 1);
+         INSERT INTO git_source SELECT value, '{}', '{}', 'k', x'00', 1 FROM json_each('[\"a\", \"b\", \"c\"]');
+         INSERT INTO audit (at, actor_kind, actor, address, action, object) VALUES
+             (1, 'user', 'ann', '', 'source.set', 'source/a'), (1, 'user', 'gone', '', 'source.set', 'source/b'),
+             (1, 'token', 'ci#90', '', 'webhook.create', 'webhook/kept'),
+             (1, 'user', 'ann', '', 'webhook.create', 'webhook/old'), (1, 'user', 'root', '', 'webhook.delete', 'webhook/old')",
+    )
+    .unwrap();
+    drop(conn);
+    let store = open(directory.path());
+    let owners = store.owners(store::accounts::owners::Kind::SOURCE).await.unwrap();
+    let owners: Vec<_> = owners.values().map(|it| (it.name.as_str(), it.is_authorized)).collect();
+    assert_eq!(owners, [("ann", true), ("root", true), ("root", true)]);
+    for (user, expected) in [("ann", "source/a webhook/kept"), ("gone", "source/b")] {
+        let listed = store.access_created_by(user.to_owned()).await.unwrap();
+        assert_eq!(listed.into_iter().map(|it| it.0).collect::<Vec<_>>().join(" "), expected);
+    }
+}
+
 /// This build's schema must equal the newest fixture's, because a change to a released migration would not reach
 /// existing files.
 #[test]

@@ -47,6 +47,14 @@ impl Client {
         self.get(&format!("/users/{}/access", percent_encode(name))).await
     }
 
+    /// `POST /users/{name}/access/take-over`.
+    pub async fn take_over_access(&self, name: &str) -> Result<(), ClientError> {
+        let path = format!("/users/{}/access/take-over", percent_encode(name));
+        self.execute(&path, self.request(Method::POST, &path).timeout(Duration::from_secs(60)))
+            .await
+            .map(drop)
+    }
+
     /// `GET /api-tokens`.
     pub async fn api_tokens(&self) -> Result<ApiTokenList, ClientError> {
         self.get("/api-tokens").await

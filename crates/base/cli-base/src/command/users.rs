@@ -108,31 +108,35 @@ fn describe(user @ Account { scope, .. }: &Account, action: &str) -> String {
 async fn rm(args: UsersRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let name = sanitize(&args.name);
-    if !args.yes {
-        confirm(&format!(
-            "Remove user {name}: sessions end, API tokens and unused join tokens are revoked."
-        ))?;
-    }
     // Read first, because admins can remove themselves.
-    let created_access = client.created_access(&args.name).await;
-    client.delete_user(&args.name).await?;
-    output::line(&format!("User {name} removed."))?;
-    match created_access {
-        Ok(created_access) if created_access.items.is_empty() => Ok(()),
-        Ok(created_access) => output::line(&format!(
-            "\nReview the access that {name} created:\n{}",
-            access_table(&created_access.items)
-        )),
+    let review = match client.created_access(&args.name).await {
+        Ok(list) if list.items.is_empty() => String::new(),
+        Ok(list) => format!(
+            "\n\nReview the access that {name} created:\n{}\n\nTo own it and keep it working: muster users access {name} --take-over",
+            access_table(&list.items)
+        ),
         Err(error) => {
             output::warning(&format!("cannot list the access that {name} created: {error}"));
-            Ok(())
+            String::new()
         }
+    };
+    if !args.yes {
+        confirm(&format!(
+            "Remove user {name}: sessions end, API tokens and unused join tokens are revoked.{review}"
+        ))?;
     }
+    client.delete_user(&args.name).await?;
+    output::line(&format!("User {name} removed.{}", if args.yes { review.as_str() } else { "" }))
 }
 
 async fn access(args: &UsersAccess, global: &Global) -> Result<(), Failure> {
-    let list = client(&args.connection, global)?.created_access(&args.name).await?;
+    let client = client(&args.connection, global)?;
+    if args.take_over {
+        client.take_over_access(&args.name).await?;
+    }
+    let list = client.created_access(&args.name).await?;
     let table = || match list.items.is_empty() {
+        true if args.take_over => format!("Took over all that {} owned.", sanitize(&args.name)),
         true => format!("No access created by {}.", sanitize(&args.name)),
         false => access_table(&list.items),
     };
@@ -141,7 +145,7 @@ async fn access(args: &UsersAccess, global: &Global) -> Result<(), Failure> {
     })
 }
 
-/// Formats a table of the items, each with the command that revokes its access.
+/// Formats a table of the items, each with what removing its owner does to it, and the command that ends it.
 fn access_table(items: &[CreatedAccess]) -> String {
     let rows = items.iter().map(|item| {
         let name = sanitize(&item.name);
@@ -153,11 +157,22 @@ fn access_table(items: &[CreatedAccess]) -> String {
             "backup-target" => format!("muster volumes targets rm {name}"),
             "webhook" => format!("muster webhooks rm {name}"),
             "alert-channel" => format!("muster alerts channels rm {name}"),
+            "backup-schedule" => format!("muster volumes unschedule {name}"),
+            "registry" => format!("muster registries rm {name}"),
+            "source" => format!("muster sources rm {name}"),
+            "sso-group" => format!("muster sso unmap {name}"),
+            "sso-provider" => "muster sso rm".to_owned(),
             _ => String::new(),
         };
-        vec![sanitize(&item.kind), name, sanitize(&item.label), command]
+        let fate = match item.kind.as_str() {
+            "api-token" | "join-token" => "revoked",
+            "ci-rule" => "deleted",
+            "silence" | "source" => "suspended",
+            _ => "keeps working",
+        };
+        vec![sanitize(&item.kind), name, sanitize(&item.label), fate.to_owned(), command]
     });
-    output::table(&["kind", "name", "label", "to end it"], rows)
+    output::table(&["kind", "name", "label", "without the user", "to end it"], rows)
 }
 
 /// `muster passwd`.

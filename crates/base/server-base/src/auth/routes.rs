@@ -19,6 +19,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(users::list, users::create))
         .routes(routes!(users::show, users::change, users::delete))
         .routes(routes!(users::created_access))
+        .routes(routes!(users::take_over))
         .routes(routes!(api_tokens::list, api_tokens::create))
         .routes(routes!(api_tokens::revoke))
         .merge(super::sign_in::router())

@@ -22,8 +22,8 @@ pub struct Caller {
     access: Access,
     presented: PresentedSecret,
     address: IpAddr,
-    /// Whether this is an internal call by the server, named by the token's label.
-    is_server: bool,
+    /// Set for an unattended actor, which is named by the token's label: the effects that a person has approved for it.
+    approved: Option<Vec<String>>,
 }
 
 /// Request extension that marks a route as open to scoped callers. Without it they are rejected.
@@ -31,9 +31,9 @@ pub struct Caller {
 pub struct AllowScopedCallers;
 
 impl Caller {
-    /// Creates an operator identity for an internal task. Put it in the extensions of a request that never leaves the
-    /// process.
-    pub fn internal(name: String) -> std::io::Result<Self> {
+    /// Creates an operator identity for a task that acts without a person, and confirms only the `approved` effects.
+    /// Put it in the extensions of a request that never leaves the process.
+    pub fn unattended(name: String, scope: Option<Scope>, approved: Vec<String>) -> std::io::Result<Self> {
         let role = Role::Operator;
         let token = ApiToken {
             id: model::ApiTokenId(0),
@@ -47,11 +47,21 @@ impl Caller {
             last_used_at: None,
         };
         Ok(Self {
-            access: Access::ApiToken(store::ApiAccess { token, role, scope: None }),
+            access: Access::ApiToken(store::ApiAccess { token, role, scope }),
             presented: PresentedSecret::Bearer(crate::auth::SessionSecret::generate()?),
             address: std::net::Ipv4Addr::UNSPECIFIED.into(),
-            is_server: true,
+            approved: Some(approved),
         })
+    }
+
+    /// Whether the server acts without a person. A script with an API token acts for its owner, and is not unattended.
+    pub const fn is_unattended(&self) -> bool {
+        self.approved.is_some()
+    }
+
+    /// Whether a request by this caller confirms an effect, worded as in its plan.
+    pub fn confirms(&self, effect: &str) -> bool {
+        self.approved.as_ref().is_none_or(|approved| approved.iter().any(|it| it == effect))
     }
 
     /// The scope of the caller's role, or `None` if it is unrestricted.
@@ -139,7 +149,7 @@ impl Caller {
     pub fn name(&self) -> String {
         match &self.access {
             Access::Session(session) => session.user_name.clone(),
-            Access::ApiToken(access) if self.is_server => access.token.label.clone(),
+            Access::ApiToken(access) if self.is_unattended() => access.token.label.clone(),
             Access::ApiToken(access) => access.token.name(),
         }
     }
@@ -182,13 +192,13 @@ impl Caller {
     pub fn entry(&self, action: &'static str, object: impl Into<String>) -> AuditEntry {
         let kind = match &self.access {
             Access::Session(_) => ActorKind::User,
-            Access::ApiToken(_) if self.is_server => ActorKind::System,
+            Access::ApiToken(_) if self.is_unattended() => ActorKind::System,
             Access::ApiToken(_) => ActorKind::Token,
         };
         AuditEntry {
             at: clock::now(),
             actor: Actor { kind, name: self.name() },
-            address: if self.is_server { String::new() } else { self.address.to_string() },
+            address: if self.is_unattended() { String::new() } else { self.address.to_string() },
             action,
             object: object.into(),
             before: None,
@@ -205,12 +215,16 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Caller {
         let context = state.as_ref();
         // Middleware may have authenticated the request already.
         if let Some(cached) = parts.extensions.get::<Self>() {
+            if cached.is_unattended() && parts.extensions.get::<AllowScopedCallers>().is_none() {
+                cached.require_unscoped("this")?;
+            }
             return Ok(cached.clone());
         }
         let Client { address, secure: _ } = Client::from_request_parts(parts, context).await?;
         let presented = PresentedSecret::find(&parts.headers).ok_or_else(ApiError::not_logged_in)?;
         let access = Access::authenticate(&context.store, &presented, clock::now()).await?;
         let access = access.ok_or_else(ApiError::not_logged_in)?;
+        access.require_second_factor(parts)?;
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         if !is_read && !presented.may_write(&parts.headers) {
             return Err(ApiError::csrf());
@@ -219,7 +233,7 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Caller {
         if !is_read && is_cookie && is_cross_origin(&parts.headers, &context.info.public_url) {
             return Err(ApiError::cross_origin());
         }
-        let caller = Self { access, presented, address: address.ip(), is_server: false };
+        let caller = Self { access, presented, address: address.ip(), approved: None };
         if parts.extensions.get::<AllowScopedCallers>().is_none() {
             caller.require_unscoped("this")?;
         }

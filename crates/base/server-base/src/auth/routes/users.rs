@@ -126,7 +126,8 @@ pub(super) async fn change(
     Ok(WithEtag(user.version, Json(user_to_api(user, generated_password))))
 }
 
-/// Removes a user. The user's sessions end, and API tokens and unused join tokens are revoked. Requires the admin role.
+/// Removes a user. Sessions, API tokens, unused join tokens and CI rules end, and Git sources and silences are
+/// suspended. The caller inherits the user's other objects. Requires the admin role.
 #[utoipa::path(delete, path = "/users/{name}", operation_id = "delete_user", tag = "access",
     params(("name" = String, Path, description = "The user's name.")),
     responses((status = NO_CONTENT, description = "Deleted.")))]
@@ -144,8 +145,8 @@ pub(super) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Lists the resources created by a user that grant access and remain after the user is removed. Also works for a
-/// removed user. Requires the admin role.
+/// Lists what a user made or owns that keeps acting or grants access. Also works for a removed user. Requires the admin
+/// role.
 #[utoipa::path(get, path = "/users/{name}/access", operation_id = "list_created_access", tag = "access",
     params(("name" = String, Path, description = "The user's name.")),
     responses((status = OK, description = "What to review.", body = CreatedAccessList)))]
@@ -162,6 +163,27 @@ pub(super) async fn created_access(
         list.items.push(item);
     }
     Ok(Json(list))
+}
+
+/// Makes the caller the owner of a user's objects, which resumes suspended Git sources and silences. Tokens for the API
+/// and for joining, hosts and passwords stay with the user, who may already be removed. Requires an admin login session.
+#[utoipa::path(post, path = "/users/{name}/access/take-over", operation_id = "take_over_access", tag = "access",
+    params(("name" = String, Path, description = "The user's name.")),
+    responses((status = NO_CONTENT, description = "Taken over.")))]
+pub(super) async fn take_over(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(name): PathParam,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Admin)?;
+    caller.require_session()?;
+    if context.store.access_created_by(name.clone()).await?.is_empty() {
+        return Err(ApiError::not_found(format!("{name:.64} owns nothing; see muster users access")));
+    }
+    let entry = caller.entry("user.take-over", format!("user/{name}"));
+    context.store.take_over(name, entry).await?;
+    context.notify_access_changed();
+    Ok(StatusCode::NO_CONTENT)
 }
 
 fn user_not_found() -> ApiError {
