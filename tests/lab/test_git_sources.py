@@ -69,9 +69,9 @@ def test_a_push_to_gitea_builds_and_serves_a_broken_one_changes_nothing_and_anot
     code, out, _ = plane.tool("sources", "sync", "fleet")
     check(code == 1 and "host key" in out, out)
     plane.must(*fleet, gitea.known_hosts)
-    for revision, pipeline in enumerate(("logs", "traces"), 1):
+    for revision in (1, 2):
         if revision > 1:
-            gitea.push({"fleet/edge.yaml": PIPELINE.replace("logs", pipeline)})
+            gitea.push({"fleet/edge.yaml": PIPELINE.replace("logs:", "traces: {receivers: [nop], exporters: [nop]}, logs:")})
 
         def first_stage(revision=revision):
             found = plane.api("GET", "/api/v1/assignments")["items"]

@@ -1,14 +1,18 @@
 //! Git as a source of projects and configurations. On the leader, `follow` runs one task per source: `git` fetches a
-//! commit, and `project` or `configs` applies it by calling the API in process, as any operator would. A sync therefore
-//! passes the same checks, and leaves the same audit entries, as a manual deployment or rollout.
+//! commit, and `project` or `configs` applies it by calling the API in process, as an operator with the source's scope.
+//! A sync therefore passes the same checks, and leaves the same audit entries, as a manual deployment or rollout.
 
 mod calls;
 mod configs;
 mod follow;
 mod git;
+mod holds;
 mod hook;
+mod manifest;
 mod project;
 mod routes;
+mod scope;
+mod services;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -18,6 +22,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
+pub(crate) use holds::{decide, list};
 use hosting_api::services::git::SourceSettings;
 use hosting_model::states::SourceState;
 use hosting_store::git_sources::GitSourceRow;
@@ -27,11 +32,13 @@ pub(crate) use routes::router;
 use serde::{Deserialize, Serialize};
 use server_base::{error_chain, lock};
 use store::StoreError;
+use store::accounts::owners;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 
 /// Maximum number of concurrent checkouts. Their uploads and build contexts are held in memory.
 const MAX_CHECKOUTS: usize = 2;
+const FROZEN: &str = "new commits wait, because the database or the clock has jumped; see muster holds";
 
 /// The Git sources of this server. It dereferences to the server's shared context.
 #[derive(Debug, Clone)]
@@ -64,17 +71,20 @@ struct SyncControl {
 #[derive(Debug, Default)]
 struct SyncActivity {
     /// A requested sync that has not started.
-    requested: Option<Approval>,
+    requested: Option<SyncRequest>,
     /// Whether a requested sync is running.
     is_busy: bool,
     checked_at: Option<UnixMillis>,
 }
 
-/// The effects that a user has approved; none by default.
+/// A user's request to sync. It applies the tip of the branch, and means more only if that is still `commit`.
 #[derive(Debug, Default)]
-struct Approval {
+struct SyncRequest {
     commit: String,
-    reasons: Vec<String>,
+    /// The effects that the user has approved.
+    approved: Vec<String>,
+    /// Whether the commit had been applied when the user asked.
+    is_repeated: bool,
 }
 
 /// The stored outcome of the latest commit.
@@ -97,9 +107,27 @@ struct Status {
     assignments: Vec<(String, u32)>,
     /// The relative bind mounts that had files when the project was last deployed.
     uploads: Vec<String>,
+    waiting_since: Option<UnixMillis>,
+    /// Whether only an operator without a scope can approve the commit.
+    exceeds_scope: bool,
+    /// `None` until a commit has been deployed or described.
+    services: Option<services::AppliedServices>,
+    configs: configs::AppliedConfigs,
 }
 
 impl Status {
+    /// The status before an attempt: only what outlives a commit.
+    fn carried_over(self) -> Self {
+        let Self { synced_commit, uploads, services, mut configs, assignments, .. } = self;
+        configs.offered.extend(assignments);
+        Self { synced_commit, uploads, services, configs, ..Self::default() }
+    }
+
+    /// Whether the commit was applied, whatever became of its deployment or rollouts.
+    fn was_applied(&self) -> bool {
+        self.state == Some(SourceState::Synced) || self.deployment.is_some() || !self.assignments.is_empty()
+    }
+
     fn state(&self) -> SourceState {
         match self.unreachable {
             Some(_) => SourceState::Failed,
@@ -114,6 +142,7 @@ struct StoredSource {
     row: GitSourceRow,
     settings: SourceSettings,
     status: Status,
+    owner: Option<owners::Owner>,
 }
 
 impl Deref for Sources {
@@ -172,7 +201,7 @@ impl Sources {
                 running.entry(source.key()).or_insert_with(|| {
                     let (sources, api, name) =
                         (self.clone(), api.clone(), format!("Git source {}", source.row.name));
-                    let follow = move || follow::run(sources.clone(), api.clone(), source.clone());
+                    let follow = move || follow::run(sources.clone(), api.clone(), source.key());
                     tasks.spawn(self.supervisor.run(name, follow))
                 });
             }
@@ -182,23 +211,37 @@ impl Sources {
     }
 
     async fn all(&self) -> Result<Vec<StoredSource>, StoreError> {
-        let parse = |row: GitSourceRow| {
-            let corrupt = |_| StoreError::Corrupt("Git source");
-            let settings = serde_json::from_str(&row.settings).map_err(corrupt)?;
-            Ok(StoredSource { settings, status: serde_json::from_str(&row.status).map_err(corrupt)?, row })
-        };
-        self.store.git_sources().await?.into_iter().map(parse).collect()
+        let rows = self.store.git_sources(None).await?;
+        if rows.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut owners = self.store.owners(owners::Kind::SOURCE).await?;
+        rows.into_iter().map(|row| StoredSource::parse(owners.remove(&row.name), row)).collect()
+    }
+
+    async fn find(&self, name: &str) -> Result<Option<StoredSource>, StoreError> {
+        let Some(row) = self.store.git_sources(Some(name.to_owned())).await?.pop() else { return Ok(None) };
+        StoredSource::parse(self.store.owner(owners::Kind::SOURCE, name.to_owned()).await?, row).map(Some)
     }
 
     fn sync_control(&self, source: &StoredSource) -> Arc<SyncControl> {
         lock(&self.shared.controls).entry(source.key()).or_default().clone()
     }
 
+    /// Whether a requested sync is queued or running.
+    fn is_busy(&self, source: &StoredSource) -> bool {
+        let control = self.sync_control(source);
+        let activity = lock(&control.activity);
+        activity.is_busy || activity.requested.is_some()
+    }
+
     /// Returns the alert conditions. Failure reasons are omitted, because they can quote files and logs.
     async fn conditions(self) -> Result<Vec<Condition>, StoreError> {
-        let condition = |StoredSource { row, settings, status }: StoredSource| {
-            let (name, commit) = (row.name, short_commit(status.commit.as_deref().unwrap_or_default()));
-            let problem = match status.state() {
+        let condition = |source: StoredSource| {
+            let (name, status) = (source.row.name.clone(), &source.status);
+            let commit = short_commit(status.commit.as_deref().unwrap_or_default());
+            let problem = match source.state() {
+                SourceState::Failed if source.suspension().is_some() => "has lost its owner".to_owned(),
                 SourceState::Failed if status.unreachable.is_some() => {
                     "cannot read its repository".to_owned()
                 }
@@ -208,14 +251,36 @@ impl Sources {
                 SourceState::Deploying | SourceState::Synced | SourceState::Superseded => return None,
             };
             let summary = format!("The Git source {name} {problem}; see muster sources show {name}");
-            let owner = settings.project.map_or(Owner::Server, Owner::Project);
-            Some(Condition::new(Rule::GitSyncFailed, name, owner, summary))
+            Some(Condition::new(Rule::GitSyncFailed, name, source.audience(), summary))
         };
         Ok(self.all().await?.into_iter().filter_map(condition).collect())
     }
 }
 
 impl StoredSource {
+    fn parse(owner: Option<owners::Owner>, row: GitSourceRow) -> Result<Self, StoreError> {
+        let corrupt = |_| StoreError::Corrupt("Git source");
+        let settings = serde_json::from_str(&row.settings).map_err(corrupt)?;
+        Ok(Self { settings, status: serde_json::from_str(&row.status).map_err(corrupt)?, row, owner })
+    }
+
+    fn state(&self) -> SourceState {
+        if self.suspension().is_some() { SourceState::Failed } else { self.status.state() }
+    }
+
+    /// Why it may not act.
+    fn suspension(&self) -> Option<String> {
+        let name = &self.owner.as_ref().filter(|it| !it.is_authorized)?.name;
+        Some(format!(
+            "its owner {name} is not an active admin any more; take it over with muster users access {name} --take-over"
+        ))
+    }
+
+    /// Who sees its alerts and holds.
+    fn audience(&self) -> Owner {
+        self.settings.project.clone().map_or(Owner::Server, Owner::Project)
+    }
+
     fn key(&self) -> (String, i64) {
         (self.row.name.clone(), self.row.version)
     }
@@ -236,10 +301,22 @@ enum SyncError {
     NeedsApproval(Vec<String>),
 }
 
+impl SyncError {
+    fn into_text(self) -> String {
+        match self {
+            Self::Permanent(text) | Self::Temporary(text) => text,
+            Self::NeedsApproval(effects) => effects.join("; "),
+        }
+    }
+}
+
 /// A commit that was fetched and is being applied.
 struct Attempt<'a> {
-    api: &'a calls::LocalApi,
-    settings: &'a SourceSettings,
+    sources: &'a Sources,
+    source: &'a StoredSource,
+    api: calls::LocalApi,
+    /// Whether a user asked to apply the same commit again.
+    is_repeated: bool,
     /// For deployments and revisions: the commit and its subject.
     message: String,
     /// The effects that a user has approved for this commit.

@@ -1,5 +1,6 @@
 //! Git repositories that the server follows. Their settings and status are documents that the store does not interpret.
 
+use model::Scope;
 use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -16,6 +17,8 @@ pub struct GitSourceRow {
     pub settings: String,
     /// The result of the last sync.
     pub status: String,
+    /// What it may deploy; `None` is unrestricted.
+    pub scope: Option<Scope>,
     /// Its credentials.
     pub sealed: SealedSecret,
     /// Changes whenever the settings or credentials are replaced.
@@ -23,22 +26,25 @@ pub struct GitSourceRow {
 }
 
 impl Store {
-    /// Every source, by name.
-    pub async fn git_sources(&self) -> Result<Vec<GitSourceRow>, StoreError> {
-        self.read(|reader| {
-            let sql =
-                "SELECT name, settings, status, key_id, ciphertext, version FROM git_source ORDER BY name";
-            let mut select = reader.conn.prepare_cached(sql)?;
-            let rows = select.query_map([], |row| {
+    /// The source with this name, or all sources by name.
+    pub async fn git_sources(&self, name: Option<String>) -> Result<Vec<GitSourceRow>, StoreError> {
+        self.read(move |reader| {
+            let mut select = reader.conn.prepare_cached(
+                "SELECT name, settings, status, key_id, ciphertext, version, scope FROM git_source
+                 WHERE name = ?1 OR ?1 IS NULL ORDER BY name",
+            )?;
+            let rows = select.query_and_then([name], |row| {
+                let scope = row.get::<_, Option<String>>(6)?.map(|text| serde_json::from_str(&text));
                 Ok(GitSourceRow {
                     name: row.get(0)?,
                     settings: row.get(1)?,
                     status: row.get(2)?,
+                    scope: scope.transpose().map_err(|_| StoreError::Corrupt("scope"))?,
                     sealed: SealedSecret { key_id: row.get(3)?, ciphertext: row.get(4)? },
                     version: row.get(5)?,
                 })
             })?;
-            Ok(rows.collect::<Result<_, _>>()?)
+            rows.collect()
         })
         .await
     }
@@ -46,12 +52,14 @@ impl Store {
     /// Creates or replaces a source and records `entry`. Durable.
     pub async fn put_git_source(&self, row: GitSourceRow, entry: AuditEntry) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
+            let GitSourceRow { name, settings, status, scope, sealed, version } = &row;
+            let scope = scope.as_ref().map(|it| serde_json::json!(it).to_string());
             db.conn.execute(
-                "INSERT INTO git_source (name, settings, status, key_id, ciphertext, version)
-                 VALUES (?1, ?2, ?3, ?4, ?5, ?6) ON CONFLICT (name) DO UPDATE SET settings = excluded.settings,
+                "INSERT INTO git_source (name, settings, status, key_id, ciphertext, version, scope)
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7) ON CONFLICT (name) DO UPDATE SET settings = excluded.settings,
                  status = excluded.status, key_id = excluded.key_id, ciphertext = excluded.ciphertext,
-                 version = excluded.version",
-                (&row.name, &row.settings, &row.status, &row.sealed.key_id, &row.sealed.ciphertext, row.version),
+                 version = excluded.version, scope = excluded.scope",
+                (name, settings, status, &sealed.key_id, &sealed.ciphertext, *version, scope),
             )?;
             audit::record(db, &entry)
         })

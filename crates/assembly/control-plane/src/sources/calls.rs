@@ -4,6 +4,7 @@ use api_base::Problem;
 use axum::Router;
 use axum::body::Body;
 use http::{Method, Request, StatusCode, header};
+use model::Scope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use server_base::http::caller::Caller;
@@ -12,12 +13,23 @@ use tower::ServiceExt as _;
 
 use super::SyncError;
 
+#[derive(Clone)]
 pub(super) struct LocalApi {
-    pub(super) router: Router,
+    router: Router,
     pub(super) caller: Caller,
 }
 
 impl LocalApi {
+    /// Calls as a source, without a scope and without approval of any effect.
+    pub(super) fn new(router: Router, source: &str) -> std::io::Result<Self> {
+        Ok(Self { router, caller: Caller::unattended(format!("source/{source}"), None, Vec::new())? })
+    }
+
+    pub(super) fn with_rights(&self, scope: Option<Scope>, approved: &[String]) -> Result<Self, SyncError> {
+        let caller = Caller::unattended(self.caller.name(), scope, approved.to_vec()).map_err(temporary)?;
+        Ok(Self { router: self.router.clone(), caller })
+    }
+
     /// Returns `None` on 404.
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, SyncError> {
         self.call(Method::GET, path, Vec::new()).await

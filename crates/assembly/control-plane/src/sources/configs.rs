@@ -1,88 +1,105 @@
 //! Applies the configurations and assignments that a commit's `muster.yaml` lists. Everything is validated before the first
 //! revision is saved, and previewed before the first rollout starts. Nothing is ever deleted.
 
-use std::collections::BTreeMap;
-use std::io::Read as _;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bundle::Origin;
 use fleet_api::assignments::{
-    Assignment, AssignmentPage, AssignmentPatch, NewAssignment, Preview, PreviewRequest, RolloutStrategy,
+    Assignment, AssignmentPage, AssignmentPatch, Companion, NewAssignment, Preview, PreviewRequest,
     SetRevision,
 };
 use fleet_api::configs::{Check, CheckRequest, ConfigDetail, NewFile};
+use fleet_api::impact::Impact;
 use fleet_model::AssignmentState;
 use hosting_model::states::SourceState;
 use http::Method;
-use model::document::tree::{Node, ResolvedScalar, Value as Yaml};
-use serde::Deserialize;
+use model::{Scope, Selector};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::calls::{LocalApi, temporary};
 use super::git::Checkout;
+use super::manifest::{self, MANIFEST, ManifestAssignment};
 use super::{Attempt, SyncError};
 
-const MANIFEST: &str = "muster.yaml";
-/// Maximum size of one file, and of all files together, in bytes.
-const MAX_FILE_BYTES: u64 = 1 << 20;
-const MAX_TOTAL_BYTES: usize = 64 << 20;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Manifest {
-    configs: BTreeMap<String, Config>,
+/// What the commits of a source last asked for. Only a commit that asks for something else is applied, so a rollback,
+/// an abort or an edit by an operator lasts until then.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct AppliedConfigs {
+    /// For each configuration, a keyed hash of its files and the revision that has them.
+    revisions: BTreeMap<String, (String, u32)>,
+    /// By the assignment's ID.
+    assignments: BTreeMap<String, NewAssignment>,
+    /// The revision that was last rolled out, by the assignment's ID.
+    pub(super) offered: BTreeMap<String, u32>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Config {
-    files: Vec<String>,
-    #[serde(default)]
-    assignments: Vec<ManifestAssignment>,
-    #[serde(skip)]
-    contents: Vec<NewFile>,
+/// An assignment of the manifest.
+struct Step {
+    desired: NewAssignment,
+    existing: Option<Assignment>,
+    /// The ID under which exactly this was applied before.
+    applied_as: Option<String>,
+    needs_rollout: bool,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ManifestAssignment {
-    selector: String,
-    #[serde(default)]
-    layer: bool,
-    priority: Option<i32>,
-    batch_percent: Option<u32>,
-    #[serde(default)]
-    strategy: RolloutStrategy,
+impl Step {
+    /// An operator may have edited the selector.
+    fn selector(&self) -> &str {
+        self.existing.as_ref().map_or(&self.desired.selector, |it| &it.selector)
+    }
 }
 
-/// A desired assignment, and the existing one if any.
-type AssignmentStep = (NewAssignment, Option<Assignment>);
+impl AppliedConfigs {
+    /// Takes the step's assignment out of `unmatched`. With `retry`, a rollout that was aborted or rolled back restarts.
+    fn step(&mut self, desired: NewAssignment, unmatched: &mut Vec<Assignment>, retry: bool) -> Step {
+        let is_same = |it: &NewAssignment| it.config == desired.config && it.selector == desired.selector;
+        let known = self.assignments.iter().find(|(_, it)| is_same(it));
+        let matches = |it: &Assignment| {
+            let config = if it.layer { format!("layer/{}", it.config) } else { it.config.clone() };
+            config == desired.config && it.selector == desired.selector
+        };
+        let by_id = known.and_then(|(id, _)| unmatched.iter().position(|it| it.id == *id));
+        let existing =
+            by_id.or_else(|| unmatched.iter().position(matches)).map(|index| unmatched.remove(index));
+        let mut applied_as = known.filter(|(_, it)| **it == desired).map(|(id, _)| id.clone());
+        if let Some(ended) = existing.as_ref().filter(|it| retry && has_ended(it)) {
+            self.assignments.remove(&ended.id);
+            self.offered.remove(&ended.id);
+            applied_as = None;
+        }
+        let needs_rollout = applied_as.is_none()
+            && existing.as_ref().is_none_or(|it| {
+                let is_new = self.offered.get(&it.id) != desired.revision.as_ref();
+                let differs = Some(it.revision) != desired.revision;
+                is_new && (differs || (has_ended(it) && it.settled_revision != desired.revision))
+            });
+        Step { desired, existing, applied_as, needs_rollout }
+    }
+
+    fn record(&mut self, id: &str, desired: NewAssignment) {
+        self.assignments.retain(|_, it| it.config != desired.config || it.selector != desired.selector);
+        self.offered.insert(id.to_owned(), desired.revision.unwrap_or_default());
+        self.assignments.insert(id.to_owned(), desired);
+    }
+}
 
 pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Checkout) -> Result<(), SyncError> {
-    let (api, path) = (attempt.api, attempt.settings.path.clone());
-    let loaded = tokio::task::spawn_blocking(move || load(&checkout, &path));
+    let (api, path) = (&attempt.api.clone(), attempt.source.settings.path.clone());
+    let loaded = tokio::task::spawn_blocking(move || manifest::load(&checkout, &path));
     let mut configs = loaded.await.map_err(temporary)?.map_err(SyncError::Permanent)?;
     let mut exists = Vec::new();
     for (name, config) in &mut configs {
         exists.push(check(api, name, &mut config.contents).await?);
     }
-    let (mut unmatched, mut steps) = (list_assignments(api).await?, Vec::<AssignmentStep>::new());
+    let (mut unmatched, mut steps) = (list_assignments(api).await?, Vec::new());
     for ((name, config), exists) in configs.into_iter().zip(exists) {
-        let revision = save(attempt, &name, config.contents, exists).await?;
+        let revision = Some(revision_for(attempt, &name, config.contents, exists).await?);
         for ManifestAssignment { selector, layer, priority, batch_percent, strategy } in config.assignments {
-            let index_of_match = unmatched
-                .iter()
-                .position(|it| it.config == name && it.selector == selector && it.layer == layer);
             let config = if layer { format!("layer/{name}") } else { name.clone() };
-            let desired = NewAssignment {
-                config,
-                revision: Some(revision),
-                selector,
-                priority,
-                batch_percent,
-                strategy,
-            };
-            steps.push((desired, index_of_match.map(|index| unmatched.remove(index))));
+            let selector = narrowed(api.caller.scope(), selector);
+            let desired = NewAssignment { config, revision, selector, priority, batch_percent, strategy };
+            steps.push(attempt.status.configs.step(desired, &mut unmatched, attempt.is_repeated));
         }
     }
     let orphaned = unmatched.iter().filter(|it| it.created_by == api.caller.name());
@@ -90,77 +107,53 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Checkout) -> Resu
         format!("assignment {} of {} is no longer in {MANIFEST} and was left as it is", it.id, it.config)
     });
     attempt.status.warnings = orphaned.collect();
-    let mut reasons = Vec::new();
-    for step in &steps {
-        reasons.extend(destructive_effects(api, step).await?);
+    let mut reasons = BTreeSet::new();
+    for step in steps.iter().filter(|it| it.applied_as.is_none()) {
+        reasons.extend(effects(api, step, &steps).await?);
     }
-    attempt.require_approval(reasons)?;
+    attempt.require_approval(reasons.into_iter().collect())?;
+    // A layer must not reach an agent before the base that it relies on.
+    steps.sort_by_key(|it| it.desired.config.starts_with("layer/"));
     let mut started = Vec::new();
     for step in steps {
-        started.push(roll_out(api, step).await?);
+        let id = match &step.applied_as {
+            Some(id) => id.clone(),
+            None => roll_out(api, &step).await?,
+        };
+        started.push((id.clone(), step.desired.revision.unwrap_or_default()));
+        attempt.status.configs.record(&id, step.desired);
     }
+    // An assignment that returns to the manifest is a change.
+    let applied = &mut attempt.status.configs;
+    applied.assignments.retain(|id, _| started.iter().any(|(it, _)| it == id));
+    applied.offered.retain(|id, _| applied.assignments.contains_key(id));
     attempt.status.assignments = started;
     Ok(())
 }
 
-fn load(checkout: &Checkout, path: &str) -> Result<BTreeMap<String, Config>, String> {
-    let (origin, directory, mut total) =
-        (Origin::Checkout(checkout.root.clone()), checkout.root.join(path), 0);
-    let mut read = |name: &str| {
-        let mut text = String::new();
-        let file = origin.open(&directory.join(name));
-        total += file
-            .and_then(|it| it.take(MAX_FILE_BYTES + 1).read_to_string(&mut text))
-            .map_err(|error| format!("cannot read {name}: {error}"))?;
-        if text.len() as u64 > MAX_FILE_BYTES || total > MAX_TOTAL_BYTES {
-            return Err(format!("{name}: a file can have at most 1 MiB, and all together 64 MiB"));
-        }
-        Ok(text.trim_start_matches('\u{feff}').to_owned())
-    };
-    let root = agent_config::yaml::parse(read(MANIFEST)?.as_bytes())
-        .map_err(|error| format!("{MANIFEST}: {error}"))?;
-    let Manifest { mut configs } =
-        serde_json::from_value(root.map_or_else(|| json!({}), |it| to_json("", &it)))
-            .map_err(|error| format!("{MANIFEST}: {error}"))?;
-    for (name, config) in &mut configs {
-        let invalid = |text: &str| format!("{MANIFEST}: {name}: {text}");
-        fleet::check_config_name(name).map_err(|error| invalid(error.detail()))?;
-        for path in &config.files {
-            let name = Path::new(path).file_name().and_then(|it| it.to_str()).unwrap_or_default().to_owned();
-            config.contents.push(NewFile { name, content_type: None, body: read(path)? });
-        }
-        let mut seen = Vec::new();
-        for desired in &mut config.assignments {
-            fleet::check_rollout(desired.batch_percent, &desired.strategy)
-                .map_err(|error| invalid(error.detail()))?;
-            let selector =
-                model::Selector::parse(&desired.selector).map_err(|error| invalid(&error.to_string()))?;
-            desired.selector = selector.to_string();
-            if seen.contains(&(desired.selector.clone(), desired.layer)) {
-                return Err(invalid("two assignments have the same selector"));
-            }
-            seen.push((desired.selector.clone(), desired.layer));
-        }
-    }
-    Ok(configs)
+/// The selector as the server stores it for a caller with this scope.
+fn narrowed(scope: Option<&Scope>, selector: String) -> String {
+    let narrowed = scope.and_then(|scope| scope.restrict_selector(&Selector::parse(&selector).ok()?));
+    narrowed.map_or(selector, |it| it.to_string())
 }
 
-/// Converts YAML to JSON. A failure budget stays a string, even if it looks like a number.
-fn to_json(key: &str, node: &Node) -> Value {
-    match &node.value {
-        Yaml::List(items) => items.iter().map(|it| to_json("", it)).collect(),
-        Yaml::Map(entries) => {
-            entries.iter().map(|it| (it.key.clone(), to_json(&it.key, &it.value))).collect()
-        }
-        Yaml::Scalar(scalar) => match scalar.resolve() {
-            ResolvedScalar::Null => Value::Null,
-            ResolvedScalar::Bool(value) => value.into(),
-            ResolvedScalar::Int(number) if key != "failure_budget" => {
-                i64::try_from(number).unwrap_or(i64::MAX).into()
-            }
-            _ => scalar.text.clone().into(),
-        },
+/// Returns the revision with a commit's files. Unchanged files are not saved again over a later revision by an operator.
+async fn revision_for(
+    attempt: &mut Attempt<'_>,
+    name: &str,
+    files: Vec<NewFile>,
+    exists: bool,
+) -> Result<u32, SyncError> {
+    let bodies: Vec<_> = files.iter().map(|it| (&it.name, &it.body)).collect();
+    let hash = hex::encode(attempt.sources.sealer.fingerprint(name, json!(bodies).to_string().as_bytes()));
+    if let Some((_, number)) = attempt.status.configs.revisions.get(name).filter(|(old, _)| *old == hash)
+        && attempt.api.get::<Value>(&format!("/configs/{name}/revisions/{number}")).await?.is_some()
+    {
+        return Ok(*number);
     }
+    let number = save(attempt, name, files, exists).await?;
+    attempt.status.configs.revisions.insert(name.to_owned(), (hash, number));
+    Ok(number)
 }
 
 /// Validates a configuration's files, and returns whether it already exists. If the stored configuration has a single
@@ -212,54 +205,69 @@ fn has_ended(assignment: &Assignment) -> bool {
     matches!(assignment.state.parse(), Ok(Aborted | RolledBack | RollingBack))
 }
 
-fn needs_rollout((desired, existing): &AssignmentStep) -> bool {
-    existing.as_ref().is_none_or(|it| {
-        Some(it.revision) != desired.revision || (has_ended(it) && it.settled_revision != desired.revision)
-    })
-}
-
-/// Describes the resources that a step would delete and the Collectors that it would stop.
-async fn destructive_effects(api: &LocalApi, step: &AssignmentStep) -> Result<Vec<String>, SyncError> {
-    let (NewAssignment { config, revision, selector, priority, batch_percent, strategy }, existing) =
-        step.clone();
-    if !needs_rollout(step)
-        && existing
-            .as_ref()
-            .is_some_and(|it| priority.is_none_or(|desired_priority| desired_priority == it.priority))
-    {
+/// Describes what a step would delete, stop or newly override, when all steps of the commit are merged.
+async fn effects(api: &LocalApi, step: &Step, all: &[Step]) -> Result<Vec<String>, SyncError> {
+    let (desired, existing) = (&step.desired, step.existing.as_ref());
+    let moves = existing.is_some_and(|it| desired.priority.is_some_and(|priority| priority != it.priority));
+    if !step.needs_rollout && !moves {
         return Ok(Vec::new());
     }
-    let (name, assignment) = (config.clone(), existing.map(|it| it.id.clone()));
+    let others = all.iter().filter(|it| it.needs_rollout && it.desired != *desired).map(|it| Companion {
+        config: it.desired.config.clone(),
+        revision: it.desired.revision.unwrap_or_default(),
+        selector: it.selector().to_owned(),
+        priority: it.desired.priority,
+        assignment: it.existing.as_ref().map(|it| it.id.clone()),
+    });
     let request = PreviewRequest {
-        config,
-        revision,
-        selector,
-        priority,
-        batch_percent,
-        assignment,
+        config: desired.config.clone(),
+        revision: if step.needs_rollout { desired.revision } else { existing.map(|it| it.revision) },
+        selector: step.selector().to_owned(),
+        priority: desired.priority,
+        batch_percent: desired.batch_percent,
+        assignment: existing.map(|it| it.id.clone()),
         limit: None,
-        strategy,
+        strategy: desired.strategy.clone(),
+        with: others.collect(),
     };
-    let impact = api.post::<Preview>("/assignments/preview", &request).await?.impact;
-    let deleted = impact.deleted_resources.items.iter();
-    let deleted = deleted
-        .map(|it| format!("{name} deletes the Kubernetes resource {} on {}", it.detail, it.instance_uid));
+    let mut impact = preview(api, &request).await?;
+    // Conflicts that the agents already run with have been accepted.
+    let current = existing.and_then(|it| if has_ended(it) { it.settled_revision } else { Some(it.revision) });
+    if current.is_some() && !impact.conflicts.is_empty() {
+        let running = PreviewRequest { revision: current, priority: None, with: Vec::new(), ..request };
+        let known = preview(api, &running).await?.conflicts;
+        impact.conflicts.retain(|new| known.iter().all(|it| it.detail != new.detail));
+    }
+    // An agent that arrives later and would lose something is held then.
+    impact.effects.retain(|it| it.agents > 0);
+    let name = &desired.config;
+    if let Some(invalid) = impact.effects.iter().find(|it| it.kind == "invalid merge") {
+        return Err(SyncError::Permanent(format!("{name}: {}", invalid.detail)));
+    }
+    let mut lines: Vec<_> = impact.conflicts.into_iter().map(|it| it.detail).collect();
+    lines.extend(impact.effects.into_iter().filter(|it| it.kind != "waits for queue").map(|it| it.detail));
+    for it in impact.deleted_resources.items {
+        lines.push(format!("{name} deletes the Kubernetes resource {} on {}", it.detail, it.instance_uid));
+    }
     let stopped = impact.stopped_collectors.total;
-    Ok(deleted
-        .chain((stopped > 0).then(|| format!("{name} stops {stopped} of its Collectors from collecting")))
-        .collect())
+    lines.extend((stopped > 0).then(|| format!("{name} stops {stopped} of its Collectors from collecting")));
+    Ok(lines)
 }
 
-/// Creates or updates the assignment, and returns its ID and revision.
-async fn roll_out(api: &LocalApi, step: AssignmentStep) -> Result<(String, u32), SyncError> {
-    let (is_needed, revision) = (needs_rollout(&step), step.0.revision.unwrap_or_default());
-    let (desired, Some(existing)) = &step else {
-        return Ok((api.post::<Assignment>("/assignments", &step.0).await?.id.clone(), revision));
+async fn preview(api: &LocalApi, request: &PreviewRequest) -> Result<Impact, SyncError> {
+    Ok(api.post::<Preview>("/assignments/preview", request).await?.impact)
+}
+
+/// Creates or updates the assignment, and returns its ID.
+async fn roll_out(api: &LocalApi, step: &Step) -> Result<String, SyncError> {
+    let (desired, revision) = (&step.desired, step.desired.revision.unwrap_or_default());
+    let Some(existing) = &step.existing else {
+        return Ok(api.post::<Assignment>("/assignments", desired).await?.id);
     };
     let (path, strategy) = (format!("/assignments/{}", existing.id), desired.strategy.clone());
     let (priority, batch_percent) = (desired.priority, desired.batch_percent);
     // The revision comes first, so that a higher priority does not hand the old one to more agents in the meantime.
-    if is_needed {
+    if step.needs_rollout {
         let change = SetRevision { revision, batch_percent, strategy: strategy.clone() };
         api.post::<Value>(&format!("{path}/revision"), &change).await?;
     }
@@ -271,7 +279,7 @@ async fn roll_out(api: &LocalApi, step: AssignmentStep) -> Result<(String, u32),
         let patch = AssignmentPatch { selector: None, priority, batch_percent, strategy };
         api.send::<Value>(Method::PATCH, &path, &patch).await?;
     }
-    Ok((existing.id.clone(), revision))
+    Ok(existing.id.clone())
 }
 
 /// Returns the state of a commit's rollouts.
@@ -286,7 +294,8 @@ pub(super) async fn outcome(
             continue;
         };
         let state = current.state.parse::<AssignmentState>().ok();
-        if current.revision == *revision && current.settled_revision == Some(*revision) {
+        let is_done = current.settled_revision == Some(*revision) || state == Some(AssignmentState::Done);
+        if current.revision == *revision && is_done {
             continue;
         } else if has_ended(&current) || state == Some(AssignmentState::Paused) {
             reasons.push(format!(

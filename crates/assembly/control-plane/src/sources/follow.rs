@@ -7,15 +7,16 @@ use std::time::Duration;
 use axum::Router;
 use hosting_model::states::{SourceKind, SourceState};
 use serde_json::json;
-use server_base::http::caller::Caller;
 use server_base::{clock, error_chain, lock};
 use tokio::time::Instant;
 
 use super::calls::{LocalApi, temporary};
 use super::git::Git;
+use super::services::AppliedServices;
 use super::settings::Credentials;
 use super::{
-    Approval, Attempt, Sources, Status, StoredSource, SyncControl, SyncError, configs, project, short_commit,
+    Attempt, FROZEN, Sources, Status, StoredSource, SyncControl, SyncError, SyncRequest, configs, project,
+    short_commit,
 };
 
 /// Minimum interval between polls of the repository, and of a deployment or rollout.
@@ -33,33 +34,51 @@ struct SourceTask {
     credentials: Credentials,
 }
 
-pub(super) async fn run(sources: Sources, api: Router, source: StoredSource) {
+/// Follows one version of a source. It starts from the stored status, also after a panic.
+pub(super) async fn run(sources: Sources, api: Router, key: (String, i64)) {
+    let source = loop {
+        match sources.find(&key.0).await {
+            Ok(Some(source)) if source.key() == key => break source,
+            Ok(_) => return,
+            Err(error) => {
+                tracing::warn!(error = %error_chain(&error), "cannot load the Git source {}", key.0)
+            }
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    };
     let opened = Credentials::open(&sources.sealer, &source.row);
-    let (Ok(credentials), Ok(caller)) = (opened, Caller::internal(format!("source/{}", source.row.name)))
-    else {
+    let (Ok(credentials), Ok(api)) = (opened, LocalApi::new(api, &source.row.name)) else {
         let text = "its credentials cannot be decrypted; remove the source and set it again".to_owned();
         let status = json!(Status { unreachable: Some(text), ..source.status.clone() }).to_string();
         let _ = sources.store.set_git_source_status(source.key(), status, None).await;
         return;
     };
     let control = sources.sync_control(&source);
-    let mut task =
-        SourceTask { sources, source, control, api: LocalApi { router: api, caller }, credentials };
+    let mut task = SourceTask { sources, source, control, api, credentials };
     loop {
         let requested = {
             let mut activity = lock(&task.control.activity);
             activity.is_busy = activity.requested.is_some();
             activity.requested.take()
         };
-        task.sync(requested).await;
+        // A discarded commit and a change of owner are stored without this task.
+        if let Ok(Some(source)) = task.sources.find(&key.0).await
+            && source.key() == key
+        {
+            task.source = source;
+        }
+        let is_frozen = task.sources.history.frozen_since().is_some();
+        if task.source.suspension().is_none() && (requested.is_some() || !is_frozen) {
+            task.sync(requested).await;
+        }
         lock(&task.control.activity).is_busy = false;
-        task.wait().await;
+        task.wait(is_frozen).await;
     }
 }
 
 impl SourceTask {
     /// Syncs the tip of the branch if it is new, if its last attempt did not finish, or on request.
-    async fn sync(&mut self, requested: Option<Approval>) {
+    async fn sync(&mut self, requested: Option<SyncRequest>) {
         let (settings, credentials) = (self.source.settings.clone(), self.credentials.clone());
         let mut status = self.source.status.clone();
         let connected = async {
@@ -74,18 +93,29 @@ impl SourceTask {
         status.unreachable = None;
         let is_new = status.commit.as_ref() != Some(&head) || status.state() == SourceState::Syncing;
         if !is_new && requested.is_none() && !status.retry {
+            if status.services.is_none() && settings.project.is_some() && status.was_applied() {
+                status.services = Some(self.describe_applied(git, &head).await.unwrap_or_default());
+            }
             return self.save(status).await;
         }
-        let Status { synced_commit, uploads, .. } = status;
-        let mut status = Status { commit: Some(head.clone()), synced_commit, uploads, ..Status::default() };
+        let undoes_overrides = requested.as_ref().is_some_and(|it| it.is_repeated && it.commit == head)
+            && matches!(status.state, Some(SourceState::Synced | SourceState::Superseded));
+        let mut status = Status { commit: Some(head.clone()), ..status.carried_over() };
+        if undoes_overrides {
+            status.services = Some(AppliedServices::default());
+            status.configs = configs::AppliedConfigs::default();
+        }
         // A retry keeps the failed state until it has an outcome.
         if is_new {
             self.save(status.clone()).await;
         }
-        let applied = self.apply(git, &head, &requested.unwrap_or_default(), &mut status).await;
+        let applied = self.apply(git, &head, requested.as_ref(), &mut status).await;
         let (state, reasons) = match applied {
             Ok(()) => (SourceState::Deploying, Vec::new()),
-            Err(SyncError::NeedsApproval(reasons)) => (SourceState::Waiting, reasons),
+            Err(SyncError::NeedsApproval(reasons)) => {
+                status.waiting_since = Some(clock::now());
+                (SourceState::Waiting, reasons)
+            }
             Err(SyncError::Permanent(reason)) => (SourceState::Failed, vec![reason]),
             Err(SyncError::Temporary(reason)) => {
                 status.retry = true;
@@ -101,32 +131,58 @@ impl SourceTask {
         &self,
         git: Git<'_>,
         head: &str,
-        approval: &Approval,
+        requested: Option<&SyncRequest>,
         status: &mut Status,
     ) -> Result<(), SyncError> {
         let permit = self.sources.shared.checkouts.acquire().await.map_err(temporary)?;
         let checkout = git.check_out(head).await?;
         status.commit = Some(checkout.commit.clone());
         status.subject = Some(checkout.subject.clone());
+        let for_commit = requested.filter(|it| it.commit == checkout.commit);
+        let approved = for_commit.map(|it| it.approved.as_slice()).unwrap_or_default();
         let mut attempt = Attempt {
-            api: &self.api,
-            settings: &self.source.settings,
+            sources: &self.sources,
+            source: &self.source,
+            api: self.api.with_rights(self.source.row.scope.clone(), approved)?,
+            is_repeated: for_commit.is_some_and(|it| it.is_repeated),
             message: format!("commit {}: {}", short_commit(&checkout.commit), checkout.subject),
-            approved: if approval.commit == checkout.commit { &approval.reasons } else { &[] },
+            approved,
             status,
         };
         if self.source.settings.kind == SourceKind::Configs.as_str() {
+            self.require_go_ahead(requested).await?;
             return configs::apply(&mut attempt, checkout).await;
         }
-        let request = project::prepare(&mut attempt, checkout).await?;
+        let Some(mut packed) = project::prepare(&mut attempt, checkout).await? else { return Ok(()) };
         drop(permit);
-        project::deploy(&mut attempt, request).await
+        project::build(&mut attempt, &mut packed).await?;
+        self.require_go_ahead(requested).await?;
+        project::deploy(&mut attempt, packed).await
     }
 
-    /// Waits for the next poll, push hook or sync request, and meanwhile watches the commit's deployment or rollouts.
-    async fn wait(&mut self) {
+    /// A fetch or a build can take minutes, in which the source may lose its owner or history may freeze.
+    async fn require_go_ahead(&self, requested: Option<&SyncRequest>) -> Result<(), SyncError> {
+        let source = self.sources.find(&self.source.row.name).await.map_err(temporary)?;
+        let is_frozen = requested.is_none() && self.sources.history.frozen_since().is_some();
+        let reason = source.and_then(|it| it.suspension()).or_else(|| is_frozen.then(|| FROZEN.to_owned()));
+        reason.map_or(Ok(()), |it| Err(SyncError::Temporary(it)))
+    }
+
+    /// Describes a commit that was deployed without a record of its services.
+    async fn describe_applied(&self, git: Git<'_>, head: &str) -> Option<AppliedServices> {
+        let _permit = self.sources.shared.checkouts.acquire().await.ok()?;
+        let checkout = git.check_out(head).await.ok().filter(|it| it.commit == head)?;
+        project::describe_applied(&self.sources, &self.api, &self.source, checkout).await.ok()
+    }
+
+    /// Waits for the next poll, push hook or sync request, or for the end of a freeze, and meanwhile watches the commit's
+    /// deployment or rollouts.
+    async fn wait(&mut self, was_frozen: bool) {
         let (started_at, control) = (Instant::now(), self.control.clone());
-        let has_failed = self.source.status.retry || self.source.status.unreachable.is_some();
+        let history = self.sources.history.clone();
+        let has_failed = self.source.status.retry
+            || self.source.status.unreachable.is_some()
+            || self.source.suspension().is_some();
         let period = match self.source.settings.poll_seconds {
             0 if has_failed => RETRY_DELAY,
             0 => Duration::MAX,
@@ -141,8 +197,11 @@ impl SourceTask {
             } else {
                 RETRY_DELAY
             };
-            if tokio::time::timeout(remaining.min(pause), control.wake.notified()).await.is_ok() {
-                return;
+            tokio::select! {
+                biased;
+                () = control.wake.notified() => return,
+                () = history.thawed(), if was_frozen => return,
+                () = tokio::time::sleep(remaining.min(pause)) => {}
             }
         }
     }

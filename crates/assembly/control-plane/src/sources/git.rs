@@ -11,6 +11,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hosting_api::services::git::SourceSettings;
+use model::text;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tempfile::TempDir;
@@ -18,6 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 
 use super::SyncError;
+use super::calls::temporary;
 use super::settings::Credentials;
 
 /// Maximum size of a commit in bytes, both as fetched and as checked out.
@@ -78,8 +80,11 @@ impl<'a> Git<'a> {
         let prepare = || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
             let directory = tempfile::tempdir_in(parent.canonicalize()?)?;
-            let files =
-                [("key", &credentials.ssh_key), ("known_hosts", &settings.known_hosts), ("ca", &settings.ca)];
+            let files = [
+                ("key", credentials.ssh_key.as_deref().map(text::pem)),
+                ("known_hosts", settings.known_hosts.as_deref().map(|it| text::unix_lines(it).into_owned())),
+                ("ca", settings.ca.as_deref().map(text::pem)),
+            ];
             for (name, text) in files.iter().filter_map(|(name, text)| Some((name, text.as_ref()?))) {
                 let path = directory.path().join(name);
                 writeln!(fs::File::options().write(true).create_new(true).mode(0o600).open(path)?, "{text}")?;
@@ -93,7 +98,8 @@ impl<'a> Git<'a> {
     /// The commit at the tip of the branch.
     pub(super) async fn head(&self) -> Result<String, String> {
         let branch = format!("refs/heads/{}", self.settings.branch);
-        let listed = self.run(&["ls-remote", "--", &self.settings.url, &branch], QUERY_TIMEOUT).await?;
+        let listed = self.run(&["ls-remote", "--", &self.settings.url, &branch], QUERY_TIMEOUT).await;
+        let listed = listed.map_err(SyncError::into_text)?;
         let found = listed.lines().filter_map(|line| line.split_once('\t')).find(|(_, name)| *name == branch);
         found
             .map(|(commit, _)| commit.to_owned())
@@ -103,30 +109,22 @@ impl<'a> Git<'a> {
     /// Fetches the tip of the branch. `head` is the result of `Self::head`; its length determines the hash function.
     pub(super) async fn check_out(self, head: &str) -> Result<Checkout, SyncError> {
         let format = if head.len() == 64 { "--object-format=sha256" } else { "--object-format=sha1" };
-        self.run(&["init", "--quiet", "--bare", "--template=", format], QUERY_TIMEOUT)
-            .await
-            .map_err(SyncError::Temporary)?;
+        self.run(&["init", "--quiet", "--bare", "--template=", format], QUERY_TIMEOUT).await?;
         let branch = format!("refs/heads/{}", self.settings.branch);
         let fetch = ["fetch", "--quiet", "--depth=1", "--no-tags", "--", &self.settings.url, &branch];
         let too_large = || SyncError::Permanent(format!("the commit is larger than {} MiB", MAX_BYTES >> 20));
         tokio::select! {
-            fetched = self.run(&fetch, FETCH_TIMEOUT) => drop(fetched.map_err(SyncError::Temporary)?),
+            fetched = self.run(&fetch, FETCH_TIMEOUT) => drop(fetched?),
             () = self.until_too_large() => return Err(too_large()),
         }
-        let sizes = self
-            .run(&["ls-tree", "-r", "-t", "-l", "FETCH_HEAD"], QUERY_TIMEOUT)
-            .await
-            .map_err(SyncError::Permanent)?;
+        let sizes = self.run(&["ls-tree", "-r", "-t", "-l", "FETCH_HEAD"], QUERY_TIMEOUT).await?;
         let sizes = sizes.lines().filter_map(|line| line.split_whitespace().nth(3)?.parse().ok());
         if sizes.fold(0, u64::saturating_add) > MAX_BYTES {
             return Err(too_large());
         }
         let unpack = ["--work-tree=files", "read-tree", "--reset", "-u", "FETCH_HEAD"];
-        self.run(&unpack, FETCH_TIMEOUT).await.map_err(SyncError::Temporary)?;
-        let line = self
-            .run(&["log", "-1", "--format=%H %s", "FETCH_HEAD"], QUERY_TIMEOUT)
-            .await
-            .map_err(SyncError::Permanent)?;
+        self.run(&unpack, FETCH_TIMEOUT).await?;
+        let line = self.run(&["log", "-1", "--format=%H %s", "FETCH_HEAD"], QUERY_TIMEOUT).await?;
         let (commit, subject) = line.split_once(' ').unwrap_or((&line, ""));
         Ok(Checkout {
             root: self.directory.path().join("files"),
@@ -179,10 +177,12 @@ impl<'a> Git<'a> {
         Some(STANDARD.encode(format!("{user}:{}", self.credentials.token.as_ref()?)))
     }
 
-    /// Runs `git` and returns its standard output.
-    async fn run(&self, arguments: &[&str], limit: Duration) -> Result<String, String> {
+    /// Runs `git` and returns its standard output. Only too much output is a fault of the commit.
+    async fn run(&self, arguments: &[&str], limit: Duration) -> Result<String, SyncError> {
         let mut child = self.command().args(arguments).spawn().map_err(|error| {
-            format!("cannot run git: {error}; the server needs Git 2.31 or newer, and ssh for SSH URLs")
+            temporary(format!(
+                "cannot run git: {error}; the server needs Git 2.31 or newer, and ssh for SSH URLs"
+            ))
         })?;
         let mut group = ProcessGroup(child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw));
         let (out, err) = (child.stdout.take(), child.stderr.take());
@@ -191,11 +191,15 @@ impl<'a> Git<'a> {
             io::Result::Ok((child.wait().await?, out, err))
         };
         let ended = tokio::time::timeout(limit, ended).await;
-        let ended = ended.map_err(|_| format!("git did not finish within {} seconds", limit.as_secs()))?;
-        let (status, out, err) = ended.map_err(|error| format!("git failed: {error}"))?;
+        let ended =
+            ended.map_err(|_| temporary(format!("git did not finish within {} seconds", limit.as_secs())))?;
+        let (status, out, err) = ended.map_err(|error| match error.kind() {
+            io::ErrorKind::FileTooLarge => SyncError::Permanent("the commit has too many files".to_owned()),
+            _ => temporary(format!("git failed: {error}")),
+        })?;
         // The process has exited, so its ID may be reused.
         group.0 = None;
-        if status.success() { Ok(out) } else { Err(self.describe_failure(err)) }
+        if status.success() { Ok(out) } else { Err(SyncError::Temporary(self.describe_failure(err))) }
     }
 
     fn describe_failure(&self, mut text: String) -> String {
@@ -221,7 +225,24 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
     if let Some(pipe) = pipe
         && pipe.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await? as u64 == MAX_OUTPUT_BYTES
     {
-        return Err(io::Error::other("the commit has too many files"));
+        return Err(io::ErrorKind::FileTooLarge.into());
     }
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_timeout_is_retried() {
+        let parent = tempfile::tempdir().unwrap();
+        let (settings, credentials) = (SourceSettings::default(), Credentials::default());
+        let git = Git::new(parent.path(), &settings, &credentials).unwrap();
+        let result = git.run(&["-c", "alias.slow=!sleep 30", "slow"], Duration::from_millis(50)).await;
+        assert!(
+            matches!(&result, Err(SyncError::Temporary(text)) if text.contains("did not finish")),
+            "{result:?}"
+        );
+    }
 }

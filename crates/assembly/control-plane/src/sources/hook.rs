@@ -25,7 +25,7 @@ pub(super) async fn receive(
     request: Request,
 ) -> Result<StatusCode, ApiError> {
     let not_found = || ApiError::not_found("no source has this name and hook secret");
-    let source = sources.all().await?.into_iter().find(|it| it.row.name == name).ok_or_else(not_found)?;
+    let source = sources.find(&name).await?.ok_or_else(not_found)?;
     let secret = Credentials::open(&sources.sealer, &source.row)?.hook_secret;
     let (parts, body) = request.into_parts();
     let mut signature = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()));

@@ -16,15 +16,29 @@ use http::Method;
 
 use super::calls::{LocalApi, temporary};
 use super::git::Checkout;
-use super::{Attempt, SyncError};
+use super::services::{AppliedServices, running_releases};
+use super::{Attempt, Sources, StoredSource, SyncError, scope};
 
-fn project_path(attempt: &Attempt<'_>) -> String {
-    format!("/projects/{}", attempt.settings.project.as_deref().unwrap_or_default())
+/// A commit as a deploy request.
+pub(super) struct Packed {
+    request: Deploy,
+    blobs: Blobs,
+    /// The relative bind mounts for which the commit has no files.
+    empty_binds: Vec<String>,
+    /// The project's variables.
+    variables: BTreeMap<String, String>,
 }
 
-/// Packs and plans the project, and stores its blobs if it may be deployed.
-pub(super) async fn prepare(attempt: &mut Attempt<'_>, checkout: Checkout) -> Result<Deploy, SyncError> {
-    let (api, base, settings) = (attempt.api, project_path(attempt), attempt.settings.clone());
+fn project_name(source: &StoredSource) -> &str {
+    source.settings.project.as_deref().unwrap_or_default()
+}
+
+fn project_path(source: &StoredSource) -> String {
+    format!("/projects/{}", project_name(source))
+}
+
+async fn read(api: &LocalApi, source: &StoredSource, checkout: Checkout) -> Result<Packed, SyncError> {
+    let (base, settings) = (project_path(source), source.settings.clone());
     let variables: ProjectVariableList = api.get(&format!("{base}/variables")).await?.unwrap_or_default();
     let variables = variables.items.into_iter().filter_map(|it| Some((it.name, it.value?))).collect();
     let adoption: Adoption = api.get(&format!("{base}/adoption")).await?.unwrap_or_default();
@@ -32,29 +46,45 @@ pub(super) async fn prepare(attempt: &mut Attempt<'_>, checkout: Checkout) -> Re
         let root = format!("{}/", checkout.root.display());
         pack(&checkout, &settings, variables, &adoption.paths).map_err(|it| it.to_string().replace(&root, ""))
     });
-    let (mut request, mut blobs, empty_binds) =
-        packed.await.map_err(temporary)?.map_err(SyncError::Permanent)?;
-    request.message = attempt.message.clone();
-    request.keep_host_access = true;
+    packed.await.map_err(temporary)?.map_err(SyncError::Permanent)
+}
 
-    let mut plan: Plan = api.post(&format!("{base}/plan"), &request).await?;
-    let mut reasons = Vec::new();
-    if !plan.refusals.is_empty() {
-        // If allowing host access lifts the refusal, require approval.
-        request.allow_host_access = true;
-        plan = api.post(&format!("{base}/plan"), &request).await?;
-        if !plan.refusals.is_empty() {
-            return Err(SyncError::Temporary(plan.refusals.join("; ")));
-        }
-        for service in &plan.services {
-            let access = service.changes.iter().filter(|it| it.starts_with("host access"));
-            reasons.extend(access.map(|it| format!("{} gets {it}", service.name)));
-        }
-        request.allow_host_access = !reasons.is_empty();
+/// Describes the services of a commit that has been deployed.
+pub(super) async fn describe_applied(
+    sources: &Sources,
+    api: &LocalApi,
+    source: &StoredSource,
+    checkout: Checkout,
+) -> Result<AppliedServices, SyncError> {
+    let (project, packed) = (project_name(source), read(api, source, checkout).await?);
+    let started = deployment(api, source.status.deployment.as_deref()).await?;
+    let releases = running_releases(api, project).await?;
+    AppliedServices::new(&sources.sealer, (project, &packed.request), releases, started.as_ref())
+}
+
+async fn deployment(api: &LocalApi, id: Option<&str>) -> Result<Option<Deployment>, SyncError> {
+    match id {
+        Some(id) => api.get(&format!("/deployments/{id}")).await,
+        None => Ok(None),
     }
+}
+
+/// Packs and plans the project, and stores its blobs if it may be deployed. `None` if there is nothing to deploy.
+pub(super) async fn prepare(
+    attempt: &mut Attempt<'_>,
+    checkout: Checkout,
+) -> Result<Option<Packed>, SyncError> {
+    let mut packed = read(&attempt.api, attempt.source, checkout).await?;
+    packed.request.message = attempt.message.clone();
+    packed.request.keep_host_access = true;
+    if !keep_overrides(attempt, &mut packed).await? {
+        return Ok(None);
+    }
+    let (plan, mut reasons) = plan_with_rights(attempt, &mut packed.request).await?;
+    attempt.status.exceeds_scope = !reasons.is_empty();
     let removed = plan.services.iter().filter(|it| it.change == ServiceChange::Removed.as_str());
     reasons.extend(removed.map(|it| format!("{} is stopped and removed; its volumes are kept", it.name)));
-    let emptied = empty_binds.iter().filter(|it| attempt.status.uploads.contains(it));
+    let emptied = packed.empty_binds.iter().filter(|it| attempt.status.uploads.contains(it));
     reasons.extend(
         emptied.map(|it| format!("{it} is still mounted, but has no files in the repository any more")),
     );
@@ -62,6 +92,7 @@ pub(super) async fn prepare(attempt: &mut Attempt<'_>, checkout: Checkout) -> Re
     attempt.status.warnings = plan.warnings;
     attempt.require_approval(reasons)?;
 
+    let (api, mut blobs) = (&attempt.api, std::mem::take(&mut packed.blobs));
     for hashes in blobs.keys().cloned().collect::<Vec<_>>().chunks(500) {
         let missing: BlobList = api.post("/blobs/missing", &BlobList { items: hashes.to_vec() }).await?;
         for sha256 in missing.items {
@@ -69,16 +100,92 @@ pub(super) async fn prepare(attempt: &mut Attempt<'_>, checkout: Checkout) -> Re
             api.call::<()>(Method::PUT, &format!("/blobs/{sha256}"), content).await?;
         }
     }
-    Ok(request)
+    Ok(Some(packed))
 }
 
-/// The request, its blobs, and the relative bind mounts for which the commit has no files.
+/// Makes the request keep the services that an operator has changed and the commit has not. Returns whether anything is
+/// left to deploy.
+async fn keep_overrides(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool, SyncError> {
+    use DeploymentState::{RolledBack, RollingBack, Running};
+    let (source, is_repeated) = (attempt.source, attempt.is_repeated);
+    let (project, name) = (project_name(source), &source.row.name);
+    let Some(applied) = &mut attempt.status.services else { return Ok(true) };
+    let previous = deployment(&attempt.api, applied.deployment.as_deref()).await?;
+    let state = previous.as_ref().and_then(|it| DeploymentState::of(&it.state));
+    // An abort is an operator's decision; an automatic rollback is not.
+    if let Some(previous) = previous.filter(|_| matches!(state, Some(RollingBack | RolledBack)))
+        && (is_repeated || !previous.reason.as_ref().is_some_and(|it| it.starts_with("aborted by")))
+    {
+        applied.revert(&previous);
+    }
+    if is_repeated {
+        applied.deployment = None;
+    }
+    applied.mark_deployed(&attempt.sources.store, project).await.map_err(temporary)?;
+    let running = running_releases(&attempt.api, project).await?;
+    let comparison =
+        applied.compare(&attempt.sources.sealer, (project, &packed.request), &packed.variables, &running);
+    if comparison.is_same && !is_repeated && matches!(state, Some(Running | RollingBack | RolledBack)) {
+        attempt.status.deployment.clone_from(&applied.deployment);
+        return Ok(false);
+    }
+    // A removed project returns as a whole, or not at all.
+    if running.is_empty() && comparison.is_all_overridden {
+        let warning = format!("{project} was removed; to deploy it again, run muster sources sync {name}");
+        attempt.status.warnings = vec![warning];
+        return Ok(false);
+    }
+    if !running.is_empty() {
+        packed.request.keep_services = comparison.overridden;
+    }
+    Ok(true)
+}
+
+/// Plans the request with the least rights that it needs. Returns what it needs beyond the source's own.
+async fn plan_with_rights(
+    attempt: &mut Attempt<'_>,
+    request: &mut Deploy,
+) -> Result<(Plan, Vec<String>), SyncError> {
+    let path = format!("{}/plan", project_path(attempt.source));
+    let mut plan: Plan = attempt.api.post(&path, request).await?;
+    let mut needs = Vec::new();
+    if plan.refusals.is_empty() {
+        return Ok((plan, needs));
+    }
+    // Unlike other host access, a network volume is not among the changes of a plan.
+    let volumes = plan.refusals.iter().filter(|it| it.contains("the network volume"));
+    let mut host_access: Vec<_> = volumes.filter_map(|it| Some(it.split_once(';')?.0.to_owned())).collect();
+    request.allow_host_access = true;
+    plan = attempt.api.post(&path, request).await?;
+    if !plan.refusals.is_empty() && attempt.source.row.scope.is_some() {
+        let unscoped = attempt.api.with_rights(None, attempt.approved)?;
+        let unlimited: Plan = unscoped.post(&path, request).await?;
+        if scope::can_be_lifted(attempt.sources, attempt.source).await.map_err(temporary)? {
+            needs.extend(plan.refusals.iter().map(|it| format!("leaves the source's scope: {it}")));
+            attempt.api = unscoped;
+            plan = unlimited;
+        } else if unlimited.refusals.is_empty() {
+            plan.refusals.push("to widen the source's scope, see muster sources set --help".to_owned());
+        }
+    }
+    if !plan.refusals.is_empty() {
+        return Err(SyncError::Temporary(plan.refusals.join("; ")));
+    }
+    for service in &plan.services {
+        let access = service.changes.iter().filter(|it| it.starts_with("host access"));
+        host_access.extend(access.map(|it| format!("{} gets {it}", service.name)));
+    }
+    request.allow_host_access = !host_access.is_empty();
+    needs.append(&mut host_access);
+    Ok((plan, needs))
+}
+
 fn pack(
     checkout: &Checkout,
     settings: &SourceSettings,
     variables: BTreeMap<String, String>,
     adopted: &[String],
-) -> Result<(Deploy, Blobs, Vec<String>), bundle::Error> {
+) -> Result<Packed, bundle::Error> {
     let (origin, start) = (Origin::Checkout(checkout.root.clone()), checkout.root.join(&settings.path));
     let options = Options {
         files: settings.files.iter().map(|it| start.join(it)).collect(),
@@ -86,29 +193,44 @@ fn pack(
         profile: settings.profiles.clone(),
         ..Options::default()
     };
-    let sources = bundle::Project::open(&origin, &start, &options)?.read(variables)?;
+    let sources = bundle::Project::open(&origin, &start, &options)?.read(variables.clone())?;
     let (in_place, binds) = (sources.in_place(adopted), sources.binds.clone());
     let (request, blobs) = sources.pack(&origin, &options, &in_place)?;
     let is_empty =
         |path: &String| !in_place.contains(path) && request.uploads.get(path).is_none_or(|it| it.files == 0);
-    let empty = binds.into_iter().filter(is_empty).collect();
-    Ok((request, blobs, empty))
+    let empty_binds = binds.into_iter().filter(is_empty).collect();
+    Ok(Packed { request, blobs, empty_binds, variables })
 }
 
-/// Runs the request's builds and starts its deployment.
-pub(super) async fn deploy(attempt: &mut Attempt<'_>, mut request: Deploy) -> Result<(), SyncError> {
-    let (api, base) = (attempt.api, project_path(attempt));
-    if request.build.is_some() {
-        let builds: TaskList = api.post(&format!("{base}/builds"), &request).await?;
-        for build in builds.items {
-            request.build.get_or_insert_default().ids.push(build.id.clone());
-            wait_for_build(api, build).await?;
-        }
-        // The project can have changed during the builds.
-        let plan: Plan = api.post(&format!("{base}/plan"), &request).await?;
-        attempt.require_approval(plan.destructive)?;
+/// Runs the request's builds.
+pub(super) async fn build(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<(), SyncError> {
+    if packed.request.build.is_none() {
+        return Ok(());
     }
-    let started: Option<Deployment> = api.post(&format!("{base}/deployments"), &request).await?;
+    let base = project_path(attempt.source);
+    let builds: TaskList = attempt.api.post(&format!("{base}/builds"), &packed.request).await?;
+    for build in builds.items {
+        packed.request.build.get_or_insert_default().ids.push(build.id.clone());
+        wait_for_build(&attempt.api, build).await?;
+    }
+    // The project can have changed during the builds.
+    if !keep_overrides(attempt, packed).await? {
+        return Err(temporary("the project changed during the builds"));
+    }
+    let plan: Plan = attempt.api.post(&format!("{base}/plan"), &packed.request).await?;
+    attempt.require_approval(plan.destructive)
+}
+
+/// Starts the request's deployment.
+pub(super) async fn deploy(
+    attempt: &mut Attempt<'_>,
+    Packed { request, .. }: Packed,
+) -> Result<(), SyncError> {
+    let (api, project) = (&attempt.api, project_name(attempt.source));
+    let releases = running_releases(api, project).await?;
+    let started: Option<Deployment> = api.post(&format!("/projects/{project}/deployments"), &request).await?;
+    attempt.status.services =
+        Some(AppliedServices::new(&attempt.sources.sealer, (project, &request), releases, started.as_ref())?);
     attempt.status.deployment = started.map(|it| it.id);
     attempt.status.uploads =
         request.uploads.into_iter().filter(|(_, it)| it.files > 0).map(|(path, _)| path).collect();
@@ -134,8 +256,7 @@ async fn wait_for_build(api: &LocalApi, mut build: Task) -> Result<(), SyncError
 
 /// Returns the state of a commit's deployment.
 pub(super) async fn outcome(api: &LocalApi, id: &str) -> Result<(SourceState, Vec<String>), SyncError> {
-    let deployment: Option<Deployment> = api.get(&format!("/deployments/{id}")).await?;
-    Ok(match deployment.and_then(|it| DeploymentState::of(&it.state)) {
+    Ok(match deployment(api, Some(id)).await?.and_then(|it| DeploymentState::of(&it.state)) {
         Some(DeploymentState::Running | DeploymentState::RollingBack) => (SourceState::Deploying, Vec::new()),
         Some(DeploymentState::Done) => (SourceState::Synced, Vec::new()),
         Some(DeploymentState::RolledBack) => (

@@ -8,6 +8,7 @@ use hosting_model::states::SourceState;
 use hosting_store::git_sources::GitSourceRow;
 use model::Role;
 use serde_json::json;
+use server_base::auth::scope_to_api;
 use server_base::http::caller::Caller;
 use server_base::http::openapi::BASE;
 use server_base::http::problem::ApiError;
@@ -17,7 +18,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::settings::{self, Credentials};
-use super::{Approval, Sources, Status, StoredSource, hook};
+use super::{FROZEN, Sources, Status, StoredSource, SyncRequest, hook, scope};
 
 const MAX_SOURCES: usize = 500;
 
@@ -50,7 +51,7 @@ async fn show(
 ) -> Result<Json<Source>, ApiError> {
     let source = find(&sources, &name).await?;
     // A requested sync that ended during that read has stored a newer status.
-    let was_busy = is_busy(&sources, &source);
+    let was_busy = sources.is_busy(&source);
     let mut response = describe(&sources, &caller, &find(&sources, &name).await?);
     if was_busy {
         response.state = SourceState::Syncing.into();
@@ -58,8 +59,8 @@ async fn show(
     Ok(Json(response))
 }
 
-/// Creates a Git source or replaces its settings, and syncs it. Whoever can push to the branch can then deploy.
-/// Requires an administrator's session.
+/// Creates a Git source or replaces its settings, and syncs it. Whoever can push to the branch can then deploy within
+/// its scope. The caller becomes its owner. Requires an administrator's session.
 #[utoipa::path(put, path = "/sources/{name}", operation_id = "set_source", tag = "sources", request_body = SetSource,
     params(("name" = String, Path, description = "The source's name.")),
     responses((status = OK, description = "The source.", body = SavedSource)))]
@@ -102,22 +103,27 @@ async fn set(
         saved.secret = Some(credentials.hook_secret.clone());
     }
     let version = old.as_ref().map_or(0, |it| it.row.version + 1).max(clock::now().0);
-    let Status { synced_commit, uploads, .. } =
-        old.filter(|it| it.settings.project == *project).map(|it| it.status).unwrap_or_default();
-    let (settings, status) = (new.settings, Status { synced_commit, uploads, ..Status::default() });
+    let old = old.filter(|it| it.settings.project == *project);
+    let scope = scope::choose(&sources, &new, old.as_ref()).await?;
+    let (settings, status) = (new.settings, old.map(|it| it.status.carried_over()).unwrap_or_default());
     let row = GitSourceRow {
         sealed: credentials.seal(&sources.sealer, &name)?,
         settings: json!(settings).to_string(),
         status: json!(status).to_string(),
-        name,
+        scope,
+        name: name.clone(),
         version,
     };
     let details = json!({ "url": settings.url, "branch": settings.branch, "path": settings.path, "kind": settings.kind,
-        "project": settings.project });
+        "project": settings.project, "scope": row.scope });
     let entry = caller.entry("source.set", format!("source/{}", row.name)).with(None, Some(details));
-    sources.store.put_git_source(row.clone(), entry).await?;
+    sources.store.put_git_source(row, entry).await?;
     sources.shared.changed.notify_one();
-    saved.source = describe(&sources, &caller, &StoredSource { row, settings, status });
+    let source = find(&sources, &name).await?;
+    saved.source = match sources.history.frozen_since() {
+        Some(_) => request_sync(&sources, &caller, &source, SyncRequest::default()),
+        None => describe(&sources, &caller, &source),
+    };
     Ok(Json(saved))
 }
 
@@ -139,7 +145,8 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Applies the tip of the branch now, even if it was applied or failed before. Requires the operator role.
+/// Applies the tip of the branch now. If it was applied before, this retries what failed, or else undoes changes made
+/// by hand. Requires the operator role.
 #[utoipa::path(post, path = "/sources/{name}/sync", operation_id = "sync_source", tag = "sources",
     params(("name" = String, Path, description = "The source's name.")),
     responses((status = OK, description = "The sync has started.", body = Source)))]
@@ -151,7 +158,9 @@ async fn sync(
     caller.require(Role::Operator)?;
     let source = find(&sources, &name).await?;
     sources.store.record_action(caller.entry("source.request-sync", format!("source/{name}"))).await?;
-    Ok(Json(request_sync(&sources, &caller, &source, None)))
+    let commit = source.status.commit.clone().unwrap_or_default();
+    let request = SyncRequest { commit, approved: Vec::new(), is_repeated: source.status.was_applied() };
+    Ok(Json(request_sync(&sources, &caller, &source, request)))
 }
 
 /// Approves the listed effects of the waiting commit. It waits again if its plan has gained other effects. Requires an
@@ -168,27 +177,38 @@ async fn approve(
     caller.require(Role::Operator)?;
     caller.session()?;
     let source = find(&sources, &name).await?;
-    if source.status.state() != SourceState::Waiting || source.status.commit.as_ref() != Some(&body.commit) {
+    if source.state() != SourceState::Waiting || source.status.commit != Some(body.commit) {
         let text = format!("that commit is not waiting for approval; see muster sources show {name}");
         return Err(ApiError::conflict(text));
     }
-    let approval = Approval { commit: body.commit, reasons: source.status.reasons.clone() };
-    let details = json!({ "commit": approval.commit, "effects": approval.reasons });
-    let entry = caller.entry("source.approve", format!("source/{name}")).with(None, Some(details));
-    sources.store.record_action(entry).await?;
-    Ok(Json(request_sync(&sources, &caller, &source, Some(approval))))
+    Ok(Json(approve_waiting(&sources, &caller, &source).await?))
 }
 
-/// Queues a sync. A request without an approval does not withdraw a queued approval.
-fn request_sync(
+/// Approves the effects that a waiting source lists, and queues its sync.
+pub(super) async fn approve_waiting(
     sources: &Sources,
     caller: &Caller,
     source: &StoredSource,
-    approval: Option<Approval>,
-) -> Source {
+) -> Result<Source, ApiError> {
+    caller.session()?;
+    let Status { commit, reasons, exceeds_scope, .. } = source.status.clone();
+    if exceeds_scope {
+        caller.require_unscoped("approving host access")?;
+    }
+    let details = json!({ "commit": commit, "effects": reasons });
+    let entry = caller.entry("source.approve", format!("source/{}", source.row.name));
+    sources.store.record_action(entry.with(None, Some(details))).await?;
+    let request = SyncRequest { commit: commit.unwrap_or_default(), approved: reasons, is_repeated: false };
+    Ok(request_sync(sources, caller, source, request))
+}
+
+/// Queues a sync. A request without an approval does not withdraw a queued approval.
+fn request_sync(sources: &Sources, caller: &Caller, source: &StoredSource, request: SyncRequest) -> Source {
     let control = sources.sync_control(source);
     let mut activity = lock(&control.activity);
-    activity.requested = approval.or(activity.requested.take()).or(Some(Approval::default()));
+    if !request.approved.is_empty() || activity.requested.is_none() {
+        activity.requested = Some(request);
+    }
     drop(activity);
     control.wake.notify_one();
     let mut response = describe(sources, caller, source);
@@ -197,32 +217,29 @@ fn request_sync(
 }
 
 async fn find(sources: &Sources, name: &str) -> Result<StoredSource, ApiError> {
-    sources.all().await?.into_iter().find(|it| it.row.name == name).ok_or_else(|| not_found(name))
+    sources.find(name).await?.ok_or_else(|| not_found(name))
 }
 
 fn not_found(name: &str) -> ApiError {
     ApiError::not_found(format!("there is no source {name}"))
 }
 
-fn is_busy(sources: &Sources, source: &StoredSource) -> bool {
-    let control = sources.sync_control(source);
-    let activity = lock(&control.activity);
-    activity.is_busy || activity.requested.is_some()
-}
-
 fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source {
     let (mut response, status) = (Source::default(), source.status.clone());
-    response.state = if is_busy(sources, source) { SourceState::Syncing } else { status.state() }.into();
+    response.state = if sources.is_busy(source) { SourceState::Syncing } else { source.state() }.into();
     response.name = source.row.name.clone();
     response.settings = source.settings.clone();
+    response.owner = source.owner.as_ref().map(|it| it.name.clone());
+    response.scope = source.row.scope.as_ref().map(scope_to_api);
     response.commit = status.commit;
     response.subject = status.subject;
     response.synced_commit = status.synced_commit;
 
     // Reasons and warnings can quote files and variable values.
     if caller.role() >= Role::Operator {
-        response.reasons = status.unreachable.map_or(status.reasons, |it| vec![it]);
+        response.reasons = source.suspension().or(status.unreachable).map_or(status.reasons, |it| vec![it]);
         response.warnings = status.warnings;
+        response.warnings.extend(sources.history.frozen_since().map(|_| FROZEN.to_owned()));
     }
     response.deployment = status.deployment;
     response.assignments = status.assignments.into_iter().map(|(id, _)| id).collect();

@@ -3,9 +3,12 @@
 use std::net::IpAddr;
 use std::path::{Component, Path};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use hosting_api::services::git::{SetSource, SourceSettings};
 use hosting_model::states::SourceKind;
 use hosting_store::git_sources::GitSourceRow;
+use model::text;
 use serde::{Deserialize, Serialize};
 use server_base::http::problem::ApiError;
 use server_base::secrets::Sealer;
@@ -34,9 +37,12 @@ impl Credentials {
     /// Applies the credentials of a request, and checks that they suit its URL.
     pub(super) fn update(&mut self, new: &SetSource) -> Result<(), ApiError> {
         for (stored, provided) in [(&mut self.token, &new.token), (&mut self.ssh_key, &new.ssh_key)] {
-            if let Some(provided) = provided.as_deref().map(str::trim) {
-                *stored = (!provided.is_empty()).then(|| provided.replace("\r\n", "\n"));
+            if let Some(provided) = provided.as_deref().map(text::trim) {
+                *stored = (!provided.is_empty()).then(|| provided.to_owned());
             }
+        }
+        if let Some(problem) = new.ssh_key.as_ref().and(self.ssh_key.as_deref()).and_then(key_problem) {
+            return require(false, "ssh_key", problem);
         }
         let is_ssh = is_ssh(&new.settings.url)?;
         let has_key = self.ssh_key.as_ref().is_some_and(|it| it.contains("PRIVATE KEY"));
@@ -49,6 +55,32 @@ impl Credentials {
             "known_hosts",
             "an SSH URL needs the server's host keys; see ssh-keyscan",
         )
+    }
+}
+
+/// Why `ssh` could not use a private key without a person.
+fn key_problem(key: &str) -> Option<&'static str> {
+    const PASSPHRASE: &str =
+        "the SSH key has a passphrase; remove it from a copy with ssh-keygen -p -N '' -f FILE";
+    /// OpenSSH's format begins with a magic string and the cipher's name.
+    const UNENCRYPTED: &[u8] = b"openssh-key-v1\0\0\0\0\x04none";
+    let key = text::pem(key);
+    if key.starts_with("PuTTY-User-Key-File") {
+        return Some(
+            "the SSH key is in PuTTY's format; convert it with puttygen KEY.ppk -O private-openssh -o FILE",
+        );
+    }
+    let Some((label, rest)) = key.split_once("PRIVATE KEY-----") else {
+        return Some("this is not the private half of a deploy key; give the file without .pub");
+    };
+    if label.contains("ENCRYPTED") || rest.contains("Proc-Type: 4,ENCRYPTED") {
+        return Some(PASSPHRASE);
+    }
+    let body = rest.split_once("-----END").map(|(body, _)| body.split_whitespace().collect::<String>());
+    match body.and_then(|it| STANDARD.decode(it).ok()) {
+        None => Some("the SSH key is incomplete or damaged; copy the whole file again"),
+        Some(bytes) if label.contains("OPENSSH") && !bytes.starts_with(UNENCRYPTED) => Some(PASSPHRASE),
+        Some(_) => None,
     }
 }
 

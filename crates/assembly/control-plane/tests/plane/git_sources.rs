@@ -17,15 +17,15 @@ use crate::fixture::TestServer;
 use crate::hosting::hosts::{Api, start_host_with};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
-const TOKEN: &str = "token-of-the-repository";
+pub(crate) const TOKEN: &str = "token-of-the-repository";
 
-struct Repository {
+pub(crate) struct Repository {
     dir: tempfile::TempDir,
-    url: String,
+    pub(crate) url: String,
 }
 
 impl Repository {
-    async fn serve() -> Self {
+    pub(crate) async fn serve() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (url, root) = (format!("http://{}/.git", listener.local_addr().unwrap()), dir.path().to_owned());
@@ -45,11 +45,11 @@ impl Repository {
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    fn commit(&self, files: &[(&str, &str)]) -> String {
+    pub(crate) fn commit(&self, files: &[(&str, &str)]) -> String {
         for (name, text) in files {
             std::fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
             std::fs::write(self.path(name), text).unwrap();
@@ -94,7 +94,7 @@ fn backend(root: &Path, method: &Method, uri: &Uri, headers: &HeaderMap, body: &
 }
 
 /// Sets the source `shop`, which does not poll, and returns the secret of its hook.
-async fn set_source(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
+pub(crate) async fn set_source(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
     let settings = json!({ "url": repository.url, "path": "app", "kind": kind, "poll_seconds": 0 });
     let (status, saved) =
         api.call("PUT", "/sources/shop", Some(json!({ "settings": settings, "token": TOKEN }))).await;
@@ -103,7 +103,7 @@ async fn set_source(api: &Api<'_>, repository: &Repository, kind: &str) -> Strin
 }
 
 /// Waits for the outcome of a commit, and asserts that it is `state` with a reason that contains `reason`.
-async fn assert_outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
+pub(crate) async fn assert_outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
     let source = poll_until_some(async || {
         let (_, source) = api.call("GET", "/sources/shop", None).await;
         let is_running = source["state"] == "syncing" || source["state"] == "deploying";
@@ -114,12 +114,12 @@ async fn assert_outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) 
     source
 }
 
-async fn sync(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
+pub(crate) async fn sync(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
     assert_eq!(api.call("POST", "/sources/shop/sync", None).await.0, StatusCode::OK);
     assert_outcome(api, commit, state, reason).await
 }
 
-async fn deployments(api: &Api<'_>) -> Vec<Value> {
+pub(crate) async fn deployments(api: &Api<'_>) -> Vec<Value> {
     api.call("GET", "/deployments", None).await.1["items"].as_array().unwrap().clone()
 }
 

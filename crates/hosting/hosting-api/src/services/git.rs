@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use api_base::scopes::Scope;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -69,6 +70,13 @@ pub struct SetSource {
     /// Replace the secret of the push hook.
     #[serde(default)]
     pub new_hook_secret: bool,
+    /// What the source may deploy, checked as for an operator with this scope. Omitted: an existing source of the same
+    /// project keeps its scope, a new one gets its project and that team's hosts, and one of configurations gets none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<Scope>,
+    /// `true` lets the source deploy whatever an operator without a scope can.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unscoped: bool,
 }
 
 impl fmt::Debug for SetSource {
@@ -85,7 +93,7 @@ pub struct Source {
     /// Its settings.
     pub settings: SourceSettings,
     /// `syncing` (fetching or building), `waiting` (for approval), `deploying`, `synced`, `failed`, or `superseded`
-    /// (by someone else's deployment or rollout).
+    /// (by someone else's deployment or rollout, or discarded).
     #[schema(value_type = states::SourceState)]
     pub state: String,
     /// The commit that `state` refers to.
@@ -111,6 +119,12 @@ pub struct Source {
     pub checked_at: Option<String>,
     /// Where the Git server should send push events.
     pub hook_url: String,
+    /// The admin who answers for it. It is suspended while that user is removed, disabled or demoted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// What it may deploy; omitted: everything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<Scope>,
 }
 
 /// Response of `PUT /sources/{name}`.

@@ -28,7 +28,7 @@ pub(crate) enum SourcesVerb {
     Show(NamedSource),
     /// Deploy from a Git repository from now on, or replace a source's settings
     Set(Box<SourcesSet>),
-    /// Apply the tip of the branch now, even if it was applied or failed before
+    /// Apply the tip of the branch now; if it was applied before, this undoes changes made by hand
     Sync {
         #[command(flatten)]
         source: NamedSource,
@@ -116,4 +116,19 @@ pub(crate) struct SourcesSet {
     /// Replace the secret of the push hook
     #[arg(long)]
     pub(crate) new_hook_secret: bool,
+    /// Let it use the networks, volumes and images of this project too, or of a prefix such as 'shop-*' (repeatable)
+    #[arg(long, value_name = "NAME", conflicts_with = "configs")]
+    pub(crate) scope_project: Vec<String>,
+    /// Limit its project to hosts with these labels (repeatable) [default: the hosts of the project's team]
+    #[arg(long, value_name = "LABELS", conflicts_with = "configs")]
+    pub(crate) host_selector: Vec<String>,
+    /// Limit it to agents with these labels, such as team=shop (repeatable)
+    #[arg(long, value_name = "LABELS", requires_all = ["configs", "config"])]
+    pub(crate) selector: Vec<String>,
+    /// Limit it to this configuration, or to a prefix such as 'shop-*' (repeatable)
+    #[arg(long, value_name = "NAME", requires = "configs")]
+    pub(crate) config: Vec<String>,
+    /// Let it deploy whatever an operator without a scope can
+    #[arg(long, conflicts_with_all = ["scope_project", "host_selector", "selector", "config"])]
+    pub(crate) unscoped: bool,
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use api_base::scopes::Scope;
 use cli_base::args::{Format, Global};
 use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
@@ -111,6 +112,15 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
     new.token = read(args.git_token_file)?;
     new.ssh_key = read(args.ssh_key)?;
     new.new_hook_secret = args.new_hook_secret;
+    let scope = Scope {
+        projects: args.scope_project,
+        hosts: args.host_selector,
+        agents: args.selector,
+        configs: args.config,
+        ..Scope::default()
+    };
+    new.scope = Some(scope).filter(|it| *it != Scope::default());
+    new.unscoped = args.unscoped;
     let saved = client(&connection, global)?.set_source(&name, &new).await?;
     let text = || {
         let hook = saved.secret.as_deref().map(|secret| {
@@ -197,6 +207,11 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
             ("branch", sanitize(&source.settings.branch)),
             ("path", or_dash(Some(&source.settings.path))),
             ("deploys", target(source)),
+            ("owner", or_dash(source.owner.as_deref())),
+            (
+                "scope",
+                source.scope.as_ref().map_or_else(|| "everywhere".to_owned(), |it| sanitize(&it.to_string())),
+            ),
             ("state", sanitize(&source.state)),
             ("commit", commit_summary(source)),
             ("last synced", short_commit(source.synced_commit.as_deref())),

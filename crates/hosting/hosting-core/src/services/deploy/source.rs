@@ -49,6 +49,7 @@ impl Source {
         request.adopt = None;
         request.allow_host_access = false;
         request.keep_host_access = false;
+        request.keep_services = Vec::new();
 
         let mut blobs = Vec::new();
         if let Some(build) = &mut request.build {
@@ -90,6 +91,7 @@ impl Source {
         request.force = body.force;
         request.allow_host_access = body.allow_host_access;
         request.keep_host_access = true;
+        request.keep_services.clone_from(&body.keep_services);
 
         if let Some((build, requested)) = request.build.as_mut().zip(body.build.as_ref()) {
             build.services.extend(requested.services.clone());
@@ -140,7 +142,9 @@ impl Services {
         if let Some(snapshot) = if keep_access { self.store.project(project).await? } else { None } {
             request.allow_host_access = true;
             let allowed = ValidatedDeployment::parse(project, &request)?;
-            if host_access::is_already_granted(&snapshot, &allowed.compose) {
+            let mut deployed = allowed.compose.clone();
+            deployed.services.retain(|it| !request.keep_services.contains(&it.name));
+            if host_access::is_already_granted(&snapshot, &deployed) {
                 validated = allowed;
             }
         }

@@ -1,0 +1,51 @@
+//! Commits that wait for approval, as holds.
+
+use hosting_model::states::SourceState;
+use model::hold::{Decision, Hold, HoldKind};
+use serde_json::json;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+
+use super::{Sources, Status, StoredSource, routes, short_commit};
+
+pub(crate) async fn list(sources: &Sources) -> Result<Vec<Hold>, ApiError> {
+    Ok(sources.all().await?.iter().filter_map(|it| hold(sources, it)).collect())
+}
+
+pub(crate) async fn decide(
+    sources: &Sources,
+    caller: &Caller,
+    answered: &Hold,
+    decision: Decision,
+) -> Result<(), ApiError> {
+    let name = &answered.subject;
+    let source = sources.find(name).await?.filter(|it| hold(sources, it).as_ref() == Some(answered));
+    let source = source.ok_or_else(|| {
+        ApiError::conflict(format!("that commit is not waiting any more; see muster sources show {name}"))
+    })?;
+    match decision {
+        Decision::Release => routes::approve_waiting(sources, caller, &source).await.map(drop),
+        Decision::Discard => {
+            let reasons = vec![format!("{} discarded this commit", caller.name())];
+            let status = Status { state: Some(SourceState::Superseded), reasons, ..source.status.clone() };
+            Ok(sources.store.set_git_source_status(source.key(), json!(status).to_string(), None).await?)
+        }
+    }
+}
+
+fn hold(sources: &Sources, source: &StoredSource) -> Option<Hold> {
+    if source.state() != SourceState::Waiting || sources.is_busy(source) {
+        return None;
+    }
+    let (name, commit) = (&source.row.name, short_commit(source.status.commit.as_deref()?));
+    Some(Hold {
+        kind: HoldKind::Source,
+        subject: name.clone(),
+        owner: source.audience(),
+        summary: format!("The Git source {name} needs approval to deploy commit {commit}"),
+        effects: source.status.reasons.clone(),
+        since: source.status.waiting_since,
+        on_release: format!("Deploys commit {commit}."),
+        on_discard: Some("Skips this commit. A later one with the same effects waits again.".to_owned()),
+    })
+}
