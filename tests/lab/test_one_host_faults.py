@@ -307,8 +307,7 @@ def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps
     plane.restore(old)
     plane.until_host(ground.host.name, "online", 90)
     stays("all runs on, and nothing else", lambda: {**ground.starts("kept"), **ground.starts("new")} == started and found() == "v1", 10)
-    told = lambda: [text for text in plane.host(ground.host.name)["problems"] if "volume `muster-kept-data-" in text and "--adopting=false" in text]
-    wait_for("the host to say why the old release waits", told, 30)
+    wait_for("the hold to name the old release", lambda: "kept/web returns to release 1" in plane.must("holds", "--output", "json"), 30)
     equal(fetch(stable), "v1", "the page at the address that was resolved before the restore")
     check(any("3 unknown containers" in text for text in plane.host(ground.host.name)["problems"]), "unknown containers")
     # The address block of what it does not know is not given to something else.

@@ -28,6 +28,7 @@ use store::{AuditEntry, StoreError};
 use tokio::sync::Notify;
 
 use self::snapshot::Snapshot;
+use crate::guard::Guard;
 use crate::live::LiveHosts;
 
 /// Interval for checking deadlines and host reachability.
@@ -44,6 +45,7 @@ pub struct Ingress {
     sealer: Sealer,
     hub: Arc<Hub>,
     live: Arc<LiveHosts>,
+    guard: Arc<Guard>,
     /// This lock also serializes read-modify-write updates of ingress state.
     snapshot: tokio::sync::Mutex<Option<Arc<Snapshot>>>,
     stale: AtomicBool,
@@ -57,13 +59,20 @@ pub struct Ingress {
 }
 
 impl Ingress {
-    pub(crate) fn new(store: Store, sealer: Sealer, hub: Arc<Hub>, live: Arc<LiveHosts>) -> Arc<Self> {
+    pub(crate) fn new(
+        store: Store,
+        sealer: Sealer,
+        hub: Arc<Hub>,
+        live: Arc<LiveHosts>,
+        guard: Arc<Guard>,
+    ) -> Arc<Self> {
         let (snapshot, stale, wake, watched, reports, suggested) = Default::default();
         Arc::new(Self {
             store,
             sealer,
             hub,
             live,
+            guard,
             snapshot,
             stale,
             wake,
@@ -114,8 +123,9 @@ impl Ingress {
         }
         *lock(&self.watched) = None;
         let suggested = lock(&self.suggested_renewals).clone();
-        let new =
-            Arc::new(Box::pin(Snapshot::build(&self.store, &self.sealer, &self.live, &suggested)).await?);
+        let new = Arc::new(
+            Box::pin(Snapshot::build(&self.store, &self.sealer, &self.live, &self.guard, &suggested)).await?,
+        );
         let projects = || new.rows.domains.projects.iter().map(|it| &it.project);
         *lock(&self.watched) = Some(projects().map(|it| it.id.clone()).collect());
         if let Some(old) = cached.replace(new.clone()).filter(|old| !old.is_equivalent(&new)) {

@@ -2,5 +2,6 @@
 //! `services` plans deployments and decides what each host runs.
 
 pub mod domains;
+pub mod guard;
 pub mod live;
 pub mod services;

@@ -8,6 +8,7 @@ pub mod allocate;
 pub mod controller;
 pub mod deploy;
 pub mod files;
+mod holds;
 mod job_runs;
 pub mod logs;
 mod reports;
@@ -24,12 +25,13 @@ use host_proto::id::{HostId, ProjectId, ServiceId};
 use hosting_model::hosting::{DeploymentState, Host, Subnet};
 use hosting_store::Store;
 use server_base::events::Hub;
-use server_base::lock;
 use server_base::secrets::Sealer;
+use server_base::{clock, lock};
 use store::{RESTORED_AT, StoreError};
 use tokio::sync::mpsc;
 
 use crate::domains::Ingress;
+use crate::guard::Guard;
 use crate::live::LiveHosts;
 
 /// Key of the setting that stores the host epoch and the restore that it was created for.
@@ -47,6 +49,7 @@ pub struct Services {
     pub hub: Arc<Hub>,
     pub live: Arc<LiveHosts>,
     pub ingress: Arc<Ingress>,
+    pub guard: Arc<Guard>,
     pub networks: Subnet,
     pub mesh: Subnet,
     pub topology: topology::TopologyCache,
@@ -115,9 +118,11 @@ impl Services {
     ) -> Result<Arc<Self>, StoreError> {
         store.seal_projects(sealer.clone()).await?;
         let epoch = load_or_create_epoch(&store).await?;
+        let guard = Guard::load(store.clone(), live.clone()).await?;
         let (dirty, queue) = mpsc::unbounded_channel();
         let services = Arc::new(Self {
-            ingress: Ingress::new(store.clone(), sealer.clone(), hub.clone(), live.clone()),
+            ingress: Ingress::new(store.clone(), sealer.clone(), hub.clone(), live.clone(), guard.clone()),
+            guard,
             store,
             sealer,
             hub,
@@ -146,7 +151,9 @@ impl Services {
     /// until an operator allows it (R26, R31). Generations are per host, so after a restore each affected host is
     /// detected separately.
     pub async fn begin_epoch(&self, id: &HostId) -> Result<(), StoreError> {
+        self.store.hold_hosts(Some(id.clone()), clock::now()).await?;
         self.store.set_host_adopting(id.clone(), new_epoch()).await?;
+        self.guard.host_is_ahead(id).await?;
         tracing::warn!(
             host = %id,
             "host {id} has newer state than this database; it keeps its containers until an operator \
@@ -209,6 +216,7 @@ async fn load_or_create_epoch(store: &Store) -> Result<String, StoreError> {
         if epoch_restore == restored {
             return Ok(epoch.to_owned());
         }
+        store.hold_hosts(None, clock::now()).await?;
         store.set_all_hosts_adopting().await?;
     }
     // If servers start concurrently, the first one's epoch wins.

@@ -3,6 +3,7 @@
 
 mod adoption;
 mod deployment;
+mod effect;
 mod host;
 pub mod ingress;
 mod mesh;
@@ -14,6 +15,7 @@ mod task;
 
 pub use adoption::Adoption;
 pub use deployment::{Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome};
+pub use effect::Effect;
 pub use host::{Host, HostMode, JoinToken, JoinTokenId, JoinTokenState};
 pub use mesh::{MeshHost, MeshSettings, Segment};
 pub use project::{

@@ -6,7 +6,7 @@ use host_proto::server::Ratchet;
 use hosting_model::hosting::Host;
 use model::{TokenHash, UnixMillis};
 use store::error::StoreError;
-use store::sql::OptionalExtension;
+use store::sql::{Connection, OptionalExtension};
 use store::value::{millis, signed};
 use store::writer::Durability;
 
@@ -154,16 +154,13 @@ impl Store {
     /// Returns a host's next generation, which exceeds all earlier ones and `above`, the generation that the host
     /// reported (CONNECT-4). Durable before the state is sent.
     pub async fn raise_generation(&self, id: HostId, above: u64) -> Result<u64, StoreError> {
-        self.write(Durability::Durable, 1, move |db| {
-            let sql =
-                "UPDATE host SET generation = max(generation, ?2) + 1 WHERE id = ?1 RETURNING generation";
-            let next = db
-                .conn
-                .prepare_cached(sql)?
-                .query_row((id.as_str(), signed(above)), |row| row.get::<_, i64>(0))
-                .optional()?;
-            next.map(store::value::unsigned).ok_or(StoreError::Missing("host"))
-        })
-        .await
+        self.write(Durability::Durable, 1, move |db| raise(db.conn, &id, above)).await
     }
+}
+
+pub(super) fn raise(conn: &Connection, id: &HostId, above: u64) -> Result<u64, StoreError> {
+    let sql = "UPDATE host SET generation = max(generation, ?2) + 1 WHERE id = ?1 RETURNING generation";
+    let mut update = conn.prepare_cached(sql)?;
+    let next = update.query_row((id.as_str(), signed(above)), |row| row.get::<_, i64>(0)).optional()?;
+    next.map(store::value::unsigned).ok_or(StoreError::Missing("host"))
 }

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use host_proto::id::{HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use host_proto::report::ReplicaReport;
 use hosting_model::hosting::{
-    DeploymentId, DeploymentState, ItemOutcome, NetworkPlacement, Phase, Replica, VolumePlacement,
+    DeploymentId, DeploymentState, Effect, ItemOutcome, NetworkPlacement, Phase, Replica, VolumePlacement,
 };
 use model::UnixMillis;
 use store::audit::{AuditEntry, record};
@@ -54,6 +54,25 @@ pub enum ProjectWrite {
     AbandonVolume(VolumeId),
     /// Sets or clears the project's adoption.
     Adoption(Option<hosting_model::hosting::Adoption>),
+    /// Confirms an effect of this change, which the guard would otherwise hold.
+    Confirm(Effect),
+}
+
+impl ProjectWrite {
+    /// Adds confirmations for the containers and volumes that `writes` delete, abandon or rename. Only for changes that
+    /// a person has asked for by name, and for undoing them.
+    pub fn confirmed(mut writes: Vec<Self>) -> Vec<Self> {
+        let effect = |write: &Self| match write {
+            Self::DeleteReplica(id) => Some(Effect::ContainerForgotten(id.clone())),
+            Self::AbandonVolume(id) => Some(Effect::VolumeDetached(id.clone())),
+            Self::PutVolume(placement) => Some(Effect::VolumeDetached(placement.id.clone())),
+            Self::MarkVolumeForDeletion(id) => Some(Effect::VolumeDeleted(id.clone())),
+            _ => None,
+        };
+        let effects: Vec<Effect> = writes.iter().filter_map(effect).collect();
+        writes.extend(effects.into_iter().map(Self::Confirm));
+        writes
+    }
 }
 
 /// A replica report with its timestamp.
@@ -228,6 +247,7 @@ pub(super) fn apply(
             db.conn.execute("DELETE FROM volume_place WHERE id = $1", [id.as_str()])?;
         }
         ProjectWrite::Adoption(adoption) => super::adoption::put(db.conn, project, adoption.as_ref())?,
+        ProjectWrite::Confirm(effect) => super::sent::confirm(db.conn, project, effect)?,
         ProjectWrite::MarkVolumeForDeletion(id) => {
             let sql = "UPDATE volume_place SET doomed = 1 WHERE id = ?1";
             db.conn.prepare_cached(sql)?.execute([id.as_str()])?;

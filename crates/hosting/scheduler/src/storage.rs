@@ -1,10 +1,12 @@
 //! Tracks which replicas write which data. A volume has one writer unless the desired releases share it, and a service
 //! is placed on the host that already has its volume. Hosts enforce the first rule using `sole_writer`.
 
+mod effects;
 pub mod review;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use effects::{Effects, effects};
 use host_proto::desired::{VolumeKind, VolumeOrigin};
 use host_proto::id::{HostId, ServiceId};
 use host_proto::inventory::Storage;
@@ -26,8 +28,36 @@ struct WritableMount<'a> {
     shareable: bool,
 }
 
-/// Returns the mounts that a release writes. Without a host, or before it is created, a private volume is identified as
-/// `project/key`.
+/// Returns the storage behind a mount, and whether it is an external volume. Without a host, or before it is created,
+/// a private volume is identified as `project/key`.
+fn storage_of(
+    snapshot: &ProjectSnapshot,
+    release: &Release,
+    mount: &Mount,
+    host: Option<&HostId>,
+) -> Option<(Storage, bool)> {
+    let volume = match &mount.source {
+        MountSource::HostPath { path, .. } => return Some((Storage::host_path(path), false)),
+        MountSource::Volume { volume, .. } => volume,
+        _ => return None,
+    };
+    let declared = release.spec.shared.volume(volume)?;
+    let mut placements = snapshot.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
+    let placement = placements.find(|it| host.is_none_or(|host| it.host_id == *host));
+    let actual = placement.map_or(declared, |it| &it.spec);
+    let name = match (&actual.engine_name, placement) {
+        (Some((_, name)), _) => name.clone(),
+        (None, Some(placement)) if host.is_some() => engine_volume_name(snapshot, placement),
+        (None, _) => format!("{}/{volume}", snapshot.project.name),
+    };
+    let storage = match actual.kind() {
+        VolumeKind::HostPath(path) if host.is_none() => Storage::host_path(path),
+        _ => Storage::volume(&name, mount.subpath.as_deref()),
+    };
+    Some((storage, matches!(declared.engine_name, Some((VolumeOrigin::External, _)))))
+}
+
+/// Returns the mounts that a release writes.
 fn writable_mounts<'a>(
     snapshot: &ProjectSnapshot,
     release: &'a Release,
@@ -35,27 +65,7 @@ fn writable_mounts<'a>(
 ) -> Vec<WritableMount<'a>> {
     let spec = &release.spec;
     let to_writable = |mount: &'a Mount| {
-        let (storage, external) = match &mount.source {
-            MountSource::HostPath { path, .. } => (Storage::host_path(path), false),
-            MountSource::Volume { volume, .. } => {
-                let declared = spec.shared.volume(volume)?;
-                let mut placements =
-                    snapshot.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
-                let placement = placements.find(|it| host.is_none_or(|host| it.host_id == *host));
-                let actual = placement.map_or(declared, |it| &it.spec);
-                let name = match (&actual.engine_name, placement) {
-                    (Some((_, name)), _) => name.clone(),
-                    (None, Some(placement)) if host.is_some() => engine_volume_name(snapshot, placement),
-                    (None, _) => format!("{}/{volume}", snapshot.project.name),
-                };
-                let storage = match actual.kind() {
-                    VolumeKind::HostPath(path) if host.is_none() => Storage::host_path(path),
-                    _ => Storage::volume(&name, mount.subpath.as_deref()),
-                };
-                (storage, matches!(declared.engine_name, Some((VolumeOrigin::External, _))))
-            }
-            _ => return None,
-        };
+        let (storage, external) = storage_of(snapshot, release, mount, host)?;
         let is_config =
             mount.bind_subpath().and_then(|it| spec.container.uploads.get(it)).is_some_and(|it| it.text_file);
         (!mount.read_only && !is_config && storage.holds_data()).then_some(WritableMount {
@@ -102,30 +112,16 @@ fn desired_writers<'a>(
         .map(|it| &it.id)
 }
 
-/// Returns the update order of a release. Start-first requires every volume to be shared deliberately, since the new
-/// replica runs beside the old one. `others` are the releases that run beside it.
-pub fn order<'a>(
-    snapshot: &ProjectSnapshot,
-    release: &Release,
-    others: impl Iterator<Item = &'a Release> + Clone,
-) -> Order {
-    let others = others
-        .filter(|it| it.service_id != release.service_id && it.spec.scale.count() > 0 && !it.spec.one_shot);
-    let is_shared = |it: &WritableMount<'_>| {
-        it.shareable || others.clone().any(|other| writes(snapshot, Some(other), &it.storage))
-    };
-    let may_overlap =
-        || release.spec.scale.count() > 1 || writable_mounts(snapshot, release, None).iter().all(is_shared);
-    if release.spec.update.order == Order::StartFirst && may_overlap() {
-        Order::StartFirst
-    } else {
-        Order::StopFirst
-    }
-}
-
-/// Like `order`, beside the currently desired releases.
+/// Returns the update order of a release. Start-first runs two replicas at once, which the service itself must tolerate:
+/// that others may write to its volume, such as a backup sidecar, says nothing about that.
 pub fn desired_order(snapshot: &ProjectSnapshot, release: &Release) -> Order {
-    order(snapshot, release, snapshot.services.iter().filter_map(|it| snapshot.desired(it).release))
+    let spec = &release.spec;
+    let may_overlap = || {
+        spec.scale.count() > 1
+            || spec.placement.share_volumes
+            || writable_mounts(snapshot, release, None).is_empty()
+    };
+    if spec.update.order == Order::StartFirst && may_overlap() { Order::StartFirst } else { Order::StopFirst }
 }
 
 /// The exclusive mounts of a replica by target, each with the services that may write it too.

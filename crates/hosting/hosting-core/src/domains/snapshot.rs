@@ -19,6 +19,7 @@ use server_base::secrets::Sealer;
 use store::StoreError;
 
 use super::certificates::{self, Account};
+use crate::guard::Guard;
 use crate::live::LiveHosts;
 
 #[derive(Debug)]
@@ -52,10 +53,12 @@ impl Snapshot {
         store: &Store,
         sealer: &Sealer,
         live: &LiveHosts,
+        guard: &Guard,
         suggested: &BTreeMap<CertificateId, UnixMillis>,
     ) -> Result<Self, StoreError> {
         loop {
             let (mut rows, now) = (store.ingress().await?, clock::now());
+            guard.keep_domains(&mut rows.domains).await?;
             rows.certificates.iter_mut().for_each(|it| it.suggested_renewal = suggested.get(&it.id).copied());
             let all = if rows.domains.claims().is_empty() { Vec::new() } else { store.hosts().await? };
             let reachable: BTreeMap<_, _> =

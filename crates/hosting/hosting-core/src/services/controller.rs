@@ -109,10 +109,29 @@ impl Services {
         Some(Duration::ZERO)
     }
 
-    async fn step(&self, id: &ProjectId) -> Result<StepResult, StoreError> {
-        let Some(snapshot) = self.store.project(id.as_str()).await? else {
-            return Ok(StepResult::Wait(None));
+    /// A held project is not stepped, so that its deployment neither finishes nor times out.
+    async fn is_held(&self, id: &ProjectId, snapshot: Option<&ProjectSnapshot>) -> Result<bool, StoreError> {
+        let reason = match (self.guard.check(id, snapshot).await?, snapshot) {
+            (Some(held), _) => format!("a decision on the hold project:{}", held.running.project.name),
+            (None, Some(it)) if self.guard.is_outdated(it).await? => {
+                "its hosts' holds to be released".to_owned()
+            }
+            (None, _) => return self.guard.expire_confirmations(id, snapshot).await.map(|()| false),
         };
+        let services = snapshot.into_iter().flat_map(|it| &it.services);
+        self.set_pending_reasons(
+            &[],
+            services.map(|it| (it.id.clone(), format!("{reason}; see muster holds"))).collect(),
+        );
+        Ok(true)
+    }
+
+    async fn step(&self, id: &ProjectId) -> Result<StepResult, StoreError> {
+        let snapshot = self.store.project(id.as_str()).await?;
+        if self.is_held(id, snapshot.as_ref()).await? {
+            return Ok(StepResult::Wait(Some(DEPLOYMENT_POLL_INTERVAL)));
+        }
+        let Some(snapshot) = snapshot else { return Ok(StepResult::Wait(None)) };
         self.refresh_topology(Some(&snapshot)).await?;
         let Some(jobs) = self.step_jobs(&snapshot).await? else { return Ok(StepResult::Continue) };
         let changes = self.host_changes();
@@ -187,7 +206,10 @@ enum StepResult {
 
 fn until(now: UnixMillis, at: UnixMillis) -> Duration {
     // Round up, so that the deadline has passed at the next reconcile.
-    Duration::from_millis(u64::try_from(at.0.saturating_sub(now.0)).unwrap_or(0).saturating_add(1))
+    let wait =
+        Duration::from_millis(u64::try_from(at.0.saturating_sub(now.0)).unwrap_or(0).saturating_add(1));
+    // The wall clock may be corrected meanwhile.
+    wait.min(Duration::from_mins(10))
 }
 
 /// Returns the hosts that the changes affect.

@@ -30,7 +30,7 @@ impl Services {
         }
         self.handle_replica_reports(id, &hello.replicas).await?;
         if self.live.monitor().is_failed_over(id) {
-            self.invalidate_unreported(id, hello).await?;
+            self.invalidate_unreported(id).await?;
         }
         self.live.with_entry(id, |entry| entry.features = Some(hello.features.clone()));
         Ok(())
@@ -38,14 +38,38 @@ impl Services {
 
     /// Marks unreported replicas as unknown. A report from before an outage must not outrank the replacement replica,
     /// for example when the host returns without its engine.
-    async fn invalidate_unreported(&self, id: &HostId, hello: &Hello) -> Result<(), StoreError> {
+    pub async fn invalidate_unreported(&self, id: &HostId) -> Result<(), StoreError> {
         let replicas = self.store.projects_on(id.clone()).await?.into_iter().flat_map(|it| it.replicas);
         let stale: Vec<_> = replicas
             .filter(|it| it.host_id == *id && it.is_ready())
-            .filter(|it| hello.replicas.iter().all(|report| report.replica_id != it.id))
+            .filter(|it| self.live.with_entry(id, |entry| !entry.state.reports.contains_key(&it.id)))
             .filter_map(|it| Some(ReplicaReport { state: ReplicaState::Unknown, ..it.report? }))
             .collect();
         self.handle_replica_reports(id, &stale).await
+    }
+
+    /// Compares a host's cached reports with its replicas again, after records have changed without a report.
+    pub(super) async fn recount_unknown_replicas(&self, id: &HostId) -> Result<(), StoreError> {
+        let assigned = self.assigned_replicas(id).await?;
+        self.live.with_entry(id, |entry| {
+            let cached: Vec<_> = entry.state.reports.values().cloned().collect();
+            entry.state.track_unknown_replicas(cached.iter(), &assigned);
+            entry.state.reports.retain(|replica, _| assigned.contains_key(replica));
+        });
+        Ok(())
+    }
+
+    /// Replaces the stored reports of a host by the cached ones. A host reports only changes.
+    pub(super) async fn store_reports_again(&self, id: &HostId) -> Result<(), StoreError> {
+        self.recount_unknown_replicas(id).await?;
+        let cached = self.live.with_entry(id, |entry| {
+            entry.state.inventory = None;
+            entry.state.reports.clone()
+        });
+        let since = clock::now();
+        let reports = cached.into_values().map(|report| TimedReport { report, since }).collect();
+        self.store.report_replicas(id.clone(), reports).await?;
+        self.invalidate_unreported(id).await
     }
 
     /// Returns the replicas assigned to a host. Reports about other replicas are neither cached nor stored.
@@ -135,6 +159,7 @@ impl Services {
         if removed.is_empty() {
             return Ok(());
         }
+        self.guard.containers_gone(id, &removed).await?;
         let projects = self.store.confirm_replicas_removed(id.clone(), removed).await?;
         if !projects.is_empty() {
             // Networks that only these replicas used can be removed next.
@@ -159,7 +184,7 @@ impl Services {
     }
 
     /// Handles a recomputed desired state that equals the last one sent, although the departing replicas may differ.
-    pub async fn handle_unchanged_state(
+    pub(super) async fn handle_unchanged_state(
         &self,
         id: &HostId,
         number: u64,

@@ -1,11 +1,14 @@
-//! Builds a host's desired state from the store. It contains decrypted secrets, so it is kept only until it is sent.
+//! Builds a host's desired state from the projects that the guard admits. It contains decrypted files and credentials,
+//! so it is kept only until it is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use host_proto::desired::RegistryAuth;
+use host_proto::generation::StateVersion;
 use host_proto::id::{FileId, HostId};
+use host_proto::server::{Input, Plan};
 use host_proto::{DesiredState, Secret};
 use hosting_model::hosting::{FileKind, Phase, ProjectSnapshot, RegistryCredential};
 use hosting_model::service::ServiceSpec;
@@ -15,6 +18,7 @@ use sha2::{Digest, Sha256};
 use store::{SealedSecret, StoreError};
 
 use super::{Services, files};
+use crate::guard::Admitted;
 use crate::live::DepartingReplicas;
 
 /// Returns the specs of a project's replicas and job runs on a host.
@@ -23,16 +27,86 @@ pub fn specs_on<'a>(project: &'a ProjectSnapshot, host: &'a HostId) -> impl Iter
     local.filter_map(|it| project.release_of(it)).map(|release| &release.spec)
 }
 
+/// A desired state that has passed the guard and is recorded as sent. Only [`Services::next_state`] builds one.
+#[derive(Debug)]
+pub struct GuardedState(Box<DesiredState>);
+
+impl From<GuardedState> for Input {
+    fn from(state: GuardedState) -> Self {
+        Self::Desired(state.0)
+    }
+}
+
+/// What a host's connection does next.
+#[derive(Debug)]
+pub enum NextState {
+    Send(GuardedState),
+    /// The state is unchanged, or the connection is obsolete.
+    Nothing,
+    /// The database lacks a state that the host was sent.
+    HistoryLost,
+}
+
+/// What must be recorded about a desired state if it is sent.
+pub(super) struct Pending {
+    departing: DepartingReplicas,
+    admitted: Admitted,
+}
+
 impl Services {
-    /// Returns a host's desired state and its departing replicas, or `None` if the host does not exist. The caller sets
-    /// the generation, and the session sets the hashes that it uses for comparison.
-    pub async fn load_desired_state(
+    /// Computes the state to send on connection `number`. `last` is the latest version that this connection has seen
+    /// in the database.
+    pub async fn next_state(
         &self,
         id: &HostId,
-    ) -> Result<Option<(DesiredState, DepartingReplicas)>, StoreError> {
+        number: u64,
+        plan: Plan,
+        last: &mut Option<StateVersion>,
+        would_send: impl Fn(&DesiredState) -> bool,
+    ) -> Result<NextState, StoreError> {
+        let Some((mut state, Pending { departing, admitted })) = self.load_desired_state(id).await? else {
+            return Ok(NextState::Nothing);
+        };
+        if self.live.with_current_connection(id, number, |_| ()).is_none() {
+            return Ok(NextState::Nothing);
+        }
+        if last.as_ref().is_some_and(|it| it.epoch != state.epoch || it.generation > state.generation) {
+            return Ok(NextState::HistoryLost);
+        }
+        let above = (plan.first || would_send(&state)).then_some(plan.above);
+        let changes = if above.is_some() || admitted.must_record { admitted.changes } else { Vec::new() };
+        let generation = self.guard.record(id, changes, above).await?;
+        // Their confirmations may be used up.
+        admitted.confirmed.into_iter().for_each(|project| self.enqueue_reconcile(project));
+        let Some(generation) = generation else {
+            self.handle_unchanged_state(id, number, departing).await?;
+            return Ok(NextState::Nothing);
+        };
+        state.generation = generation;
+        *last = Some(StateVersion::new(state.epoch.clone(), generation));
+        let is_newest = self.live.record_sent(id, number, &state, departing);
+        Ok(if is_newest { NextState::Send(GuardedState(Box::new(state))) } else { NextState::Nothing })
+    }
+
+    /// Returns a host's desired state with its stored generation, or `None` if the host does not exist. The session
+    /// sets the hashes that it uses for comparison.
+    pub(super) async fn load_desired_state(
+        &self,
+        id: &HostId,
+    ) -> Result<Option<(DesiredState, Pending)>, StoreError> {
         let Some(HostRows { host, projects, registries }) = self.store.host_rows(id.clone()).await? else {
             return Ok(None);
         };
+        let mut admitted = self.guard.admit(id, projects).await?;
+        let mut projects = std::mem::take(&mut admitted.projects);
+        for project in admitted.newly_held.drain(..) {
+            self.ingress.invalidate();
+            self.enqueue_reconcile(project);
+        }
+        if !admitted.confirmed.is_empty() {
+            // Forgotten containers count towards the removal budget.
+            self.recount_unknown_replicas(id).await?;
+        }
         let files = self.decrypt_files(id, &projects).await?;
         let mut registries = self.credentials(registries);
         if !registries.is_empty() {
@@ -52,6 +126,9 @@ impl Services {
                 Phase::Preparing | Phase::Starting | Phase::Serving => {}
             }
         }
+        if host.adopting {
+            self.withhold_replicas(id, &mut projects).await?;
+        }
         let mut state = desired_state(&HostInputs {
             host: &host,
             epoch: self.epoch_of(&host),
@@ -68,7 +145,23 @@ impl Services {
             &mut state,
         );
         self.add_mesh(&mut state, id, &projects).await?;
-        Ok(Some((state, departing)))
+        Ok(Some((state, Pending { departing, admitted })))
+    }
+
+    /// A replica that is being removed is left out of the state but keeps its networks, and an adopting host removes
+    /// nothing.
+    async fn withhold_replicas(
+        &self,
+        id: &HostId,
+        projects: &mut [ProjectSnapshot],
+    ) -> Result<(), StoreError> {
+        let Some(hold) = self.store.host_holds(Some(id.clone())).await?.pop() else { return Ok(()) };
+        let withheld = self.withheld_replicas(&hold, projects);
+        for ProjectSnapshot { replicas, jobs, .. } in projects {
+            let containers = replicas.iter_mut().chain(jobs.iter_mut().map(|it| &mut it.replica));
+            containers.filter(|it| withheld.contains(&it.id)).for_each(|it| it.phase = Phase::Removing);
+        }
+        Ok(())
     }
 
     /// Decrypts the files that the replicas on a host mount.
@@ -88,8 +181,13 @@ impl Services {
         if file_ids.is_empty() {
             return Ok(BTreeMap::new());
         }
+        let mut found = self.store.file_contents(file_ids.clone()).await?;
+        if found.len() < file_ids.len() {
+            // The database has forgotten a held project.
+            found.extend(self.store.sent_files(file_ids).await?);
+        }
         let mut contents = BTreeMap::new();
-        for (id, kind, sealed) in self.store.file_contents(file_ids).await? {
+        for (id, kind, sealed) in found {
             match self.sealer.open(&files::sealed_as(&id), &sealed) {
                 Ok(bytes) => {
                     let content = FileContent {

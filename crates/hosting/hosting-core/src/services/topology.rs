@@ -50,7 +50,8 @@ impl Services {
     }
 
     async fn build_topology(&self) -> Result<Topology, StoreError> {
-        let hosts = self.store.mesh_hosts().await?;
+        let mut hosts = self.store.mesh_hosts().await?;
+        self.guard.keep_networks(&mut hosts).await?;
         let mut foreign = Vec::new();
         for host in hosts.iter().map(|it| &it.host).filter(|it| it.facts.wg.is_some()) {
             foreign.extend(crate::live::local_subnets(&host.facts));
@@ -98,7 +99,7 @@ impl Services {
         let mut remote = Vec::new();
         for project in topology.projects_sharing_with(id) {
             if !local.iter().any(|it| it.project.id == *project) {
-                remote.extend(self.store.project(project.as_str()).await?);
+                remote.extend(self.guard.project(project).await?);
             }
         }
         let projects: Vec<_> = local.iter().chain(&remote).collect();

@@ -2,13 +2,14 @@
 
 use host_proto::id::{ProjectId, ReleaseId, ServiceId};
 use model::time::UnixMillis;
+use serde::{Deserialize, Serialize};
 
 /// Deployment ID, unique across projects.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct DeploymentId(pub i64);
 
 /// One transition of a project's services to new releases.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
     pub id: DeploymentId,
     pub project_id: ProjectId,
@@ -24,7 +25,7 @@ pub struct Deployment {
 }
 
 /// One service's release change.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentItem {
     pub service_id: ServiceId,
     /// Stored because the service may be deleted later.
@@ -38,7 +39,7 @@ pub struct DeploymentItem {
     pub canary: Vec<crate::service::canary::Stage>,
 }
 
-states! {
+stored_states! {
     /// State of a deployment.
     pub enum DeploymentState {
         Running = "running",
@@ -60,7 +61,7 @@ impl DeploymentState {
 }
 
 /// One service's outcome in a deployment.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ItemOutcome {
     /// Queued or in progress.
     Waiting,

@@ -6,11 +6,12 @@ use std::net::Ipv4Addr;
 
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ServiceId, VolumeId};
 use model::time::UnixMillis;
+use serde::{Deserialize, Serialize};
 
 use crate::service::{NetworkSpec, ServiceSpec, VolumeSpec};
 
 /// A project, defined by one set of Compose files.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Project {
     pub id: ProjectId,
     /// Unique name.
@@ -25,7 +26,7 @@ pub struct Project {
 }
 
 /// A service of a project.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
     pub id: ServiceId,
     pub project_id: ProjectId,
@@ -37,7 +38,7 @@ pub struct Service {
 }
 
 /// An immutable version of a service's specification.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
     pub id: ReleaseId,
     pub service_id: ServiceId,
@@ -45,6 +46,7 @@ pub struct Release {
     pub number: u32,
     pub spec: ServiceSpec,
     /// The version of each referenced file, by kind and name.
+    #[serde(with = "pairs")]
     pub files: BTreeMap<(FileKind, String), FileId>,
     /// SHA-256 of the container specification and files. Releases with the same hash share replicas.
     pub container_hash: String,
@@ -53,8 +55,25 @@ pub struct Release {
     pub created_at: UnixMillis,
 }
 
+/// Serializes a release's files as a list, because the keys of a JSON object must be strings.
+mod pairs {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::{BTreeMap, FileId, FileKind};
+
+    type Files = BTreeMap<(FileKind, String), FileId>;
+
+    pub(super) fn serialize<S: Serializer>(files: &Files, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(files)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Files, D::Error> {
+        Vec::<((FileKind, String), FileId)>::deserialize(deserializer).map(Files::from_iter)
+    }
+}
+
 /// The kind of a project file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum FileKind {
     /// A secret: sealed in the store, in memory on hosts.
     Secret,
@@ -96,7 +115,7 @@ pub struct FileVersion {
 }
 
 /// A block of IPv4 addresses.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Subnet {
     /// Network address.
     pub base: Ipv4Addr,
@@ -167,7 +186,7 @@ impl fmt::Display for Subnet {
 
 /// A project's network on one host. Its engine settings are immutable (R35). Whether it is open is enforced by the
 /// firewall, based on the releases attached to it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkPlacement {
     pub id: NetworkId,
     pub project_id: ProjectId,
@@ -195,7 +214,7 @@ impl NetworkPlacement {
 }
 
 /// A project's volume on one host. Unused volumes remain until an operator removes them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumePlacement {
     pub id: VolumeId,
     pub project_id: ProjectId,

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{HostId, ReleaseId, ReplicaId, ServiceId};
+use serde::{Deserialize, Serialize};
 
 use super::{
     Adoption, Deployment, DeploymentState, JobContainer, NetworkPlacement, Project, Release, Replica,
     Service, VolumePlacement,
 };
 
-/// A project and everything that belongs to it, read from the database at once as input to decisions.
-#[derive(Debug, Clone)]
+/// A project and everything that belongs to it, read from the database at once as input to decisions. A host's
+/// part of it is stored as JSON, so a new field of any of its types needs a default.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ProjectSnapshot {
     pub project: Project,
     /// Its services, by name.
@@ -97,6 +99,40 @@ impl ProjectSnapshot {
         let replicas = self.replicas.iter().map(|replica| &replica.host_id);
         let adopted = self.adoption.iter().map(|it| &it.host_id);
         replicas.chain(self.volumes.iter().map(|volume| &volume.host_id)).chain(adopted).collect()
+    }
+
+    /// Whether a host has containers or volumes of this project.
+    pub fn is_on(&self, host: &HostId) -> bool {
+        self.containers().any(|it| it.host_id == *host) || self.volumes.iter().any(|it| it.host_id == *host)
+    }
+
+    /// The project without the containers, networks and volumes of other hosts.
+    pub fn part_on(&self, host: &HostId) -> Self {
+        Self {
+            project: self.project.clone(),
+            services: self.services.clone(),
+            releases: self.releases.clone(),
+            replicas: self.replicas.iter().filter(|it| it.host_id == *host).cloned().collect(),
+            jobs: self.jobs.iter().filter(|it| it.replica.host_id == *host).cloned().collect(),
+            networks: self.networks.iter().filter(|it| it.host_id == *host).cloned().collect(),
+            volumes: self.volumes.iter().filter(|it| it.host_id == *host).cloned().collect(),
+            deployment: self.deployment.clone(),
+            adoption: self.adoption.clone(),
+        }
+    }
+
+    /// Whether `part` equals `part_on(host)`, apart from details that no desired state depends on. It allocates nothing.
+    pub fn has_part(&self, host: &HostId, part: &Self) -> bool {
+        fn key(it: &Replica) -> impl PartialEq {
+            (&it.id, &it.release_id, it.number, it.phase, &it.addresses, it.state(), it.is_ready())
+        }
+        let deployment = |it: &Self| it.deployment.as_ref().map(|it| (it.id, it.state));
+        self.containers().filter(|it| it.host_id == *host).map(key).eq(part.containers().map(key))
+            && self.networks.iter().filter(|it| it.host_id == *host).eq(&part.networks)
+            && self.volumes.iter().filter(|it| it.host_id == *host).eq(&part.volumes)
+            && deployment(self) == deployment(part)
+            && (&self.services, &self.releases, &self.adoption)
+                == (&part.services, &part.releases, &part.adoption)
     }
 
     pub fn replica(&self, id: &ReplicaId) -> Option<&Replica> {

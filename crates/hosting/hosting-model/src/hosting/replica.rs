@@ -5,9 +5,10 @@ use std::net::Ipv4Addr;
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use model::time::UnixMillis;
+use serde::{Deserialize, Serialize};
 
 /// One container that should exist on a host.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
     pub id: ReplicaId,
     pub service_id: ServiceId,
@@ -28,13 +29,13 @@ pub struct Replica {
 }
 
 /// An address of a replica.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Address {
     pub network_id: NetworkId,
     pub ip: Ipv4Addr,
 }
 
-states! {
+stored_states! {
     /// A replica's lifecycle phase. Phases only advance.
     ///
     /// ```text

@@ -143,7 +143,7 @@ impl Task {
 
 /// The container of a job run. The host creates it like a replica, but it has no DNS name or port, and only the job's
 /// request starts it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobContainer {
     pub task_id: TaskId,
     /// Overrides the service's command.

@@ -8,20 +8,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use host_proto::generation::StateVersion;
 use host_proto::id::HostId;
 use host_proto::message::{CloseCode, DockerFacts, ErrorCode, ErrorMessage, Intervals};
 use host_proto::server::{HostRateLimiter, Input, Output, Plan, Session, Settings};
 use host_proto::{Frame, Moment, Secret, ToAgent, ToServer};
 use hosting_core::live::{LastSeen, LinkCommand, LinkReceivers, LinkStart};
 use hosting_core::services::Services;
+use hosting_core::services::state::NextState;
 use hosting_store::HostLink;
 use model::{TokenHash, UnixMillis};
 use server_base::clock;
+use server_base::history::History;
 use server_base::tasks::stopped;
 pub(crate) use socket::{Socket, SocketEvent, accept};
 use store::StoreError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
+
+use crate::context::Context;
 
 /// On server shutdown, hosts reconnect at a random time within this window (R17).
 const RECONNECT_SPREAD: Duration = Duration::from_secs(30);
@@ -38,12 +43,8 @@ pub(crate) struct HostPeer {
 }
 
 /// Serves a connection until it closes.
-pub(crate) async fn serve(
-    services: Arc<Services>,
-    peer: HostPeer,
-    socket: Socket,
-    stopping: watch::Receiver<bool>,
-) {
+pub(crate) async fn serve(context: &Context, peer: HostPeer, socket: Socket) {
+    let services = &context.services;
     let id = peer.link.host.id.clone();
     let number = NEXT_CONNECTION_NUMBER.fetch_add(1, Ordering::Relaxed);
     let started = Instant::now();
@@ -57,6 +58,7 @@ pub(crate) async fn serve(
         Session::new(Moment(0), Settings { features: features(), intervals, ..Settings::default() });
     let mut connection = Connection {
         services: services.clone(),
+        history: context.history.clone(),
         id: id.clone(),
         peer,
         number,
@@ -69,12 +71,13 @@ pub(crate) async fn serve(
         cost: 0,
         receivers: None,
         epoch_due: false,
+        stored: None,
         subscribers: Vec::new(),
         retry_at: None,
         needs_resync: false,
         offered_token: None,
     };
-    connection.run(stopping).await;
+    connection.run(context.stopping.clone()).await;
     let silent_since = connection.last_activity;
     if connection.receivers.is_none() {
         return;
@@ -99,6 +102,7 @@ fn features() -> Vec<String> {
 
 struct Connection {
     services: Arc<Services>,
+    history: History,
     id: HostId,
     peer: HostPeer,
     number: u64,
@@ -118,6 +122,8 @@ struct Connection {
     subscribers: Vec<mpsc::Sender<ToServer>>,
     /// The host is ahead of the database, so a new epoch must start before the desired state is computed.
     epoch_due: bool,
+    /// The latest version that the database is known to have had. An older one means that it has lost history.
+    stored: Option<StateVersion>,
     /// When to recompute the desired state after a failure.
     retry_at: Option<Instant>,
     /// A state report could not be stored. Hosts report only changes, so it will not arrive again by itself.
@@ -296,8 +302,7 @@ impl Connection {
     /// Computes the host's desired state and assigns it a generation.
     async fn plan(&mut self, plan: Plan) {
         let input = match self.next_desired_state(plan).await {
-            Ok(Some(state)) => Input::Desired(Box::new(state)),
-            Ok(None) => Input::NoState,
+            Ok(input) => input,
             Err(error) => {
                 self.log_store_error(&error);
                 self.retry_at = Some(Instant::now() + RETRY_DELAY);
@@ -308,24 +313,29 @@ impl Connection {
         self.session.handle(now, input);
     }
 
-    async fn next_desired_state(
-        &mut self,
-        plan: Plan,
-    ) -> Result<Option<host_proto::DesiredState>, StoreError> {
+    async fn next_desired_state(&mut self, plan: Plan) -> Result<Input, StoreError> {
         if self.epoch_due {
-            self.services.begin_epoch(&self.id).await?;
+            self.services.handle_lost_history(&self.id).await?;
             self.epoch_due = false;
+            self.stored = None;
         }
-        let Some((mut state, departing)) = self.services.load_desired_state(&self.id).await? else {
-            return Ok(None);
-        };
-        if !plan.first && !self.session.would_send(&state) {
-            self.services.handle_unchanged_state(&self.id, self.number, departing).await?;
-            return Ok(None);
+        let session = &self.session;
+        let would_send = |state: &host_proto::DesiredState| session.would_send(state);
+        match self.services.next_state(&self.id, self.number, plan, &mut self.stored, would_send).await? {
+            NextState::Send(state) => Ok(state.into()),
+            NextState::Nothing => Ok(Input::NoState),
+            NextState::HistoryLost => {
+                self.epoch_due = true;
+                self.retry_at = Some(Instant::now());
+                self.report_rollback().await?;
+                Ok(Input::NoState)
+            }
         }
-        state.generation = self.services.store.raise_generation(self.id.clone(), plan.above).await?;
-        let is_newest = self.services.live.record_sent(&self.id, self.number, &state, departing);
-        Ok(is_newest.then_some(state))
+    }
+
+    async fn report_rollback(&mut self) -> Result<(), StoreError> {
+        let evidence = format!("host {} has a newer state than the database", self.name());
+        self.history.report_rollback(&evidence).await
     }
 
     async fn on_message(&mut self, frame: Frame<ToServer>) {

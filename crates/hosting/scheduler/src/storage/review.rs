@@ -1,13 +1,14 @@
-//! Reviews a deployment's effects on data, for its plan: volumes that start empty, data that is left behind, and other
-//! containers that write to the same volumes.
+//! Reviews a deployment for its plan. It prints the deployment's effects, and adds what only the hosts' inventories
+//! show: volumes that start empty, and other containers that write to the same volumes.
 
 use std::collections::BTreeSet;
 
 use host_proto::desired::VolumeOrigin;
 use host_proto::inventory::{Storage, same_image};
-use hosting_model::hosting::{Adoption, ProjectSnapshot, Release, Service, VolumePlacement};
+use hosting_model::hosting::{Adoption, Effect, ProjectSnapshot, Release, Service, VolumePlacement};
 use hosting_model::service::{Mount, MountSource, Scale, bind};
 
+use super::effects::{Effects, declared_volumes, effects, source};
 use super::{
     WritableMount, existing_volume_host, hosts_with_volume, writable_mounts, writable_mounts_on, writes,
 };
@@ -37,6 +38,8 @@ pub struct Findings {
     pub warnings: Vec<String>,
     /// Reasons why the deployment must not start.
     pub refusals: Vec<String>,
+    /// The effects that starting the deployment confirms.
+    pub effects: Vec<Effect>,
 }
 
 struct Review<'a> {
@@ -44,6 +47,8 @@ struct Review<'a> {
     proposed: &'a [Proposed<'a>],
     hosts: &'a [HostView],
     neighbours: &'a [ProjectSnapshot],
+    /// The effects that no line describes yet.
+    effects: Effects,
     findings: Findings,
 }
 
@@ -54,32 +59,34 @@ pub fn review(
     hosts: &[HostView],
     neighbours: &[ProjectSnapshot],
 ) -> Findings {
-    let mut review = Review { snapshot, proposed, hosts, neighbours, findings: Findings::default() };
+    let effects = effects(snapshot, Some(&deployed(snapshot, proposed)), None);
+    let findings = Findings { effects: effects.keys().cloned().collect(), ..Findings::default() };
+    let mut review = Review { snapshot, proposed, hosts, neighbours, effects, findings };
     review.compose_projects();
     for change in proposed {
-        review.anonymous_volumes(change);
         let Some(release) = change.release else { continue };
         review.empty_volumes(change, release);
-        review.concurrent_replicas(change.service, release);
         for view in &change.hosts {
             review.moved_paths(change.service, release, view);
             review.other_writers(change.service, release, view);
         }
     }
+    review.remaining_effects();
+    proposed.iter().for_each(|change| review.new_anonymous_volumes(change));
     review.findings.destructive.dedup();
     review.findings.warnings.dedup();
     review.findings
 }
 
-/// Returns the source of a mount as a Compose file names it.
-fn source(mount: &Mount) -> String {
-    match (&mount.source, mount.bind_subpath()) {
-        (_, Some(subpath)) => bind::relative_path(subpath),
-        (MountSource::Volume { volume: name, .. } | MountSource::HostPath { path: name, .. }, _) => {
-            name.clone()
-        }
-        _ => mount.target.clone(),
+/// The project after a deployment has succeeded.
+fn deployed(snapshot: &ProjectSnapshot, proposed: &[Proposed<'_>]) -> ProjectSnapshot {
+    let mut after = ProjectSnapshot { deployment: None, ..snapshot.clone() };
+    for Proposed { service, release, .. } in proposed {
+        after.services.retain(|it| it.id != service.id);
+        after.services.push(Service { current: release.map(|it| it.id.clone()), ..(*service).clone() });
+        after.releases.extend(release.map(|it| (it.id.clone(), it.clone())));
     }
+    after
 }
 
 impl<'a> Review<'a> {
@@ -88,7 +95,7 @@ impl<'a> Review<'a> {
     }
 
     /// Returns the mounts that a service currently writes and that no service will write afterwards.
-    fn abandoned(&self, service: &Service) -> Vec<String> {
+    fn abandoned(&self, service: &Service) -> Vec<&'a Mount> {
         let next = |other: &Service| match self.proposed.iter().find(|it| it.service.id == other.id) {
             Some(proposed) => proposed.release,
             None => self.current(other),
@@ -99,48 +106,40 @@ impl<'a> Review<'a> {
         let unused = current_mounts
             .iter()
             .filter(|it| !services().any(|other| writes(self.snapshot, next(other), &it.storage)));
-        unused.map(|it| format!("`{}`", source(it.mount))).collect()
+        unused.map(|it| it.mount).collect()
     }
 
     fn empty_volumes(&mut self, change: &Proposed<'_>, release: &Release) {
         let name = &change.service.name;
-        let mut kept = self.abandoned(change.service);
+        let abandoned = self.abandoned(change.service);
+        let mut kept = abandoned.clone();
         if change.service.current.is_none() {
             let removed = self.proposed.iter().filter(|it| it.release.is_none());
             kept.extend(removed.flat_map(|it| self.abandoned(it.service)));
         }
+        let kept: Vec<_> = kept.into_iter().map(|it| format!("`{}`", source(it))).collect();
         let verb = if kept.len() == 1 { "is" } else { "are" };
         let kept_suffix =
             if kept.is_empty() { String::new() } else { format!("; {} {verb} kept", kept.join(", ")) };
         let mut lines = Vec::new();
-        for WritableMount { mount, storage, .. } in &writable_mounts(self.snapshot, release, None) {
+        for WritableMount { mount, .. } in &writable_mounts(self.snapshot, release, None) {
             let Some(detail) =
                 change.hosts.iter().find_map(|view| self.starts_empty(name, release, mount, view))
             else {
-                let before = self
-                    .current(change.service)
-                    .into_iter()
-                    .flat_map(|it| writable_mounts(self.snapshot, it, None));
-                let mut before =
-                    before.filter(|it| it.mount.target == mount.target && it.storage != *storage);
-                lines.extend(before.next().map(|it| {
-                    format!(
-                        "{name} mounts `{}` at {} instead of `{}`",
-                        source(mount),
-                        mount.target,
-                        source(it.mount)
-                    )
-                }));
                 continue;
             };
+            // This line also describes the mounts that it replaces or names as kept.
+            let is_unmounted =
+                |old: &&Mount| release.spec.container.mounts.iter().all(|it| it.target != old.target);
+            for described in abandoned.iter().copied().filter(is_unmounted).chain([*mount]) {
+                self.effects
+                    .remove(&Effect::PathLosesData(change.service.id.clone(), described.target.clone()));
+            }
             let noun = if mount.bind_subpath().is_some() { "directory" } else { "volume" };
             lines.push(format!(
                 "{name} (`{}`) starts on a new, empty {noun}{kept_suffix}{detail}",
                 source(mount)
             ));
-        }
-        if lines.is_empty() && !kept.is_empty() {
-            lines.push(format!("{name} does not use {}, which {verb} kept", kept.join(", ")));
         }
         lines.dedup();
         self.findings.destructive.append(&mut lines);
@@ -264,32 +263,25 @@ impl<'a> Review<'a> {
         !adopted && release.spec.scale != Scale::Global && others.any(|it| matches_placement(release, it))
     }
 
-    /// Anonymous volumes belong to a service name and a mount point, so changing either leaves them behind.
-    fn anonymous_volumes(&mut self, change: &Proposed<'_>) {
-        let declared = |release: Option<&Release>| -> BTreeSet<String> {
-            let targets = release.and_then(|it| it.spec.container.engine.config.get("Volumes")?.as_object());
-            targets.into_iter().flat_map(|it| it.keys().cloned()).collect()
-        };
-        let (name, before, after) =
-            (&change.service.name, declared(self.current(change.service)), declared(change.release));
-        let recorded = anonymous::targets(self.snapshot, change.service);
-        let renamed = self.proposed.iter().any(|it| it.release.is_some() && it.service.current.is_none());
-        let is_orphaned = |target: &&&str| match change.release {
-            None => renamed,
-            Some(release) => {
-                let covered =
-                    |it: &Release| it.spec.container.mounts.iter().any(|mount| mount.target == **target);
-                let newly_covered = covered(release) && !self.current(change.service).is_some_and(covered);
-                newly_covered || (before.contains(**target) && !after.contains(**target))
+    fn remaining_effects(&mut self) {
+        for (effect, text) in std::mem::take(&mut self.effects) {
+            let lines = match effect {
+                Effect::SecondReplica(..) => &mut self.findings.refusals,
+                _ => &mut self.findings.destructive,
+            };
+            if !lines.contains(&text) {
+                lines.push(text);
             }
-        };
-        let orphaned = recorded.iter().filter(is_orphaned);
-        let mut lines: Vec<String> = orphaned
-            .map(|it| format!("the anonymous volume of {name} at {it} is kept, but no longer used"))
-            .collect();
-        let new = after.iter().filter(|it| !recorded.contains(it.as_str()) && !change.hosts.is_empty());
-        lines.extend(new.map(|it| format!("{name} (`{it}`) starts on a new, empty volume")));
-        self.findings.destructive.append(&mut lines);
+        }
+    }
+
+    fn new_anonymous_volumes(&mut self, change: &Proposed<'_>) {
+        let (name, recorded) = (&change.service.name, anonymous::targets(self.snapshot, change.service));
+        let declared =
+            change.release.filter(|_| !change.hosts.is_empty()).map(declared_volumes).unwrap_or_default();
+        let new =
+            declared.difference(&recorded).map(|it| format!("{name} (`{it}`) starts on a new, empty volume"));
+        self.findings.destructive.extend(new);
     }
 
     /// A Compose project of the same name is probably the one that the user wants to move.
@@ -324,28 +316,6 @@ impl<'a> Review<'a> {
                     "{host} has a Docker Compose project {project}, whose data this deployment does not use ({data}); {fix}"
                 ));
             }
-        }
-    }
-
-    /// Two database servers on one directory corrupt it, so a replica count alone does not permit sharing. Replicas that
-    /// already share their data may go on, and uploaded files are content that the user has a copy of.
-    fn concurrent_replicas(&mut self, service: &Service, release: &Release) {
-        let (spec, count) = (&release.spec, release.spec.scale.count());
-        if count < 2 || spec.one_shot || spec.placement.share_volumes {
-            return;
-        }
-        let sharing = self.current(service).filter(|it| it.spec.scale.count() > 1);
-        for WritableMount { mount, storage, .. } in writable_mounts(self.snapshot, release, None) {
-            let upload = mount.bind_subpath().and_then(|it| spec.container.uploads.get(it));
-            if writes(self.snapshot, sharing, &storage) || upload.is_some_and(|it| it.files > 0) {
-                continue;
-            }
-            self.findings.refusals.push(format!(
-                "{}: {count} replicas would write to `{}` at the same time, which corrupts a database; run one replica, \
-                 mount it read-only, or set x-muster.share_volumes if the application supports concurrent writers",
-                service.name,
-                source(mount)
-            ));
         }
     }
 

@@ -1,5 +1,6 @@
 //! Tests of the volume rules, on a two-host project whose services are defined in a shorthand syntax.
 
+mod effects;
 mod plans;
 mod writers;
 
@@ -92,6 +93,15 @@ impl Fleet {
                 ("replicas", count) => spec.scale = Scale::Replicas { count: count.parse().unwrap() },
                 ("host", host) => spec.placement.host = Some(host.to_owned()),
                 ("share_volumes", _) => spec.placement.share_volumes = true,
+                ("image", image) => spec.container.image = image.parse().unwrap(),
+                ("command", word) => spec.container.command = Some(vec![word.to_owned()]),
+                ("subpath", path) => {
+                    spec.container.mounts.last_mut().unwrap().subpath = Some(path.to_owned())
+                }
+                ("tmpfs", target) => {
+                    let source = MountSource::Tmpfs { size_bytes: None, mode: None };
+                    spec.container.mounts.push(Mount::new(target.to_owned(), source, false));
+                }
                 ("one_shot", _) => spec.one_shot = true,
                 (target, "") => {
                     spec.container.engine.config.insert("Volumes".into(), serde_json::json!({ target: {} }));

@@ -13,9 +13,9 @@ fn edit_is_destructive_only_if_it_separates_a_service_from_its_data() {
         (&[], &["db data:/d"], &[EMPTY]),
         (&[], &["db data:/d:ro external:/e"], &[]),
         (&["db data:/d logs:/l"], &["db data:/d logs:/l"], &[]),
-        (&["db data:/d"], &["db data:/elsewhere"], &[]),
+        (&["db data:/d"], &["db data:/e"], &["db mounts `data` at /e instead of /d, so /d loses its data"]),
         (&["db data:/d"], &["-db", "pg data:/d"], &[]),
-        (&["db data:/d", "web data:/d"], &["db"], &[]),
+        (&["db data:/d", "web data:/d"], &["db"], &["db does not use `data`, which is kept"]),
         (&["db data:/d"], &["db new:/d"], &["db (`new`) starts on a new, empty volume; `data` is kept"]),
         (
             &["db data:/d"],

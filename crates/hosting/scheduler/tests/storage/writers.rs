@@ -56,11 +56,11 @@ fn a_volume_has_one_writer_unless_the_files_share_it() {
         (&["db data:/d", "web logs:/l data:/d:ro"], StopFirst, &["/d"]),
         (&["db data:/d", "web data:/d replicas=0"], StopFirst, &["/d"]),
         (&["db data:/d", "web data:/d one_shot"], StopFirst, &["/d web"]),
-        (&["db data:/d", "web data:/d"], StartFirst, &["/d db web"]),
+        (&["db data:/d", "web data:/d"], StopFirst, &["/d web"]),
         (&["db data:/d logs:/l", "web data:/d"], StopFirst, &["/d web", "/l"]),
         (&["db data:/d replicas=2"], StartFirst, &["/d db"]),
         (&["db data:/d share_volumes"], StartFirst, &[]),
-        (&["db external:/d"], StartFirst, &[]),
+        (&["db external:/d"], StopFirst, &[]),
         (&["db data:/d:ro ./app.conf:/c"], StartFirst, &[]),
     ];
     for (services, order, mounts) in cases {

@@ -3,15 +3,14 @@
 
 use std::time::Duration;
 
-use host_proto::generation::StateVersion;
-use host_proto::id::{HostId, SessionId};
+use host_proto::generation::{StateVersion, SyncStatus, sync_status};
+use host_proto::id::SessionId;
 use host_proto::message::Hello;
 use host_proto::secret::Secret;
 use host_proto::server::{
     AdmissionDecision, Alert, Claimant, EnrolledIdentity, Input, Ratchet, Refusal, SessionParams,
 };
 use hosting_core::live::LinkCommand;
-use hosting_core::services::Services;
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_model::hosting::Host;
 use hosting_store::HostSession;
@@ -144,14 +143,16 @@ impl Connection {
         services.handle_hello(&self.id, hello).await?;
         services.update_mesh_member(&self.id, &hello.facts, self.peer.address).await?;
         let age = at.0.saturating_sub(self.peer.link.token_created_at.0);
-        let host = load_host(&services, &self.id, hello).await?;
+        let host = self.load_host(hello).await?;
+        let stored = StateVersion::new(services.epoch_of(&host), host.generation);
+        self.stored = Some(stored.clone());
         let welcome = SessionParams {
             session_id: SessionId::generate(unsigned_millis(at), random()?),
             session_secret: secret,
             time_at: clock::rfc3339(at),
             notice: None,
             reconnect_spread: super::RECONNECT_SPREAD,
-            stored: StateVersion::new(services.epoch_of(&host), host.generation),
+            stored,
             token_age: Duration::from_millis(u64::try_from(age).unwrap_or(0)),
         };
         tracing::info!(
@@ -167,18 +168,30 @@ impl Connection {
         services.hub.hosts_changed([self.id.to_string()]);
         Ok(())
     }
-}
 
-/// Loads the host. If it has applied a state from an epoch that this database does not know, the database was restored
-/// from an older backup, so the host switches to adopting (R26).
-async fn load_host(services: &Services, id: &HostId, hello: &Hello) -> Result<Host, StoreError> {
-    let host = services.store.host(id.as_str()).await?.ok_or(StoreError::Missing("host"))?;
-    let known = hello.applied().is_none_or(|applied| applied.epoch == services.epoch_of(&host));
-    if known || host.adopting {
-        return Ok(host);
+    /// Loads the host. If it has applied a state from an epoch that this database does not know, the database was
+    /// restored from an older backup, so the host switches to adopting (R26). The session reports a generation that is
+    /// ahead within the epoch.
+    async fn load_host(&mut self, hello: &Hello) -> Result<Host, StoreError> {
+        let (services, id) = (self.services.clone(), self.id.clone());
+        let host = services.store.host(id.as_str()).await?.ok_or(StoreError::Missing("host"))?;
+        let stored = StateVersion::new(services.epoch_of(&host), host.generation);
+        let status = hello.applied().map_or(SyncStatus::Known, |it| sync_status(&stored, Some(&it)));
+        if host.adopting {
+            services.invalidate_unreported(&id).await?;
+            return Ok(host);
+        }
+        // A host that was away during a known loss is no evidence of another.
+        let last_seen = self.peer.link.host.last_seen;
+        if status != SyncStatus::Known && last_seen > self.history.lost_at() {
+            self.report_rollback().await?;
+        }
+        if status != SyncStatus::OtherEpoch {
+            return Ok(host);
+        }
+        services.handle_lost_history(&id).await?;
+        services.store.host(id.as_str()).await?.ok_or(StoreError::Missing("host"))
     }
-    services.begin_epoch(id).await?;
-    services.store.host(id.as_str()).await?.ok_or(StoreError::Missing("host"))
 }
 
 /// Formats an admission alert for operators.

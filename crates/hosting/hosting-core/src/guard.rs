@@ -1,0 +1,489 @@
+//! The guard between the database and the hosts. It remembers each host's *part* of every project as it was last sent.
+//! A project whose records would have an unconfirmed effect on a host is held: those parts take the place of its records
+//! wherever a desired state is computed. Holds are derived, and only the parts and the confirmations are stored.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use host_proto::desired::Domain;
+use host_proto::id::{FileId, HostId, ProjectId, ReplicaId, ServiceId};
+use hosting_model::hosting::ingress::Domains;
+use hosting_model::hosting::{MeshHost, Phase, ProjectSnapshot, Replica, Segment};
+use hosting_store::Store;
+use hosting_store::sent::SentProject;
+use model::UnixMillis;
+use scheduler::storage::{Effects, effects};
+use server_base::{clock, error_chain, lock};
+use store::StoreError;
+
+use crate::live::LiveHosts;
+
+/// Key of the setting with a copy of the manual domains, whose records are deleted with their service.
+const SENT_DOMAINS: &str = "sent_domains";
+
+type Parts = BTreeMap<HostId, Arc<ProjectSnapshot>>;
+
+/// What hosts were last sent, and the projects that were last found to be held.
+#[derive(Debug)]
+pub struct Guard {
+    store: Store,
+    live: Arc<LiveHosts>,
+    sent: Mutex<Sent>,
+    held: Mutex<BTreeMap<ProjectId, UnixMillis>>,
+    /// False if no host is ahead of the database, which saves the controller a query.
+    any_host_ahead: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Sent {
+    parts: BTreeMap<ProjectId, Parts>,
+    by_host: BTreeMap<HostId, BTreeSet<ProjectId>>,
+}
+
+impl Sent {
+    fn set(&mut self, host: &HostId, project: &ProjectId, part: Option<Arc<ProjectSnapshot>>) {
+        let parts = self.parts.entry(project.clone()).or_default();
+        let projects = self.by_host.entry(host.clone()).or_default();
+        if let Some(part) = part {
+            parts.insert(host.clone(), part);
+            projects.insert(project.clone());
+            return;
+        }
+        parts.remove(host);
+        projects.remove(project);
+        if parts.is_empty() {
+            self.parts.remove(project);
+        }
+    }
+}
+
+/// A host's part of a project, and the effects that the project's records would have on it.
+struct Comparison {
+    host: HostId,
+    part: Arc<ProjectSnapshot>,
+    effects: Effects,
+}
+
+/// A project that waits for a person.
+#[derive(Debug, Clone)]
+pub struct Held {
+    /// The project as its hosts run it.
+    pub running: ProjectSnapshot,
+    /// The effects that nobody has confirmed.
+    pub effects: Effects,
+    pub since: UnixMillis,
+}
+
+/// The projects that a host may be sent.
+#[derive(Debug, Default)]
+pub(crate) struct Admitted {
+    pub(crate) projects: Vec<ProjectSnapshot>,
+    /// The parts that differ from those last sent.
+    pub(crate) changes: Vec<SentProject>,
+    /// Whether the changes must be recorded even if the desired state stays the same, as when a deployment ends.
+    pub(crate) must_record: bool,
+    /// Projects that are sent with confirmed effects.
+    pub(crate) confirmed: Vec<ProjectId>,
+    /// Projects that were not known to be held.
+    pub(crate) newly_held: Vec<ProjectId>,
+}
+
+impl Guard {
+    pub(crate) async fn load(store: Store, live: Arc<LiveHosts>) -> Result<Arc<Self>, StoreError> {
+        let guard = Self {
+            store,
+            live,
+            sent: Mutex::default(),
+            held: Mutex::default(),
+            any_host_ahead: AtomicBool::new(true),
+        };
+        guard.read_parts(None).await?;
+        // The controller checks the other projects when it starts.
+        let existing: BTreeSet<_> = guard.store.project_ids().await?.into_iter().collect();
+        guard.held_among(|part| !existing.contains(&part.project.id)).await?;
+        Ok(Arc::new(guard))
+    }
+
+    async fn read_parts(&self, host: Option<&HostId>) -> Result<(), StoreError> {
+        let rows = self.store.sent_projects(host.cloned()).await?;
+        let mut sent = lock(&self.sent);
+        if let Some(host) = host {
+            for project in sent.by_host.remove(host).unwrap_or_default() {
+                sent.set(host, &project, None);
+            }
+        }
+        for (host, part) in rows {
+            match part {
+                Ok(part) => sent.set(&host, &part.project.id.clone(), Some(Arc::new(part))),
+                Err(error) => {
+                    tracing::error!(error = %error_chain(&error), "cannot read what host {host} was sent")
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Called when a host is found to be ahead of the database: drops what is cached about it from the lost history.
+    pub(crate) async fn host_is_ahead(&self, host: &HostId) -> Result<(), StoreError> {
+        self.any_host_ahead.store(true, Ordering::SeqCst);
+        self.read_parts(Some(host)).await
+    }
+
+    /// Whether a project's deployment is from before a restore. Its hosts may have long finished it.
+    pub(crate) async fn is_outdated(&self, project: &ProjectSnapshot) -> Result<bool, StoreError> {
+        let Some(deployment) = &project.deployment else { return Ok(false) };
+        if !self.any_host_ahead.swap(false, Ordering::SeqCst) {
+            return Ok(false);
+        }
+        let holds = self.store.host_holds(None).await;
+        self.any_host_ahead.fetch_or(!holds.as_ref().is_ok_and(Vec::is_empty), Ordering::SeqCst);
+        Ok(holds?.iter().any(|it| it.deployments.contains(&deployment.id.0)))
+    }
+
+    fn part(&self, project: &ProjectId, host: &HostId) -> Option<Arc<ProjectSnapshot>> {
+        lock(&self.sent).parts.get(project)?.get(host).cloned()
+    }
+
+    fn projects_on(&self, host: &HostId) -> BTreeSet<ProjectId> {
+        lock(&self.sent).by_host.get(host).cloned().unwrap_or_default()
+    }
+
+    fn is_marked(&self, project: &ProjectId) -> bool {
+        lock(&self.held).contains_key(project)
+    }
+
+    /// What each host has of a project, and the effects that its records would have there.
+    fn compare(&self, id: &ProjectId, stored: Option<&ProjectSnapshot>) -> Vec<Comparison> {
+        let mut parts = lock(&self.sent).parts.get(id).cloned().unwrap_or_default();
+        let compare = |host: HostId, part: Arc<ProjectSnapshot>| {
+            let effects = effects(&part, stored, Some(&host));
+            Comparison { host, part, effects }
+        };
+        let mut all = Vec::new();
+        if let Some(stored) = stored {
+            for host in stored.hosts() {
+                all.push(match parts.remove(host) {
+                    Some(part) if stored.has_part(host, &part) => {
+                        Comparison { host: host.clone(), part, effects: Effects::new() }
+                    }
+                    Some(part) => compare(host.clone(), part),
+                    None => compare(host.clone(), Arc::new(reported_part(stored, host))),
+                });
+            }
+        }
+        all.extend(parts.into_iter().map(|(host, part)| compare(host, part)));
+        all
+    }
+
+    /// Decides whether a project is held. `stored` is `None` if the database does not have it.
+    pub async fn check(
+        &self,
+        id: &ProjectId,
+        stored: Option<&ProjectSnapshot>,
+    ) -> Result<Option<Held>, StoreError> {
+        let mut hosts = self.compare(id, stored);
+        if hosts.iter().any(|it| !it.effects.is_empty()) {
+            let confirmed = self.store.confirmed_effects(id.clone()).await?;
+            for mut one in std::mem::take(&mut hosts) {
+                one.effects.retain(|effect, _| !confirmed.iter().any(|it| it.covers(effect)));
+                if one.effects.is_empty() || self.store.host(one.host.as_str()).await?.is_some() {
+                    hosts.push(one);
+                } else {
+                    // The host was removed, and its stored parts with it.
+                    lock(&self.sent).set(&one.host, id, None);
+                }
+            }
+        }
+        let effects: Effects = hosts.iter().flat_map(|it| it.effects.clone()).collect();
+        let running = (!effects.is_empty()).then(|| merge(hosts, stored)).flatten();
+        let Some(running) = running else {
+            if lock(&self.held).remove(id).is_some() {
+                self.wake_hosts();
+            }
+            return Ok(None);
+        };
+        let is_new = !self.is_marked(id);
+        let since = *lock(&self.held).entry(id.clone()).or_insert_with(clock::now);
+        if is_new {
+            let project = &running.project.name;
+            tracing::warn!(
+                project,
+                "a change to {project} is held, because nobody confirmed it; see muster holds"
+            );
+            self.wake_hosts();
+        }
+        Ok(Some(Held { running, effects, since }))
+    }
+
+    /// Any host may route to a project or resolve its names.
+    fn wake_hosts(&self) {
+        self.live.connected().iter().for_each(|host| self.live.state_changed(host));
+    }
+
+    /// Returns the projects that are held.
+    pub async fn held(&self) -> Result<Vec<Held>, StoreError> {
+        let marked = lock(&self.held).keys().cloned().collect();
+        self.check_all(marked).await
+    }
+
+    /// Returns the held projects among those that have a matching part.
+    async fn held_among(&self, matches: impl Fn(&ProjectSnapshot) -> bool) -> Result<Vec<Held>, StoreError> {
+        let candidates = {
+            let sent = lock(&self.sent);
+            let matching = sent.parts.iter().filter(|(_, parts)| parts.values().any(|it| matches(it)));
+            matching.map(|(id, _)| id.clone()).collect()
+        };
+        self.check_all(candidates).await
+    }
+
+    async fn check_all(&self, projects: Vec<ProjectId>) -> Result<Vec<Held>, StoreError> {
+        let mut held = Vec::new();
+        for id in projects {
+            let stored = self.store.project(id.as_str()).await?;
+            held.extend(self.check(&id, stored.as_ref()).await?);
+        }
+        Ok(held)
+    }
+
+    /// Loads a project of other hosts as they are to run it.
+    pub(crate) async fn project(&self, id: &ProjectId) -> Result<Option<ProjectSnapshot>, StoreError> {
+        let stored = self.store.project(id.as_str()).await?;
+        let held = if self.is_marked(id) { self.check(id, stored.as_ref()).await? } else { None };
+        Ok(held.map(|it| it.running).or(stored))
+    }
+
+    /// Checks the projects that the database has on a host, and those that it no longer has there.
+    pub(crate) async fn admit(
+        &self,
+        host: &HostId,
+        projects: Vec<ProjectSnapshot>,
+    ) -> Result<Admitted, StoreError> {
+        let (mut admitted, mut missing) = (Admitted::default(), self.projects_on(host));
+        for stored in projects {
+            let id = stored.project.id.clone();
+            missing.remove(&id);
+            let sent = self.part(&id, host);
+            let is_unchanged =
+                sent.as_ref().map_or_else(|| !stored.is_on(host), |it| stored.has_part(host, it));
+            if is_unchanged && !self.is_marked(&id) {
+                admitted.projects.push(stored);
+            } else if self.admit_change(host, &id, Some(&stored), &mut admitted).await? {
+                if !is_unchanged {
+                    admitted.must_record |= sent.is_none_or(|it| it.services != stored.services);
+                    let part = stored.is_on(host).then(|| stored.part_on(host));
+                    admitted.changes.push(self.change(host, id, part));
+                }
+                admitted.projects.push(stored);
+            }
+        }
+        for id in missing {
+            let stored = self.store.project(id.as_str()).await?;
+            if self.admit_change(host, &id, stored.as_ref(), &mut admitted).await? {
+                admitted.must_record = true;
+                admitted.changes.push(self.change(host, id, None));
+            }
+        }
+        Ok(admitted)
+    }
+
+    /// Returns whether a host may be sent a project's records. If not, adds the project as it runs.
+    async fn admit_change(
+        &self,
+        host: &HostId,
+        id: &ProjectId,
+        stored: Option<&ProjectSnapshot>,
+        admitted: &mut Admitted,
+    ) -> Result<bool, StoreError> {
+        let part = self.part(id, host).or_else(|| stored.map(|it| Arc::new(reported_part(it, host))));
+        let has_effects = part.is_some_and(|it| !effects(&it, stored, Some(host)).is_empty());
+        let was_held = self.is_marked(id);
+        if !has_effects && !was_held {
+            return Ok(true);
+        }
+        let Some(held) = self.check(id, stored).await? else {
+            admitted.must_record = true;
+            admitted.confirmed.push(id.clone());
+            return Ok(true);
+        };
+        admitted.newly_held.extend((!was_held).then(|| id.clone()));
+        admitted.projects.push(held.running);
+        Ok(false)
+    }
+
+    fn change(&self, host: &HostId, project_id: ProjectId, part: Option<ProjectSnapshot>) -> SentProject {
+        let part = part.map(Arc::new);
+        let has_other_files = files(self.part(&project_id, host).iter()) != files(part.iter());
+        let files = has_other_files.then(|| {
+            let sent = lock(&self.sent);
+            let others = sent.parts.get(&project_id).into_iter().flatten().filter(|(id, _)| *id != host);
+            files(others.map(|(_, it)| it).chain(&part))
+        });
+        SentProject { project_id, part, files }
+    }
+
+    /// Stores a host's new parts. With `above`, it also returns the host's next generation.
+    pub(crate) async fn record(
+        &self,
+        host: &HostId,
+        changes: Vec<SentProject>,
+        above: Option<u64>,
+    ) -> Result<Option<u64>, StoreError> {
+        let generation = match (changes.is_empty(), above) {
+            (true, None) => None,
+            (true, Some(above)) => Some(self.store.raise_generation(host.clone(), above).await?),
+            (false, _) => self.store.record_sent(host.clone(), changes.clone(), above).await?,
+        };
+        let mut sent = lock(&self.sent);
+        changes.into_iter().for_each(|it| sent.set(host, &it.project_id, it.part));
+        Ok(generation)
+    }
+
+    /// Records that containers are gone from a host that was never told to remove them.
+    pub(crate) async fn containers_gone(&self, host: &HostId, gone: &[ReplicaId]) -> Result<(), StoreError> {
+        let is_gone = |it: &Replica| it.phase != Phase::Removing && gone.contains(&it.id);
+        let mut changes = Vec::new();
+        for project in self.projects_on(host) {
+            let Some(part) = self.part(&project, host).filter(|it| it.containers().any(is_gone)) else {
+                continue;
+            };
+            let mut part = Arc::unwrap_or_clone(part);
+            part.replicas.retain(|it| !is_gone(it));
+            part.jobs.retain(|it| !is_gone(&it.replica));
+            changes.push(self.change(host, project, Some(part)));
+        }
+        self.record(host, changes, None).await.map(drop)
+    }
+
+    /// Deletes the confirmations that every host has been sent, so that they cannot cover a later change.
+    pub(crate) async fn expire_confirmations(
+        &self,
+        id: &ProjectId,
+        stored: Option<&ProjectSnapshot>,
+    ) -> Result<(), StoreError> {
+        if stored.is_some_and(|it| it.deployment.is_some()) {
+            return Ok(());
+        }
+        let mut confirmed = self.store.confirmed_effects(id.clone()).await?;
+        if !confirmed.is_empty() {
+            let pending: Effects = self.compare(id, stored).into_iter().flat_map(|it| it.effects).collect();
+            confirmed.retain(|it| !pending.keys().any(|effect| it.covers(effect)));
+        }
+        if confirmed.is_empty() {
+            return Ok(());
+        }
+        self.store
+            .delete_confirmations(id.clone(), stored.map_or(0, |it| it.project.version), confirmed)
+            .await
+    }
+
+    /// Adds the networks of held projects to the mesh.
+    pub(crate) async fn keep_networks(&self, hosts: &mut [MeshHost]) -> Result<(), StoreError> {
+        let known: BTreeSet<_> =
+            hosts.iter().flat_map(|it| &it.segments).map(|it| it.network.id.clone()).collect();
+        for Held { running, .. } in
+            self.held_among(|it| it.networks.iter().any(|it| !known.contains(&it.id))).await?
+        {
+            for network in running.networks.iter().filter(|it| !known.contains(&it.id)) {
+                let Some(host) = hosts.iter_mut().find(|it| it.host.id == network.host_id) else { continue };
+                let name = network.global_name(&running.project);
+                host.segments.push(Segment { name, network: network.clone(), alias: None });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the manual domains as they were last sent, with the text of their setting.
+    async fn sent_domains(&self) -> Result<(Vec<(ServiceId, Domain)>, Option<String>), StoreError> {
+        let text = self.store.setting(SENT_DOMAINS).await?;
+        Ok((text.as_deref().and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default(), text))
+    }
+
+    /// Replaces held projects by what they run, so that their domains stay in service.
+    pub(crate) async fn keep_domains(&self, domains: &mut Domains) -> Result<(), StoreError> {
+        let (sent, text) = self.sent_domains().await?;
+        let marked: BTreeSet<ProjectId> = lock(&self.held).keys().cloned().collect();
+        let stored: BTreeSet<_> =
+            domains.projects.iter().flat_map(|it| &it.replicas).map(|it| it.id.clone()).collect();
+        let may_be_held = |part: &ProjectSnapshot| {
+            let has_domains = part.releases.values().any(|it| !it.spec.domains.is_empty())
+                || sent.iter().any(|(service, _)| has_service(part, service));
+            has_domains
+                && (marked.contains(&part.project.id)
+                    || part.replicas.iter().any(|it| it.is_active() && !stored.contains(&it.id)))
+        };
+        for Held { running, .. } in self.held_among(may_be_held).await? {
+            for entry in sent.iter().filter(|(service, _)| has_service(&running, service)) {
+                // A domain that was removed from an existing service stays removed.
+                let is_forgotten = !domains.projects.iter().any(|it| has_service(it, &entry.0));
+                if is_forgotten && domains.manual.iter().all(|(_, it)| it.key() != entry.1.key()) {
+                    domains.manual.push(entry.clone());
+                }
+            }
+            domains.projects.retain(|it| it.project.id != running.project.id);
+            domains.projects.push(running);
+        }
+        if domains.manual.len() != sent.len() || domains.manual.iter().any(|it| !sent.contains(it)) {
+            let new = serde_json::to_string(&domains.manual).map_err(|_| StoreError::Corrupt("domain"))?;
+            self.store.swap_setting(SENT_DOMAINS, text, new, None).await?;
+        }
+        Ok(())
+    }
+
+    /// Drops a held change: the project's records become what its hosts run.
+    pub(crate) async fn discard(&self, held: Held) -> Result<(), StoreError> {
+        let (mut domains, _) = self.sent_domains().await?;
+        domains.retain(|(service, _)| has_service(&held.running, service));
+        self.store.revert_to_sent(held.running, domains, clock::now()).await
+    }
+}
+
+fn has_service(project: &ProjectSnapshot, service: &ServiceId) -> bool {
+    project.services.iter().any(|it| it.id == *service)
+}
+
+/// What a host that has no recorded part has of a project: the containers that it has reported.
+fn reported_part(stored: &ProjectSnapshot, host: &HostId) -> ProjectSnapshot {
+    let mut part = stored.part_on(host);
+    part.replicas.retain(Replica::has_container);
+    part.jobs.retain(|it| it.replica.has_container());
+    part
+}
+
+fn files<'a>(parts: impl Iterator<Item = &'a Arc<ProjectSnapshot>>) -> BTreeSet<FileId> {
+    parts.flat_map(|it| it.releases.values()).flat_map(|it| it.files.values().cloned()).collect()
+}
+
+/// Joins a project's parts, with the latest reports of its replicas. A host that the held change does not affect may
+/// have been sent it, so a service is taken from a host that runs it, and an affected one if there is one.
+fn merge(mut hosts: Vec<Comparison>, stored: Option<&ProjectSnapshot>) -> Option<ProjectSnapshot> {
+    hosts.sort_by_key(|it| it.effects.is_empty());
+    let (first, others) = hosts.split_first()?;
+    let mut all = ProjectSnapshot::clone(&first.part);
+    for Comparison { part, .. } in others {
+        let is_known = |service: &ServiceId| {
+            let runs = |it: &ProjectSnapshot| it.replicas_of(service).next().is_some();
+            has_service(&all, service) && (runs(&all) || !runs(part))
+        };
+        let services: Vec<_> = part.services.iter().filter(|it| !is_known(&it.id)).cloned().collect();
+        for (id, release) in &part.releases {
+            if !all.releases.contains_key(id) || services.iter().any(|it| it.id == release.service_id) {
+                all.releases.insert(id.clone(), release.clone());
+            }
+        }
+        all.services.retain(|old| services.iter().all(|it| it.id != old.id));
+        all.services.extend(services);
+        all.replicas.extend_from_slice(&part.replicas);
+        all.jobs.extend_from_slice(&part.jobs);
+        all.networks.extend_from_slice(&part.networks);
+        all.volumes.extend_from_slice(&part.volumes);
+    }
+    for replica in &mut all.replicas {
+        if let Some(latest) = stored.and_then(|it| it.replica(&replica.id)) {
+            replica.report.clone_from(&latest.report);
+        }
+    }
+    all.services.sort_by(|a, b| a.name.cmp(&b.name));
+    all.replicas.sort_by(|a, b| a.id.cmp(&b.id));
+    Some(all)
+}

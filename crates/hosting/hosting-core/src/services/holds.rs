@@ -1,0 +1,70 @@
+//! Decisions on held projects, and hosts that are ahead of the database.
+
+use std::collections::BTreeSet;
+
+use host_proto::id::{HostId, ReplicaId};
+use host_proto::report::ReplicaState;
+use hosting_model::hosting::{Effect, Phase, ProjectSnapshot};
+use hosting_store::host_holds::HostHold;
+use server_base::clock;
+use store::StoreError;
+
+use super::Services;
+use crate::guard::Held;
+
+impl Services {
+    /// Lets a held project's change go ahead, as far as it has these effects.
+    pub async fn release_project(&self, held: &Held, effects: Vec<Effect>) -> Result<(), StoreError> {
+        self.store.confirm_effects(held.running.project.id.clone(), effects, clock::now()).await?;
+        self.hold_decided(&held.running).await
+    }
+
+    /// Drops a held project's change.
+    pub async fn discard_project(&self, held: &Held) -> Result<(), StoreError> {
+        self.guard.discard(held.clone()).await?;
+        for host in held.running.hosts() {
+            self.recount_unknown_replicas(host).await?;
+        }
+        self.hold_decided(&held.running).await
+    }
+
+    async fn hold_decided(&self, running: &ProjectSnapshot) -> Result<(), StoreError> {
+        let id = &running.project.id;
+        self.guard.check(id, self.store.project(id.as_str()).await?.as_ref()).await?;
+        self.ingress.invalidate();
+        self.topology.invalidate();
+        self.enqueue_reconcile(id.clone());
+        self.hub.projects_changed([running.project.name.clone()]);
+        Ok(())
+    }
+
+    /// Returns the replicas that an adopting host is not sent. They are from before the database fell behind, and
+    /// listing them would start a container that the host has removed, or stop one that it has started since.
+    pub fn withheld_replicas(&self, hold: &HostHold, projects: &[ProjectSnapshot]) -> BTreeSet<ReplicaId> {
+        self.live.with_entry(&hold.host_id, |entry| {
+            let is_reported = |id: &ReplicaId| {
+                entry.state.reports.get(id).is_some_and(|it| it.state != ReplicaState::Unknown)
+            };
+            let replicas = projects.iter().flat_map(ProjectSnapshot::containers);
+            replicas
+                .filter(|it| it.phase != Phase::Removing && hold.replicas.contains(&it.id))
+                .filter(|it| it.phase == Phase::Preparing || !is_reported(&it.id))
+                .map(|it| it.id.clone())
+                .collect()
+        })
+    }
+
+    /// Treats a database that has fallen behind a connected host as a restored one, and drops what was cached from the
+    /// lost history.
+    pub async fn handle_lost_history(&self, id: &HostId) -> Result<(), StoreError> {
+        self.begin_epoch(id).await?;
+        self.store_reports_again(id).await?;
+        self.ingress.invalidate();
+        self.topology.invalidate();
+        self.enqueue_projects_on(id).await?;
+        // The other hosts compare their own generations.
+        self.live.connected().iter().for_each(|host| self.live.state_changed(host));
+        self.hub.hosts_changed([id.to_string()]);
+        Ok(())
+    }
+}

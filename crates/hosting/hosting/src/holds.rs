@@ -1,0 +1,139 @@
+//! Hosting holds: projects whose change nobody confirmed, and hosts that are ahead of the database.
+
+use std::collections::BTreeSet;
+
+use hosting_core::guard::Held;
+use hosting_model::hosting::{Effect, Host};
+use hosting_store::HostChange;
+use hosting_store::host_holds::HostHold;
+use model::Role;
+use model::alert::Owner;
+use model::hold::{Decision, Hold, HoldKind};
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use store::Expected;
+
+use crate::context::{Context, find_host};
+
+/// Returns the held projects and hosts.
+pub async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
+    let mut holds: Vec<Hold> = context.services.guard.held().await?.iter().map(project_hold).collect();
+    for hold in context.store.host_holds(None).await?.iter().filter(|it| !it.discarded) {
+        if let Some(host) = context.store.host(hold.host_id.as_str()).await? {
+            holds.push(host_hold(context, host, hold).await?);
+        }
+    }
+    Ok(holds)
+}
+
+/// Releases or discards a hold from [`list`].
+pub async fn decide(
+    context: &Context,
+    caller: &Caller,
+    hold: &Hold,
+    decision: Decision,
+) -> Result<(), ApiError> {
+    if hold.kind == HoldKind::Host {
+        return decide_host(context, caller, &find_host(context, &hold.subject).await?, decision).await;
+    }
+    let all = context.services.guard.held().await?;
+    let held = all.iter().find(|it| it.running.project.name == hold.subject).ok_or_else(|| {
+        ApiError::not_found(format!("project {} is not held; see muster holds", hold.subject))
+    })?;
+    if decision == Decision::Discard {
+        return Ok(context.services.discard_project(held).await?);
+    }
+    let shown = held.effects.iter().filter(|(_, text)| hold.effects.contains(text));
+    let effects: Vec<_> = shown.map(|(effect, _)| effect.clone()).collect();
+    if effects.iter().any(|it| matches!(it, Effect::VolumeDeleted(_))) {
+        caller.require(Role::Admin)?;
+    }
+    Ok(context.services.release_project(held, effects).await?)
+}
+
+async fn decide_host(
+    context: &Context,
+    caller: &Caller,
+    host: &Host,
+    decision: Decision,
+) -> Result<(), ApiError> {
+    caller.require_unscoped("deciding what a host keeps after a restore")?;
+    if decision == Decision::Discard {
+        return Ok(context.store.discard_host_hold(host.id.clone(), clock::now()).await?);
+    }
+    let change = HostChange { adopting: Some(false), ..HostChange::default() };
+    let entry = caller.entry("host.change", format!("host/{}", host.name));
+    context.store.change_host(host.id.clone(), change, Expected::Any, entry).await?;
+    context.services.live.state_changed(&host.id);
+    context.services.retry_unplaced();
+    context.services.enqueue_projects_on(&host.id).await?;
+    context.hub.hosts_changed([host.id.to_string()]);
+    Ok(())
+}
+
+fn project_hold(held: &Held) -> Hold {
+    let name = &held.running.project.name;
+    let effects: BTreeSet<&String> = held.effects.values().collect();
+    Hold {
+        kind: HoldKind::Project,
+        subject: name.clone(),
+        owner: Owner::Project(name.clone()),
+        summary: format!("A change to project {name} affects data or containers, and no plan confirmed it."),
+        effects: effects.into_iter().cloned().collect(),
+        since: Some(held.since),
+        on_release: "The hosts apply the change.".to_owned(),
+        on_discard: Some("The project's records return to what its hosts run.".to_owned()),
+    }
+}
+
+/// What ending a host's adoption does.
+pub(crate) async fn host_effects(context: &Context, host: &Host) -> Result<Vec<String>, ApiError> {
+    let Some(hold) = context.store.host_holds(Some(host.id.clone())).await?.pop() else {
+        return Ok(Vec::new());
+    };
+    let status = context.services.live.status(&host.id);
+    if status.connected_at.is_none() {
+        let name = &host.name;
+        return Ok(vec![format!(
+            "{name} is not connected; when it is, it removes the containers that the database lacks"
+        )]);
+    }
+    let projects = context.store.projects_on(host.id.clone()).await?;
+    let withheld = context.services.withheld_replicas(&hold, &projects);
+    let mut lines = BTreeSet::from_iter(match status.unknown_replicas {
+        0 => None,
+        1 => Some("1 container that the database does not know is removed".to_owned()),
+        count => Some(format!("{count} containers that the database does not know are removed")),
+    });
+    for project in &projects {
+        let name = &project.project.name;
+        let replicas = project.replicas.iter().filter(|it| withheld.contains(&it.id));
+        for (service, release) in replicas.filter_map(|it| project.service_of(it).zip(project.release_of(it)))
+        {
+            lines.insert(format!("{name}/{} returns to release {}", service.name, release.number));
+        }
+        let outdated = project.deployment.iter().filter(|it| hold.deployments.contains(&it.id.0));
+        lines.extend(outdated.map(|it| format!("deployment {} of {name} continues", it.id.0)));
+        let deleted = project.volumes.iter().filter(|it| it.pending_deletion && it.host_id == host.id);
+        let deleted = deleted.map(|it| scheduler::desired::engine_volume_name(project, it));
+        lines.extend(deleted.map(|it| format!("volume {it} is deleted with its data")));
+    }
+    Ok(lines.into_iter().collect())
+}
+
+async fn host_hold(context: &Context, host: Host, hold: &HostHold) -> Result<Hold, ApiError> {
+    let (name, effects) = (&host.name, host_effects(context, &host).await?);
+    Ok(Hold {
+        kind: HoldKind::Host,
+        subject: name.clone(),
+        summary: format!("Host {name} keeps what it runs, because the database is older than its state."),
+        effects,
+        since: hold.since,
+        on_release: "The host returns to what the database has.".to_owned(),
+        on_discard: Some(format!(
+            "The host keeps what it runs, and removes nothing until muster hosts set {name} --adopting=false."
+        )),
+        owner: Owner::Host(name.clone(), host.labels.clone()),
+    })
+}
