@@ -2,7 +2,9 @@
 
 pub mod go_yaml;
 pub mod json;
+pub mod spaces;
 pub mod tree;
+pub mod typed;
 pub mod yaml;
 
 use std::fmt;

@@ -11,12 +11,14 @@ pub mod credential;
 pub mod document;
 pub mod duration;
 pub mod epoch;
+pub mod hold;
 mod ids;
 pub mod label;
 pub mod name;
 pub mod scope;
 pub mod selector;
 pub mod stages;
+pub mod text;
 pub mod time;
 pub mod user;
 

@@ -4,10 +4,12 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use model::document::Severity;
 use model::document::tree::{Entry, Node, Position, ResolvedScalar, Scalar, Value};
 use model::document::yaml::Budget;
 
-use crate::{Format, document};
+use crate::Format;
+use crate::document::{self, Document};
 
 /// Largest printed document. Aliases can multiply a small file.
 const MAX_PRINTED_BYTES: usize = 16 << 20;
@@ -15,8 +17,25 @@ const MAX_PRINTED_BYTES: usize = 16 << 20;
 /// Parses a YAML or JSON map. `None` for an empty document.
 pub fn parse(bytes: &[u8]) -> Result<Option<Arc<Node>>, String> {
     let text = std::str::from_utf8(bytes).map_err(|_| "invalid UTF-8; save the file as UTF-8")?;
-    let document = document::read(Format::Yaml, text, 0, &mut Budget::default())
-        .map_err(|error| format!("line {}: invalid YAML: {error}", error.position.line))?;
+    root_map(read(text)?)
+}
+
+/// Like [`parse`], for a file that a person wrote and that only Muster reads. It may be UTF-16, and a Unicode space
+/// that changes its structure is an error.
+pub fn parse_settings(bytes: &[u8]) -> Result<Option<Arc<Node>>, String> {
+    let document = read(&model::text::decode(bytes).map_err(|error| error.to_string())?)?;
+    match document.misread_spaces.iter().find(|space| space.severity == Severity::Error) {
+        Some(space) => Err(format!("line {}: {}", space.position.line, space.message)),
+        None => root_map(document),
+    }
+}
+
+fn read(text: &str) -> Result<Document, String> {
+    document::read(Format::Yaml, text, 0, &mut Budget::default())
+        .map_err(|error| format!("line {}: invalid YAML: {error}", error.position.line))
+}
+
+fn root_map(document: Document) -> Result<Option<Arc<Node>>, String> {
     match document.root.filter(|root| !root.is_null_or_empty()) {
         Some(root) if root.entries().is_empty() => Err("expected a YAML map at the top level".to_owned()),
         root => Ok(root),
@@ -165,6 +184,16 @@ mod tests {
     #[test]
     fn aliases_cannot_multiply_the_output_without_bound() {
         let text = format!("a: &a {}\nb: [{}]", "x".repeat(100_000), "*a,".repeat(1000));
-        assert!(print(&parse(text.as_bytes()).unwrap().unwrap()).unwrap_err().contains("exceeds 16 MiB"));
+        assert!(parse(text.as_bytes()).unwrap_err().contains("more than 16 MiB"));
+        let copies = list(vec![plain("x".repeat(100_000)); 1000]);
+        assert!(print(&copies).unwrap_err().contains("exceeds 16 MiB"));
+    }
+
+    #[test]
+    fn settings_may_be_utf16_and_a_no_break_space_is_named() {
+        let bytes: Vec<u8> = "\u{feff}a: 1\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(print(&parse_settings(&bytes).unwrap().unwrap()).unwrap(), "a: 1\n");
+        let error = parse_settings("a:\n  b:\u{a0}1\n".as_bytes()).unwrap_err();
+        assert!(error.starts_with("line 2: YAML reads the no-break space"), "{error}");
     }
 }

@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use compose::{Input, Lookup, ReferenceKind, SecretSource, SourceFile, dotenv};
 use hosting_api::services::{Deploy, TextFile};
+use model::text::InvalidText;
 
 use crate::{Error, Kind, Options, Origin};
 
@@ -182,21 +183,16 @@ fn read_limited(source: impl Read, label: &str, limit: u64) -> Result<Vec<u8>, E
     Ok(bytes)
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark. Comment lines may be in a legacy encoding.
+/// Decodes UTF-8 or UTF-16. Comment lines may be in a legacy encoding.
 pub(crate) fn decode(bytes: &[u8], label: &str) -> Result<String, Error> {
     let invalid =
         |cause: String| Error::new(Kind::Content, format!("{label}:{cause}; save the file as UTF-8"));
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-        text.ok().filter(|_| rest.is_empty()).ok_or_else(|| invalid(" invalid UTF-16".to_owned()))
-    };
     let is_invalid =
         |line: &[u8]| str::from_utf8(line).is_err() && !line.trim_ascii_start().starts_with(b"#");
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => match bytes.split(|byte| *byte == b'\n').position(is_invalid) {
+    match model::text::decode(bytes) {
+        Ok(text) => Ok(text),
+        Err(InvalidText::Utf16) => Err(invalid(" invalid UTF-16".to_owned())),
+        Err(InvalidText::Utf8 { .. }) => match bytes.split(|byte| *byte == b'\n').position(is_invalid) {
             Some(index) => Err(invalid(format!("{}: invalid UTF-8", index + 1))),
             None => Ok(String::from_utf8_lossy(bytes).into_owned()),
         },
@@ -264,7 +260,7 @@ fn env_files(origin: &Origin, options: &Options, directory: &Path) -> Vec<PathBu
         return options.env_file.clone();
     }
     if let Some(list) = origin.variable("COMPOSE_ENV_FILES").filter(|list| !list.is_empty()) {
-        return list.split(',').filter(|path| !path.is_empty()).map(PathBuf::from).collect();
+        return list.split(',').map(str::trim).filter(|path| !path.is_empty()).map(PathBuf::from).collect();
     }
     let disable = origin.variable("COMPOSE_DISABLE_ENV_FILE").unwrap_or_default().to_ascii_lowercase();
     let path = directory.join(".env");

@@ -21,8 +21,11 @@ impl Ignore {
     /// Parses the text of a file.
     pub fn parse(text: &str) -> Result<Self, globset::Error> {
         let mut rules = Vec::new();
-        for line in
-            text.trim_start_matches('\u{feff}').lines().filter(|it| !it.starts_with('#')).map(str::trim)
+        for line in text
+            .trim_start_matches('\u{feff}')
+            .split(['\r', '\n'])
+            .filter(|it| !it.starts_with('#'))
+            .map(str::trim)
         {
             let (negated, pattern) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
             let mut parts = Vec::new();

@@ -51,8 +51,10 @@ pub fn parse_into(
     if text.len() > MAX_TEXT {
         return Err(InvalidDotenv { line: 1, reason: format!("more than {} MiB", MAX_TEXT >> 20) });
     }
-    let mut reader =
-        Reader { rest: text.strip_prefix('\u{feff}').unwrap_or(text), line: 1, budget: MAX_EXPANDED };
+    // A lone CR ends a line. CRLF stays, because Docker Compose keeps it inside quotes.
+    let lines: Vec<_> = text.split("\r\n").map(|line| line.replace('\r', "\n")).collect();
+    let text = lines.join("\r\n");
+    let mut reader = Reader { rest: &text, line: 1, budget: MAX_EXPANDED };
     while reader.skip_to_statement() {
         let (name, has_value) = reader.name(format)?;
         if !has_value {
@@ -80,7 +82,8 @@ impl<'t> Reader<'t> {
     /// Skips whitespace and comments. Returns whether any input remains.
     fn skip_to_statement(&mut self) -> bool {
         loop {
-            let trimmed = self.rest.trim_start();
+            // Concatenated files have a byte order mark each.
+            let trimmed = self.rest.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
             self.advance(self.rest.len() - trimmed.len());
             if !trimmed.starts_with('#') {
                 return !trimmed.is_empty();
@@ -262,6 +265,16 @@ mod tests {
         assert_eq!(read("NONE\n"), vec![]);
         assert_eq!(read("A=1\nB=${A}2\n")[1].1, "12");
         assert_eq!(read("HOST=inner\nB=$HOST\n")[0].1, "outer");
+    }
+
+    #[test]
+    fn every_line_end_gives_the_same_values() {
+        let text = "\u{feff}# comment\nA=1\n\u{feff}B='2'\nHOST\nC=${A}3\n";
+        assert_eq!(read(text).len(), 4);
+        for line_end in ["\r", "\r\n", "\r\r\n"] {
+            assert_eq!(read(&text.replace('\n', line_end)), read(text), "{line_end:?}");
+        }
+        assert_eq!(parse("A=1\rB=2\r", Format::Raw, &env()).unwrap()["A"], "1");
     }
 
     #[test]

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use model::document::Severity;
 use model::document::go_yaml;
+use model::document::spaces::MisreadSpace;
 use model::document::tree::{Entry, Node, ParseError, Position, Scalar, Value};
 use model::document::yaml;
 use model::document::yaml::{Budget, MAX_NODES, Yaml};
@@ -67,7 +69,7 @@ pub(super) fn tree(input: &Input<'_>, problems: &mut Problems<'_>) -> Option<Cur
     if problems.has_errors() {
         return None;
     }
-    if root.weight() > MAX_NODES || expanded_size(&root) > MAX_EXPANDED {
+    if root.weight() > MAX_NODES || root.size() > MAX_EXPANDED {
         problems.project_error("the files are too large after resolving anchors and extends");
         return None;
     }
@@ -159,9 +161,18 @@ impl<'a> Loader<'a> {
     /// Parses and interpolates the YAML documents in `text`.
     fn documents(&mut self, text: &str, file: u16, problems: &mut Problems<'_>) -> Option<Vec<Arc<Node>>> {
         let start = Position { file, line: 0, column: 0 };
-        let (roots, tags) = parse(text, file, &mut self.nodes)
+        let Parsed { roots, tags, misread_spaces } = parse(text, file, &mut self.nodes)
             .map_err(|error| problems.error_at(error.position, "", error.reason))
             .ok()?;
+        for space in misread_spaces {
+            match space.severity {
+                Severity::Warning => problems.warn_at(space.position, "", space.message),
+                Severity::Error => {
+                    problems.error_at(space.position, "", space.message);
+                    return None;
+                }
+            }
+        }
         let non_map = roots.iter().find(|root| !matches!(root.value, Value::Map(_)));
         if roots.is_empty() || non_map.is_some() {
             problems.error_at(
@@ -193,8 +204,13 @@ pub(super) fn not_found(path: &str) -> String {
     format!("the file {} was not given or does not exist; check the path", quoted(path))
 }
 
-/// The non-empty documents of a file, and the tags in them.
-type Parsed = (Vec<Arc<Node>>, Vec<(Position, String)>);
+/// The non-empty documents of a file, and what the parser noticed in them.
+#[derive(Default)]
+struct Parsed {
+    roots: Vec<Arc<Node>>,
+    tags: Vec<(Position, String)>,
+    misread_spaces: Vec<MisreadSpace>,
+}
 
 fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseError> {
     let position = Position { file, line: 0, column: 0 };
@@ -202,23 +218,25 @@ fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseErro
         return Err(ParseError { position, reason: format!("the file exceeds {} MiB", MAX_TEXT >> 20) });
     }
     // YAML reads all three line endings as a line feed.
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let (mut roots, mut all_tags, mut skipped) = (Vec::new(), Vec::new(), 0);
+    let text = model::text::unix_lines(text);
+    let (mut parsed, mut skipped) = (Parsed::default(), 0);
     for _ in 0..MAX_DOCUMENTS {
         // Earlier documents become blank lines, which keeps the line numbers.
         let lines = (0..).zip(text.split_inclusive('\n'));
         let rest: String = lines.map(|(index, line)| if index < skipped { "\n" } else { line }).collect();
-        let (Yaml { root, second_document: second, tags }, remaining) = go_yaml::parse(&rest, |text| {
-            let mut remaining = budget.clone();
-            Ok((yaml::parse(text, file, &mut remaining)?, remaining))
-        })
-        .map_err(|error| with_hint(&text, &error))?;
+        let (Yaml { root, second_document: second, tags, misread_spaces }, remaining) =
+            go_yaml::parse(&rest, |text| {
+                let mut remaining = budget.clone();
+                Ok((yaml::parse(text, file, &mut remaining)?, remaining))
+            })
+            .map_err(|error| with_hint(&text, &error))?;
         *budget = remaining;
-        roots.extend(root.filter(|root| !is_null(root)));
-        all_tags.extend(tags);
+        parsed.roots.extend(root.filter(|root| !is_null(root)));
+        parsed.tags.extend(tags);
+        parsed.misread_spaces.extend(misread_spaces);
         match second {
             Some(second) => skipped = second.line.saturating_sub(1),
-            None => return Ok((roots, all_tags)),
+            None => return Ok(parsed),
         }
     }
     Err(ParseError {
@@ -232,9 +250,6 @@ fn with_hint(text: &str, error: &ParseError) -> ParseError {
     let nearby_lines =
         (1..=error.position.line).zip(text.lines()).filter(|(number, _)| number + 1 >= error.position.line);
     let hints = nearby_lines.filter_map(|(number, line)| {
-        if line.contains('\u{a0}') {
-            return Some(format!("; replace the no-break space in line {number} with a space"));
-        }
         line.trim_start_matches(' ').starts_with('\t').then(|| format!("; indent line {number} with spaces"))
     });
     ParseError {
@@ -312,16 +327,5 @@ impl InterpolationPass<'_, '_> {
         }
         // An empty variable yields an empty string, not null.
         Arc::new(Node::new(node.position, Value::Scalar(Scalar { text, is_string: true })))
-    }
-}
-
-/// Total text size of a tree with aliases expanded.
-fn expanded_size(node: &Node) -> usize {
-    match &node.value {
-        Value::Scalar(scalar) => scalar.text.len(),
-        Value::List(items) => items.iter().map(|item| expanded_size(item)).sum(),
-        Value::Map(entries) => {
-            entries.iter().map(|entry| entry.key.len() + expanded_size(&entry.value)).sum()
-        }
     }
 }

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use crate::document::spaces;
 use crate::document::tree::ParseError;
 
 /// Maximum total number of bytes parsed across all retries.
@@ -28,7 +29,10 @@ pub fn parse<T>(text: &str, strict: impl Fn(&str) -> Result<T, ParseError>) -> R
         let is_open = |end: usize| strict(&text[..end]).is_err();
         let edit =
             rewrite(&text, &error, &indent, is_open).filter(|(range, new)| text[range.clone()] != *new);
-        let Some((range, new)) = edit else { return Err(error) };
+        let Some((range, new)) = edit else {
+            let hint = spaces::hint(&text, error.position.line).unwrap_or_default();
+            return Err(ParseError { position: error.position, reason: error.reason + &hint });
+        };
         parsed += text.len() + new.len();
         if parsed > MAX_RETRY_BYTES {
             return Err(error);

@@ -31,6 +31,8 @@ pub struct Node {
     pub value: Value,
     /// Number of nodes with aliases expanded, including this one.
     weight: usize,
+    /// Bytes of keys and scalars with aliases expanded.
+    size: usize,
     /// Height of the subtree, including this node.
     height: usize,
 }
@@ -84,12 +86,25 @@ impl Node {
             Value::List(items) => measure(&mut items.iter()),
             Value::Map(entries) => measure(&mut entries.iter().map(|entry| &entry.value)),
         };
-        Self { position, value, weight, height: height + 1 }
+        let size = match &value {
+            Value::Scalar(scalar) => scalar.text.len(),
+            Value::List(items) => items.iter().map(|item| item.size).fold(0, usize::saturating_add),
+            Value::Map(entries) => entries
+                .iter()
+                .flat_map(|entry| [entry.key.len(), entry.value.size])
+                .fold(0, usize::saturating_add),
+        };
+        Self { position, value, weight, size, height: height + 1 }
     }
 
     /// Returns the number of nodes with aliases expanded.
     pub fn weight(&self) -> usize {
         self.weight
+    }
+
+    /// Returns the bytes of keys and scalars with aliases expanded.
+    pub fn size(&self) -> usize {
+        self.size
     }
 
     /// Returns the height of the subtree.

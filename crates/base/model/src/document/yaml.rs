@@ -6,12 +6,17 @@ use std::sync::Arc;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput, Tag};
 
+use super::spaces::{self, MisreadSpace, Place};
 use super::tree::{Entry, Node, ParseError, Position, Scalar, Value};
 
 /// Maximum nesting depth.
 pub const MAX_DEPTH: usize = 64;
 /// Maximum number of nodes across all files, with aliases expanded.
 pub const MAX_NODES: usize = 200_000;
+/// Maximum bytes of text that aliases and tags add, across all files. A reader may copy each use of an alias.
+const MAX_EXPANDED_BYTES: usize = 16 << 20;
+/// Maximum number of misread spaces reported for a file.
+const MAX_MISREAD_SPACES: usize = 20;
 /// Maximum number of commas and brackets. The parser buffers a whole flow collection before emitting an event, so its
 /// memory must be bounded in advance.
 const MAX_FLOW_MARKS: usize = 200_000;
@@ -25,15 +30,20 @@ pub struct Yaml {
     pub second_document: Option<Position>,
     /// Custom tags, such as `!reset`, with the position of the tagged value.
     pub tags: Vec<(Position, String)>,
+    /// Unicode spaces that were probably meant as plain ones.
+    pub misread_spaces: Vec<MisreadSpace>,
 }
 
-/// Remaining number of nodes that may be parsed, shared by all files of a configuration.
+/// What may still be parsed, shared by all files of a configuration.
 #[derive(Debug, Clone)]
-pub struct Budget(usize);
+pub struct Budget {
+    nodes: usize,
+    expanded_bytes: usize,
+}
 
 impl Default for Budget {
     fn default() -> Self {
-        Self(MAX_NODES)
+        Self { nodes: MAX_NODES, expanded_bytes: MAX_EXPANDED_BYTES }
     }
 }
 
@@ -50,7 +60,8 @@ pub fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Yaml, ParseEr
     }
     let mut builder = Builder::new(file, budget);
     builder.read(&mut Parser::new_from_str(text))?;
-    Ok(Yaml { root: builder.root, second_document: builder.second_document, tags: builder.tags })
+    let Builder { root, second_document, tags, misread_spaces, .. } = builder;
+    Ok(Yaml { root, second_document, tags, misread_spaces })
 }
 
 /// A collection that is not closed yet.
@@ -79,12 +90,22 @@ struct Builder<'b> {
     root: Option<Arc<Node>>,
     second_document: Option<Position>,
     tags: Vec<(Position, String)>,
+    misread_spaces: Vec<MisreadSpace>,
 }
 
 impl<'b> Builder<'b> {
     fn new(file: u16, budget: &'b mut Budget) -> Self {
-        let (open, anchors, tags) = (Vec::new(), HashMap::new(), Vec::new());
-        Self { file, budget, open, anchors, documents: 0, root: None, second_document: None, tags }
+        Self {
+            file,
+            budget,
+            open: Vec::new(),
+            anchors: HashMap::new(),
+            documents: 0,
+            root: None,
+            second_document: None,
+            tags: Vec::new(),
+            misread_spaces: Vec::new(),
+        }
     }
 
     fn read(&mut self, parser: &mut Parser<'_, StrInput<'_>>) -> Result<(), ParseError> {
@@ -112,17 +133,20 @@ impl<'b> Builder<'b> {
             }
             Event::Alias(anchor) => self.alias(anchor, position),
             Event::Scalar(text, style, anchor, tag) => {
-                self.record_tag(tag.as_deref(), position);
+                self.record_tag(tag.as_deref(), position)?;
+                if style == ScalarStyle::Plain && !text.is_ascii() {
+                    self.check_spaces(&text, position);
+                }
                 let is_text = style != ScalarStyle::Plain || tag.is_some_and(|tag| is_text_tag(&tag));
                 let scalar = Scalar { text: text.into_owned(), is_string: is_text };
                 self.finish_node(Node::new(position, Value::Scalar(scalar)), anchor)
             }
             Event::SequenceStart(anchor, tag) => {
-                self.record_tag(tag.as_deref(), position);
+                self.record_tag(tag.as_deref(), position)?;
                 self.begin(anchor, position, OpenKind::List(Vec::new()))
             }
             Event::MappingStart(anchor, tag) => {
-                self.record_tag(tag.as_deref(), position);
+                self.record_tag(tag.as_deref(), position)?;
                 let (entries, seen, merges) = (Vec::new(), HashSet::new(), Vec::new());
                 self.begin(anchor, position, OpenKind::Map { entries, seen, key: None, merges })
             }
@@ -130,9 +154,24 @@ impl<'b> Builder<'b> {
         }
     }
 
-    fn record_tag(&mut self, tag: Option<&Tag>, position: Position) {
+    fn record_tag(&mut self, tag: Option<&Tag>, position: Position) -> Result<(), ParseError> {
         if let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema()) {
-            self.tags.push((position, tag.to_string()));
+            // A `%TAG` directive's prefix is repeated in each use, like an alias.
+            let tag = tag.to_string();
+            self.spend_bytes(tag.len(), position)?;
+            self.tags.push((position, tag));
+        }
+        Ok(())
+    }
+
+    fn check_spaces(&mut self, text: &str, position: Position) {
+        let place = match self.open.last().map(|open| &open.kind) {
+            Some(OpenKind::Map { key: None, .. }) => Place::Key,
+            Some(OpenKind::Map { key: Some((_, key)), .. }) if key.line == position.line => Place::AfterKey,
+            _ => Place::Other,
+        };
+        if self.documents == 1 && self.misread_spaces.len() < MAX_MISREAD_SPACES {
+            self.misread_spaces.extend(spaces::check(text, place, position));
         }
     }
 
@@ -159,6 +198,7 @@ impl<'b> Builder<'b> {
         };
         // An alias counts with its expanded size.
         self.spend(node.weight(), position)?;
+        self.spend_bytes(node.size(), position)?;
         if self.open.len() + node.height() > MAX_DEPTH {
             return Err(too_deep(position));
         }
@@ -176,13 +216,22 @@ impl<'b> Builder<'b> {
     }
 
     fn spend(&mut self, nodes: usize, position: Position) -> Result<(), ParseError> {
-        match self.budget.0.checked_sub(nodes) {
-            Some(remaining) => self.budget.0 = remaining,
+        match self.budget.nodes.checked_sub(nodes) {
+            Some(remaining) => self.budget.nodes = remaining,
             None => {
                 let reason = format!("more than {MAX_NODES} values after expanding aliases");
                 return Err(ParseError { position, reason });
             }
         }
+        Ok(())
+    }
+
+    fn spend_bytes(&mut self, bytes: usize, position: Position) -> Result<(), ParseError> {
+        self.budget.expanded_bytes = self.budget.expanded_bytes.checked_sub(bytes).ok_or_else(|| {
+            let limit = MAX_EXPANDED_BYTES >> 20;
+            let reason = format!("more than {limit} MiB of text after expanding aliases; repeat less text");
+            ParseError { position, reason }
+        })?;
         Ok(())
     }
 

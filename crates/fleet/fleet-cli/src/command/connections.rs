@@ -15,8 +15,7 @@ use fleet_api::connections::{
     ConnectionProfile, ConnectionSettings, Destination, DestinationProxy, TokenRotation,
 };
 use fleet_model::assignment::slot::CONNECTION_PREFIX;
-use model::document::tree::{self, Node, ResolvedScalar};
-use serde_json::Value;
+use model::document::typed;
 
 use super::rollout::count_suffix;
 use super::{files, resources};
@@ -141,33 +140,13 @@ fn from_file(path: &Path) -> Result<ConnectionSettings, Failure> {
     };
     let read = document::read(agent_config::Format::Yaml, &text, 0, &mut Default::default());
     let read = read.map_err(|error| invalid(format!("line {}: {error}", error.position.line)))?;
+    if let Some(space) = read.misread_spaces.first() {
+        return Err(invalid(format!("line {}: {}", space.position.line, space.message)));
+    }
     let root = read.root.filter(|root| read.second_document.is_none() && !root.entries().is_empty());
     let root =
         root.ok_or_else(|| invalid("expected one YAML or JSON document with a map of settings".into()))?;
-    serde_json::from_value(to_json("", &root).map_err(invalid)?).map_err(|error| invalid(error.to_string()))
-}
-
-/// Scalars are strings, so that `min_version: 1.3` needs no quotes, except in the few fields of another type.
-fn to_json(key: &str, node: &Node) -> Result<Value, String> {
-    let expected = |description: &str| format!("line {}: {key} needs {description}", node.position.line);
-    match &node.value {
-        tree::Value::Map(entries) => entries
-            .iter()
-            .map(|entry| to_json(&entry.key, &entry.value).map(|value| (entry.key.clone(), value)))
-            .collect(),
-        tree::Value::List(items) => items.iter().map(|item| to_json(key, item)).collect(),
-        tree::Value::Scalar(scalar) => match (key, scalar.resolve()) {
-            (_, ResolvedScalar::Null) => Err(expected("a value")),
-            ("heartbeat_interval_seconds", _) => {
-                scalar.text.parse::<u64>().map(Value::from).map_err(|_| expected("a whole number"))
-            }
-            (
-                "include_system_ca_certs" | "insecure_skip_verify" | "this_server",
-                ResolvedScalar::Bool(value),
-            ) => Ok(value.into()),
-            _ => Ok(scalar.text.clone().into()),
-        },
-    }
+    typed::from_node_with_quoted_numbers(&root).map_err(|error| invalid(error.to_string()))
 }
 
 async fn rotate(

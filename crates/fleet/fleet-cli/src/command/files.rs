@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use agent_config::Format;
+use agent_config::layers::VARIABLES_FILE;
 use cli_base::failure::Failure;
 use cli_base::input::{read_failure, read_stdin, text};
 use fleet_api::configs::{File, NewFile};
@@ -40,6 +41,8 @@ impl Source {
             (Some(_), ..) => {
                 return Err(Failure::usage(format!("--file-name: expected one file, got {}", files.len())));
             }
+            // Its name is what makes it set variables.
+            (None, [file], _) if file.name == VARIABLES_FILE => {}
             // Agents with a single file often have no name for it.
             (None, [file], [old]) if is_single_file || old.name.is_empty() => file.name.clone_from(&old.name),
             _ => {}
@@ -204,6 +207,16 @@ mod tests {
         );
         assert_eq!(request_file_names(source(&["b.yaml"], true), &["a.yaml", "c.yaml"], None), ["b.yaml"]);
         assert!(source(&["a", "b"], false).into_request_files(&[], Some("c")).is_err());
+    }
+
+    #[test]
+    fn the_variables_file_keeps_its_name() {
+        for stored in ["", "muster-variables.yml"] {
+            assert_eq!(
+                request_file_names(source(&[VARIABLES_FILE], true), &[stored], None),
+                [VARIABLES_FILE]
+            );
+        }
     }
 
     #[test]

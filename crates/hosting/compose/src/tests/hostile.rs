@@ -56,9 +56,12 @@ fn anchor_extends_and_variable_expansion_is_bounded() {
     }
     assert!(messages(&[&bomb])[0].contains("more than 200000 values"));
     let long = "y".repeat(500_000);
-    let copies = "      - *t\n".repeat(1_000);
-    let text = format!("x-t: &t {long}\nservices:\n  a:\n    image: a\n    command:\n{copies}");
-    assert_eq!(messages(&[&text]), ["the files are too large after resolving anchors and extends"]);
+    let with_copies = |count| {
+        let copies = "      - *t\n".repeat(count);
+        messages(&[&format!("x-t: &t {long}\nservices:\n  a:\n    image: a\n    command:\n{copies}")])
+    };
+    assert_eq!(with_copies(20), ["the files are too large after resolving anchors and extends"]);
+    assert!(with_copies(1_000)[0].contains("more than 16 MiB of text after expanding aliases"));
     let text = format!("services:\n  a:\n    image: a\n    command: [{}]\n", "$BIG,".repeat(1_000));
     assert!(messages(&[&text])[0].contains("bytes of text"));
     let items: String = (0..5_000).map(|n| format!("{n},")).collect();

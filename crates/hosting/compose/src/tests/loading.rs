@@ -37,6 +37,12 @@ fn yaml_that_go_yaml_accepts_is_accepted_with_its_line_numbers() {
 }
 
 #[test]
+fn a_no_break_space_that_turns_a_map_into_a_string_is_named() {
+    let message = diagnostics(&["services:\n  web:\n    image: a\n    environment:\n      A:\u{a0}b\n"]);
+    assert!(message.starts_with("compose.yaml:5:7: ") && message.contains("no-break space"), "{message}");
+}
+
+#[test]
 fn documents_of_a_file_merge_like_files() {
     let text = "---\nservices: {a: {image: a, user: one}}\n---\nservices: {a: {user: two}}\n";
     let service = only_service(project(&[text]));

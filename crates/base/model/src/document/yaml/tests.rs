@@ -132,6 +132,21 @@ fn hostile() -> Vec<(&'static str, String)> {
     ]
 }
 
+#[test]
+fn repeated_text_is_budgeted_in_bytes() {
+    let long = "x".repeat(90_000);
+    for (definition, item) in [
+        (format!("- &a {long}"), "*a"),
+        (format!("- &a {long}"), "{*a : 1}"),
+        (format!("- &a {{? {long} : 1}}"), "{<<: *a}"),
+        (format!("%TAG !t! {long}\n---"), "!t!a b"),
+    ] {
+        let text = |copies| format!("{definition}\n{}", format!("- {item}\n").repeat(copies));
+        assert!(read(&text(100)).items().len() >= 100, "{item}");
+        assert!(error(&text(12_000)).2.starts_with("more than 16 MiB of text after expanding"), "{item}");
+    }
+}
+
 /// No timing assertion: a superlinear parser would not finish this test.
 #[test]
 fn hostile_texts_end_with_an_error_or_few_nodes() {
