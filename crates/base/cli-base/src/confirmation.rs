@@ -49,7 +49,7 @@ pub fn confirm(question: &str) -> Result<(), Failure> {
         return Err(Failure::new(Kind::Usage, question)
             .hint("Cannot ask for confirmation without a terminal: add --yes."));
     }
-    let mut err = io::stderr().lock();
+    let (mut err, question) = (io::stderr().lock(), output::escape(question));
     let _ = write!(err, "{question}\nContinue? [y/N] ").and_then(|()| err.flush());
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).map_err(|error| Failure::of(&error))?;

@@ -1,4 +1,4 @@
-//! Prints results as tables, JSON, YAML or bare names. Text from agents is sanitised for the terminal first.
+//! Prints results as tables, JSON, YAML or bare names. Every line is escaped for the terminal on its way out.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -12,6 +12,11 @@ use crate::failure::{Failure, Kind};
 
 /// Prints a line. A closed pipe (`| head`) is not an error.
 pub fn line(text: &str) -> Result<(), Failure> {
+    styled_line(&escape(text))
+}
+
+/// Prints a line with the caller's own colour codes. The caller must sanitise the rest.
+pub fn styled_line(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.write_all(b"\n")).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -28,7 +33,7 @@ pub fn warning(text: &str) {
 
 /// Prints a line to standard error, so that standard output holds only results. Write errors are ignored.
 pub fn note(text: &str) {
-    let _ = writeln!(std::io::stderr(), "{text}");
+    let _ = writeln!(std::io::stderr(), "{}", escape(text));
 }
 
 /// Formats a count with its singular or plural noun.
@@ -72,7 +77,7 @@ pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> St
     }
     table.set_header(header.iter().map(|title| title.to_uppercase()).collect::<Vec<_>>());
     for row in rows {
-        table.add_row(row);
+        table.add_row(row.iter().map(|cell| escape(cell)));
     }
     // Cells are padded on both sides; strip the padding before the first column.
     let lines = table.lines().map(|line| line.strip_prefix(' ').unwrap_or(&line).trim_end().to_owned());
@@ -96,8 +101,25 @@ pub fn sanitize(text: &str) -> String {
     text.chars().map(|c| if is_unsafe_char(c) { '\u{fffd}' } else { c }).collect()
 }
 
+/// Writes control characters other than line feed and tab, and bidirectional overrides, as `\uXXXX`. JSON and YAML
+/// have them only inside double quotes, where the escape means the same character.
+pub(crate) fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        // YAML 1.1 reads the first two as line breaks, and forbids the others.
+        let breaks_yaml = matches!(c, '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}');
+        if breaks_yaml || (is_unsafe_char(c) && !matches!(c, '\n' | '\t')) {
+            escaped.push_str(&format!("\\u{:04x}", u32::from(c)));
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
+}
+
 fn is_unsafe_char(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}')
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}')
 }
 
 /// Writes JSON as YAML. Strings use JSON quoting, which is valid YAML.
@@ -137,7 +159,10 @@ fn nested(value: &Value, depth: usize, text: &mut String) {
 fn key(name: &str) -> String {
     let plain = name.starts_with(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-        && !matches!(name, "y" | "n" | "yes" | "no" | "on" | "off" | "true" | "false" | "null");
+        && !matches!(
+            name.to_ascii_lowercase().as_str(),
+            "y" | "n" | "yes" | "no" | "on" | "off" | "true" | "false" | "null"
+        );
     if plain { name.to_owned() } else { Value::String(name.to_owned()).to_string() }
 }
 
@@ -164,6 +189,22 @@ mod tests {
         let mut text = String::new();
         yaml(&json!({"a": [1, {"b": "x: y"}, []], "on": null, "s": "a\nb"}), 0, &mut text);
         assert_eq!(text, "a:\n  - 1\n  -\n    b: \"x: y\"\n  - []\n\"on\": null\ns: \"a\\nb\"\n");
+    }
+
+    #[test]
+    fn escaped_json_and_yaml_keep_their_values() {
+        let text = "a\u{9b}31m\u{202e}\u{7f}\u{85}\u{2028}\u{1b}\\\u{2066}\r\n";
+        let value = json!({text: [text], "NULL": "x"});
+        let mut as_yaml = String::new();
+        yaml(&value, 0, &mut as_yaml);
+        let (as_json, as_yaml) = (escape(&format!("{value:#}")), escape(&as_yaml));
+        for output in [&as_json, &as_yaml, &table(&["a"], [vec![text.to_owned()]])] {
+            assert!(output.chars().all(|c| c == '\n' || (' '..='~').contains(&c)), "{output:?}");
+        }
+        assert_eq!(serde_json::from_str::<Value>(&as_json).unwrap(), value);
+        let parsed = model::document::yaml::parse(&as_yaml, 0, &mut Default::default()).unwrap();
+        assert_eq!(model::document::typed::from_node::<Value>(&parsed.root.unwrap()).unwrap(), value);
+        assert!(as_yaml.contains("\"NULL\":"), "{as_yaml}");
     }
 
     #[test]

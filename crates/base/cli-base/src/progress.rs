@@ -40,16 +40,17 @@ impl ProgressDisplay {
     }
 
     fn draw(&mut self, lines: &[String]) {
+        let lines: Vec<String> = lines.iter().map(|line| crate::output::escape(line)).collect();
         if self.last == lines {
             return;
         }
         let mut err = io::stderr().lock();
         // Ignore a closed standard error; the exit code still reports the outcome.
         let _ = match self.on_terminal {
-            true => self.redraw(&mut err, lines),
-            false => self.new_lines(lines).try_for_each(|line| writeln!(err, "{line}")),
+            true => self.redraw(&mut err, &lines),
+            false => self.new_lines(&lines).try_for_each(|line| writeln!(err, "{line}")),
         };
-        self.last = lines.to_vec();
+        self.last = lines;
     }
 
     /// The lines that are not currently displayed.

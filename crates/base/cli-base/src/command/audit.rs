@@ -128,7 +128,10 @@ async fn write_export(
     };
     let write = |chunk: &[u8]| {
         let mut out = io::stdout().lock();
-        match out.write_all(chunk).and_then(|()| out.flush()) {
+        // A file or pipe gets the exact bytes.
+        let escaped = io::IsTerminal::is_terminal(&out)
+            .then(|| crate::output::escape(&String::from_utf8_lossy(chunk).replace("\r\n", "\n")));
+        match out.write_all(escaped.as_ref().map_or(chunk, String::as_bytes)).and_then(|()| out.flush()) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(ExportAbort::BrokenPipe),
             Err(error) => {

@@ -48,7 +48,7 @@ impl Printer {
             Format::Name => output::line(&sanitize(&line.text)),
             Format::Table => {
                 let text = self.text(line);
-                output::line(&text)
+                output::styled_line(&text)
             }
         }
     }
@@ -56,7 +56,7 @@ impl Printer {
     fn text(&mut self, line: &LogLine) -> String {
         let replica = sanitize(&line.replica);
         self.width = self.width.max(replica.chars().count());
-        let at = if self.timestamps { format!("{} ", line.at) } else { String::new() };
+        let at = if self.timestamps { format!("{} ", sanitize(&line.at)) } else { String::new() };
         let head = format!("{at}{replica:<width$} |", width = self.width);
         let text = sanitize(&line.text);
         match self.is_coloured {
