@@ -392,7 +392,11 @@ fn tls_mode(off: bool, cert: Option<PathBuf>, key: Option<PathBuf>) -> Result<Tl
 
 pub(crate) fn public_url(text: &str) -> Result<PublicUrl, ConfigError> {
     let flag = "--public-url";
-    let trimmed = text.trim_end_matches('/');
+    let trimmed = model::text::trim(text).trim_end_matches('/');
+    let trimmed = match trimmed.split_once("://") {
+        Some((scheme, host)) => format!("{scheme}://{}", model::text::ascii_domain(host)),
+        None => trimmed.to_owned(),
+    };
     let text = &api_base::redact_userinfo(text);
     let uri: http::Uri = trimmed.parse().or_else(|_| {
         invalid(flag, format!("invalid URL {text:?}; use one like https://muster.example.org"))
@@ -409,7 +413,7 @@ pub(crate) fn public_url(text: &str) -> Result<PublicUrl, ConfigError> {
     if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
         return invalid(flag, format!("{text:?} must end after the host and port: a path is not supported"));
     }
-    Ok(PublicUrl { text: trimmed.to_owned(), host: host.to_owned(), secure })
+    Ok(PublicUrl { text: trimmed, host: host.to_owned(), secure })
 }
 
 fn max_message(text: &str) -> Result<MessageLimit, ConfigError> {

@@ -4,12 +4,45 @@ pub mod access;
 pub mod alerts;
 pub mod cluster;
 pub mod contexts;
+pub mod holds;
 pub mod sign_in;
 pub mod webhooks;
 
-use clap::{Args, ValueEnum};
+use std::any::TypeId;
+use std::ffi::OsStr;
+use std::path::PathBuf;
+
+use clap::builder::{PathBufValueParser, StringValueParser, TypedValueParser};
+use clap::{Arg, Args, Command, ValueEnum};
 
 use crate::complete::{ResourceKind, names};
+
+/// Trims a value before another parser reads it.
+#[derive(Debug, Clone)]
+pub struct Trimmed<P>(pub P);
+
+impl<P: TypedValueParser> TypedValueParser for Trimmed<P> {
+    type Value = P::Value;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<P::Value, clap::Error> {
+        self.0.parse_ref(command, arg, value.to_str().map_or(value, |text| model::text::trim(text).as_ref()))
+    }
+}
+
+/// Allows spaces around the commas of every list of strings or paths. It replaces their parsers.
+pub fn with_trimmed_lists(command: Command) -> Command {
+    let trim = |arg: Arg| match arg.get_value_delimiter().map(|_| arg.get_value_parser().type_id()) {
+        Some(id) if id == TypeId::of::<String>() => arg.value_parser(Trimmed(StringValueParser::new())),
+        Some(id) if id == TypeId::of::<PathBuf>() => arg.value_parser(Trimmed(PathBufValueParser::new())),
+        _ => arg,
+    };
+    command.mut_args(trim).mut_subcommands(with_trimmed_lists)
+}
 
 /// Global flags, accepted by every subcommand.
 #[derive(Debug, Clone, Args)]

@@ -63,7 +63,9 @@ impl Contexts {
                 .hint("Move the file aside and run muster login again.")
         };
         match fs::read_to_string(&path) {
-            Ok(text) => serde_json::from_str(&text).map_err(|error| read_error(error.to_string())),
+            Ok(text) => {
+                serde_json::from_str(model::text::trim(&text)).map_err(|error| read_error(error.to_string()))
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(read_error(error.to_string())),
         }
@@ -172,7 +174,7 @@ pub(crate) fn stored<'c>(
 
 /// Trims a captured token. Rejects inner whitespace, which means that other output was captured with it.
 fn clean_token(token: &str) -> Result<&str, Failure> {
-    let token = token.trim();
+    let token = model::text::trim(token);
     match token.contains(|c: char| c.is_whitespace() || c.is_control()) {
         true => {
             Err(Failure::usage("MUSTER_TOKEN or --token must contain only the token, without whitespace")
@@ -184,7 +186,8 @@ fn clean_token(token: &str) -> Result<&str, Failure> {
 
 /// Describes a token from `--token` or `MUSTER_TOKEN`, for error messages.
 fn explicit_credential(token: &str, stored: Option<(&str, &Context)>) -> Credential {
-    let is_in_environment = std::env::var("MUSTER_TOKEN").is_ok_and(|value| value.trim() == token);
+    let is_in_environment =
+        std::env::var("MUSTER_TOKEN").is_ok_and(|value| model::text::trim(&value) == token);
     let (name, remedy) = match is_in_environment {
         true => ("MUSTER_TOKEN", "unset it"),
         false => ("--token", "omit it"),

@@ -28,19 +28,27 @@ pub fn text(source: impl Read, description: &str) -> Result<String, Failure> {
     if bytes.len() as u64 > MAX_BYTES {
         return Err(Failure::new(Kind::Content, format!("{description} exceeds 1 MiB")));
     }
-    // Windows PowerShell redirects output as UTF-16 with a byte order mark.
-    let text = match bytes.as_chunks::<2>() {
-        ([[0xff, 0xfe], units @ ..], []) => utf16(units, u16::from_le_bytes),
-        ([[0xfe, 0xff], units @ ..], []) => utf16(units, u16::from_be_bytes),
-        _ => String::from_utf8(bytes).ok(),
-    };
-    text.ok_or_else(|| {
-        Failure::new(Kind::Content, format!("{description} is not valid UTF-8; save it as UTF-8"))
-    })
+    let text = model::text::decode(&bytes)
+        .map_err(|error| Failure::new(Kind::Content, format!("{description} is {error}")))?;
+    // Agents get a UTF-8 file byte for byte, and some on Windows need its byte order mark.
+    Ok(if bytes.starts_with("\u{feff}".as_bytes()) { format!("\u{feff}{text}") } else { text })
 }
 
-fn utf16(units: &[[u8; 2]], decode: fn([u8; 2]) -> u16) -> Option<String> {
-    char::decode_utf16(units.iter().copied().map(decode)).map(Result::ok).collect()
+/// Reads a file of certificates or keys, as strict PEM.
+pub fn pem_file(path: &Path) -> Result<String, Failure> {
+    let name = path.display().to_string();
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
+    read.map_err(|error| read_failure(&name, &error))?;
+    let pem = model::text::decode_pem(&bytes);
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(Failure::new(Kind::Content, format!("{name} exceeds 1 MiB")));
+    }
+    if !pem.contains("-----BEGIN ") {
+        return Err(Failure::usage(format!("{name} is not in PEM format: it has no -----BEGIN line"))
+            .hint("Convert DER with `openssl x509 -inform der`, or PKCS #12 with `openssl pkcs12 -noenc`."));
+    }
+    Ok(pem)
 }
 
 pub fn read_failure(description: &str, error: &std::io::Error) -> Failure {

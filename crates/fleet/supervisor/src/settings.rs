@@ -175,7 +175,7 @@ impl Settings {
 
     /// Parses the content of a supervisor.yaml.
     pub fn parse(bytes: &[u8], sources: &dyn Sources) -> Result<Self, String> {
-        let tree = crate::yaml::parse(bytes)?;
+        let tree = crate::yaml::parse_settings(bytes)?;
         let context = Context { sources, warnings: Default::default() };
         let root = Field::root(tree.as_deref(), &context);
         root.deny_unknown(&[

@@ -170,12 +170,10 @@ pub(crate) fn builder(
 }
 
 async fn read_token(scheme: &str, path: &Path) -> Result<HeaderValue, String> {
-    let text = tokio::fs::read_to_string(path).await;
-    let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    let value = format!(
-        "{scheme} {}",
-        text.trim_start_matches('\u{feff}').split_whitespace().next().unwrap_or_default()
-    );
+    let bytes = tokio::fs::read(path).await;
+    let bytes = bytes.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    let text = model::text::decode(&bytes).map_err(|error| format!("{} is {error}", path.display()))?;
+    let value = format!("{scheme} {}", text.split_whitespace().next().unwrap_or_default());
     let mut value =
         HeaderValue::try_from(value.trim()).map_err(|_| format!("invalid token in {}", path.display()))?;
     value.set_sensitive(true);

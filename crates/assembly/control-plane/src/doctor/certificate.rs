@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{Error, PemObject};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::{DoctorOptions, Finding};
@@ -17,7 +17,8 @@ pub(super) fn run(options: &DoctorOptions) -> Vec<Finding> {
         Some(path) => ("certificate", path.clone()),
         None => ("authority", options.storage.data_dir.join(CA_FILE)),
     };
-    let der = match CertificateDer::from_pem_file(&path).map_err(|error| error.to_string()) {
+    let pem = std::fs::read(&path).map(|bytes| model::text::decode_pem(&bytes)).map_err(Error::Io);
+    let der = match pem.and_then(|pem| CertificateDer::from_pem_slice(pem.as_bytes())) {
         Ok(der) => der,
         Err(_) if options.tls_cert.is_none() => {
             return vec![Finding::skipped(check, format!("{} does not exist yet", path.display()))];

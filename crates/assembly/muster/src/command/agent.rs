@@ -190,19 +190,19 @@ fn read_join_token(args: &JoinArgs) -> Result<Secret, Failure> {
     if text.trim().is_empty() {
         return Err(Failure::usage("no join token provided"));
     }
-    Ok(Secret::new(text.trim()))
+    Ok(Secret::new(model::text::trim(&text)))
 }
 
 /// Returns the configured trust anchors, or the system CAs if there are none.
 fn trust_anchors(args: &JoinArgs) -> Result<Vec<TrustAnchor>, Failure> {
     let mut anchors = Vec::new();
     if let Some(file) = &args.ca_file {
-        let pem = std::fs::read_to_string(file)
+        let bytes = std::fs::read(file)
             .map_err(|error| Failure::new(Kind::Usage, format!("{}: {error}", file.display())))?;
-        anchors.push(TrustAnchor::Ca { pem });
+        anchors.push(TrustAnchor::Ca { pem: model::text::decode_pem(&bytes) });
     }
     if let Some(pem) = std::env::var("MUSTER_CA_PEM").ok().filter(|pem| !pem.trim().is_empty()) {
-        anchors.push(TrustAnchor::Ca { pem });
+        anchors.push(TrustAnchor::Ca { pem: model::text::pem(&pem) });
     }
     if let Some(sha256) = args.pin.clone() {
         anchors.push(TrustAnchor::Spki { sha256 });

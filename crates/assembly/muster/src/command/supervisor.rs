@@ -30,16 +30,20 @@ pub(crate) fn supervisor(args: SupervisorArgs, global: &Global) -> Result<(), Fa
 
 fn install(args: InstallArgs) -> Result<(), Failure> {
     let ca_pem = match &args.ca_file {
-        Some(path) => Some(
-            std::fs::read_to_string(path)
-                .map_err(|error| Failure::of(&error).at(&path.display().to_string()))?,
-        ),
+        Some(path) => {
+            let bytes =
+                std::fs::read(path).map_err(|error| Failure::of(&error).at(&path.display().to_string()))?;
+            Some(model::text::decode_pem(&bytes))
+        }
         // The install script passes the server's CA this way.
-        None => std::env::var("MUSTER_CA_PEM").ok().filter(|pem| !pem.is_empty()),
+        None => std::env::var("MUSTER_CA_PEM")
+            .ok()
+            .map(|pem| model::text::pem(&pem))
+            .filter(|pem| !pem.is_empty()),
     };
     let install = Install {
         server: args.server,
-        token: std::env::var("OPAMP_TOKEN").unwrap_or_default().trim().to_owned(),
+        token: model::text::trim(&std::env::var("OPAMP_TOKEN").unwrap_or_default()).to_owned(),
         ca_pem,
         executable: args.executable,
         accept_remote_config: args.accept_remote_config,

@@ -19,6 +19,7 @@ mod flags;
 mod hosting;
 mod operations;
 mod operator;
+mod pasted_input;
 mod postgres;
 mod process;
 mod rollout;

@@ -156,11 +156,7 @@ fn read_destination(
         secret: secret_stdin.then(|| input("the secret")).transpose()?,
         ..ChannelDestination::default()
     };
-    if let Some(path) = smtp_ca_file {
-        let pem = std::fs::read_to_string(&path);
-        destination.ca_pem =
-            Some(pem.map_err(|error| crate::input::read_failure(&path.display().to_string(), &error))?);
-    }
+    destination.ca_pem = smtp_ca_file.as_deref().map(crate::input::pem_file).transpose()?;
     destination.from = from;
     destination.to = to;
     destination.username = username;

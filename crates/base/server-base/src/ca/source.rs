@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use rcgen::SanType;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoClientAuth, ResolvesServerCert};
@@ -129,7 +129,9 @@ impl CertificateSource {
         match &self.origin {
             Origin::BuiltInCa { authority, names, renew_at } => {
                 let mut renew_at = renew_at.lock().unwrap_or_else(PoisonError::into_inner);
-                if now < *renew_at {
+                // A certificate that was issued while the clock was ahead is not valid yet.
+                let issued_at = *renew_at - super::authority::RENEW_AFTER;
+                if (issued_at - time::Duration::HOUR..*renew_at).contains(&now) {
                     return Ok(false);
                 }
                 let (certified, next) = authority.issue(names, now)?;
@@ -155,14 +157,22 @@ fn modified_times(files: &CertificateFiles) -> ModifiedTimes {
 }
 
 fn read_files(files: &CertificateFiles) -> Result<CertifiedKey, FilesError> {
-    let chain = CertificateDer::pem_file_iter(&files.certificate)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+    let read =
+        |path| std::fs::read(path).map(|bytes| model::text::decode_pem(&bytes)).map_err(pem::Error::Io);
+    let chain = read(&files.certificate)
+        .and_then(|text| CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>())
         .map_err(|error| bad_certificate(&files.certificate, error.to_string()))?;
     if chain.is_empty() {
         return Err(bad_certificate(&files.certificate, "no certificate found".to_owned()));
     }
     let bad_key = |reason: String| FilesError::Key { path: files.key.clone(), reason };
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| bad_key(error.to_string()))?;
+    let key = read(&files.key).and_then(|text| PrivateKeyDer::from_pem_slice(text.as_bytes()));
+    let key = key.map_err(|error| match error {
+        pem::Error::NoItemsFound => {
+            bad_key("no unencrypted PEM key found; `openssl pkey` removes a passphrase".to_owned())
+        }
+        error => bad_key(error.to_string()),
+    })?;
     let signing = aws_lc_rs::sign::any_supported_type(&key).map_err(|error| bad_key(error.to_string()))?;
     let certified = CertifiedKey::new(chain, signing);
     match certified.keys_match() {

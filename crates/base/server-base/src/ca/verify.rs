@@ -64,7 +64,7 @@ impl BootstrapCas {
     /// Parses CA certificates. Returns `None` unless `pem` contains at least one certificate and all are valid.
     pub fn parse(pem: &str) -> Option<Self> {
         let mut roots = RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(pem.trim_start_matches('\u{feff}').as_bytes()) {
+        for certificate in CertificateDer::pem_slice_iter(model::text::pem(pem).as_bytes()) {
             roots.add(certificate.ok()?).ok()?;
         }
         let provider = Arc::new(aws_lc_rs::default_provider());

@@ -70,7 +70,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for LargeBody<T> {
         require_json(&request)?;
         let bytes = axum::body::to_bytes(request.into_body(), MAX_LARGE_BODY).await;
         let bytes = bytes.map_err(|_| ApiError::too_large(MAX_LARGE_BODY))?;
-        serde_json::from_slice(&bytes).map(Self).map_err(|error| json_error(&error))
+        parse_json(&bytes).map(Self)
     }
 }
 
@@ -87,7 +87,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for HugeBody<T> {
         require_json(&request)?;
         let bytes = axum::body::to_bytes(request.into_body(), MAX_HUGE_BODY).await;
         let bytes = bytes.map_err(|_| ApiError::too_large(MAX_HUGE_BODY))?;
-        serde_json::from_slice(&bytes).map(Self).map_err(|error| json_error(&error))
+        parse_json(&bytes).map(Self)
     }
 }
 
@@ -114,16 +114,36 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
             }
             other => ApiError::malformed(format!("cannot read the request body: {other}")),
         })?;
-        serde_json::from_slice(&bytes).map(Self).map_err(|error| json_error(&error))
+        parse_json(&bytes).map(Self)
     }
 }
 
-fn json_error(error: &serde_json::Error) -> ApiError {
+/// Parses a JSON body. An error names the key, and omits the value, which may be a secret.
+pub fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
+    let text =
+        model::text::decode(bytes).map_err(|error| ApiError::malformed(format!("the body is {error}")))?;
+    let mut reader = serde_json::Deserializer::from_str(&text);
+    let value = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
+        let path = error.path().iter().next().map(|_| error.path().to_string());
+        json_error(error.inner(), path)
+    })?;
+    reader.end().map_err(|error| json_error(&error, None))?;
+    Ok(value)
+}
+
+fn json_error(error: &serde_json::Error, path: Option<String>) -> ApiError {
     let text = error.to_string();
-    match error.classify() {
-        serde_json::error::Category::Data => ApiError::unprocessable(named_field(&text), text),
-        _ => ApiError::malformed(format!("invalid JSON body: {text}")),
+    if !error.is_data() {
+        return ApiError::malformed(format!("invalid JSON body: {text}"));
     }
+    let reason = text.rsplit_once(" at line ").map_or(text.as_str(), |(reason, _)| reason);
+    let reason = match reason.rsplit_once(", expected ").filter(|_| reason.starts_with("invalid ")) {
+        Some((_, expected)) => format!("expected {}", model::document::typed::describe_expected(expected)),
+        None => reason.to_owned(),
+    };
+    let key = path.as_ref().map(|path| format!("{path}: ")).unwrap_or_default();
+    let detail = format!("{key}{reason} at line {} column {}", error.line(), error.column());
+    ApiError::unprocessable(named_field(&text).or(path), detail)
 }
 
 /// serde names a field in backticks where one is missing or unknown.

@@ -147,7 +147,8 @@ impl MasterKey {
         if mode & 0o077 != 0 {
             return Err(KeyError::Exposed { path: path.to_owned(), mode });
         }
-        let text = Zeroizing::new(fs::read_to_string(path).map_err(io_error)?);
+        let bytes = Zeroizing::new(fs::read(path).map_err(io_error)?);
+        let text = Zeroizing::new(model::text::decode(&bytes).unwrap_or_default());
         parse(&text).map(Some).ok_or_else(|| KeyError::Corrupt { path: path.to_owned() })
     }
 

@@ -28,7 +28,7 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     /// Creates an HTTP endpoint with a new signing key. Also returns the URL's origin.
     pub(super) fn http(url: &str) -> Result<(Self, String), ApiError> {
-        let parsed = Url::parse(url)
+        let parsed = Url::parse(model::text::trim(url))
             .ok()
             .filter(|it| matches!(it.scheme(), "http" | "https") && url.len() <= MAX_URL_LEN);
         let url = parsed.ok_or_else(|| {
@@ -41,9 +41,13 @@ impl Endpoint {
     /// Validates a channel's destination. Also returns the part of it that may be shown.
     pub(crate) fn for_channel(
         kind: ChannelKind,
-        destination: ChannelDestination,
+        mut destination: ChannelDestination,
     ) -> Result<(Self, String), ApiError> {
         use ChannelKind::{Mail, Ntfy, PagerDuty};
+        // Without a user, the secret is a token. A password may end in a space.
+        if destination.username.is_none() {
+            destination.secret = destination.secret.map(|token| model::text::trim(&token).to_owned());
+        }
         let unused = [
             ("username", destination.username.is_some() && !matches!(kind, Mail | Ntfy)),
             ("secret", destination.secret.is_some() && !matches!(kind, Mail | Ntfy | PagerDuty)),

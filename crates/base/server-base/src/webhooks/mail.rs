@@ -10,6 +10,8 @@ use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, CertificateStore, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
 use model::alert::notify::Message;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use store::webhooks::Delivery;
 use url::Url;
 
@@ -40,7 +42,7 @@ impl Mailer {
     pub(super) fn new(destination: &ChannelDestination) -> Result<Self, (&'static str, &'static str)> {
         const INVALID_URL: (&str, &str) =
             ("url", "expected smtp://HOST[:PORT] (STARTTLS), smtps://… (TLS) or smtp+insecure://…");
-        let url = Url::parse(&destination.url)
+        let url = Url::parse(model::text::trim(&destination.url))
             .ok()
             .filter(|url| url.has_host() && url.path().len() <= 1)
             .ok_or(INVALID_URL)?;
@@ -66,9 +68,9 @@ impl Mailer {
             _ => return Err(("username", "the username and the password are required together")),
         };
         let certificate = |pem: &String| {
-            let parsed =
-                Certificate::from_pem(pem.as_bytes()).ok().filter(|_| pem.contains("BEGIN CERTIFICATE"));
-            parsed.ok_or(("ca_pem", "expected certificates in PEM"))
+            let pem = model::text::pem(pem);
+            let parsed = Certificate::from_pem(pem.as_bytes()).ok().filter(|_| has_roots(&pem));
+            parsed.ok_or(("ca_pem", "expected CA certificates in PEM, each from its BEGIN to its END line"))
         };
         let from = destination
             .from
@@ -78,7 +80,7 @@ impl Mailer {
         let to: Option<Vec<_>> = destination.to.iter().map(|destination| mailbox(destination)).collect();
         let to = to
             .filter(|to| (1..=MAX_RECIPIENTS).contains(&to.len()))
-            .ok_or(("to", "expected 1 to 50 mail addresses"))?;
+            .ok_or(("to", "expected 1 to 50 mail addresses, each in an entry or --to of its own"))?;
         let ca = destination.ca_pem.as_ref().map(certificate).transpose()?;
         Ok(Self { port: url.port().unwrap_or(port), url, security, credentials, ca, from, to })
     }
@@ -153,6 +155,13 @@ impl Mailer {
         tokio::spawn(async move { drop(tokio::time::timeout(TIMEOUT, connection.quit()).await) });
         Ok(code)
     }
+}
+
+/// Whether there is at least one certificate, and TLS can use them all. lettre would find out when it sends.
+fn has_roots(pem: &str) -> bool {
+    let mut roots = rustls::RootCertStore::empty();
+    CertificateDer::pem_slice_iter(pem.as_bytes()).all(|der| der.is_ok_and(|der| roots.add(der).is_ok()))
+        && !roots.is_empty()
 }
 
 fn mailbox(text: &str) -> Option<Mailbox> {

@@ -77,7 +77,8 @@ fn verification(mode: Option<&str>, roots: Option<&str>) -> Result<(SslMode, Opt
 /// The client's certificate and key.
 fn identity(chain: &str, file: &str) -> Result<CertifiedKey, String> {
     let unusable = |error: Error| format!("cannot use sslcert and sslkey: {error}");
-    let key = PrivateKeyDer::from_pem_file(file).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let key = PrivateKeyDer::from_pem_slice(read_pem(file)?.as_bytes());
+    let key = key.map_err(|error| format!("cannot read {file}: {error}"))?;
     let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).map_err(unusable)?;
     let identity = CertifiedKey::new(certificates(chain)?, key);
     if identity.cert.first().and_then(certificate::parse_version_1).is_none() {
@@ -87,8 +88,13 @@ fn identity(chain: &str, file: &str) -> Result<CertifiedKey, String> {
 }
 
 fn certificates(file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
+    let all: Result<_, _> = CertificateDer::pem_slice_iter(read_pem(file)?.as_bytes()).collect();
     all.map_err(|error| format!("cannot read {file}: {error}"))
+}
+
+fn read_pem(file: &str) -> Result<String, String> {
+    let bytes = std::fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
+    Ok(model::text::decode_pem(&bytes))
 }
 
 /// The certificate policy. With `None`, TLS encrypts without verifying the server.

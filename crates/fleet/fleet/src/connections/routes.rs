@@ -64,9 +64,10 @@ async fn set(
     State(context): State<Context>,
     caller: Caller,
     PathParam(name): PathParam,
-    Body(settings): Body<ConnectionSettings>,
+    Body(mut settings): Body<ConnectionSettings>,
 ) -> Result<Json<ConnectionProfile>, ApiError> {
     caller.require(Role::Operator)?;
+    super::validate::normalize_pem(&mut settings);
     let name = config_name(name)?;
     super::save(&context, &resource(&name), &settings, caller.entry("connection.set", resource(&name)))
         .await?;

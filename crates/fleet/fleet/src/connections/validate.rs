@@ -53,6 +53,22 @@ fn check_destinations(
     })
 }
 
+/// Rewrites pasted certificates as strict PEM, because agents get them as they are stored.
+pub(super) fn normalize_pem(settings: &mut ConnectionSettings) {
+    let ConnectionSettings { opamp, own_metrics, own_traces, own_logs, other_connections } = settings;
+    let fixed = [opamp, own_metrics, own_traces, own_logs].into_iter().filter_map(Option::as_mut);
+    for destination in fixed.chain(other_connections.values_mut()) {
+        let client = destination.certificate.iter_mut().flat_map(|it| [&mut it.cert, &mut it.ca_cert]);
+        for text in client.chain(destination.tls.iter_mut().map(|it| &mut it.ca_pem)) {
+            // A secret reference stays as it is, and a final newline alone is not worth a new revision.
+            let pem = model::text::pem(text);
+            if pem.contains("-----BEGIN ") && pem.trim_end() != text.as_str() {
+                *text = pem;
+            }
+        }
+    }
+}
+
 /// Checks the settings as they are stored and shown to viewers, and returns their slot.
 pub(super) fn check_stored(settings: &ConnectionSettings) -> Result<Slot, ApiError> {
     let mut slots = destinations(settings).map(|(_, slot, _)| slot);

@@ -93,10 +93,11 @@ fn tls(field: &Field<'_>) -> Result<(Tls, Option<Vec<u8>>), String> {
     ])?;
     let pem = |name: &str| {
         let file = field.get(&format!("{name}_file"));
-        match file.text()? {
-            Some(path) => file.read(&path).map(Some),
-            None => Ok(field.get(&format!("{name}_pem")).text()?.map(String::into_bytes)),
-        }
+        let bytes = match file.text()? {
+            Some(path) => Some(file.read(&path)?),
+            None => field.get(&format!("{name}_pem")).text()?.map(String::into_bytes),
+        };
+        Ok::<_, String>(bytes.map(|bytes| model::text::decode_pem(&bytes).into_bytes()))
     };
     let (mut tls, ca) = (Tls::new(), pem("ca")?);
     if let Some(ca) = &ca {

@@ -1,10 +1,11 @@
 //! `muster ingress`: status, settings and certificates.
 
-use std::path::Path;
+use std::io::{self, IsTerminal as _};
 
 use cli_base::args::Global;
 use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
+use cli_base::input::{pem_file, secret_text};
 use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
@@ -12,6 +13,7 @@ use hosting_api::Client;
 use hosting_api::ingress::{
     CertificateUpload, DnsProvider, DomainCertificate, Ingress, IngressChange, NewDnsProvider,
 };
+use hosting_model::hosting::ingress::secret_in_dns_credentials;
 
 use super::domains::rules::read_secrets;
 use super::{key_value_lines, or_dash};
@@ -32,7 +34,7 @@ pub fn ingress(args: IngressArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn set(args: IngressSet, global: &Global) -> Result<(), Failure> {
-    let roots = |path: String| if path.is_empty() { Ok(path) } else { read(path.as_ref()) };
+    let roots = |path: String| if path.is_empty() { Ok(path) } else { pem_file(path.as_ref()) };
     let provider = dns_provider(&args)?;
     let change = IngressChange {
         http_port: args.http_port,
@@ -71,18 +73,18 @@ fn dns_provider(args: &IngressSet) -> Result<Option<NewDnsProvider>, Failure> {
         ..DnsProvider::default()
     };
     provider.name_servers.clone_from(&args.dns_name_server);
-    Ok(Some(NewDnsProvider {
-        provider,
-        secret: read_secrets(vec!["DNS provider's secret".to_owned()])?.concat(),
-    }))
+    Ok(Some(NewDnsProvider { provider, secret: read_dns_secret()? }))
 }
 
-fn read(path: &Path) -> Result<String, Failure> {
-    let name = path.display().to_string();
-    cli_base::input::text(
-        std::fs::File::open(path).map_err(|error| cli_base::input::read_failure(&name, &error))?,
-        &name,
-    )
+/// Prompts for the secret, or takes it from a credentials file or the first line on standard input.
+fn read_dns_secret() -> Result<String, Failure> {
+    if io::stdin().is_terminal() {
+        return Ok(read_secrets(vec!["DNS provider's secret".to_owned()])?.concat());
+    }
+    let text = secret_text(io::stdin().lock(), "standard input")?;
+    let secret = secret_in_dns_credentials(&text).or_else(|| text.trim_start().lines().next());
+    let missing = || Failure::usage("standard input has no line with the DNS provider's secret");
+    secret.map(str::to_owned).ok_or_else(missing)
 }
 
 async fn print(args: &Listing, client: &Client, ingress: &Ingress) -> Result<(), Failure> {
@@ -144,9 +146,9 @@ async fn certificates(verb: CertificatesVerb, global: &Global) -> Result<(), Fai
             )
         }
         CertificatesVerb::Upload { chain, key, listing } => {
-            let chain_pem = read(&chain)?;
+            let chain_pem = pem_file(&chain)?;
             let upload = CertificateUpload {
-                key_pem: key.as_deref().map_or_else(|| Ok(chain_pem.clone()), read)?,
+                key_pem: key.as_deref().map_or_else(|| Ok(chain_pem.clone()), pem_file)?,
                 chain_pem,
             };
             let stored = client(&listing.connection, global)?.upload_domain_certificate(&upload).await?;

@@ -105,7 +105,8 @@ pub fn seal(
     key_pem: &str,
 ) -> Result<(Certificate, SealedSecret), String> {
     let now = clock::now();
-    let valid = ingress::certificate::validate(chain_pem, key_pem, now.0 / 1000)?;
+    let key_pem = model::text::pem(key_pem);
+    let valid = ingress::certificate::validate(&model::text::pem(chain_pem), &key_pem, now.0 / 1000)?;
     let certificate = Certificate {
         id,
         names: valid.names,

@@ -61,6 +61,27 @@ pub enum DnsKind {
     Hook,
 }
 
+/// Finds the secret in a credentials file of certbot, lego or acme.sh, or in a BIND key file.
+pub fn secret_in_dns_credentials(text: &str) -> Option<&str> {
+    const KEYS: [&str; 8] = [
+        "dns_cloudflare_api_token",
+        "cf_dns_api_token",
+        "cloudflare_dns_api_token",
+        "cf_api_token",
+        "cloudflare_api_token",
+        "cf_token",
+        "dns_rfc2136_secret",
+        "secret",
+    ];
+    text.split(['\r', '\n']).find_map(|line| {
+        let line = model::text::trim(line).trim_start_matches("export ");
+        let (key, rest) = line.split_once(|c: char| c == '=' || c.is_whitespace())?;
+        let value = rest.trim_start().trim_start_matches('=').split_whitespace().next()?;
+        let is_assignment = line.contains(['=', '"']) && KEYS.contains(&key.to_ascii_lowercase().as_str());
+        is_assignment.then(|| value.trim_matches(['"', '\'', ';']))
+    })
+}
+
 impl DnsProvider {
     /// The name that the secret is sealed and stored under.
     pub const SEALED_AS: &str = "acme-dns-secret";
@@ -91,13 +112,21 @@ pub struct Rules {
     pub inherit: bool,
     /// The path and its rules.
     pub access: AccessRules,
+    /// The scope of the operator who set them last. They apply only to its projects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<model::Scope>,
 }
 
 impl Rules {
     /// The state of a name and path before any rule is set.
     pub fn none(domain: &Domain) -> Self {
         let access = AccessRules { path: domain.path.clone(), ..AccessRules::default() };
-        Self { name: domain.name.clone(), inherit: true, access }
+        Self { name: domain.name.clone(), inherit: true, access, scope: None }
+    }
+
+    /// Whether the rules apply to the domains of a project.
+    pub fn applies_to(&self, project: &str) -> bool {
+        self.scope.as_ref().is_none_or(|scope| scope.allows_project(project))
     }
 
     /// Whether the rules have no effect.
@@ -232,4 +261,25 @@ pub struct Order {
     pub check_failures: u32,
     /// Why the last attempt failed.
     pub error: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_secret_is_found_in_other_tools_credentials_files() {
+        for text in [
+            "\u{feff}dns_cloudflare_api_token=czM0=\r",
+            "# dns_cloudflare_api_token = old\r\ndns_cloudflare_api_token = czM0= # new\r\n",
+            "export CF_Token='czM0='",
+            "dns_rfc2136_name = acme\ndns_rfc2136_secret = czM0=\n",
+            "key \"acme\" {\n\talgorithm hmac-sha256;\n\tsecret \"czM0=\";\n};\n",
+        ] {
+            assert_eq!(secret_in_dns_credentials(text), Some("czM0="), "{text}");
+        }
+        for text in ["czM0=", "secret words", "dns_cloudflare_api_key = 0123"] {
+            assert_eq!(secret_in_dns_credentials(text), None, "{text}");
+        }
+    }
 }

@@ -10,7 +10,7 @@ use super::{Protocol, ServiceSpec};
 pub const MAX_DOMAINS: usize = 100;
 const MAX_TIMEOUT_MS: u64 = 24 * 3_600_000;
 
-/// Parses `NAME` or `NAME/PATH` into a domain with default options.
+/// Parses `NAME` or `NAME/PATH` into a domain with default options. An international name is converted to Punycode.
 ///
 /// # Errors
 /// Returns a message if the name or path is invalid.
@@ -18,9 +18,11 @@ pub fn parse(text: &str) -> Result<Domain, String> {
     let invalid = |reason: &str| {
         Err(format!("invalid domain {:?}: {reason}", text.chars().take(80).collect::<String>()))
     };
+    let text = model::text::trim(text);
     let (name, path) = text.split_at(text.find('/').unwrap_or(text.len()));
+    let name = model::text::ascii_domain(name);
     let (name, path) =
-        (name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase(), path.trim_end_matches('/'));
+        (name.strip_suffix('.').unwrap_or(&name).to_ascii_lowercase(), path.trim_end_matches('/'));
     let mut labels = name.strip_prefix("*.").unwrap_or(&name).split('.');
     let is_label =
         |it: &str| (1..=63).contains(&it.len()) && is_alphanumeric_or(it, b"-") && it.trim_matches('-') == it;
@@ -28,7 +30,7 @@ pub fn parse(text: &str) -> Result<Domain, String> {
     if name.contains(':') {
         invalid("leave out the scheme and port; the container port is a separate option")
     } else if !name.is_ascii() {
-        invalid("write an international name in Punycode (xn--)")
+        invalid("it has characters that an international domain name cannot have")
     } else if name.len() > 253 || !labels.clone().all(is_label) {
         invalid("expected a DNS name such as shop.example.com or *.example.com")
     } else if labels.next_back().is_some_and(|last| last.bytes().all(|it| it.is_ascii_digit())) {
@@ -82,4 +84,18 @@ pub fn bind(domain: Domain, port: Option<u16>, spec: &ServiceSpec) -> Result<Dom
         (None, _) => 80,
     };
     Ok(Domain { port, ..domain })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_international_name_is_converted_and_then_validated() {
+        assert_eq!(parse(" *.BÜCHER.example./api\n"), parse("*.xn--bcher-kva.example/api"));
+        assert_eq!(parse("bücher.example").unwrap().name, "xn--bcher-kva.example");
+        for text in ["bü cher.example", "bücher.example:443", "a\u{202e}b.example", "１.２.３.４"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
 }

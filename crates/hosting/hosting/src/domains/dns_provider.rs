@@ -5,11 +5,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use host_proto::Secret;
 use hosting_api::ingress::{DnsProviderState, NewDnsProvider};
-use hosting_model::hosting::ingress::{DnsKind, DnsProvider, Settings};
+use hosting_model::hosting::ingress::{DnsKind, DnsProvider, Settings, secret_in_dns_credentials};
 use hosting_model::service::domain;
 use hosting_store::ingress::{IngressRows, IngressWrite};
 use ingress::acme::dns::parse_name_server;
 use model::Role;
+use model::text::{ascii_domain, trim};
 use serde_json::{from_value, json};
 use server_base::clock;
 use server_base::http::caller::Caller;
@@ -48,7 +49,7 @@ async fn set(
     Body(body): Body<NewDnsProvider>,
 ) -> Result<Json<DnsProviderState>, ApiError> {
     caller.require(Role::Admin)?;
-    let secret = Secret::new(body.secret.trim());
+    let secret = Secret::new(secret_in_dns_credentials(&body.secret).unwrap_or(trim(&body.secret)));
     let provider =
         validate_provider(body.provider, &secret).map_err(|reason| ApiError::unprocessable(None, reason))?;
     let sealed = context.sealer.seal(DnsProvider::SEALED_AS, secret.expose().as_bytes());
@@ -86,8 +87,13 @@ async fn replace(
     context.services.ingress.update(decide).await
 }
 
-fn validate_provider(new: hosting_api::ingress::DnsProvider, secret: &Secret) -> Result<DnsProvider, String> {
-    let kind = from_value(json!(new.kind)).map_err(|_| "the provider must be rfc2136, cloudflare or hook")?;
+fn validate_provider(
+    mut new: hosting_api::ingress::DnsProvider,
+    secret: &Secret,
+) -> Result<DnsProvider, String> {
+    new.name_servers = new.name_servers.iter().map(|server| ascii_domain(server)).collect();
+    let kind: DnsKind =
+        from_value(json!(new.kind)).map_err(|_| "the provider must be rfc2136, cloudflare or hook")?;
     if !(1..=MAX_ZONES).contains(&new.zones.len()) {
         return Err(format!("give 1 to {MAX_ZONES} zones of the provider, such as example.com"));
     }
@@ -100,6 +106,11 @@ fn validate_provider(new: hosting_api::ingress::DnsProvider, secret: &Secret) ->
         return Err(format!("give at most {MAX_NAME_SERVERS} name servers, each as HOST or HOST:PORT"));
     }
     let (text, key_name) = (secret.expose(), new.key_name);
+    let is_token = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    if matches!(kind, DnsKind::Cloudflare) && !is_token {
+        let expected = "only the API token, or a credentials file with dns_cloudflare_api_token";
+        return Err(format!("the secret must be {expected}; a Global API Key does not work"));
+    }
     if !(1..=4096).contains(&text.len())
         || key_name.len() > 300
         || format!("{text}{key_name}").contains(char::is_control)
@@ -107,7 +118,7 @@ fn validate_provider(new: hosting_api::ingress::DnsProvider, secret: &Secret) ->
         return Err("the secret is required, and it and the key name must be one line".to_owned());
     }
     let endpoint = match kind {
-        DnsKind::Rfc2136 if is_server(&new.endpoint) => new.endpoint,
+        DnsKind::Rfc2136 if is_server(&ascii_domain(&new.endpoint)) => ascii_domain(&new.endpoint),
         DnsKind::Rfc2136 => {
             return Err("the endpoint must be the primary name server, as HOST or HOST:PORT".to_owned());
         }

@@ -27,8 +27,8 @@ pub(super) fn apply_change(
         access_log: change.access_log.unwrap_or(old.access_log),
         trusted_proxies: ranges(&change.trusted_proxies.unwrap_or(old.trusted_proxies))?,
         acme_directory: directory(change.acme_directory.unwrap_or(old.acme_directory))?,
-        acme_email: change.acme_email.unwrap_or(old.acme_email),
-        acme_ca_pem: change.acme_ca_pem.unwrap_or(old.acme_ca_pem),
+        acme_email: change.acme_email.as_deref().map_or(old.acme_email, email),
+        acme_ca_pem: change.acme_ca_pem.as_deref().map_or(old.acme_ca_pem, model::text::pem),
         dns_check: change.dns_check.unwrap_or(old.dns_check),
         dns: old.dns,
     };
@@ -58,16 +58,24 @@ pub(super) fn apply_change(
     Ok(new)
 }
 
+fn email(text: &str) -> String {
+    let text = model::text::trim(text);
+    match text.rsplit_once('@') {
+        Some((user, domain)) => format!("{user}@{}", model::text::ascii_domain(domain)),
+        None => text.to_owned(),
+    }
+}
+
 fn ranges(texts: &[String]) -> Result<Vec<String>, ApiError> {
     if texts.len() > MAX_PROXIES {
         return Err(invalid("trusted_proxies", format!("at most {MAX_PROXIES} ranges can be trusted")));
     }
-    let range =
-        |text: &String| match text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
-            Ok(range) => Ok(range.trunc().to_string()),
-            Err(_) => Err(invalid("trusted_proxies", format!("{text:?} is not an IP address or CIDR range"))),
-        };
-    texts.iter().filter(|text| !text.is_empty()).map(range).collect()
+    let range = |text: &str| match text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from))
+    {
+        Ok(range) => Ok(range.trunc().to_string()),
+        Err(_) => Err(invalid("trusted_proxies", format!("{text:?} is not an IP address or CIDR range"))),
+    };
+    texts.iter().map(|text| model::text::trim(text)).filter(|text| !text.is_empty()).map(range).collect()
 }
 
 fn directory(text: String) -> Result<String, ApiError> {

@@ -53,7 +53,14 @@ pub(super) fn is_safe_name(text: &str) -> bool {
 
 impl TargetRecord {
     /// Validates a target and seals its secret key.
-    pub(super) fn new(context: &Context, name: String, request: SetBackupTarget) -> Result<Self, ApiError> {
+    pub(super) fn new(
+        context: &Context,
+        name: String,
+        mut request: SetBackupTarget,
+    ) -> Result<Self, ApiError> {
+        request.access_key_id = model::text::trim(&request.access_key_id).to_owned();
+        request.secret_access_key = model::text::trim(&request.secret_access_key).to_owned();
+        request.ca_pem = request.ca_pem.as_deref().map(model::text::pem);
         let location = request.location.trim_end_matches('/').to_owned();
         if !location
             .strip_prefix("s3://")

@@ -19,7 +19,7 @@ pub(crate) struct StrategyArgs {
     later_soak: Option<u64>,
     /// Growing stages as cumulative percentages, such as 1,10,50; a final 100 is implied
     #[arg(long, help_heading = HEADING, value_name = "PERCENTS", value_delimiter = ',', conflicts_with = "batch_percent",
-        value_parser = clap::value_parser!(u32).range(1..=100))]
+        value_parser = cli_base::args::Trimmed(clap::value_parser!(u32).range(1..=100)))]
     stages: Option<Vec<u32>>,
     /// Update the agents that match this selector first; '' for no canary stage
     #[arg(long, help_heading = HEADING, value_name = "SELECTOR", value_parser = selector)]

@@ -3,7 +3,7 @@
 use cli_base::args::Global;
 use cli_base::confirmation::confirm_changes;
 use cli_base::failure::Failure;
-use cli_base::input::read_secret;
+use cli_base::input::{pem_file, read_secret, secret_text};
 use cli_base::output;
 use cli_base::output::sanitize;
 use hosting_api::Client;
@@ -60,11 +60,9 @@ pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failur
 
 async fn set(client: &Client, args: TargetsSet) -> Result<(), Failure> {
     let TargetsSet { name, location, access_key_id, endpoint, region, endpoint_ca, .. } = args;
-    let text =
-        |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim().to_owned();
-    let ca_pem =
-        endpoint_ca.map(|path| read_secret("the CA certificate", Some(&path)).map(text)).transpose()?;
-    let secret_access_key = text(read_secret("the secret access key", None)?);
+    let ca_pem = endpoint_ca.as_deref().map(pem_file).transpose()?;
+    let secret = read_secret("the secret access key", None)?;
+    let secret_access_key = secret_text(secret.as_slice(), "the secret access key")?.trim().to_owned();
     let set = SetBackupTarget { location, endpoint, region, access_key_id, secret_access_key, ca_pem };
     let target = client.set_backup_target(&name, &set).await?;
     output::note("Backups are encrypted. Keep the key away from this server: muster volumes export-key");

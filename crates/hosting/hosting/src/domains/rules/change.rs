@@ -94,6 +94,7 @@ pub(super) fn apply(mut stored: Rules, change: DomainRulesChange, users: Users) 
 
 /// Clients are matched by their IPv4 address, so an IPv4-mapped range is converted.
 fn range(text: &str) -> Result<String, String> {
+    let text = model::text::trim(text);
     let parsed = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
     let range = parsed.map_err(|_| format!("{text:?} is not an IP address or CIDR range"))?.trunc();
     let mapped = match (range.addr().to_canonical(), range.prefix_len().checked_sub(96)) {

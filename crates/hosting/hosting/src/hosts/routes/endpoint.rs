@@ -20,7 +20,7 @@ use serde_json::json;
 use server_base::clock;
 use server_base::http::client_address::Client;
 use server_base::http::problem::ApiError;
-use server_base::http::request::PathParam;
+use server_base::http::request::{PathParam, parse_json};
 use store::{Actor, ActorKind, AuditEntry};
 use tokio::time::Instant;
 use tokio_util::io::ReaderStream;
@@ -47,9 +47,8 @@ pub(super) async fn join(
     };
     let bytes = axum::body::to_bytes(request.into_body(), MAX_JOIN_BYTES).await;
     let bytes = bytes.map_err(|_| ApiError::too_large(MAX_JOIN_BYTES))?;
-    let mut request: JoinRequest = serde_json::from_slice(&bytes).map_err(|error| {
-        ApiError::malformed(format!("invalid join request: {error}", error = error_position(&error)))
-    })?;
+    let mut request: JoinRequest = parse_json(&bytes)
+        .map_err(|error| ApiError::malformed(format!("invalid join request: {}", error.detail())))?;
     request.facts.trim();
     if let Err(text) = validate_join_request(&request) {
         return Err(ApiError::unprocessable(None, text));
@@ -154,10 +153,9 @@ pub(super) async fn connect(
     let Some((response, accepted)) = link::accept(&mut request) else {
         return Err(ApiError::parameter("upgrade", "this endpoint requires a WebSocket upgrade"));
     };
-    let (services, stopping) = (context.services.clone(), context.stopping.clone());
     tokio::spawn(async move {
         let Some(socket) = accepted.open().await else { return };
-        link::serve(services, HostPeer { link, token: hash, address }, socket, stopping).await;
+        link::serve(&context, HostPeer { link, token: hash, address }, socket).await;
     });
     Ok(response)
 }
@@ -281,11 +279,6 @@ pub(super) fn host_name(requested: &str) -> String {
         .collect();
     let name = sanitized.trim_matches(['-', '.']);
     if name.is_empty() { "host".to_owned() } else { name.to_owned() }
-}
-
-/// Returns the position of a JSON error without its content, which may include a token.
-fn error_position(error: &serde_json::Error) -> String {
-    format!("line {}, column {}", error.line(), error.column())
 }
 
 /// Serves a blob to a host that needs it (R25).
