@@ -136,12 +136,12 @@ export const serviceCases = [
     await summary(page, 'shop/worker is running with 2 replicas.');
     await page.getByRole('button', { name: 'Scale' }).click();
     await page.getByRole('spinbutton', { name: 'Replicas' }).fill('4');
-    await page.getByText('2 replicas are started').waitFor();
+    await page.getByText('Scale shop/worker to 4.').waitFor();
     for (const host of server.hosts) host.update({ stalled: true });
     await page.getByRole('button', { name: 'Scale to 4 replicas' }).click();
     await page.getByText('waiting for').waitFor();
     await page.getByRole('button', { name: 'Abort' }).click();
-    await page.getByText('worker: release 1 → 2, back to release 1').waitFor();
+    await page.getByRole('list', { name: 'Plan' }).getByText('worker', { exact: true }).waitFor();
     await page.getByRole('button', { name: 'Abort and roll back 1 service' }).click();
     await page.getByText(/abort.*admin|admin.*abort/).first().waitFor();
     for (const host of server.hosts) host.update({ stalled: false });

@@ -68,7 +68,7 @@ async function backups(page, server) {
   await confirm(page, 'Back up');
   await page.getByRole('table', { name: 'Backups' }).getByRole('row', { name: /live mode.*succeeded/ }).waitFor();
   await page.getByRole('button', { name: /^Restore blog\/content from/ }).click();
-  await page.getByText('Restores on eu-1 and restarts app.').waitFor();
+  await page.getByText('app restarts on them').waitFor();
   await look(page, 'the restore dialog');
   await confirm(page, 'Restore');
   await page.getByRole('table', { name: 'Restores' }).getByText('succeeded').waitFor();

@@ -169,7 +169,7 @@ export const SCREENS = [
   ['service-roll-back', async (page) => {
     await open(page, '/services/shop/web');
     await page.getByRole('button', { name: 'Roll back to release 2' }).click();
-    await page.getByText('Changes to revert:').waitFor();
+    await page.getByText(/^Roll shop\/web back from release/).waitFor();
   }],
   ['service-scale', async (page) => {
     // Away from the question that the screen before has asked.
@@ -177,7 +177,7 @@ export const SCREENS = [
     await open(page, '/services/shop/web');
     await page.getByRole('button', { name: 'Scale' }).click();
     await page.getByRole('spinbutton', { name: 'Replicas' }).fill('5');
-    await page.getByText('2 replicas are started').waitFor();
+    await page.getByText('Scale shop/web to 5.').waitFor();
   }],
   ['service-project', async (page) => (await open(page, '/projects/shop'), await heading(page, 'Volumes'), await page.getByText('version 2, 24 bytes').waitFor()), { whole: true }],
   ['service-deploy', async (page) => {
@@ -242,6 +242,7 @@ export const SCREENS = [
     await page.getByText('12.4K spans/s').waitFor();
   }],
   ['alerts', async (page) => (await open(page, '/alerts'), await heading(page, 'Silences'))],
+  ['holds', async (page) => (await open(page, '/alerts/holds'), await page.getByText('Nothing is held.').waitFor())],
   ['alert-rules', async (page) => (await open(page, '/alerts/rules'), await page.getByText('Host offline').waitFor())],
   ['activity', async (page) => (await open(page, '/activity?q=operator'), await page.getByTitle('config.revise').first().waitFor())],
   ['settings', async (page) => (await open(page, '/settings/tokens'), await page.getByText('dashboards').waitFor()), { whole: true }],

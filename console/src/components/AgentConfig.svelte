@@ -16,6 +16,7 @@
   import ActButton from './ActButton.svelte';
   import CodeView from './CodeView.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import PlanDialog from './PlanDialog.svelte';
   import DiffView from './DiffView.svelte';
   import Impact from './Impact.svelte';
   import Notice from './Notice.svelte';
@@ -150,9 +151,7 @@
     <p>The revision is offered immediately. Assignments do not apply until the agent is unpinned.</p>
   </ConfirmDialog>
 {:else if asking === 'unpin'}
-  <ConfirmDialog title="Unpin {called}?" action="Unpin {called}" command="muster agents unset {shellQuote(agent.instance_uid)}" act={unpin} onclose={() => (asking = null)}>
-    <p>The highest-priority matching assignment applies immediately. If none matches, the agent keeps its current configuration.</p>
-  </ConfirmDialog>
+  <PlanDialog request={{ method: 'GET', path: `/agents/${encodeURIComponent(agent.instance_uid)}/config/unpin-preview` }} title="Unpin {called}?" action="Unpin {called}" command="muster agents unset {shellQuote(agent.instance_uid)}" act={unpin} onclose={() => (asking = null)} />
 {:else if asking === 'import'}
   <ConfirmDialog title="Import effective config from {called}" action="Create configuration {name.trim()}" command="muster configs import {shellQuote(name.trim() || 'NAME')} --from-agent {shellQuote(agent.instance_uid)}" why={/^[a-z0-9][a-z0-9._-]{0,62}$/.test(name.trim()) ? null : 'Use 1 to 63 characters: a-z, 0-9, ".", "_" and "-".'} act={take} onclose={() => (asking = null)}>
     <label>Name of the new configuration <input class="field" bind:value={name} autocomplete="off" spellcheck="false" autocapitalize="none" /></label>

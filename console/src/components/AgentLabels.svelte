@@ -5,7 +5,7 @@
   import { session } from '../lib/session.svelte';
   import { oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import PlanDialog from './PlanDialog.svelte';
 
   const { agent, ondone }: { agent: AgentDetail; ondone: () => void } = $props();
   const labels = $derived(Object.entries(agent.labels ?? {}));
@@ -13,6 +13,8 @@
   let text = $state('');
   const name = $derived(oneLine(agent.name ?? agent.instance_uid, 40));
   const read = $derived(readLabels(text));
+  const command = $derived(read.fault ? null : labelCommand(agent.instance_uid, agent.labels ?? {}, read.labels));
+  const change = $derived({ agents: [agent.instance_uid], set: read.labels, remove: labels.map(([key]) => key).filter((key) => !(key in read.labels)) });
 
   async function save(): Promise<void> {
     await api.write('PUT', `/agents/${encodeURIComponent(agent.instance_uid)}/labels`, { labels: read.labels });
@@ -27,10 +29,9 @@
 </div>
 
 {#if editing}
-  <ConfirmDialog title="Labels of {name}" action="Save labels of {name}" why={read.fault} command={read.fault ? null : labelCommand(agent.instance_uid, agent.labels ?? {}, read.labels)} act={save} onclose={() => (editing = false)}>
+  <PlanDialog request={command ? { method: 'POST', path: '/labels/preview', body: change } : null} title="Labels of {name}" action="Save labels of {name}" why={read.fault} {command} act={save} onclose={() => (editing = false)}>
     <label>One key=value per line <textarea class="field mono" rows="5" bind:value={text} spellcheck="false"></textarea></label>
-    <p class="muted">Selectors match labels as well as attributes, so this may change which configuration the agent receives.</p>
-  </ConfirmDialog>
+  </PlanDialog>
 {/if}
 
 <style>

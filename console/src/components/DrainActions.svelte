@@ -1,9 +1,11 @@
 <!-- Drains or undrains a host, after showing the plan. -->
 <script lang="ts">
+  import { planOf } from '../lib/plans';
   import { availability } from '../lib/availability';
-  import { isDraining, type Host } from '../lib/hosts';
+  import { hostPath, isDraining, type Host } from '../lib/hosts';
   import { shellQuote } from '../lib/shell';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import PlanDialog from './PlanDialog.svelte';
   import DrainPlan from './DrainPlan.svelte';
 
   const { host, ondone }: { host: Host; ondone: () => void } = $props();
@@ -25,7 +27,5 @@
     <p>{stop ? 'These replicas stay stopped until you undrain the host. The drain must be complete first.' : 'Replicas that cannot move keep running. You can stop them afterwards.'}</p>
   </ConfirmDialog>
 {:else if asking === 'undrain'}
-  <ConfirmDialog title="Undrain {host.name}?" action="Undrain host" command="muster hosts undrain {shellQuote(host.name)}" act={() => availability.undrain(host.id).then(ondone)} {onclose}>
-    <p>Stopped replicas start again, and the host accepts new ones.</p>
-  </ConfirmDialog>
+  <PlanDialog request={planOf(`${hostPath(host.id)}/undrain`)} title="Undrain {host.name}?" action="Undrain host" command="muster hosts undrain {shellQuote(host.name)}" act={() => availability.undrain(host.id).then(ondone)} {onclose} />
 {/if}

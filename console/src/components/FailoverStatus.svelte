@@ -1,12 +1,14 @@
 <!-- Unresponsive hosts with their countdown to failover. Renders nothing while all hosts respond. -->
 <script lang="ts">
+  import { planOf } from '../lib/plans';
   import { availability, countdown, type UnresponsiveHost } from '../lib/availability';
   import { clock } from '../lib/clock.svelte';
+  import { hostPath } from '../lib/hosts';
   import { hostHref } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { Watched } from '../lib/watched.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import PlanDialog from './PlanDialog.svelte';
   import Fault from './Fault.svelte';
   import Notice from './Notice.svelte';
 
@@ -39,7 +41,5 @@
 
 {#if asking}
   {@const { id, name } = asking}
-  <ConfirmDialog title="Fail over {name}?" action="Fail over" command="muster hosts failover {shellQuote(name)}" act={() => availability.failOverNow(id).then(() => watched.soon())} onclose={() => (asking = null)}>
-    <p>Its stateless replicas start on other hosts now. Singletons and replicas with volumes stay stranded.</p>
-  </ConfirmDialog>
+  <PlanDialog request={planOf(`${hostPath(id)}/failover`)} title="Fail over {name}?" action="Fail over" command="muster hosts failover {shellQuote(name)}" act={() => availability.failOverNow(id).then(() => watched.soon())} onclose={() => (asking = null)} />
 {/if}

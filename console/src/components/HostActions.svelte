@@ -1,14 +1,16 @@
 <!-- What can be done to a host: rename it, place nothing new on it, end its caution after a restore, put another machine
      in its place, remove it. Each says what it does before it is done. -->
 <script lang="ts">
+  import { planOfDelete } from '../lib/plans';
   import { setCommand, whyNotRemove } from '../lib/host-words';
-  import { hosts, isDraining, type Host, type HostChange } from '../lib/hosts';
+  import { hostPath, hosts, isDraining, type Host, type HostChange } from '../lib/hosts';
   import { hostHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { count, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import PlanDialog from './PlanDialog.svelte';
   import DrainActions from './DrainActions.svelte';
 
   interface Props {
@@ -64,15 +66,15 @@
     <p class="muted">Running workloads are not affected. Placement rules that use the old name will no longer match.</p>
   </ConfirmDialog>
 {:else if asking === 'adopting'}
-  <ConfirmDialog title="Remove unknown containers from {called}?" action="Remove containers from {called}" danger typed={host.name} command={setCommand(host, { adopting: false })} act={() => change({ adopting: false })} onclose={() => (asking = null)}>
+  <PlanDialog request={{ method: 'PATCH', path: `${hostPath(host.id)}/plan`, body: { adopting: false } }} title="Remove unknown containers from {called}?" action="Remove containers from {called}" danger typed={host.name} command={setCommand(host, { adopting: false })} act={() => change({ adopting: false })} onclose={() => (asking = null)}>
     <p>The server was restored from a backup and may be missing recent deployments. If you continue, <strong><bdi>{oneLine(host.name)}</bdi></strong> removes every Muster container unknown to this server. Volumes are kept. This cannot be undone.</p>
     {#each host.problems.filter((problem) => problem.includes('--adopting=false')) as problem, at (at)}<p class="muted"><bdi>{oneLine(problem)}</bdi></p>{/each}
-  </ConfirmDialog>
+  </PlanDialog>
 {:else if asking === 'remove'}
-  <ConfirmDialog title="Remove {called}?" action="Remove {called}" danger typed={host.name} command="muster hosts rm {shellQuote(host.name)}{force ? ' --force' : ''}" act={remove} onclose={() => (asking = null)}>
+  <PlanDialog request={planOfDelete(hostPath(host.id), `?force=${force}`)} title="Remove {called}?" action="Remove {called}" danger typed={host.name} command="muster hosts rm {shellQuote(host.name)}{force ? ' --force' : ''}" act={remove} onclose={() => (asking = null)}>
     <p><strong><bdi>{oneLine(host.name)}</bdi></strong> ({host.state}): its token is revoked and its containers are left in place. On the machine, <code>muster agent leave</code> removes what Muster installed. This cannot be undone.</p>
     {#if host.state === 'offline'}<div class="form"><label><input type="checkbox" bind:checked={force} /> Force: treat its remaining replicas and volumes as lost</label></div>{/if}
-  </ConfirmDialog>
+  </PlanDialog>
 {/if}
 
 <style>

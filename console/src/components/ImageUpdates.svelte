@@ -9,9 +9,9 @@
   import { Watched } from '../lib/watched.svelte';
   import ActButton from './ActButton.svelte';
   import Age from './Age.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
   import Fault from './Fault.svelte';
   import Fingerprint from './Fingerprint.svelte';
+  import PlanDialog from './PlanDialog.svelte';
   import StatusMark from './StatusMark.svelte';
   import Table from './Table.svelte';
 
@@ -67,7 +67,7 @@
 {/if}
 
 {#if chosen.length > 0}
-  <ConfirmDialog title="Update {target}?" action="Update {count(chosen.length, 'service')}" command="muster images update {shellQuote(target)}" act={update} onclose={() => (chosen = [])}>
+  <PlanDialog request={imageUpdates.plan(project, chosen)} title="Update {target}?" action="Update {count(chosen.length, 'service')}" command="muster images update {shellQuote(target)}" act={update} onclose={() => (chosen = [])}>
     {#each chosen as { service, image, running, available } (service)}
       <div>
         <p>The replicas of {service} are replaced with the image that <code>{oneLine(image)}</code> has moved to.</p>
@@ -75,7 +75,7 @@
         <Fingerprint name="New digest" text={available ?? ''} />
       </div>
     {/each}
-  </ConfirmDialog>
+  </PlanDialog>
 {/if}
 
 <style>

@@ -13,6 +13,11 @@
   ] as const;
 </script>
 
+{#if impact?.effects?.length}
+  <Notice tone="warn" title="Effects on telemetry">
+    <ul>{#each impact.effects as { detail, agents }, at (at)}<li><bdi>{oneLine(detail, 400)}</bdi>{agents > 0 ? ` on ${count(agents, 'agent')}` : ''}</li>{/each}</ul>
+  </Notice>
+{/if}
 {#each KINDS as { id, tone, verb, noun, most } (id)}
   {@const list = impact?.[id]}
   {#if list?.total}

@@ -1,18 +1,18 @@
 <!-- Removing a project: its services stop; what is in its volumes goes only when somebody says so. -->
 <script lang="ts">
+  import { planOfDelete } from '../lib/plans';
   import { deploymentHref, router } from '../lib/router.svelte';
-  import { services, type Project } from '../lib/services';
+  import { projectPath, services, type Project } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { count } from '../lib/text';
   import ActButton from './ActButton.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import PlanDialog from './PlanDialog.svelte';
 
   const { project }: { project: Project } = $props();
   let asking = $state(false);
   let volumes = $state(false);
   const why = $derived(volumes ? session.whyNot('admin') : null);
-  const amount = $derived(project.services.reduce((sum, one) => sum + one.replicas.length, 0));
 
   async function remove(): Promise<void> {
     const { value } = await services.removeProject(project.name, volumes);
@@ -23,13 +23,12 @@
 <div class="actions"><ActButton look="danger" why={session.whyNot('operator')} onclick={() => ((asking = true), (volumes = false))}>Remove project</ActButton></div>
 
 {#if asking}
-  <ConfirmDialog title="Remove the project {project.name}?" action={volumes ? `Remove ${count(project.services.length, 'service')} and ${count(project.volumes.length, 'volume')}` : `Remove ${count(project.services.length, 'service')}`} danger typed={project.name} {why} command="muster projects rm {shellQuote(project.name)}{volumes ? ' --volumes' : ''}" act={remove} onclose={() => (asking = false)}>
-    <p>{count(project.services.length, 'service')} of {project.name} {project.services.length === 1 ? 'is' : 'are'} removed: {count(amount, 'replica')} {amount === 1 ? 'is' : 'are'} stopped and removed.</p>
+  <PlanDialog request={planOfDelete(projectPath(project.name), volumes && !why ? '?volumes=true' : '')} title="Remove the project {project.name}?" action={volumes ? `Remove ${count(project.services.length, 'service')} and ${count(project.volumes.length, 'volume')}` : `Remove ${count(project.services.length, 'service')}`} danger typed={project.name} {why} command="muster projects rm {shellQuote(project.name)}{volumes ? ' --volumes' : ''}" act={remove} onclose={() => (asking = false)}>
     {#if project.volumes.length > 0}
       <label class="check"><input type="radio" bind:group={volumes} value={false} /> <span>Keep {count(project.volumes.length, 'volume')}: {project.volumes.map((one) => one.name).join(', ')}. A later deployment can reuse {project.volumes.length === 1 ? 'it' : 'them'}.</span></label>
       <label class="check"><input type="radio" bind:group={volumes} value={true} /> <span>Permanently delete {project.volumes.length === 1 ? 'it' : 'them'} and all data in {project.volumes.length === 1 ? 'it' : 'them'}.</span></label>
     {/if}
-  </ConfirmDialog>
+  </PlanDialog>
 {/if}
 
 <style>

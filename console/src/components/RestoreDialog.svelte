@@ -1,13 +1,13 @@
-<!-- Restores a backup into a new volume. The server's dry run says where it goes and which services restart. -->
+<!-- Restores a backup into a new volume. The server's plan says where it goes and which services restart. -->
 <script lang="ts">
   import { untrack } from 'svelte';
+  import { planOf } from '../lib/plans';
   import { hosts } from '../lib/hosts';
   import { shellQuote } from '../lib/shell';
   import { absolute } from '../lib/time';
   import { volumes, type Backup, type NewRestore } from '../lib/volumes';
   import { Watched } from '../lib/watched.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
-  import Fault from './Fault.svelte';
+  import PlanDialog from './PlanDialog.svelte';
 
   interface Props {
     backup: Backup;
@@ -29,10 +29,9 @@
   let empty = $state(false);
   let command = $state('');
   const request = $derived({ backups: [backup.id, ...also], host: host || undefined, empty_volumes: empty, restore_command: command || undefined } satisfies NewRestore);
-  const plan = $derived(volumes.restore(request, true));
 </script>
 
-<ConfirmDialog title="Restore {backup.project}/{backup.volume}?" action="Restore" danger act={() => volumes.restore(request).then(ondone)} {onclose}
+<PlanDialog request={planOf('/restores', request)} title="Restore {backup.project}/{backup.volume}?" action="Restore" danger act={() => volumes.restore(request).then(ondone)} {onclose}
   command="muster volumes restore {request.backups.map(shellQuote).join(' ')}{host ? ` --host ${shellQuote(host)}` : ''}{empty ? ' --empty-volumes' : ''}{command ? ` --restore-command ${shellQuote(command)}` : ''}">
   <div class="form">
     <p>The backup of {absolute(backup.created_at)} goes into a new volume. The current volume is kept until you delete it.</p>
@@ -45,8 +44,5 @@
     {#if backup.mode === 'dump'}<label>Restore command <input class="field mono" placeholder={backup.restore_command} spellcheck="false" onchange={(event) => (command = event.currentTarget.value)} /></label>{/if}
     {#each others as other (other.id)}<label><input type="checkbox" value={other.id} bind:group={also} /> Also restore {other.volume} from {absolute(other.created_at)}</label>{/each}
     <label><input type="checkbox" bind:checked={empty} /> If a service moves, start its other volumes empty</label>
-    {#await plan}<p class="muted">Checking</p>
-    {:then { host, services }}<p>Restores on <strong>{host}</strong>{services.length > 0 ? ` and restarts ${services.join(', ')}` : ''}.</p>
-    {:catch error}<Fault what="Cannot restore" {error} />{/await}
   </div>
-</ConfirmDialog>
+</PlanDialog>

@@ -12,6 +12,7 @@
   import { count, number, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import PlanDialog from './PlanDialog.svelte';
   import GateCoverage from './GateCoverage.svelte';
   import Impact from './Impact.svelte';
   import MissingComponents from './MissingComponents.svelte';
@@ -99,7 +100,6 @@
     const [revision, telemetry_gate] = [to, form.telemetry_gate === 'true'];
     return untrack(() => assignments.preview({ ...assignment, config: qualified, revision, strategy: { ...assignment.strategy, telemetry_gate } }, assignment.id));
   });
-  const cleared = $derived(asking === 'delete' && clear ? untrack(() => assignments.previewClear(assignment.id)) : undefined);
   const close = (): void => void (asking = null);
   const badPercent = $derived(!Number.isInteger(percent) || percent < 1 || percent > 100 ? 'Batch size must be 1 to 100 percent.' : null);
 </script>
@@ -164,12 +164,11 @@
     <p>Newly matching agents receive {assignment.settled_revision === null ? 'nothing until they are released' : `${named(assignment.settled_revision)}`}. Agents that no longer match {assignment.layer ? 'lose the layer at once, unless it is all that they run' : `keep their ${noun} unless another assignment applies`}. <a href="/new-assignment?{new URLSearchParams({ config: assignment.config, layer: String(assignment.layer === true), selector: change.selector, priority: String(change.priority) })}">Preview affected agents</a></p>
   </ConfirmDialog>
 {:else if asking === 'delete'}
-  <ConfirmDialog title="Delete this assignment?" action={clear ? `Clear ${noun} on ${count(p.eligible, 'agent')}` : 'Delete assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
-    {#await cleared then impact}<Impact {impact} />{:catch}<p class="muted">Could not check what this deletes or stops.</p>{/await}
+  <PlanDialog request={{ method: 'GET', path: `/assignments/${encodeURIComponent(assignment.id)}/${clear ? 'clear' : 'delete'}-preview` }} title="Delete this assignment?" action={clear ? `Clear ${noun} on ${count(p.eligible, 'agent')}` : 'Delete assignment'} danger command="muster assignments rm {id}{clear ? ' --clear' : ''}" act={remove} onclose={close}>
     <p>{assignment.config} will no longer be assigned to <bdi>{oneLine(selectorWords(assignment.selector))}</bdi>.</p>
     {#if !assignment.layer}<label class="check"><input type="radio" bind:group={clear} value={false} /> <span>Keep the current {noun} on {count(p.eligible, 'agent')}, unmanaged.</span></label>{/if}
     {#if clears}<label class="check"><input type="radio" bind:group={clear} value={true} /> <span>Clear it: {clears}</span></label>{/if}
-  </ConfirmDialog>
+  </PlanDialog>
 {/if}
 
 <style>

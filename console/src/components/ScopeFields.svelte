@@ -7,10 +7,11 @@
   let { scope = $bindable() }: { scope: Scope | null } = $props();
   const text = $state(untrack(() => ({
     projects: scope?.projects?.join(', ') ?? '', configs: scope?.configs?.join(', ') ?? '', hosts: scope?.hosts?.join('\n') ?? '', agents: scope?.agents?.join('\n') ?? '',
+    domains: scope?.domains?.join(', ') ?? '',
   })));
 
   function update(limited: boolean): void {
-    scope = limited ? { projects: wordsOf(text.projects), configs: wordsOf(text.configs), hosts: linesOf(text.hosts), agents: linesOf(text.agents) } : null;
+    scope = limited ? { projects: wordsOf(text.projects), configs: wordsOf(text.configs), hosts: linesOf(text.hosts), agents: linesOf(text.agents), ...(text.domains.trim() && { domains: wordsOf(text.domains) }) } : null;
   }
 </script>
 
@@ -20,10 +21,11 @@
     <div class="kinds" oninput={() => update(true)}>
       <label>Projects <input class="field" bind:value={text.projects} placeholder="shop, blog-*" autocapitalize="none" spellcheck="false" /></label>
       <label>Configurations <input class="field" bind:value={text.configs} placeholder="shop-*" autocapitalize="none" spellcheck="false" /></label>
+      <label>Domains <input class="field" bind:value={text.domains} placeholder="any" autocapitalize="none" spellcheck="false" /></label>
       <label>Hosts with labels <textarea class="field" rows="2" bind:value={text.hosts} placeholder="team=shop,env=prod" autocapitalize="none" spellcheck="false"></textarea></label>
       <label>Agents with labels <textarea class="field" rows="2" bind:value={text.agents} placeholder="team=shop" autocapitalize="none" spellcheck="false"></textarea></label>
     </div>
-    <p class="muted small">An empty field allows nothing of its kind. Enter one set of labels per line, or <code>*</code> for all.</p>
+    <p class="muted small">Empty projects, configurations or agents allow none. Empty domains allow any. With empty hosts, the projects can run on any host, but no host can be managed. Enter one set of labels per line, or <code>*</code> for all.</p>
   {/if}
 </div>
 

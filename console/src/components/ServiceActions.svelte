@@ -1,14 +1,15 @@
 <!-- What can be done with a service: another number of replicas, back to a release, away. Each says before what happens;
      what becomes of it is the deployment's page. -->
 <script lang="ts">
+  import { planOf, planOfDelete } from '../lib/plans';
   import { deploymentHref, router } from '../lib/router.svelte';
-  import { changeWords, between, fullName, scaleWords, toReleaseWords } from '../lib/service-words';
-  import { services, type Deployment, type Release, type Service } from '../lib/services';
+  import { fullName, toReleaseWords } from '../lib/service-words';
+  import { servicePath, services, type Deployment, type Release, type Service } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
-  import { count, oneLine, shortDigests, visible } from '../lib/text';
+  import { count } from '../lib/text';
   import ActButton from './ActButton.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import PlanDialog from './PlanDialog.svelte';
   import Notice from './Notice.svelte';
 
   interface Props {
@@ -18,11 +19,7 @@
     back?: Release | null;
     onclose: () => void;
   }
-  const OPERATIONS = {
-    restart: ['Restart', 'Its replicas are recreated, following its update strategy. Volumes are kept.'],
-    stop: ['Stop', 'Its replicas are stopped, and it serves no requests until you start it. Volumes are kept.'],
-    start: ['Start', 'Its replicas are started again.'],
-  } as const;
+  const OPERATIONS = { restart: 'Restart', stop: 'Stop', start: 'Start' } as const;
   const { service, releases, back = null, onclose }: Props = $props();
   let asking = $state<'scale' | 'remove' | keyof typeof OPERATIONS | null>(null);
   let replicas = $state(0);
@@ -36,7 +33,7 @@
   let chosen = $state.raw<Release | null>(null);
   const target = $derived(back ?? chosen);
   const isBack = $derived(target !== null && target.number < (current?.number ?? 0));
-  const steps = $derived(target && current ? between(releases, target.number, current.number) : []);
+  const path = $derived(servicePath(service.project, service.name));
   const bad = $derived(!Number.isInteger(replicas) || replicas < 0 || replicas > 1000 ? 'Enter 0 to 1000 replicas.' : replicas === service.wanted ? 'The replica count is unchanged.' : null);
 
   function follow(begun: Deployment | undefined, already: string): void {
@@ -69,7 +66,7 @@
   {:else}
     <button type="button" class="button" disabled={service.release === null} onclick={() => ((replicas = service.wanted), (asking = 'scale'))}>Scale</button>
     {#each offered as operation (operation)}
-      <button type="button" class="button" onclick={() => (asking = operation)}>{OPERATIONS[operation][0]}</button>
+      <button type="button" class="button" onclick={() => (asking = operation)}>{OPERATIONS[operation]}</button>
     {/each}
     {#if former}<button type="button" class="button" onclick={() => (chosen = former)}>{toReleaseWords(former.number, current?.number ?? null)}</button>{/if}
     <button type="button" class="button danger" onclick={() => (asking = 'remove')}>Remove</button>
@@ -77,35 +74,23 @@
 </div>
 
 {#if target}
-  <ConfirmDialog title={isBack ? `Roll ${fullName(service)} back?` : `Switch ${fullName(service)} to another release?`} action="{isBack ? 'Roll' : 'Switch'} 1 service {isBack ? 'back ' : ''}to release {target.number}" reason command={`muster services rollback ${shellQuote(fullName(service))} --to ${target.number}`} act={rollBack} onclose={close}>
-    <p>{fullName(service)} goes {current ? `from release ${current.number}` : ''} to release {target.number} (<bdi>{oneLine(shortDigests(target.image), 120)}</bdi>), one replica at a time. If a new replica fails, the current release is restored.</p>
-    {#if steps.some((step) => step.changes.length > 0)}
-      <p>{isBack ? 'Changes to revert:' : 'Changes to apply:'}</p>
-      <ul class="small">{#each steps as step (step.number)}{#each step.changes as change, at (at)}<li><span class="muted">release {step.number}</span> <bdi>{visible(changeWords(change))}</bdi></li>{/each}{/each}</ul>
-    {/if}
+  <PlanDialog request={planOf(`${path}/rollback`, { to: target.number })} title={isBack ? `Roll ${fullName(service)} back?` : `Switch ${fullName(service)} to another release?`} action="{isBack ? 'Roll' : 'Switch'} 1 service {isBack ? 'back ' : ''}to release {target.number}" reason command={`muster services rollback ${shellQuote(fullName(service))} --to ${target.number}`} act={rollBack} onclose={close}>
     <p class="muted">The next deployment of the project overrides this.</p>
-  </ConfirmDialog>
+  </PlanDialog>
 {:else if asking === 'scale'}
-  <ConfirmDialog title="Scale {fullName(service)}" action="Scale to {count(bad ? service.wanted : replicas, 'replica')}" why={bad} command={bad ? null : `muster services scale ${shellQuote(fullName(service))}=${replicas}`} act={scale} onclose={close}>
+  <PlanDialog request={bad ? null : planOf(`${path}/scale`, { replicas })} title="Scale {fullName(service)}" action="Scale to {count(bad ? service.wanted : replicas, 'replica')}" why={bad} command={bad ? null : `muster services scale ${shellQuote(fullName(service))}=${replicas}`} act={scale} onclose={close}>
     <label>Replicas <input class="field number" type="number" min="0" max="1000" step="1" bind:value={replicas} /></label>
-    {#if !bad}<p>{scaleWords(service, replicas)}</p>{/if}
-    {#if !bad && replicas > 1 && service.volumes.length > 0}<p>They share {service.volumes.length === 1 ? 'the volume' : 'the volumes'} <bdi>{service.volumes.join(', ')}</bdi>, so they all run on the same host. This needs <code>x-muster.share_volumes</code>, because two database servers would corrupt the data.</p>{/if}
     <p class="muted">The next deployment of the project restores the count in the Compose file.</p>
-  </ConfirmDialog>
+  </PlanDialog>
 {:else if asking === 'remove'}
-  <ConfirmDialog title="Remove {fullName(service)}?" action="Remove 1 service" danger typed={fullName(service)} command={`muster services rm ${shellQuote(fullName(service))}`} act={remove} onclose={close}>
-    <p>{fullName(service)}: {count(service.replicas.length, 'replica')} {service.replicas.length === 1 ? 'is' : 'are'} stopped and removed. Volumes are kept. The next deployment recreates the service if it is still in the Compose file.</p>
-  </ConfirmDialog>
+  <PlanDialog request={planOfDelete(path)} title="Remove {fullName(service)}?" action="Remove 1 service" danger typed={fullName(service)} command={`muster services rm ${shellQuote(fullName(service))}`} act={remove} onclose={close} />
 {:else if asking}
   {@const operation = asking}
-  {@const [verb, effect] = OPERATIONS[operation]}
-  <ConfirmDialog title="{verb} {fullName(service)}?" action="{verb} 1 service" danger={operation === 'stop'} command={`muster services ${operation} ${shellQuote(fullName(service))}`} act={() => operate(operation)} onclose={close}>
-    <p>{effect}</p>
-  </ConfirmDialog>
+  {@const verb = OPERATIONS[operation]}
+  <PlanDialog request={planOf(`${path}/${operation}`)} title="{verb} {fullName(service)}?" action="{verb} 1 service" danger={operation === 'stop'} command={`muster services ${operation} ${shellQuote(fullName(service))}`} act={() => operate(operation)} onclose={close} />
 {/if}
 
 <style>
   label { display: grid; gap: var(--u1); }
   .number { width: 96px; }
-  li { overflow-wrap: anywhere; }
 </style>

@@ -1,10 +1,11 @@
 // What can be done with a service: the plan before, the deployment after, and the reason why not.
 import { fireEvent, render } from '@testing-library/svelte';
 import { afterEach, expect, test, vi } from 'vitest';
+import { plans } from '../lib/plans';
 import { router } from '../lib/router.svelte';
 import { services } from '../lib/services';
 import { session } from '../lib/session.svelte';
-import { deployment, release, service } from '../testing/services';
+import { deployment, plan, release, service } from '../testing/services';
 import ServiceActions from './ServiceActions.svelte';
 
 afterEach(() => {
@@ -19,15 +20,17 @@ test('a viewer is told why nothing can be done', () => {
   render(ServiceActions, props).getByText(/Requires the operator role/);
 });
 
-test('scaling says what starts, and leads to its deployment', async () => {
+test('scaling shows its plan, and leads to its deployment', async () => {
   session.user = { name: 'olga', role: 'operator' };
   const scale = vi.spyOn(services, 'scale').mockResolvedValue(answer);
   const go = vi.spyOn(router, 'go').mockImplementation(() => {});
-  const { getByRole, getByLabelText, getByText } = render(ServiceActions, props);
+  const load = vi.spyOn(plans, 'load').mockResolvedValue(plan({ summary: 'Scale shop/web to 3.' }));
+  const { findByText, getByRole, getByLabelText, getByText } = render(ServiceActions, props);
   await fireEvent.click(getByRole('button', { name: 'Scale' }));
   getByText('The replica count is unchanged.');
   await fireEvent.input(getByLabelText('Replicas'), { target: { value: '3' } });
-  getByText(/scales from 1 to 3 replicas: 2 replicas are started/);
+  await findByText('Scale shop/web to 3.');
+  expect(load).toHaveBeenCalledWith({ method: 'POST', path: '/services/shop/web/scale/plan', body: { replicas: 3 } });
   getByText('muster services scale shop/web=3');
   expect(getByRole('link', { name: 'Deploy' }).getAttribute('href')).toBe('/deploy?project=shop');
   await fireEvent.submit(getByRole('button', { name: 'Scale to 3 replicas', hidden: true }).closest('form')!);
@@ -35,22 +38,23 @@ test('scaling says what starts, and leads to its deployment', async () => {
   expect(scale).toHaveBeenCalledWith('shop', 'web', 3);
 });
 
-test('scaling a service with a volume says that its replicas share it', async () => {
+test('scaling a service with a volume shows the refusal', async () => {
   session.user = { name: 'olga', role: 'operator' };
-  const { getByRole, getByLabelText, getByText } = render(ServiceActions, { ...props, service: service({ volumes: ['data'] }) });
+  vi.spyOn(plans, 'load').mockResolvedValue(plan({ refusals: ['web: 2 replicas would write to `data`'] }));
+  const { findByText, getByRole, getByLabelText } = render(ServiceActions, { ...props, service: service({ volumes: ['data'] }) });
   await fireEvent.click(getByRole('button', { name: 'Scale' }));
   await fireEvent.input(getByLabelText('Replicas'), { target: { value: '2' } });
-  getByText(/They share the volume/);
+  await findByText('web: 2 replicas would write to `data`');
 });
 
-test('going back says what is taken back; when nothing was to do, that is said', async () => {
+test('going back shows its effects on data; when nothing was to do, that is said', async () => {
   session.user = { name: 'olga', role: 'operator' };
   const back = vi.spyOn(services, 'rollBack').mockResolvedValue({ value: undefined, etag: null, status: 204 });
+  const load = vi.spyOn(plans, 'load').mockResolvedValue(plan({ destructive: ['web mounts `old` at /data instead of `new`'] }));
   const { getByRole, getByText, findByText } = render(ServiceActions, { ...props, back: release(1) });
-  getByText('Changes to revert:');
+  await findByText('web mounts `old` at /data instead of `new`');
+  expect(load).toHaveBeenCalledWith({ method: 'POST', path: '/services/shop/web/rollback/plan', body: { to: 1 } });
   getByText('muster services rollback shop/web --to 1');
-  getByText('image nginx:1.22 → nginx:1.23');
-  getByText('image nginx:1.21 → nginx:1.22');
   await fireEvent.submit(getByRole('button', { name: 'Roll 1 service back to release 1', hidden: true }).closest('form')!);
   await findByText('No changes: already on release 1.');
   expect(back).toHaveBeenCalledWith('shop', 'web', 1, '');
@@ -64,8 +68,10 @@ test('the way back leaves out releases that never served', () => {
 
 test('removing asks for the name', async () => {
   session.user = { name: 'olga', role: 'operator' };
-  const { getByRole, getByLabelText } = render(ServiceActions, props);
+  vi.spyOn(plans, 'load').mockResolvedValue(plan({ summary: 'Remove shop/web.' }));
+  const { findByText, getByRole, getByLabelText } = render(ServiceActions, props);
   await fireEvent.click(getByRole('button', { name: 'Remove' }));
+  await findByText('Remove shop/web.');
   const button = getByRole('button', { name: 'Remove 1 service', hidden: true }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
   await fireEvent.input(getByLabelText(/^Type/), { target: { value: 'shop/web' } });

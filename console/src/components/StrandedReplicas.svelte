@@ -1,13 +1,14 @@
 <!-- The choices for replicas that are stranded on an offline host: wait, or fence the host. -->
 <script lang="ts">
+  import { planOf } from '../lib/plans';
   import { availability } from '../lib/availability';
-  import type { Host } from '../lib/hosts';
+  import { hostPath, type Host } from '../lib/hosts';
   import type { Replica } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
   import { count } from '../lib/text';
   import ActButton from './ActButton.svelte';
-  import ConfirmDialog from './ConfirmDialog.svelte';
+  import PlanDialog from './PlanDialog.svelte';
   import Notice from './Notice.svelte';
 
   const { host, replicas, ondone }: { host: Host; replicas: Replica[]; ondone: () => void } = $props();
@@ -25,8 +26,8 @@
 
 {#if draft}
   {@const { project, emptyVolumes } = draft}
-  <ConfirmDialog
-    title="Fence {host.name}?" action="Fence" danger typed={host.name} act={() => availability.fence(host.id, project, emptyVolumes).then(ondone)} onclose={() => (draft = null)}
+  <PlanDialog
+    request={planOf(`${hostPath(host.id)}/fence`, { project: project || null, empty_volumes: emptyVolumes })} title="Fence {host.name}?" action="Fence" danger typed={host.name} act={() => availability.fence(host.id, project, emptyVolumes).then(ondone)} onclose={() => (draft = null)}
     command="muster hosts fence {shellQuote(host.name)}{project ? ` --project ${project}` : ''}{emptyVolumes ? ' --empty-volumes' : ''}">
     <p>The host is cordoned and its singletons start elsewhere. <strong>Make sure that it is powered off</strong>, or they run twice until it reconnects.</p>
     <div class="form">
@@ -35,5 +36,5 @@
       </label>
       <label><input type="checkbox" bind:checked={draft.emptyVolumes} /> Also start services with data, on new empty volumes. The old data stays on the host.</label>
     </div>
-  </ConfirmDialog>
+  </PlanDialog>
 {/if}

@@ -42,6 +42,7 @@ export function alertHref({ rule, subject, project, host }: Alert): string {
     case 'agents_unhealthy': return '/agents?health=unhealthy&state=connected';
     case 'agents_gone': return '/agents?state=disconnected';
     case 'agents_not_delivering': return '/agents';
+    case 'change_held': return '/alerts/holds';
     case 'git_sync_failed': return '/sources';
   }
 }

@@ -43,7 +43,6 @@ export const assignments = {
   create: (plan: Plan): Promise<Tagged<Assignment>> => api.write('POST', '/assignments', body(plan)),
   preview: async (plan: Plan, assignment: string | null = null): Promise<Preview> =>
     (await api.write<Preview>('POST', '/assignments/preview', { ...body(plan), ...(assignment ? { assignment } : {}) })).value,
-  previewClear: (id: string): Promise<Impact> => api.get(`${path(id)}/clear-preview`),
   previewPin: async (uid: string, config: string, revision: number): Promise<Impact> =>
     (await api.write<Impact>('POST', `/agents/${encodeURIComponent(uid)}/config/preview`, { config, revision })).value,
   agents: (id: string, state: string): Promise<Schema['AssignedPage']> => api.get(`${path(id)}/agents${state ? `?state=${encodeURIComponent(state)}` : ''}`),

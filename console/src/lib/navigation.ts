@@ -23,7 +23,7 @@ const PROJECT_LISTS = { '/deployments': 'Deployments', '/domains': 'Domains', '/
 
 export const SECTIONS: NavSection[] = [
   { label: 'Overview', icon: LayoutDashboard, group: '', tabs: { '/': 'Overview' }, details: [] },
-  { label: 'Alerts', icon: Bell, group: '', tabs: { '/alerts': 'Active', '/alerts/history': 'History', '/alerts/rules': 'Rules', '/alerts/channels': 'Channels' }, details: [] },
+  { label: 'Alerts', icon: Bell, group: '', tabs: { '/alerts': 'Active', '/alerts/holds': 'Holds', '/alerts/history': 'History', '/alerts/rules': 'Rules', '/alerts/channels': 'Channels' }, details: [] },
   { label: 'Agents', icon: RadioTower, group: 'Fleet', tabs: { '/agents': 'All agents', '/connect': 'Connect', '/certificates': 'Certificates' }, details: ['agent'] },
   {
     label: 'Configurations', icon: FileCode, group: 'Fleet', tabs: { '/configs': 'All configurations', '/secrets': 'Secrets', '/connections': 'Connection settings' },

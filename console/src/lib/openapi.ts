@@ -447,7 +447,7 @@ export interface components {
             items: components["schemas"]["AlertRule"][];
         };
         /** @enum {string} */
-        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering";
+        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held";
         /** @enum {string} */
         AlertSeverity: "warning" | "critical";
         /** @enum {string} */
@@ -553,6 +553,8 @@ export interface components {
             created_at: string;
             /** @description Who created it. */
             created_by: string;
+            /** @description In the response to a change, the effects of its plan. */
+            effects?: components["schemas"]["PlannedEffect"][];
             gates?: components["schemas"]["GateCoverage"] | null;
             /** @description Its id. */
             id: string;
@@ -1109,6 +1111,25 @@ export interface components {
             /** @description When it started (RFC 3339). */
             started_at: string;
         };
+        /** @description A rollout that starts together with the previewed one. */
+        Companion: {
+            /** @description The assignment to update. Omit for a new one. */
+            assignment?: string | null;
+            /** @description A configuration's name, or `layer/NAME`. */
+            config: string;
+            /**
+             * Format: int32
+             * @description Default: the assignment's, or 0.
+             */
+            priority?: number | null;
+            /**
+             * Format: int32
+             * @description The revision's number.
+             */
+            revision: number;
+            /** @description Agent selector; empty matches every agent. */
+            selector: string;
+        };
         /** @description An agent's available components. */
         Components: {
             /** @description The agent's hash of the list, hex. */
@@ -1247,6 +1268,8 @@ export interface components {
             created_at: string;
             /** @description Who set this version. */
             created_by: string;
+            /** @description In the response to a change, the effects of its plan. */
+            effects?: components["schemas"]["PlannedEffect"][];
             /** @description The name in `${secret:NAME}`. */
             name: string;
             /** @description The configurations that reference it in their latest revision, or in an assigned or pinned one. */
@@ -1340,11 +1363,14 @@ export interface components {
         };
         /** @enum {string} */
         ConnectionState: "connected" | "silent" | "disconnected";
-        /** @description A resource created by a user that grants access and remains after the user is removed. */
+        /** @description An object that a user made or owns, and that keeps acting or grants access. */
         CreatedAccess: {
-            /** @description `token` (an enrolment token), `host`, `user`, `approval-rule`, `backup-target`, `webhook` or `alert-channel`. */
+            /**
+             * @description `token` (an enrolment token), `host`, `user`, `alert-channel`, `approval-rule`, `backup-schedule`, `backup-target`,
+             *     `registry`, `source`, `sso-group`, `sso-provider`, `webhook`, `silence`, `ci-rule`, `api-token` or `join-token`.
+             */
             kind: string;
-            /** @description A token's label or a user's role; otherwise empty. */
+            /** @description A token's label, a silence's comment, or the role of a user or CI rule; otherwise empty. */
             label: string;
             /** @description Its name or ID. */
             name: string;
@@ -1441,6 +1467,8 @@ export interface components {
             force?: boolean;
             /** @description Allow the host access that each service already has, and no more. */
             keep_host_access?: boolean;
+            /** @description Services to leave as they are, whatever the files say about them. */
+            keep_services?: string[];
             /** @description Deployment message. */
             message?: string;
             /** @description Enabled profiles. */
@@ -1876,6 +1904,8 @@ export interface components {
             /** @description Key path, such as `exporters.otlp.endpoint`, or a file name. */
             path: string;
         };
+        /** @enum {string} */
+        EffectKind: "invalid merge" | "undefined component" | "lost pipeline" | "lost exporter" | "lost receiver" | "lost layer" | "lost queue" | "waits for queue";
         /** @description An agent's effective configuration. */
         EffectiveConfig: {
             /** @description Its files. */
@@ -2052,6 +2082,37 @@ export interface components {
             status: string;
             /** @description When the status was observed. */
             status_time: string | null;
+        };
+        /** @description A change that waits for a person, because no confirmed plan covers its effects. */
+        Hold: {
+            /** @description The effects that a release confirms. */
+            effects: string[];
+            /** @description The kind and the subject, such as `project:shop`. */
+            id: string;
+            /** @description What is held. */
+            kind: components["schemas"]["HoldKind"];
+            /** @description What discarding it does; null if it cannot be discarded. */
+            on_discard: string | null;
+            /** @description What releasing it does. */
+            on_release: string;
+            /** @description When it began (RFC 3339), if that is known. */
+            since: string | null;
+            /** @description The name of the affected object. */
+            subject: string;
+            /** @description Why it is held, in one sentence. */
+            summary: string;
+        };
+        /** @description Releases or discards a hold. */
+        HoldAnswer: {
+            /** @description The hold's effects, as they were reviewed. The request fails with 409 if the hold has any others. */
+            effects: string[];
+        };
+        /** @enum {string} */
+        HoldKind: "project" | "host" | "agents" | "source" | "history";
+        /** @description A list of holds. */
+        HoldList: {
+            /** @description The holds. */
+            items: components["schemas"]["Hold"][];
         };
         /** @description A host. */
         Host: {
@@ -2308,8 +2369,14 @@ export interface components {
         };
         /** @enum {string} */
         ImageUpdateState: "not checked" | "up to date" | "update available" | "check failed" | "no registry tag";
-        /** @description The destructive effects of assigning, pinning, rolling back or clearing a configuration. */
+        /** @description The plan of a change to what agents run. */
         Impact: {
+            /**
+             * Format: int64
+             * @description Number of agents that would be offered another configuration, at once or in a later stage.
+             * @default 0
+             */
+            changed_agents: number;
             /**
              * @description Settings that the configuration and another layer, or the base, set differently.
              * @default []
@@ -2324,6 +2391,12 @@ export interface components {
              */
             deleted_resources: components["schemas"]["ImpactList"];
             /**
+             * @description What agents would lose, most serious first. Making the change confirms these, except for `invalid merge`,
+             *     which is never sent, and `waits for queue`.
+             * @default []
+             */
+            effects: components["schemas"]["PlannedEffect"][];
+            /**
              * @description Collectors that would stop collecting. `detail` is the reason.
              * @default {
              *       "items": [],
@@ -2331,6 +2404,11 @@ export interface components {
              *     }
              */
             stopped_collectors: components["schemas"]["ImpactList"];
+            /**
+             * @description One sentence about the agents that change.
+             * @default
+             */
+            summary: string;
             /**
              * @description Agents that would be offered nothing, because the configuration is not for their kind or they lack one of its
              *     values. `detail` is the reason.
@@ -2537,6 +2615,8 @@ export interface components {
              * @description Number of agents whose labels changed.
              */
             changed: number;
+            /** @description In the response to a change, the effects of its plan. */
+            effects?: components["schemas"]["PlannedEffect"][];
             /**
              * Format: int64
              * @description Number of agents left unchanged because they would exceed 64 labels.
@@ -3036,6 +3116,8 @@ export interface components {
             created_at: string;
             /** @description Who pinned it. */
             created_by: string;
+            /** @description In the response to a change, the effects of its plan. */
+            effects?: components["schemas"]["PlannedEffect"][];
             /**
              * Format: int32
              * @description The revision that the agent is pinned to.
@@ -3136,8 +3218,10 @@ export interface components {
         };
         /** @description Body of `PUT /sign-in/password`. */
         PasswordLogin: {
-            /** @description Whether local users can log in with a password. */
-            enabled: boolean;
+            /** @description Whether local users can log in with a password; omitted: unchanged. */
+            enabled?: boolean | null;
+            /** @description Whether they need a second factor; omitted: unchanged. One who has none can log in only to add it. */
+            require_totp?: boolean | null;
         };
         /** @description Why a rollout is paused. */
         Pause: {
@@ -3198,20 +3282,36 @@ export interface components {
             kind: components["schemas"]["Area"];
             throughput: components["schemas"]["Throughput"] | null;
         };
-        /** @description What a deployment would do. */
+        /** @description What a deployment or another change would do. */
         Plan: {
             /** @description Volumes that start empty, files that are deleted and foreign containers that are stopped. `text` begins with these. */
             destructive: string[];
-            /** @description The project. */
+            /** @description The project; empty for a change to a host. */
             project: string;
             /** @description Reasons the deployment would be rejected; empty if it can start. */
             refusals: string[];
             /** @description Each service, by name. */
             services: components["schemas"]["PlannedService"][];
+            /** @description The change in one sentence; empty for a deployment of Compose files. */
+            summary?: string;
             /** @description Human-readable plan, one line per action. */
             text: string[];
             /** @description Warnings, with the file position if available. */
             warnings: string[];
+        };
+        /** @description An effect that a change has on some agents. */
+        PlannedEffect: {
+            /**
+             * Format: int64
+             * @description Number of agents; 0 if it would affect only agents that arrive during the rollout.
+             */
+            agents: number;
+            /** @description One line, such as `the pipeline logs stops`. A hold uses the same words. */
+            detail: string;
+            /** @description The names of up to three of them. */
+            examples: string[];
+            /** @description Such as `lost pipeline`. */
+            kind: components["schemas"]["EffectKind"];
         };
         /** @description What a deployment would do to a service. */
         PlannedService: {
@@ -3223,6 +3323,11 @@ export interface components {
             hosts: string[];
             /** @description Service name. */
             name: string;
+            /**
+             * Format: int32
+             * @description The existing release that it keeps or returns to; absent for a new one.
+             */
+            release?: number | null;
             /**
              * Format: int32
              * @description Replicas after.
@@ -3344,6 +3449,8 @@ export interface components {
             selector: string;
             /** @description As in the request that starts the rollout. */
             strategy?: components["schemas"]["RolloutStrategy"];
+            /** @description Up to 500 other rollouts that start together with this one. `impact` judges their merge. */
+            with?: components["schemas"]["Companion"][];
         };
         /** @description Problem details of a failed request. */
         Problem: {
@@ -3874,7 +3981,7 @@ export interface components {
             message?: string;
             /**
              * Format: int32
-             * @description Target release. Default: the latest successful release before the current one.
+             * @description Target release. Default: the latest earlier successful release that differs from the current one.
              */
             to?: number | null;
         };
@@ -4071,6 +4178,11 @@ export interface components {
              */
             configs?: string[];
             /**
+             * @description The domains that its projects may add, such as `shop.example.com` or `*.shop.example.com`; omitted: any.
+             * @default null
+             */
+            domains?: string[] | null;
+            /**
              * @description Host labels, such as `team=shop,env=prod`, or `*` for all hosts.
              * @default []
              */
@@ -4257,12 +4369,15 @@ export interface components {
         SetSource: {
             /** @description Replace the secret of the push hook. */
             new_hook_secret?: boolean;
+            scope?: components["schemas"]["Scope"] | null;
             /** @description The settings, which replace the previous ones. */
             settings: components["schemas"]["SourceSettings"];
             /** @description A private SSH key without a passphrase. */
             ssh_key?: string | null;
             /** @description An access token or password for HTTPS. */
             token?: string | null;
+            /** @description `true` lets the source deploy whatever an operator without a scope can. */
+            unscoped?: boolean;
         };
         /** @enum {string} */
         SettableHostMode: "normal" | "cordoned";
@@ -4283,6 +4398,8 @@ export interface components {
             provider: components["schemas"]["SsoProvider"] | null;
             /** @description The redirect URI to register at the provider. */
             redirect_uri: string;
+            /** @description Whether local users need a second factor. */
+            require_totp?: boolean;
             /** @description Sign-in details of each user, sorted by name. */
             users: components["schemas"]["SignInUser"][];
         };
@@ -4335,13 +4452,16 @@ export interface components {
             hook_url: string;
             /** @description Source name. */
             name: string;
+            /** @description The admin who answers for it. It is suspended while that user is removed, disabled or demoted. */
+            owner?: string | null;
             /** @description Why it failed, or what needs approval. Empty for viewers. */
             reasons: string[];
+            scope?: components["schemas"]["Scope"] | null;
             /** @description Its settings. */
             settings: components["schemas"]["SourceSettings"];
             /**
              * @description `syncing` (fetching or building), `waiting` (for approval), `deploying`, `synced`, `failed`, or `superseded`
-             *     (by someone else's deployment or rollout).
+             *     (by someone else's deployment or rollout, or discarded).
              */
             state: components["schemas"]["SourceState"];
             /** @description The first line of its message. */
@@ -4472,7 +4592,10 @@ export interface components {
             oauth_scopes?: string[];
             /** @description How long access lasts after the provider last confirmed it. Default: `1h`. */
             outage_limit?: string | null;
-            /** @description Additional parameters of the authorization request, such as `prompt`. */
+            /**
+             * @description Additional parameters of the authorization request, such as `prompt`. The ID token must confirm `hd`,
+             *     `acr_values` and `max_age`.
+             */
             parameters?: {
                 [key: string]: string;
             };
@@ -4789,6 +4912,8 @@ export interface components {
              * @description Unused recovery codes.
              */
             recovery_codes_left: number;
+            /** @description Whether the server requires a second factor. Until it is enabled, only the routes under `/session` work. */
+            required?: boolean;
         };
         /** @enum {string} */
         Transport: "websocket" | "http";
@@ -4986,7 +5111,9 @@ export interface components {
         };
         /** @description Body of `POST /agents/validate-config`. */
         ValidationRequest: {
-            /** @description The whole remote configuration. */
+            /** @description The configuration that the files are a draft of. If the agent gets it as its base or a layer, they replace it. */
+            config?: string | null;
+            /** @description A whole configuration, or a layer, which is merged with what the agent gets. */
             files: components["schemas"]["NewFile"][];
             /** @description Selects the candidate agents, one of which validates; empty matches every agent. */
             selector: string;

@@ -85,7 +85,7 @@ export function routeOf(path: string): Route {
   if (first === 'services' && third && fourth === 'terminal') return { page: 'terminal', project: second, service: third };
   if (third !== undefined) return { page: 'missing' };
   if (first === 'settings' && ['sign-in', 'tokens', 'registries', 'telemetry', 'webhooks', 'server', 'account'].includes(second)) return { page: 'settings', tab: second };
-  if (first === 'alerts' && ['history', 'rules', 'channels'].includes(second)) return { page: 'alerts', tab: second };
+  if (first === 'alerts' && ['holds', 'history', 'rules', 'channels'].includes(second)) return { page: 'alerts', tab: second };
   if (first === 'hosts') return second === 'add' ? { page: 'add-host' } : { page: 'host', host: second };
   if (first === 'packages') return { page: 'package', name: second };
   if (first === 'connections') return { page: 'connection', name: second };

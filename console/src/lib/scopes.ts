@@ -3,7 +3,7 @@ import type { Schema } from './openapi';
 
 export type Scope = Schema['Scope'];
 
-const KINDS = { projects: 'projects', hosts: 'hosts', agents: 'agents', configs: 'configurations' } as const;
+const KINDS = { projects: 'projects', hosts: 'hosts', agents: 'agents', configs: 'configurations', domains: 'domains' } as const;
 
 /** "projects shop or blog; hosts team=shop". */
 export function scopeWords(scope: Scope | null | undefined): string {

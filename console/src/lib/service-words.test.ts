@@ -1,7 +1,7 @@
 // The sentences about services, deployments and plans.
 import { expect, test } from 'vitest';
 import { deployment, release, replica, service } from '../testing/services';
-import { changeWords, awayWords, between, deploymentSentence, deployWords, fullReplicaName, replicaName, scaleWords, servicesSentence, stateWords, stepWords, tookWords, toReleaseWords } from './service-words';
+import { changeWords, awayWords, deploymentSentence, deployWords, fullReplicaName, replicaName, servicesSentence, stateWords, stepWords, tookWords, toReleaseWords } from './service-words';
 import type { Plan, PlannedService } from './services';
 
 test('how many services are as they should, and which are not, the worst first', () => {
@@ -54,12 +54,6 @@ test('the button of a plan says its reach', () => {
   expect(deployWords(plan(one('new', ['a', 'b']), one('changed', ['b']), one('unchanged', ['c'])))).toBe('Deploy 2 services to 2 hosts');
   expect(deployWords(plan(one('new', ['a']), one('removed', [])))).toBe('Deploy 1 service to 1 host, remove 1');
   expect(deployWords(plan(one('removed', []), one('removed', [])))).toBe('Remove 2 services');
-});
-
-test('scaling says what starts and stops; the way back says what lies between', () => {
-  expect(scaleWords(service(), 3)).toBe('shop/web scales from 1 to 3 replicas: 2 replicas are started. Other replicas are not affected.');
-  expect(scaleWords(service({ wanted: 2 }), 1)).toBe('shop/web scales from 2 to 1 replica: 1 replica is stopped and removed. Other replicas are not affected.');
-  expect(between([4, 3, 2, 1].map((number) => release(number)), 4, 2).map((one) => one.number)).toEqual([4, 3]);
 });
 
 test('a plan says added and removed', () => {

@@ -105,20 +105,7 @@ export function deployWords(plan: Plan): string {
   return `Deploy ${count(given.length, 'service')}${hosts > 0 ? ` to ${count(hosts, 'host')}` : ''}${removed > 0 ? `, remove ${number(removed)}` : ''}`;
 }
 
-/** What another number of replicas does. */
-export function scaleWords(service: Service, replicas: number): string {
-  const more = replicas - service.wanted;
-  const what = more > 0 ? `${count(more, 'replica')} ${more === 1 ? 'is' : 'are'} started` : `${count(-more, 'replica')} ${more === -1 ? 'is' : 'are'} stopped and removed`;
-  return `${fullName(service)} scales from ${number(service.wanted)} to ${count(replicas, 'replica')}: ${what}. Other replicas are not affected.`;
-}
-
 /** A line of a plan or release. The server words additions and removals as "comes" and "goes". */
 export function changeWords(change: string): string {
   return shortDigests(change).replace(/ comes$/, ' added').replace(/ goes$/, ' removed');
-}
-
-/** What lies between two releases: what each of them changed, the newest first. */
-export function between(releases: Release[], one: number, other: number): Release[] {
-  const [low, high] = [Math.min(one, other), Math.max(one, other)];
-  return releases.filter((release) => release.number > low && release.number <= high);
 }

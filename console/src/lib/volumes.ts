@@ -24,7 +24,7 @@ export const volumes = {
   schedule: ({ project, name }: Volume, schedule: Schedule) => api.write('PUT', '/backup-schedules', { project, volume: name, ...schedule }),
   unschedule: ({ project, name }: Volume) => api.write('DELETE', `/backup-schedules?${new URLSearchParams({ project, volume: name })}`),
   restores: () => items<Restore>('/restores'),
-  restore: async (request: NewRestore, dry_run = false) => (await api.write<Restore>('POST', '/restores', { ...request, dry_run })).value,
+  restore: async (request: NewRestore) => (await api.write<Restore>('POST', '/restores', request)).value,
   targets: () => items<Target>('/backup-targets'),
   setTarget: (name: string, fields: Record<string, string>) => api.write('PUT', targetPath(name), Object.fromEntries(Object.entries(fields).filter(([, value]) => value))),
   scanTarget: async ({ name }: Target) => (await api.write<Schema['BackupList']>('POST', `${targetPath(name)}/scan`)).value.items,

@@ -6,6 +6,7 @@
   import AlertTable from '../components/AlertTable.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import Fault from '../components/Fault.svelte';
+  import HoldList from '../components/HoldList.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import { alerts } from '../lib/alerts';
   import { api } from '../lib/api';
@@ -14,8 +15,8 @@
   import { Watched } from '../lib/watched.svelte';
 
   const { tab }: { tab?: string } = $props();
-  const TWINS: Record<string, [string, string]> = { history: ['history', '/alerts/history'], rules: ['rules', '/alert-rules'], channels: ['channels list', '/alert-channels'] };
-  const [command, path] = $derived(TWINS[tab ?? ''] ?? ['list', '/alerts']);
+  const TWINS: Record<string, [string, string]> = { holds: ['holds', '/holds'], history: ['alerts history', '/alerts/history'], rules: ['alerts rules', '/alert-rules'], channels: ['alerts channels list', '/alert-channels'] };
+  const [command, path] = $derived(TWINS[tab ?? ''] ?? ['alerts list', '/alerts']);
   const history = new Watched(alerts.history);
   $effect(() => (tab === 'history' ? history.follow('alerts') : undefined));
 </script>
@@ -27,9 +28,10 @@
     <PageTitle title="Alert history" summary="Alerts that resolved in the last 30 days." />
     <Fault what="Could not load the history" error={history.error} />
     {#if history.value}<AlertTable alerts={history.value} none="No past alerts" />{/if}
+  {:else if tab === 'holds'}<HoldList />
   {:else if tab === 'rules'}<AlertRules />
   {:else if tab === 'channels'}
     {#if session.whyNot('admin')}<PageTitle title="Alert channels" summary={session.whyNot('admin')} />{:else}<AlertChannels />{/if}
   {:else}<ActiveAlerts />{/if}
-  <AsCommand command="muster alerts {command}" call={curl(window.location.origin, api.base + path)} />
+  <AsCommand command="muster {command}" call={curl(window.location.origin, api.base + path)} />
 </div>

@@ -4,7 +4,7 @@
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import CanaryStages from '../components/CanaryStages.svelte';
-  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import PlanDialog from '../components/PlanDialog.svelte';
   import DeployedTable from '../components/DeployedTable.svelte';
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
@@ -12,9 +12,10 @@
   import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
+  import { planOf } from '../lib/plans';
   import { api } from '../lib/api';
   import { logsHref, projectHref } from '../lib/router.svelte';
-  import { deploymentSentence, isOver, stepWords, tookWords } from '../lib/service-words';
+  import { deploymentSentence, isOver, tookWords } from '../lib/service-words';
   import { deploymentPath, services } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
@@ -79,8 +80,5 @@
 </div>
 
 {#if asking && one}
-  <ConfirmDialog title="Abort deployment {one.id}?" action="Abort and roll back {count(one.services.length, 'service')}" danger command="muster deployments abort {shellQuote(id)}" act={abort} onclose={() => (asking = false)}>
-    <p>All services are rolled back, including those already updated:</p>
-    <ul>{#each one.services as service (service.name)}<li>{service.name}: {stepWords(service)}, {service.from === null ? 'its replicas are stopped and removed' : service.from === service.to ? 'unchanged' : `back to release ${service.from}`}</li>{/each}</ul>
-  </ConfirmDialog>
+  <PlanDialog request={planOf(`/deployments/${encodeURIComponent(id)}/abort`)} title="Abort deployment {one.id}?" action="Abort and roll back {count(one.services.length, 'service')}" danger command="muster deployments abort {shellQuote(id)}" act={abort} onclose={() => (asking = false)} />
 {/if}

@@ -5,12 +5,13 @@
   import BackupDialog from '../components/BackupDialog.svelte';
   import BackupTable from '../components/BackupTable.svelte';
   import BackupTargets from '../components/BackupTargets.svelte';
-  import ConfirmDialog from '../components/ConfirmDialog.svelte';
+  import PlanDialog from '../components/PlanDialog.svelte';
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import Table from '../components/Table.svelte';
+  import { planOfDelete } from '../lib/plans';
   import { api } from '../lib/api';
   import { hostHref, inScope } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
@@ -79,9 +80,7 @@
     <Section title="Backup targets"><BackupTargets {targets} {ondone} /></Section>
     {#if asking?.verb === 'delete'}
       {@const { volume } = asking}
-      <ConfirmDialog title="Delete the volume {nameOf(volume)}?" action="Delete volume" danger typed={volume.name} act={() => volumes.remove(volume).then(ondone)} {onclose}>
-        <p>The data of this {volume.state} volume on {volume.host} is deleted. Backups are kept.</p>
-      </ConfirmDialog>
+      <PlanDialog request={planOfDelete(`/volumes/${encodeURIComponent(volume.id)}`)} title="Delete the volume {nameOf(volume)}?" action="Delete volume" danger typed={volume.name} act={() => volumes.remove(volume).then(ondone)} {onclose} />
     {:else if asking}<BackupDialog volume={asking.volume} {targets} scheduled={asking.verb === 'schedule'} {ondone} {onclose} />{/if}
   {/if}
   <AsCommand command="muster volumes list" call={curl(window.location.origin, `${api.base}/volumes`)} more={[{ name: 'back up', text: 'muster volumes backup PROJECT/VOLUME' }, { name: 'backups', text: 'muster volumes backups' }]} />

@@ -1,5 +1,5 @@
 // Services and deployments for component tests: plain ones, to be changed where a test needs it.
-import type { Deployment, Release, Replica, Service } from '../lib/services';
+import type { Deployment, Plan, Release, Replica, Service } from '../lib/services';
 
 export function replica(over: Partial<Replica> = {}): Replica {
   return {
@@ -22,3 +22,5 @@ export function deployment(over: Partial<Deployment> = {}): Deployment {
     services: [{ name: 'web', from: 2, to: 3, state: 'waiting', reason: null, waits_for: 'replica 2 to be ready', ready: 1, old_ready: 0, wanted: 2 }], ...over,
   };
 }
+
+export const plan = (changes: Partial<Plan> = {}): Plan => ({ project: 'shop', services: [], warnings: [], refusals: [], text: [], destructive: [], ...changes });

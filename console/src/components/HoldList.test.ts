@@ -1,0 +1,25 @@
+// A hold is answered with the effects that were shown.
+import { fireEvent, render } from '@testing-library/svelte';
+import { afterEach, expect, test, vi } from 'vitest';
+import { api } from '../lib/api';
+import { holds } from '../lib/holds';
+import { session } from '../lib/session.svelte';
+import HoldList from './HoldList.svelte';
+
+afterEach(() => {
+  session.user = null;
+  vi.restoreAllMocks();
+});
+const hold = { id: 'project:shop', kind: 'project' as const, subject: 'shop', summary: 'A change is held.', effects: ['volume data is deleted'], since: null, on_release: 'It goes ahead.', on_discard: null };
+
+test('releasing confirms the listed effects', async () => {
+  session.user = { name: 'olga', role: 'operator' };
+  vi.spyOn(holds, 'list').mockResolvedValue([hold]);
+  const write = vi.spyOn(api, 'write').mockResolvedValue({ value: undefined, etag: null, status: 204 });
+  const { findByRole, getByRole, getByText, queryByRole } = render(HoldList);
+  await fireEvent.click(await findByRole('button', { name: 'Release' }));
+  expect(queryByRole('button', { name: 'Discard' })).toBeNull();
+  getByText('It goes ahead.');
+  await fireEvent.submit(getByRole('button', { name: 'Release hold', hidden: true }).closest('form')!);
+  expect(write).toHaveBeenCalledWith('POST', '/holds/project%3Ashop/release', { effects: ['volume data is deleted'] });
+});

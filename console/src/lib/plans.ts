@@ -1,0 +1,21 @@
+// The server's plan for a change. A hosting route has a twin at `<route>/plan`; fleet routes have previews.
+import { api } from './api';
+import type { Impact } from './assignments';
+import type { Plan } from './services';
+
+export interface PlanRequest {
+  method: 'GET' | 'POST' | 'PATCH' | 'DELETE';
+  path: string;
+  body?: object;
+}
+
+export const plans = {
+  load: async ({ method, path, body }: PlanRequest): Promise<Plan | Impact> =>
+    method === 'GET' ? api.get<Impact>(path) : (await api.write<Plan | Impact>(method, path, body)).value,
+};
+
+/** The plan of a hosting action. */
+export const planOf = (path: string, body?: object): PlanRequest => ({ method: 'POST', path: `${path}/plan`, body });
+
+/** The plan of a deletion. */
+export const planOfDelete = (path: string, query = ''): PlanRequest => ({ method: 'DELETE', path: `${path}/plan${query}` });
