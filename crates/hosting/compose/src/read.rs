@@ -249,9 +249,9 @@ fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseErro
 fn with_hint(text: &str, error: &ParseError) -> ParseError {
     let nearby_lines =
         (1..=error.position.line).zip(text.lines()).filter(|(number, _)| number + 1 >= error.position.line);
-    let hints = nearby_lines.filter_map(|(number, line)| {
-        line.trim_start_matches(' ').starts_with('\t').then(|| format!("; indent line {number} with spaces"))
-    });
+    let hints = nearby_lines
+        .filter(|(_, line)| line.trim_start_matches(' ').starts_with('\t'))
+        .map(|(number, _)| format!("; indent line {number} with spaces"));
     ParseError {
         position: error.position,
         reason: format!("invalid YAML: {}{}", error.reason, hints.take(1).collect::<String>()),
