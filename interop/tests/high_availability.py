@@ -66,7 +66,7 @@ class Postgres:
         options = ["--username=muster", "--pwfile=password", "--encoding=UTF8", "--locale=C", "--no-sync"]
         done = subprocess.run([*self.prefix, self.programs / "initdb", *options, "data"], cwd=self.folder, capture_output=True, text=True)
         equal(done.returncode, 0, f"exit code of initdb: {done.stderr}")
-        (self.folder / "data/pg_hba.conf").write_text("host all all all scram-sha-256\n")
+        (self.folder / "data/pg_hba.conf").write_text("host all all all scram-sha-256\nhost replication all all scram-sha-256\n")
         self.start()
 
     def start(self) -> None:
@@ -77,6 +77,18 @@ class Postgres:
     def crash(self) -> None:
         """An immediate shutdown: no checkpoint, and recovery from the WAL at the next start."""
         self.child.stop(60)
+
+    def take_copy(self) -> None:
+        """A replica that receives nothing after this moment."""
+        command = [*self.prefix, self.programs / "pg_basebackup", "--dbname", self.url, "--pgdata=copy", "--checkpoint=fast", "--no-sync"]
+        done = subprocess.run(command, cwd=self.folder, capture_output=True, text=True)
+        equal(done.returncode, 0, f"exit code of pg_basebackup: {done.stderr}")
+
+    def fail_over_to_copy(self) -> None:
+        self.crash()
+        (self.folder / "data").rename(self.folder / "lost")
+        (self.folder / "copy").rename(self.folder / "data")
+        self.start()
 
 
 class Deployment:
