@@ -4,9 +4,12 @@
 //! Only a configuration as it was written can be offered again. A Collector's own report is its re-serialised Go
 //! structs, which loses settings such as scrapers, operators, sampling policies and `enabled: false`.
 
-use model::document::tree::Node;
+use std::sync::Arc;
+
+use model::document::tree::{Node, Value};
 use opamp_proto::wire::AgentConfigFile;
 use redact::MASK;
+use redact::reference::PREFIX;
 
 use crate::bridge::Files;
 use crate::collector::{has_defaults, pipelines};
@@ -43,6 +46,39 @@ pub fn restore(effective: &Files, is_remote: bool) -> Option<ConfigFiles> {
     };
     let files = files.filter(|files| !files.iter().any(|file| is_masked(&file.body)));
     files.and_then(|files| ConfigFiles::try_new(files).ok()).or_else(|| local_only().filter(|_| !is_remote))
+}
+
+/// Prepares an agent's effective configuration for import, when the server may not know its secrets. Where `written`
+/// references a secret, the reference replaces the value. Whatever else looks like a secret is masked.
+pub fn with_secret_references(effective: ConfigFiles, written: Option<&ConfigFiles>) -> ConfigFiles {
+    let parse = |file: &ConfigFile| yaml::parse(file.body.as_bytes()).ok().flatten();
+    let written =
+        crate::document::merge(written.into_iter().flat_map(ConfigFiles::in_merge_order).filter_map(parse));
+    let files = effective.iter().map(|file| {
+        let trees = parse(file).zip(written.as_ref()).filter(|_| file.format() != crate::Format::Json);
+        let changed = trees.and_then(|(root, written)| {
+            Some(copy_references(&root, written)).filter(|changed| !changed.is_equivalent(&root))
+        });
+        let body = changed.and_then(|root| yaml::print(&root).ok()).unwrap_or_else(|| file.body.clone());
+        ConfigFile { body, ..file.clone() }
+    });
+    ConfigFiles::try_new(files).unwrap_or(effective).redacted()
+}
+
+fn copy_references(node: &Arc<Node>, written: &Arc<Node>) -> Arc<Node> {
+    let copy = |node: &Arc<Node>, written: Option<&Arc<Node>>| {
+        written.map_or_else(|| node.clone(), |written| copy_references(node, written))
+    };
+    match &node.value {
+        Value::Scalar(_) if written.text().is_some_and(|text| text.contains(PREFIX)) => written.clone(),
+        Value::Scalar(_) => node.clone(),
+        Value::List(items) => {
+            yaml::list(items.iter().enumerate().map(|(index, item)| copy(item, written.items().get(index))))
+        }
+        Value::Map(entries) => yaml::map(
+            entries.iter().map(|entry| (entry.key.as_str(), copy(&entry.value, written.get(&entry.key)))),
+        ),
+    }
 }
 
 /// Whether there is a pipeline besides the placeholder that a supervisor runs without a configuration.
@@ -100,6 +136,17 @@ mod tests {
         let encoded = "connectors: {}\nservice::telemetry::logs::sampling: {enabled: true}\n";
         assert_eq!(offered(&[SUPERVISOR, LOGS, encoded], true), None);
         assert_eq!(offered(&[LOGS, encoded], false).unwrap(), "{}\n");
+    }
+
+    #[test]
+    fn an_import_holds_no_secret_that_the_server_has_forgotten() {
+        let files = |body: &str| ConfigFiles::try_new([ConfigFile::new("", None, body)]).unwrap();
+        let written = files("a: {urls: [x, 'https://h/${secret:path}'], token: '${secret:key}'}");
+        let effective =
+            files("a: {urls: [y, 'https://h/rotated'], token: rotated}\nb: {password: rotated}\n");
+        let body = with_secret_references(effective, Some(&written)).into_vec().remove(0).body;
+        assert!(body.contains("https://h/${secret:path}") && body.contains("${secret:key}"), "{body}");
+        assert!(body.contains("- y") && !body.contains("rotated"), "{body}");
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod timeline;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_config::scrub;
 use bytes::Bytes;
 use fleet_api::agents::{AgentSummary, Drift, Offered};
 use fleet_store::{AgentQuery, ForgetOutcome, Store};
@@ -24,7 +25,7 @@ use opamp_server::Server;
 use store::{AuditEntry, StoreError};
 
 use crate::configs::Configs;
-use crate::opamp::{Endpoint, scrub};
+use crate::opamp::Endpoint;
 use crate::peers::route;
 
 /// Timeout for flushing session ends, since the database may not be accepting writes.

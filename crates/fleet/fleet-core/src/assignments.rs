@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use fleet_model::assignment::recovery::{Answer, Recovery};
 use fleet_model::assignment::rollout::batch_size;
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind, SlotContent, Strategy};
 use fleet_model::{Assignment, AssignmentState, ConfigState, Grant, Slot};
@@ -12,7 +13,7 @@ use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde_json::{Value, json};
 use server_base::clock;
-use store::{AuditEntry, Expected, StoreError};
+use store::{ActorKind, AuditEntry, Expected, StoreError};
 
 use super::preview::Proposal;
 use crate::configs::Configs;
@@ -50,35 +51,31 @@ impl Configs {
         let proposal = Proposal { id: None, slot: new.slot, selector: &new.selector, priority: new.priority };
         let eligible = self.eligible(proposal, new.revision).await?;
         let now = clock::now();
-        let created = self
-            .store
-            .create_assignment(
-                Assignment {
-                    id: AssignmentId(0),
-                    config: new.config,
-                    slot: new.slot,
-                    selector: new.selector,
-                    priority: new.priority,
-                    state: AssignmentState::Rolling,
-                    settled: new.strategy.is_immediate(new.batch_percent).then_some(new.revision),
-                    target: Some(new.revision),
-                    batch_percent: new.batch_percent,
-                    rollout_percent: new.batch_percent,
-                    batch_size: batch_size(eligible, new.batch_percent),
-                    batches: 0,
-                    rollout_strategy: new.strategy.clone(),
-                    strategy: new.strategy,
-                    rollout_started: now,
-                    approval: ApprovalState::NotRequested,
-                    pause: None,
-                    created_by: new.author,
-                    created_at: now,
-                    updated_at: now,
-                    version: 1,
-                },
-                audit,
-            )
-            .await?;
+        let mut assignment = Assignment {
+            id: AssignmentId(0),
+            config: new.config,
+            slot: new.slot,
+            selector: new.selector,
+            priority: new.priority,
+            state: AssignmentState::Rolling,
+            settled: new.strategy.is_immediate(new.batch_percent).then_some(new.revision),
+            target: Some(new.revision),
+            batch_percent: new.batch_percent,
+            rollout_percent: new.batch_percent,
+            batch_size: batch_size(eligible, new.batch_percent),
+            batches: 0,
+            rollout_strategy: new.strategy.clone(),
+            strategy: new.strategy,
+            rollout_started: now,
+            approval: ApprovalState::NotRequested,
+            pause: None,
+            created_by: new.author,
+            created_at: now,
+            updated_at: now,
+            version: 1,
+        };
+        self.recovery_for(&audit).start_rollout(&mut assignment);
+        let created = self.store.create_assignment(assignment, audit).await?;
         let mut next = Plan::clone(&plan);
         next.put(created.clone());
         self.commit_plan(server, next, created.id, Affected::AllAgents).await?;
@@ -107,20 +104,21 @@ impl Configs {
         let (is_immediate, now) = (strategy.is_immediate(percent), clock::now());
         // Agents that already have the revision from an earlier attempt stay part of the rollout.
         let retained = || plan.grants(id).filter(|(_, grant)| grant.is_for(revision) && !is_immediate);
-        let updated = Assignment {
+        let mut updated = Assignment {
             state: AssignmentState::Rolling,
             settled: if is_immediate { Some(revision) } else { current.settled },
             target: Some(revision),
             rollout_percent: percent,
             batch_size: batch_size(eligible, percent),
             batches: retained().map(|(_, grant)| grant.batch).max().unwrap_or(0),
-            rollout_strategy: strategy,
+            rollout_strategy: Strategy { record: None, ..strategy },
             rollout_started: now,
             approval: ApprovalState::NotRequested,
             pause: None,
             updated_at: now,
             ..current.clone()
         };
+        self.recovery_for(&audit).start_rollout(&mut updated);
         let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
             // A composed offer has its own hash.
             offer if current.slot.is_config() && plan.has_stacks() => {
@@ -175,7 +173,8 @@ impl Configs {
         let plan = self.plan();
         let mut updated = find(&plan, id, &versions)?.clone();
         amend(&mut updated);
-        if updated.state == AssignmentState::Rolling || updated.state == AssignmentState::Paused {
+        self.recovery_for(&audit).unfreeze(&mut updated);
+        if updated.is_open() {
             let target = updated.target.unwrap_or(RevisionId(0));
             let eligible = self.eligible((&updated).into(), target).await?;
             updated.batch_size = batch_size(eligible, updated.rollout_percent);
@@ -220,12 +219,13 @@ impl Configs {
             return Err(ChangeError::State("only a paused rollout can be resumed"));
         }
         let faulty_agents = self.faulty(server, &plan, current);
-        let updated = Assignment {
+        let mut updated = Assignment {
             state: AssignmentState::Rolling,
             pause: None,
             updated_at: clock::now(),
             ..current.clone()
         };
+        self.recovery_for(&audit).unfreeze(&mut updated);
         self.change(
             server,
             &plan,
@@ -249,8 +249,9 @@ impl Configs {
         if (current.state, current.approval) != (AssignmentState::Rolling, ApprovalState::Pending) {
             return Err(ChangeError::State("the rollout is not awaiting approval"));
         }
-        let updated =
+        let mut updated =
             Assignment { approval: ApprovalState::Approved, updated_at: clock::now(), ..current.clone() };
+        self.recovery_for(&audit).unfreeze(&mut updated);
         self.change(server, &plan, AssignmentChange::of(updated), audit).await
     }
 
@@ -266,7 +267,7 @@ impl Configs {
         let _guard = self.change_lock.lock().await;
         let plan = self.plan();
         let current = find(&plan, id, &versions)?;
-        if !matches!(current.state, AssignmentState::Rolling | AssignmentState::Paused) {
+        if !current.is_open() {
             return Err(ChangeError::State("no rollout is in progress"));
         }
         let (state, updated_at) = (AssignmentState::Aborted, clock::now());
@@ -299,7 +300,13 @@ impl Configs {
         }
         if clear {
             let (state, updated_at) = (AssignmentState::Clearing, clock::now());
-            let updated = Assignment { state, pause: None, updated_at, ..current.clone() };
+            let mut updated = Assignment { state, pause: None, updated_at, ..current.clone() };
+            let recovery = self.recovery_for(&audit);
+            recovery.unfreeze(&mut updated);
+            // Taking a layer off an agent would also send it the database's base.
+            if !current.slot.is_layer() {
+                recovery.set_answer(&mut updated, Answer::AtOnce);
+            }
             // A withdrawn assignment has no configuration left to clear.
             let change =
                 AssignmentChange { settle: plan.withdrawn.contains(&id), ..AssignmentChange::of(updated) };
@@ -316,6 +323,27 @@ impl Configs {
         next.remove(id);
         self.commit_plan(server, next, id, Affected::AllAgents).await?;
         Ok(())
+    }
+
+    /// Records what happens to an assignment's agents that differ from a database that lost changes.
+    pub async fn answer(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        answer: Answer,
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let _guard = self.change_lock.lock().await;
+        let plan = self.plan();
+        let mut updated = plan.assignment(id).ok_or(ChangeError::Unknown(id))?.clone();
+        self.recovery_for(&audit).set_answer(&mut updated, answer);
+        updated.updated_at = clock::now();
+        self.change(server, &plan, AssignmentChange::of(updated), audit).await
+    }
+
+    /// The loss and the freeze that a change can answer. An unattended actor answers neither.
+    fn recovery_for(&self, audit: &AuditEntry) -> Recovery {
+        if audit.actor.kind == ActorKind::System { Recovery::default() } else { self.recovery() }
     }
 
     /// Drops a removed agent's pin from the plan. The stored pin was deleted with its row.
@@ -373,10 +401,11 @@ impl Configs {
         Ok(report)
     }
 
-    /// Drops the labels and rejections of removed agents.
+    /// Drops the labels, rejections and outlines of removed agents.
     pub(crate) async fn forget_labels(&self, uids: &[InstanceUid]) {
         let _guard = self.change_lock.lock().await;
         uids.iter().for_each(|uid| self.rejections.set(*uid, None));
+        uids.iter().for_each(|uid| self.ledger.lock().record(*uid, Default::default()));
         if self.plan().has_labels(uids) {
             let mut next = Plan::clone(&self.plan());
             next.label(uids.iter().map(|uid| (*uid, Labels::new())));

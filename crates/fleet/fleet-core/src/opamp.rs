@@ -5,7 +5,6 @@ mod capture;
 mod endpoint;
 mod origin;
 pub(crate) mod polls;
-pub(crate) mod scrub;
 mod state;
 mod write_behind;
 mod write_queue;

@@ -6,7 +6,6 @@ pub mod catalogue;
 pub(crate) mod compose;
 pub(crate) mod profile;
 pub(crate) mod secrets;
-pub(crate) mod slot_status;
 pub(crate) mod stack;
 
 use std::collections::{HashMap, HashSet};
@@ -302,10 +301,7 @@ impl Plan {
     /// A copy in which every rollout in progress has finished.
     pub(super) fn finished(&self) -> Self {
         let (mut next, mut all) = (self.clone(), self.assignments.to_vec());
-        for one in all
-            .iter_mut()
-            .filter(|one| matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused))
-        {
+        for one in all.iter_mut().filter(|one| one.is_open()) {
             one.settled = one.goal();
             one.target = None;
             one.state = AssignmentState::Done;
@@ -443,7 +439,7 @@ impl Plan {
     }
 
     /// The override of an agent.
-    pub(crate) fn pinned(&self, uid: InstanceUid) -> Option<&Override> {
+    pub fn pinned(&self, uid: InstanceUid) -> Option<&Override> {
         self.overrides.get(&uid)
     }
 

@@ -1,6 +1,7 @@
 //! Drives rollouts: collects agent changes, persists placements and steps each rollout's state machine. A batch is
 //! durable before its offers are sent, so after a crash exactly the same agents are offered the same revision.
 
+mod arrivals;
 mod candidate;
 mod candidates;
 mod coverage;
@@ -21,8 +22,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use fleet_model::assignment::recovery::Recovery;
 use fleet_model::assignment::rollout::Coverage;
-use fleet_model::assignment::strategy::RolloutRecord;
 use fleet_model::assignment::{ApplyStatus, ApprovalState, FaultKind, Rollout, Step};
 use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Slot};
 use fleet_store::assignments::RolloutSample;
@@ -33,7 +34,7 @@ use opamp_server::Server;
 pub(crate) use release::{Prepare, Prepared};
 use server_base::clock;
 use server_base::events::Hub;
-use steps::{audit_entry, describe, finish};
+use steps::{audit_entry, describe};
 use store::StoreError;
 use tokio::time::Instant;
 
@@ -63,13 +64,6 @@ fn is_assumed(apply_status: ApplyStatus, placement: &ConfigPlacement) -> bool {
     apply_status == ApplyStatus::Applied && placement.state == ConfigState::Offered
 }
 
-/// Returns the stored record of an assignment's current rollout, creating it if needed.
-fn record(assignment: &mut Assignment) -> &mut RolloutRecord {
-    let new = RolloutRecord { started: assignment.rollout_started, ..RolloutRecord::default() };
-    let record = RolloutRecord::of(assignment).unwrap_or(new);
-    assignment.rollout_strategy.record.insert(record)
-}
-
 #[derive(Debug)]
 pub(crate) struct Rollouts {
     pub(crate) configs: Arc<Configs>,
@@ -79,6 +73,7 @@ pub(crate) struct Rollouts {
     /// The state machine of each active rollout, with the target and start time that it was created for.
     running: HashMap<AssignmentId, ((RevisionId, UnixMillis), Rollout)>,
     departures: HashMap<AssignmentId, departures::Departures>,
+    arrivals: arrivals::Arrivals,
     validations: validation::Validations,
     /// The last sample of each rollout's chart.
     sampled: HashMap<AssignmentId, RolloutSample>,
@@ -91,6 +86,8 @@ pub(crate) struct Rollouts {
     /// When this server became leader or the membership last changed. Agents may have been unable to respond before
     /// then.
     started: UnixMillis,
+    /// The state of the history that the state machines were created in.
+    recovery: Recovery,
     /// Time of the last presence check.
     last_presence_check: Instant,
     /// How long to wait for disconnected agents.
@@ -108,12 +105,14 @@ impl Rollouts {
         absence_timeout: Option<Duration>,
     ) -> Self {
         Self {
+            recovery: configs.recovery(),
             configs,
             server,
             store,
             hub,
             running: HashMap::new(),
             departures: HashMap::new(),
+            arrivals: arrivals::Arrivals::default(),
             validations: HashMap::new(),
             sampled: HashMap::new(),
             faults: HashMap::new(),
@@ -142,6 +141,8 @@ impl Rollouts {
             if !self.configs.is_leader.load(Ordering::Acquire) {
                 self.started = clock::now();
                 self.record(&mut placements).await;
+                // The leader has been told, and a new one searches the store.
+                self.arrivals = arrivals::Arrivals::default();
                 continue;
             }
             // Create the state machines first, so that no update is lost.
@@ -173,7 +174,14 @@ impl Rollouts {
                 "offers to OpAMP Bridges are waiting for the database"
             );
         }
+        if let Err(error) = self.configs.review_recovery(&self.server).await {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "cannot compare agents with the database"
+            );
+        }
         self.drain_updates(placements);
+        self.configs.review_holds(&self.server).await;
         self.persist_placements(placements).await;
         self.configs.retry_damped_agents(&self.server);
         self.check_drift().await;
@@ -212,6 +220,7 @@ impl Rollouts {
 
     /// Passes an agent's update to the state machines. The agent may have disconnected since.
     fn apply_update(&mut self, plan: &Plan, (uid, slot): (InstanceUid, Slot), update: &AgentUpdate) {
+        self.note_arrival(plan, &update.placement);
         for (id, ((target, _), rollout)) in &mut self.running {
             let Some(assignment) = plan.assignment(*id).filter(|one| one.slot == slot) else { continue };
             if update.progressed {
@@ -221,14 +230,14 @@ impl Rollouts {
                 placement.assignment == Some(*id) && placement.revision == Some(*target)
             };
             let fault = update.fault.as_deref().filter(|placement| is_target(placement));
-            let is_immediate = assignment.settled == Some(*target);
+            let is_immediate = assignment.has_implicit_grants();
             if is_immediate && !rollout.has(uid) && (fault.is_some() || is_target(&update.placement)) {
                 rollout.release(uid, &late_joiner_grant(*target, update.was_healthy));
             }
             if let Some(fault) = fault {
                 rollout.update_status(uid, ApplyStatus::Failed, update.healthy);
                 self.faults.insert((uid, slot), fault.reason.clone());
-            } else if update.placement.assignment != Some(*id) {
+            } else if update.placement.assignment != Some(*id) || update.placement.is_kept() {
                 rollout.forget(uid);
             } else if let Some(apply_status) = update.apply_status.filter(|_| is_target(&update.placement)) {
                 // Progress with another revision is irrelevant to this one.
@@ -292,8 +301,9 @@ impl Rollouts {
 
     /// Advances every rollout by one step.
     async fn step_all(&mut self) -> Result<(), StoreError> {
-        let plan = self.configs.plan();
-        for assignment in plan.assignments() {
+        self.reopen_all().await?;
+        let (plan, recovery) = (self.configs.plan(), self.configs.recovery());
+        for assignment in plan.assignments().iter().filter(|one| !recovery.is_frozen(one)) {
             match assignment.state {
                 AssignmentState::Rolling => self.step(assignment.id).await?,
                 AssignmentState::RollingBack => self.finish_rollback(assignment.id).await?,
@@ -334,7 +344,7 @@ impl Rollouts {
         let unchanged = || AssignmentChange::of(Assignment { updated_at: now, ..assignment.clone() });
         let Some(mut change) = change.or_else(|| (!failed.is_empty()).then(unchanged)) else { return Ok(()) };
         if let Some((_, rollout)) = self.running.get(&id) {
-            let recorded = &mut record(&mut change.assignment).coverage;
+            let recorded = &mut change.assignment.record_mut().coverage;
             *recorded = Coverage { validation: recorded.validation, ..rollout.status(now).coverage };
         }
         self.commit_change(&plan, AssignmentChange { failed: failed.clone(), ..change }).await?;
@@ -388,18 +398,19 @@ impl Rollouts {
                 Some(AssignmentChange::of(Assignment { approval, updated_at: now, ..assignment.clone() }))
             }
             Step::Release(size) => self.release(plan, (assignment, target), candidates, size, now).await?,
+            Step::Wait(_) => None,
             // A pending canary stage prevents the rollout from finishing, even if no agent is connected.
-            _ if release::canary(assignment).is_some() => {
+            Step::Finish if release::canary(assignment).is_some() => {
                 self.release(plan, (assignment, target), candidates, 0, now).await?
             }
-            _ => Some(finish(assignment, target, now)),
+            Step::Finish => self.end(plan, (assignment, target), now).await?,
         };
         let Some(mut change) = change else { return Ok((None, false)) };
         if change.assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoCanary) {
             change.event = steps::event(plan, &change.assignment);
         }
         if !change.grant.is_empty() {
-            let recorded = record(&mut change.assignment);
+            let recorded = change.assignment.record_mut();
             recorded.fleet = fleet;
             recorded.coverage.validation += validated;
         }
@@ -419,7 +430,7 @@ impl Rollouts {
             assignment = id.0,
             state = %updated.state,
             released = change.grant.len(),
-            "assignment {id}: {}", describe(&change)
+            "assignment {id}: {}", describe(plan, &change)
         );
         let mut next = plan.clone();
         next.apply(&change, updated);

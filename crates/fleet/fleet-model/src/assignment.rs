@@ -16,8 +16,10 @@ pub mod apply_status;
 pub mod damper;
 pub mod delivery;
 pub mod desired;
+pub mod recovery;
 pub mod rollout;
 pub mod slot;
+pub mod slot_status;
 pub mod strategy;
 
 pub use apply_status::{ApplyStatus, ConfigPlacement, ConfigState, ReportedStatus};
@@ -25,6 +27,7 @@ pub use damper::Damper;
 pub use desired::{Desired, DesiredSource, desired};
 pub use rollout::{Fault, FaultKind, Rollout, Step};
 pub use slot::Slot;
+use strategy::RolloutRecord;
 pub use strategy::Strategy;
 
 /// Default batch size, as a percentage of the agents.
@@ -37,7 +40,7 @@ states! {
         Rolling = "rolling",
         /// A rollout waits for an operator.
         Paused = "paused",
-        /// Every agent gets the settled revision.
+        /// No connected agent is left to release. A target that remains is not proven, and reaches later agents in stages.
         Done = "done",
         /// A rollout was aborted. Agents that have the new revision keep it, and no others get it.
         Aborted = "aborted",
@@ -118,6 +121,56 @@ impl Assignment {
     /// Returns the revision that its agents should converge on: the target, or else the settled one.
     pub fn goal(&self) -> Option<RevisionId> {
         self.target.or(self.settled)
+    }
+
+    /// Whether its target can still be released to more agents.
+    pub const fn is_open(&self) -> bool {
+        use AssignmentState::{Done, Paused, Rolling};
+        self.target.is_some() && matches!(self.state, Rolling | Paused | Done)
+    }
+
+    /// Whether its rollout watches every agent that has the target, because they get it without a grant.
+    pub fn has_implicit_grants(&self) -> bool {
+        self.target.is_some()
+            && self.settled == self.target
+            && RolloutRecord::of(self).is_none_or(|record| !record.is_catch_up)
+    }
+
+    /// The record of its current rollout, created if needed.
+    pub fn record_mut(&mut self) -> &mut RolloutRecord {
+        let new = RolloutRecord { started: self.rollout_started, ..RolloutRecord::default() };
+        let record = RolloutRecord::of(self).unwrap_or(new);
+        self.rollout_strategy.record.insert(record)
+    }
+
+    /// The assignment after its rollout ran out of agents before it proved the target.
+    #[must_use]
+    pub fn suspended(&self, now: UnixMillis) -> Self {
+        let mut next = Self { state: AssignmentState::Done, pause: None, updated_at: now, ..self.clone() };
+        next.record_mut().closed_stage = self.batches;
+        next
+    }
+
+    /// The assignment after agents arrived that need stages. A suspended rollout continues; otherwise a new one
+    /// catches them up with the settled revision.
+    #[must_use]
+    pub fn reopened(&self, now: UnixMillis) -> Self {
+        let mut next = Self { state: AssignmentState::Rolling, updated_at: now, ..self.clone() };
+        if self.target.is_none() {
+            let RolloutRecord { answer, unfrozen, .. } = RolloutRecord::of(self).unwrap_or_default();
+            next.target = self.settled;
+            next.batches = 0;
+            next.approval = ApprovalState::NotRequested;
+            next.rollout_started = now;
+            *next.record_mut() = RolloutRecord {
+                started: now,
+                is_catch_up: true,
+                answer,
+                unfrozen,
+                ..RolloutRecord::default()
+            };
+        }
+        next
     }
 }
 

@@ -23,6 +23,7 @@ pub(crate) mod prefetch;
 pub(crate) mod preview;
 mod pushdown;
 pub mod query;
+mod recovery;
 mod replace;
 mod report;
 pub(crate) mod row;

@@ -1,7 +1,8 @@
 //! Assignments, grants, overrides, placements and previews.
 
+use fleet_model::assignment::recovery::KEPT;
 use fleet_model::assignment::{Fault, FaultKind};
-use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Grant};
+use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Grant, Slot};
 use fleet_store::{
     AgentQuery, AssignmentChange, ChangeOutcome, ConfigRow, Override, PresenceChange, PreviewQuery,
     RevisionBase,
@@ -30,7 +31,7 @@ fn new_assignment(config: &ConfigRow) -> Assignment {
         batch_percent: 10,
         batch_size: 3,
         rollout_percent: 25,
-        slot: fleet_model::Slot::Config,
+        slot: Slot::Config,
         batches: 0,
         strategy: fleet_model::assignment::Strategy { soak_seconds: Some(5), ..Default::default() },
         rollout_strategy: fleet_model::assignment::Strategy {
@@ -152,6 +153,35 @@ fn new_placement(state: ConfigState, revision: Option<RevisionId>) -> ConfigPlac
 }
 
 #[tokio::test]
+async fn agents_that_keep_what_they_run_are_found_once_and_a_comparison_covers_one_loss() {
+    let fixture = fleet().await;
+    let (store, config) = (&fixture.store, config(&fixture).await);
+    let id = store.create_assignment(new_assignment(&config), entry()).await.unwrap().id;
+    let kept = |assignment| ConfigPlacement { assignment, reason: KEPT.into(), ..ConfigPlacement::UNMANAGED };
+    let layer = Slot::Layer(config.id);
+    let placements = [(1, Slot::Config, None), (1, layer, Some(id)), (4, layer, Some(id))];
+    store.put_slot_placements(placements.map(|(n, slot, id)| (uid(n), slot, kept(id))).into()).await.unwrap();
+    let mut counts = store.kept_counts().await.unwrap();
+    counts.sort();
+    assert_eq!(counts, [(None, 1), (Some(id), 1)]);
+    assert_eq!(store.kept_agents(None).await.unwrap(), [(uid(1), None)]);
+    assert_eq!(store.kept_agents(Some(id)).await.unwrap(), [(uid(4), None)]);
+    assert!(store.connected_placements().await.unwrap().contains(&kept(Some(id))));
+
+    let later = UnixMillis(NOW.0 + 1);
+    for (since, offline) in [(NOW, 1), (later, 0)] {
+        let all = vec![(id, Selector::everything())];
+        assert_eq!(
+            store.match_counts_since(Slot::Config, all, Some(since)).await.unwrap()[0].1.offline,
+            offline
+        );
+    }
+    store.put_recovered_parts(vec![(uid(1), 0, NOW), (uid(1), -1, NOW), (uid(99), 0, NOW)]).await.unwrap();
+    store.put_recovered_parts(vec![(uid(1), -1, later)]).await.unwrap();
+    assert_eq!(store.recovered_parts(uid(1), later).await.unwrap(), [-1]);
+}
+
+#[tokio::test]
 async fn lists_filter_by_placement() {
     let fixture = fleet().await;
     let config = config(&fixture).await;
@@ -248,7 +278,7 @@ async fn preview_reports_each_agents_outcome() {
     fixture.store.set_override(pin, entry()).await.unwrap();
     let query = PreviewQuery {
         platforms: Vec::new(),
-        slot: fleet_model::Slot::Config,
+        slot: Slot::Config,
         selector: Selector::parse("env=prod").unwrap(),
         stronger: Vec::new(),
         revision: Some(revision),

@@ -90,6 +90,11 @@ pub(super) async fn finish(
     };
     let covered = assignment.gates.as_ref().filter(|_| limit.is_some());
     covered.filter(|_| assignment.state == "done").into_iter().for_each(stages::warn_of_uncovered_gates);
+    if assignment.state == "done" && assignment.settled_revision != Some(assignment.revision) {
+        output::note(
+            "Too few agents were connected to prove this revision. Agents that arrive get it in stages.",
+        );
+    }
     let gates = stages::gates(covered, "validated it first");
     let table = || format!("assignment/{} {label}: {}{gates}", assignment.id, progress(&assignment));
     output::value(format, &assignment, table, || vec![assignment.id.clone()])?;

@@ -2,6 +2,7 @@
 //! from the store otherwise.
 
 use agent_config::ConfigFiles;
+use agent_config::scrub;
 use agent_config::secret::Scrubber;
 use bytes::Bytes;
 use fleet_api::agents::{AgentConfig, Drift, Offered};
@@ -11,7 +12,6 @@ use opamp_proto::InstanceUid;
 
 use super::sessions::Session;
 use crate::configs::{Plan, to_config_files};
-use crate::opamp::scrub;
 use crate::preview::render::masked;
 
 /// Returns an agent's placement, preferring the live session to the store.

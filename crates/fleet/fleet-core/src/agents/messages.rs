@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use agent_config::scrub::Scrub;
 use agent_config::secret::Scrubber;
 use bytes::Bytes;
 use fleet_api::history::{AgentMessage, Messages};
@@ -15,7 +16,6 @@ use serde_json::{Map, Value, json};
 use server_base::clock::rfc3339;
 
 use super::detail;
-use crate::opamp::scrub::Scrub;
 use crate::opamp::{CaptureSnapshot, CapturedMessage};
 
 /// Converts an agent's captured messages to the API type.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use agent_config::{ConfigFiles, bridge};
 use fleet_model::assignment::Desired;
-use fleet_model::{AssignmentState, ConfigState, Slot};
+use fleet_model::assignment::slot_status::SlotStatus;
+use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, Slot};
 use model::AssignmentId;
 use opamp_proto::Part;
 use opamp_proto::server::OfferState;
@@ -14,7 +15,6 @@ use opamp_server::StatusReport;
 use super::{AgentUpdate, ConfigTracker, Configs};
 use crate::opamp::LiveAgent;
 use crate::plan::Plan;
-use crate::plan::slot_status::SlotStatus;
 use crate::plan::stack::Stack;
 
 impl Configs {
@@ -111,7 +111,10 @@ impl Configs {
         let plan = self.plan();
         let desired = plan.desired(Slot::Config, agent.instance_uid(), tracker.winner);
         let is_current = |stack: &Stack| stack.is_current(&plan, agent.instance_uid(), id);
-        if desired == tracker.desired && tracker.stack.as_deref().map_or(!plan.has_stacks(), is_current) {
+        if desired == tracker.desired
+            && tracker.stack.as_deref().map_or(!plan.has_stacks(), is_current)
+            && !agent.data().keeps_config()
+        {
             return;
         }
         set_desired(agent, tracker, desired);
@@ -186,7 +189,7 @@ impl Configs {
         }
         tracker.needs_drift_check |= reports_config_after_offer(agent, report);
         tracker.needs_drift_check |= already_applied(agent, tracker);
-        let placement = agent.read(|session| tracker.compute_placement(&plan, session));
+        let placement = compute_placement(agent, &plan, tracker);
         // A rollout may be waiting for this agent even if its state is unchanged, because health counts too. A drift
         // check may also be pending.
         let is_awaited = tracker.desired.assignment().is_some() || tracker.needs_drift_check;
@@ -199,7 +202,7 @@ impl Configs {
 
     /// Recomputes the agent's placement and queues an update if needed.
     fn update_placement(&self, agent: &Arc<LiveAgent>, plan: &Plan, tracker: &mut ConfigTracker) {
-        let placement = agent.read(|session| tracker.compute_placement(plan, session));
+        let placement = compute_placement(agent, plan, tracker);
         if placement != tracker.placement || tracker.needs_drift_check {
             tracker.placement = placement;
             self.record_base_update(agent, tracker);
@@ -224,6 +227,7 @@ impl Configs {
         for (part, slot_status) in
             tracker.stack.iter_mut().flat_map(|stack| &mut stack.parts[1..]).zip(layers)
         {
+            let slot_status = slot_status.kept_if(agent.data().keeps_config());
             let current = (slot_status.placement.state, slot_status.apply_status);
             let before = part.last_reported.replace(current);
             let assignment = slot_status.desired.assignment().and_then(|id| plan.assignment(id));
@@ -253,7 +257,7 @@ impl Configs {
         self.record_update((agent.instance_uid(), Slot::Config), update);
     }
 
-    /// Looks up the offer for the desired configuration and passes it to the guard. Only the guard updates the session.
+    /// Looks up the offer for the desired configuration and passes it to the guard. Only the guard gives the session one.
     fn offer(
         &self,
         agent: &LiveAgent,
@@ -275,7 +279,11 @@ impl Configs {
         if rejection != known && is_described(agent) {
             self.rejections.set(uid, rejection);
         }
-        self.guard(agent, plan, tracker, report);
+        if self.may_offer_config(agent, plan, tracker) {
+            self.guard(agent, plan, tracker, report);
+        } else if agent.read(|session| session.offered().is_some()) {
+            agent.offer_config(None);
+        }
     }
 
     /// Returns the desired files if the agent reports them as applied and a drift check is pending. Pass the
@@ -301,6 +309,12 @@ impl Configs {
             self.update_placement(agent, &self.plan(), tracker);
         }
     }
+}
+
+fn compute_placement(agent: &LiveAgent, plan: &Plan, tracker: &mut ConfigTracker) -> ConfigPlacement {
+    let placement = agent.read(|session| tracker.compute_placement(plan, session));
+    let status = SlotStatus { desired: tracker.desired, placement, apply_status: None, was_healthy: true };
+    status.kept_if(agent.data().keeps_config()).placement
 }
 
 fn is_described(agent: &LiveAgent) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fleet_model::assignment::rollout::APPLY_TIMEOUT;
 use fleet_model::assignment::{FaultKind, Rollout};
-use fleet_model::{Assignment, Grant, Slot};
+use fleet_model::{Assignment, AssignmentState, ConfigPlacement, Grant, Slot};
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
@@ -43,6 +43,18 @@ impl Configs {
         }
     }
 
+    /// The assignment that is done, but has to release a stage for a connected agent with this placement.
+    pub(crate) fn awaited_assignment(
+        &self,
+        plan: &Plan,
+        placement: &ConfigPlacement,
+    ) -> Option<AssignmentId> {
+        let assignment = plan.assignment(placement.assignment?)?;
+        let may_wait =
+            assignment.state == AssignmentState::Done && (assignment.target.is_some() || placement.is_kept());
+        (may_wait && self.recovery().awaits_stage(assignment, placement)).then_some(assignment.id)
+    }
+
     /// Returns a rollout's agents with open faults, from those released so far or from all agents in an immediate
     /// rollout.
     pub(crate) fn faulty(
@@ -59,7 +71,7 @@ impl Configs {
             .is_some_and(|fault| matches!(fault.kind, FaultKind::NoAnswer | FaultKind::Left));
         let now = clock::now().after(if is_silence { APPLY_TIMEOUT } else { Duration::ZERO });
         let mut rollout = Rollout::new(assignment.batch_size, None);
-        if let Some(target) = assignment.target.filter(|target| assignment.settled == Some(*target)) {
+        if let Some(target) = assignment.target.filter(|_| assignment.has_implicit_grants()) {
             self.observe_all(server, assignment, |uid, observed| {
                 immediate_grant(observed, assignment, target)
                     .iter()

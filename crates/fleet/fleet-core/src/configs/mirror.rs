@@ -227,15 +227,7 @@ impl Configs {
         let failures = groups.map(|group| (group.reason, group.agents, Uid(group.example))).collect();
         let touched = self.changed_agents(&mut sent).filter(|_| !is_full);
         let departures = std::mem::take(&mut *lock(&self.relay.departures));
-        SyncReply {
-            sequence: sent.sequence,
-            is_full,
-            changed,
-            updates: updates,
-            departures,
-            touched,
-            failures,
-        }
+        SyncReply { sequence: sent.sequence, is_full, changed, updates, departures, touched, failures }
     }
 
     fn changed_agents(&self, sent: &mut SentState) -> Option<Vec<Uid>> {
@@ -256,12 +248,18 @@ impl Configs {
         touched
     }
 
-    /// Buffers an update for the leader while a rollout is running.
+    /// Buffers an update for the leader while a rollout is running, or if the agent waits for one.
     pub(super) fn relay(&self, key: (InstanceUid, Slot), update: &AgentUpdate) {
         let is_rolling = |assignment: &Assignment| {
             assignment.state == AssignmentState::Rolling && assignment.slot == key.1
         };
-        if !self.is_leader.load(Ordering::Acquire) && self.plan().assignments().iter().any(is_rolling) {
+        if self.is_leader.load(Ordering::Acquire) {
+            return;
+        }
+        let plan = self.plan();
+        if plan.assignments().iter().any(is_rolling)
+            || self.awaited_assignment(&plan, &update.placement).is_some()
+        {
             super::merge(&mut lock(&self.relay.updates), key, update.clone());
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use fleet_model::assignment::ApplyStatus;
 use fleet_model::assignment::delivery::Sample;
 use fleet_model::assignment::rollout::Incarnation;
+use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::{Assignment, Slot};
 use model::UnixMillis;
 use opamp_proto::{InstanceUid, Part};
@@ -13,7 +14,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Configs;
 use crate::opamp::{Endpoint, LiveAgent};
-use crate::plan::slot_status::SlotStatus;
 
 /// One agent in one slot.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

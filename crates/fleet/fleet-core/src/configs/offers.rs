@@ -2,13 +2,15 @@
 //! and the agent's progress. `decide` does the same for the configuration, and the rollout task sees both as `SlotStatus`.
 
 mod connection;
+mod kept;
 mod packages;
 mod shared;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use fleet_model::assignment::{ApplyStatus, SlotContent};
+use fleet_model::assignment::slot_status::{Outcome, SlotStatus};
+use fleet_model::assignment::{ApplyStatus, Desired, SlotContent};
 use fleet_model::{ConfigState, Slot};
 use model::{AssignmentId, RevisionId};
 use opamp_proto::Part;
@@ -18,7 +20,6 @@ use opamp_server::StatusReport;
 
 use super::{AgentUpdate, ConfigTracker, Configs, Plan};
 use crate::opamp::{LiveAgent, OfferedCredential};
-use crate::plan::slot_status::{Outcome, SlotStatus};
 
 /// Offer state of an agent that has such an assignment or a credential, or that reported a status for either.
 #[derive(Debug, Default)]
@@ -113,27 +114,26 @@ impl Configs {
                 self.notify(agent, slot, &SlotStatus::UNMANAGED, false);
             }
         }
+        let kept = self.kept_offers(agent, &plan, offers);
         for AssignedSlot { slot, winner, slot_status } in &mut offers.slots {
             let before = slot_status.clone();
             slot_status.desired = plan.desired(*slot, agent.instance_uid(), Some(*winner));
             if slot_status.desired != before.desired {
                 slot_status.was_healthy = agent.data().health() != Some(false);
             }
-            let capabilities = agent.read(|session| session.capabilities());
-            let goal = plan.assignment(*winner).and_then(fleet_model::Assignment::goal);
-            slot_status.record(match *slot {
-                slot if !slot.accepted_by(capabilities) => {
-                    Outcome::Unsupported(slot.unsupported_message().into())
-                }
-                Slot::Package(_) => offers.packages.outcome(&plan, slot_status.desired, goal, capabilities),
-                slot => offers.settings.outcome(&plan, slot, (slot_status.desired, goal), capabilities),
-            });
+            let statuses = (&offers.settings, &offers.packages);
+            slot_status.record(outcome(agent, &plan, statuses, *slot, slot_status.desired));
+            if kept.slots.contains(slot) {
+                *slot_status = slot_status.clone().kept_if(true);
+            }
             if *slot_status != before || changed(Part::Health).is_some() {
                 self.notify(agent, *slot, slot_status, slot_status.placement != before.placement);
             }
         }
-        connection::offer(agent, offers, &plan, &self.offers);
-        packages::offer(agent, offers, &plan, &self.offers);
+        connection::offer(agent, (offers, &kept), &plan, &self.offers);
+        if !kept.packages {
+            packages::offer(agent, offers, &plan, &self.offers);
+        }
     }
 
     fn notify(&self, agent: &LiveAgent, slot: Slot, slot_status: &SlotStatus, placement_changed: bool) {
@@ -169,15 +169,34 @@ impl Configs {
         let tracker = guard.as_ref()?;
         if slot.is_layer() {
             let plan = self.plan();
-            return agent.read(|session| tracker.layers(&plan, session, Some(slot))).pop();
+            let layer = agent.read(|session| tracker.layers(&plan, session, Some(slot))).pop()?;
+            return Some(layer.kept_if(agent.data().keeps_config()));
         }
         let apply_status = agent.read(|session| tracker.apply_status(session));
-        Some(SlotStatus {
+        let base = SlotStatus {
             desired: tracker.desired,
             placement: tracker.placement.clone(),
             apply_status,
             was_healthy: tracker.was_healthy,
-        })
+        };
+        Some(base.kept_if(agent.data().keeps_config()))
+    }
+}
+
+/// An agent's progress in one slot, from its reported statuses.
+fn outcome(
+    agent: &LiveAgent,
+    plan: &Plan,
+    (settings, packages): (&connection::Status, &packages::Statuses),
+    slot: Slot,
+    desired: Desired,
+) -> Outcome {
+    let capabilities = agent.read(|session| session.capabilities());
+    let goal = desired.assignment().and_then(|id| plan.assignment(id)?.goal());
+    match slot {
+        slot if !slot.accepted_by(capabilities) => Outcome::Unsupported(slot.unsupported_message().into()),
+        Slot::Package(_) => packages.outcome(plan, desired, goal, capabilities),
+        slot => settings.outcome(plan, slot, (desired, goal), capabilities),
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use agent_config::scrub;
 use agent_config::secret::Scrubber;
 use bytes::Bytes;
 use fleet_model::Transport;
@@ -26,7 +27,7 @@ use tokio::time::Instant;
 
 use super::state::AgentState;
 use super::write_queue::WriteQueue;
-use super::{MessageCaptures, RequestOrigin, scrub};
+use super::{MessageCaptures, RequestOrigin};
 use crate::components::Components;
 use crate::configs::Configs;
 use crate::custom_messages::{self, CustomMessages};
@@ -163,6 +164,7 @@ impl Handler for Endpoint {
             let labelled = self.configs.admit_labels(&self.credentials.unlabelled, uid).await;
             labelled.map_err(|error| self.store_failed(error))?;
         }
+        Box::pin(self.configs.load_recovered(agent)).await.map_err(|error| self.store_failed(error))?;
         agent.data().admit(session, now, outcome == EnrolOutcome::Enrolled);
         agent.principal().credential.touch(now);
         Ok(())

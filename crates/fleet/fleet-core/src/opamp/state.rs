@@ -40,6 +40,10 @@ pub struct AgentState {
     cadence: Mutex<PollCadence>,
     config_tracker: Mutex<Option<Box<ConfigTracker>>>,
     offers: Mutex<Option<Box<Offers>>>,
+    /// The parts that follow the database again after it lost changes, each with the time of the loss.
+    pub(crate) recovered: Mutex<Box<[(i64, UnixMillis)]>>,
+    /// Whether it keeps a configuration that differs from such a database.
+    pub(crate) keeps_config: AtomicBool,
     unapproved: AtomicBool,
     /// The trust generation at the time of admission.
     pub(crate) trust_generation: AtomicU64,
@@ -79,6 +83,10 @@ impl AgentState {
     /// Whether the first report was written with the enrolment.
     pub(crate) fn was_enrolled(&self) -> bool {
         self.enrolled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn keeps_config(&self) -> bool {
+        self.keeps_config.load(Ordering::Relaxed)
     }
 
     /// Whether the agent is overdue.

@@ -28,13 +28,21 @@ pub(super) fn render_target(
     Ok(stack.render(plan, (uid, &attributes), Some((slot, target)))?.to_wire())
 }
 
-/// Renders what the agent would get from these files alone.
+/// Renders what the agent would get from a draft of the configuration `name`.
 pub(super) fn render_files(
     plan: &Plan,
     agent: &LiveAgent,
     files: &ConfigFiles,
+    name: Option<&str>,
 ) -> Result<AgentConfigMap, String> {
-    let composition = std::sync::Arc::new(Composition::of(plan, &[files], true)?);
+    let revisions = agent.data().config_tracker().as_ref().map(|tracker| match &tracker.stack {
+        Some(stack) => stack.parts.iter().filter_map(|part| part.revision).collect(),
+        None => Vec::from_iter(tracker.placement().revision),
+    });
+    let loaded = revisions.into_iter().flatten().filter_map(|id| plan.revision(id));
+    let parts: Vec<_> = loaded.filter_map(|it| Some((it.config.as_str(), it.files.as_ref()?))).collect();
+    let parts = agent_config::layers::with_draft(&parts, name, files);
+    let composition = std::sync::Arc::new(Composition::of(plan, &parts, true, Vec::new())?);
     Ok(composition.render(&plan.secrets, plan.labels(agent.instance_uid()), &attributes(agent))?.to_wire())
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fleet_model::assignment::recovery::Answer;
 use fleet_model::assignment::{ApplyStatus, Desired};
 use fleet_model::{Assignment, ConfigState};
 use model::{AssignmentId, RevisionId};
@@ -21,7 +22,7 @@ pub(super) const STAGED_RECONNECT_GRACE: Duration = Duration::from_secs(60);
 
 impl Rollouts {
     /// Whether there are too few candidates only because the server has just restarted. Going on would release a short
-    /// batch, or finish the rollout and give the revision to all remaining agents at once.
+    /// batch, or end the rollout early.
     pub(super) async fn awaits_reconnects(
         &self,
         assignment: &Assignment,
@@ -33,13 +34,7 @@ impl Rollouts {
         if !just_restarted || candidates >= assignment.batch_size || assignment.settled == assignment.target {
             return Ok(false);
         }
-        let counts = self.store.assignment_counts().await?;
-        let unreleased = counts.iter().filter(|count| {
-            count.assignment == assignment.id
-                && count.revision != assignment.target
-                && count.state != ConfigState::NotConfigurable
-        });
-        Ok(unreleased.map(|count| count.agents).sum::<u64>() > candidates)
+        Ok(self.unreleased(assignment).await? > candidates)
     }
 
     /// The connected agents that the rollout could release, in an order that spreads a batch over the fleet.
@@ -51,7 +46,11 @@ impl Rollouts {
         let (server, configs, assignment) = (self.server.clone(), self.configs.clone(), assignment.clone());
         let scan = move || {
             let (id, mut found) = (assignment.id, Vec::new());
+            let takes_kept = configs.recovery().answer(&assignment) == Some(Answer::Staged);
             configs.observe_all(&server, &assignment, |uid, agent| {
+                if !takes_kept && agent.slot_status.as_ref().is_some_and(|it| it.placement.is_kept()) {
+                    return;
+                }
                 found.extend(
                     candidate_health(agent, id, target)
                         .map(|is_healthy| (shuffle_key(uid, id), uid, is_healthy)),

@@ -1,9 +1,9 @@
 //! Drift detection: compares agents' effective configurations with their offers.
 
+use agent_config::scrub;
 use opamp_proto::Part;
 
 use super::Rollouts;
-use crate::opamp::scrub;
 
 /// Maximum drift checks per iteration. Each takes a fraction of a millisecond, and none is urgent.
 const MAX_DRIFT_CHECKS: usize = 100;

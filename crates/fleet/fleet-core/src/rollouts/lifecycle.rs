@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use fleet_model::assignment::{ApplyStatus, Desired, Rollout};
 use fleet_model::{Assignment, AssignmentState, ConfigState, Grant};
-use model::{AssignmentId, RevisionId, UnixMillis};
+use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
 use server_base::clock;
 use store::StoreError;
@@ -25,6 +25,12 @@ impl Rollouts {
         self.synced = synced.is_complete.then(|| plan.clone());
         if synced.members_changed {
             self.started = clock::now();
+        }
+        let recovery = configs.recovery();
+        if std::mem::replace(&mut self.recovery, recovery) != recovery {
+            // Soak times and deadlines start again, because the clock may have jumped.
+            self.started = clock::now();
+            self.running.clear();
         }
         self.running.retain(|id, ((target, started), _)| {
             plan.assignment(*id).is_some_and(|one| {
@@ -64,8 +70,9 @@ impl Rollouts {
         if !exists {
             rollout.set_hold(super::coverage::hold(plan, assignment));
         }
+        rollout.configure(assignment);
         let mut fresh = Vec::new();
-        if !exists && assignment.settled == Some(target) {
+        if !exists && assignment.has_implicit_grants() {
             self.configs.observe_all(&self.server, assignment, |uid, observed| {
                 fresh.extend(immediate_grant(observed, assignment, target).map(|grant| (uid, grant)));
             });
@@ -81,7 +88,7 @@ impl Rollouts {
                 true => {}
             }
         }
-        let placements = match exists || assignment.settled == Some(target) {
+        let placements = match exists || assignment.has_implicit_grants() {
             true => HashMap::new(),
             false => {
                 self.store
@@ -90,7 +97,7 @@ impl Rollouts {
             }
         };
         for (uid, grant) in fresh {
-            rollout.release(uid, &Grant { at: UnixMillis(grant.at.0.max(self.started.0)), ..grant });
+            rollout.release(uid, &Grant { at: grant.at.max(self.started).min(clock::now()), ..grant });
             let placement = placements.get(&uid).filter(|placement| placement.revision == Some(target));
             if placement.is_some_and(|placement| {
                 matches!(placement.state, ConfigState::InSync | ConfigState::Drifted)
@@ -105,17 +112,17 @@ impl Rollouts {
                 rollout.set_assumed(uid, is_assumed(apply_status, &slot_status.placement));
             }
         }
-        rollout.configure(assignment);
         self.running.insert(id, ((target, assignment.rollout_started), rollout));
         Ok(())
     }
 
-    /// Whether another assignment or an override has taken an agent since it was released.
+    /// Whether another assignment or an override has taken an agent since it was released, or it keeps what it runs.
     fn is_reassigned(&self, uid: InstanceUid, assignment: &Assignment) -> bool {
         let slot_status =
             self.configs.observe(&self.server, assignment, uid, false).and_then(|one| one.slot_status);
         slot_status.is_some_and(|one| {
-            one.desired != Desired::Unmanaged && one.desired.assignment() != Some(assignment.id)
+            one.placement.is_kept()
+                || (one.desired != Desired::Unmanaged && one.desired.assignment() != Some(assignment.id))
         })
     }
 }

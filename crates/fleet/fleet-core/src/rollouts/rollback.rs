@@ -32,7 +32,7 @@ impl Rollouts {
             match agent.filter(|agent| !agent.silent).and_then(|agent| agent.apply_status()) {
                 Some(ApplyStatus::Applied) => reverted += 1,
                 Some(ApplyStatus::Applying | ApplyStatus::Waiting) => awaited += 1,
-                Some(ApplyStatus::Failed | ApplyStatus::Unanswered) => {}
+                Some(ApplyStatus::Failed | ApplyStatus::Unanswered | ApplyStatus::Held) => {}
                 // It is offered its previous revision when it reconnects.
                 None => awaited += u64::from(just_restarted),
             }

@@ -63,6 +63,8 @@ impl Rollouts {
                 let is_known = rollout.is_some_and(|rollout| rollout.has(uid));
                 match (one.state, plan.grant(one.id, uid)) {
                     (AssignmentState::RollingBack, Some(grant)) => grant.reverted,
+                    // This rollout may be the fix for what holds the agent in the other one.
+                    _ if rollout.is_some_and(|rollout| rollout.is_held(uid)) => false,
                     // A state machine learns of its new stage in the next iteration.
                     (AssignmentState::Rolling, Some(grant)) => {
                         !grant.reverted && grant.batch == one.batches && (*is_open || !is_known)

@@ -178,6 +178,10 @@ pub(super) fn finish(assignment: &Assignment, target: RevisionId, now: UnixMilli
     AssignmentChange { settle: true, ..AssignmentChange::of(assignment) }
 }
 
+fn is_reopened(plan: &Plan, updated: &Assignment) -> bool {
+    plan.assignment(updated.id).is_some_and(|from| from.state == AssignmentState::Done)
+}
+
 /// Builds the audit entry for a change made by the rollout itself.
 pub(super) fn audit_entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry {
     let updated = &change.assignment;
@@ -187,6 +191,7 @@ pub(super) fn audit_entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry 
         AssignmentState::RollingBack => "assignment.rollback",
         AssignmentState::RolledBack => "assignment.rolled-back",
         _ if !change.grant.is_empty() => "assignment.release",
+        _ if is_reopened(plan, updated) => "assignment.reopen",
         _ if plan.assignment(updated.id).is_some_and(|from| from.approval != updated.approval) => {
             "assignment.await-approval"
         }
@@ -208,9 +213,13 @@ pub(super) fn audit_entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry 
         .with(before, Some(after))
 }
 
-pub(super) fn describe(change: &AssignmentChange) -> String {
+pub(super) fn describe(plan: &Plan, change: &AssignmentChange) -> String {
     let (assignment, released) = (&change.assignment, change.grant.len());
     match (assignment.state, &assignment.pause) {
+        _ if is_reopened(plan, assignment) => "reopened for agents that have arrived".to_owned(),
+        (AssignmentState::Done, _) if !change.settle => {
+            "done for the connected agents, but not proven".to_owned()
+        }
         (AssignmentState::Rolling, _) if released > 0 => {
             format!("batch {} with {released} agents", assignment.batches)
         }

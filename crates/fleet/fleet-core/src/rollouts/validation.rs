@@ -39,7 +39,8 @@ pub(crate) struct Validate {
 #[derive(Debug, Serialize, Deserialize)]
 enum Candidate {
     Target(AssignmentId),
-    Files(Vec<NewFile>),
+    /// A draft, and the name of its configuration.
+    Files(Vec<NewFile>, Option<String>),
 }
 
 /// The agent that was asked, and its verdict if it responded.
@@ -70,7 +71,9 @@ impl Candidate {
     /// What an agent would be offered.
     fn config(&self, plan: &Plan, agent: &LiveAgent) -> Result<wire::AgentConfigMap, String> {
         match self {
-            Self::Files(files) => candidate::render_files(plan, agent, &check_files(plan, files)?),
+            Self::Files(files, name) => {
+                candidate::render_files(plan, agent, &check_files(plan, files)?, name.as_deref())
+            }
             Self::Target(id) => candidate::render_target(plan, agent, *id),
         }
     }
@@ -115,10 +118,11 @@ impl Configs {
         server: &Server<Endpoint>,
         agents: Vec<InstanceUid>,
         files: Vec<NewFile>,
+        name: Option<String>,
     ) -> Result<Validation, ApiError> {
         check_files(&self.plan(), &files)
             .map_err(|reason| ApiError::unprocessable(Some("files".to_owned()), reason))?;
-        let request = Validate { agents: wrap(agents), candidate: Candidate::Files(files) };
+        let request = Validate { agents: wrap(agents), candidate: Candidate::Files(files, name) };
         let no_validator = "no connected agent that matches the selector can validate; that takes `muster supervisor` with \
                       accepts_remote_config and a validation command";
         let (Uid(uid), verdict) =

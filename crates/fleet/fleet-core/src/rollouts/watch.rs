@@ -3,13 +3,13 @@
 
 use fleet_model::Assignment;
 use fleet_model::assignment::delivery::{ControlGroup, Sample};
+use fleet_model::assignment::slot_status::SlotStatus;
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use server_base::clock;
 use tokio::time::Instant;
 
 use super::Rollouts;
-use crate::plan::slot_status::SlotStatus;
 
 impl Rollouts {
     /// Updates each state machine with its agents' connection state, poll intervals and delivery samples.

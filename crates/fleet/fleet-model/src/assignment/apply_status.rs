@@ -108,6 +108,8 @@ pub enum ApplyStatus {
     Waiting,
     /// No response to any retry of the offer.
     Unanswered,
+    /// The server withholds the offer until it is safe or a person confirms it.
+    Held,
 }
 
 /// Returns an agent's progress with the revision that has this hash.
@@ -143,7 +145,7 @@ pub fn config_state(desired: Desired, hash: Option<&[u8]>, reported: &ReportedSt
         ApplyStatus::Applied => ConfigState::InSync,
         ApplyStatus::Applying => ConfigState::Applying,
         ApplyStatus::Failed => ConfigState::Failed,
-        ApplyStatus::Waiting | ApplyStatus::Unanswered => ConfigState::Offered,
+        ApplyStatus::Waiting | ApplyStatus::Unanswered | ApplyStatus::Held => ConfigState::Offered,
     }
 }
 

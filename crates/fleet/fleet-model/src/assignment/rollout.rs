@@ -64,7 +64,7 @@ pub enum Step {
     AskApproval,
     /// Pause or roll back.
     Stop(Fault),
-    /// The rollout is complete.
+    /// No agent is left to release. [`Rollout::is_proven`] tells whether the target can be settled.
     Finish,
 }
 
@@ -148,6 +148,8 @@ pub fn batch_size(agents: u64, percent: u8) -> u64 {
     (agents * u64::from(percent.clamp(1, 100))).div_ceil(100).max(1)
 }
 
+#[cfg(test)]
+mod arrival_tests;
 #[cfg(test)]
 mod churn_tests;
 #[cfg(test)]

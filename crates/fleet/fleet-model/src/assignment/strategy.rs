@@ -7,6 +7,7 @@ use std::time::Duration;
 pub use model::stages::{Approval, MAX_SOAK, MAX_STAGES};
 use serde::{Deserialize, Serialize};
 
+use super::recovery::Answer;
 use super::rollout::{Coverage, batch_size};
 
 /// The soak time of the first stage, unless the rollout is a single batch.
@@ -47,6 +48,14 @@ pub struct RolloutRecord {
     pub fleet: u64,
     /// What its gates covered.
     pub coverage: Coverage,
+    /// The stage at which it last ran out of agents. The gates no longer watch the agents released until then.
+    pub closed_stage: u32,
+    /// Whether it only brings the settled revision to agents that kept something else.
+    pub is_catch_up: bool,
+    /// A loss of the database's history, and a person's answer to it.
+    pub answer: Option<(model::UnixMillis, Answer)>,
+    /// The start of a freeze during which a person let it go on.
+    pub unfrozen: Option<model::UnixMillis>,
 }
 
 impl RolloutRecord {
@@ -156,7 +165,7 @@ impl Strategy {
         self.failure_budget.unwrap_or(Budget::Agents(0))
     }
 
-    fn is_single_batch(&self, percent: u8) -> bool {
+    pub(super) fn is_single_batch(&self, percent: u8) -> bool {
         self.canary().is_none() && self.stages().first().copied().unwrap_or(percent) >= 100
     }
 

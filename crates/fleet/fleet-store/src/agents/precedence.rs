@@ -1,7 +1,7 @@
 //! Counts the agents that each assignment matches, and those it loses to a higher-priority one.
 
 use fleet_model::Slot;
-use model::{AssignmentId, Selector};
+use model::{AssignmentId, Selector, UnixMillis};
 use opamp_proto::AgentCapabilities;
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
@@ -44,9 +44,19 @@ impl Store {
         slot: Slot,
         assignments: Vec<(AssignmentId, Selector)>,
     ) -> Result<Vec<(AssignmentId, MatchCounts)>, StoreError> {
+        self.match_counts_since(slot, assignments, None).await
+    }
+
+    /// Like [`Self::match_counts`]. With `since`, it leaves out the agents that disconnected earlier or said goodbye.
+    pub async fn match_counts_since(
+        &self,
+        slot: Slot,
+        assignments: Vec<(AssignmentId, Selector)>,
+        since: Option<UnixMillis>,
+    ) -> Result<Vec<(AssignmentId, MatchCounts)>, StoreError> {
         self.read(move |reader| {
             let transaction = reader.conn.snapshot()?;
-            let mut states = claim_states(&transaction, slot)?;
+            let mut states = claim_states(&transaction, slot, since)?;
             assignments
                 .iter()
                 .map(|(id, selector)| Ok((*id, claim(&Selected::of(&transaction, selector)?, &mut states))))
@@ -57,16 +67,26 @@ impl Store {
 }
 
 /// Returns the initial claim state of every ID up to the highest.
-fn claim_states(conn: &Connection, slot: Slot) -> Result<Vec<ClaimState>, StoreError> {
+fn claim_states(
+    conn: &Connection,
+    slot: Slot,
+    since: Option<UnixMillis>,
+) -> Result<Vec<ClaimState>, StoreError> {
     let live = LiveEpochs::load(conn)?;
     let mut statement = conn.prepare_cached(&format!(
         "SELECT id, CASE WHEN {UNAPPROVED} THEN 0 ELSE capabilities END,
-             owner_epoch IN {live} AND disconnected_at IS NULL
+             owner_epoch IN {live} AND disconnected_at IS NULL, disconnected_at, departed
          FROM agent a WHERE replaced_by IS NULL AND (?1 OR uid NOT IN (SELECT uid FROM agent_override))"
     ))?;
     let mut found = statement.query([!slot.is_config()])?;
     let mut states = Vec::new();
     while let Some(row) = found.next_row()? {
+        if let Some(since) = since
+            && let Some(disconnected_at) = row.get::<_, Option<i64>>(3)?
+            && (disconnected_at < since.0 || row.get::<_, bool>(4)?)
+        {
+            continue;
+        }
         let index = usize::try_from(row.get::<_, i64>(0)?).unwrap_or(0);
         if states.len() <= index {
             states.resize(index + 1, ClaimState::Excluded);

@@ -77,6 +77,18 @@ pub(super) async fn import(
     let uid = agent.parse().map_err(|error: opamp_proto::uid::InvalidUid| {
         ApiError::unprocessable(Some("agent".to_owned()), error.to_string())
     })?;
+    import_files(&context, &caller, uid, name, message, |files| files).await
+}
+
+/// Creates a configuration from an agent's effective configuration, as `prepare` changes it.
+pub(crate) async fn import_files(
+    context: &Context,
+    caller: &Caller,
+    uid: opamp_proto::InstanceUid,
+    name: String,
+    message: Option<String>,
+    prepare: impl FnOnce(ConfigFiles) -> ConfigFiles,
+) -> Result<Response, ApiError> {
     let is_visible = caller.can_access_agent(&context.store.labels(uid).await?);
     let found = context.fleet.agent(uid).await?.filter(|_| is_visible);
     let found = found.ok_or_else(|| ApiError::not_found(format!("there is no agent {uid}")))?;
@@ -112,16 +124,8 @@ pub(super) async fn import(
         imported.push(NewFile { name, content_type, body });
     }
     let message = message.unwrap_or_else(|| format!("imported from agent {uid}"));
-    create_config(
-        &context,
-        &caller,
-        "config.import",
-        name,
-        None,
-        Some(message),
-        validate_files(&context, &caller, imported)?,
-    )
-    .await
+    let files = prepare(validate_files(context, caller, imported)?);
+    create_config(context, caller, "config.import", name, None, Some(message), files).await
 }
 
 async fn create_config(

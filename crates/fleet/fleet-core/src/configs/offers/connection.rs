@@ -12,6 +12,7 @@ use opamp_proto::AgentCapabilities;
 use opamp_proto::server::ConnectionOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, ConnectionSettingsStatuses as Statuses, Message};
 
+use super::kept::Kept;
 use super::{Offers, Outcome, SharedOfferState};
 use crate::configs::config_tracker::sanitize_text;
 use crate::configs::{Plan, own_metrics};
@@ -55,6 +56,11 @@ impl Status {
             },
             outcome,
         }
+    }
+
+    /// Whether it reports any settings from this server.
+    pub(super) fn has_offer(&self) -> bool {
+        self.hash.slots != [0; 3]
     }
 
     /// The state of one slot. `goal` is the revision that its assignment rolls out.
@@ -102,7 +108,7 @@ impl Status {
 }
 
 /// Gives the session the agent's connection settings.
-pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &SharedOfferState) {
+pub(super) fn offer(agent: &LiveAgent, offers: (&Offers, &Kept), plan: &Plan, common: &SharedOfferState) {
     let offer = compose(agent, offers, plan, common).map(ConnectionOffer::new);
     if agent.read(|session| session.offered_connection_settings().map(|(offer, _)| offer) != offer.as_ref()) {
         agent.offer_connection_settings(offer.map(|offer| common.connections.intern(offer)));
@@ -111,23 +117,31 @@ pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &Sh
 
 fn compose(
     agent: &LiveAgent,
-    offers: &Offers,
+    (offers, kept): (&Offers, &Kept),
     plan: &Plan,
     common: &SharedOfferState,
 ) -> Option<wire::ConnectionSettingsOffers> {
     let capabilities = agent.read(|session| session.capabilities());
     let profiles = SLOTS.map(|slot| {
         plan.profile(offers.slots.iter().find(|assigned| assigned.slot == slot)?.slot_status.desired)
+            .filter(|_| !kept.settings)
     });
-    let slots = profiles.map(|profile| profile.map_or(0, |profile| profile.segment(capabilities)));
+    // An agent that keeps its settings is offered only a new credential, under the segments that it reports.
+    let slots = match kept.settings {
+        true => offers.settings.hash.slots,
+        false => profiles.map(|profile| profile.map_or(0, |profile| profile.segment(capabilities))),
+    };
     let mut credential = credential(agent, offers, plan);
+    if kept.credential && credential.pending {
+        credential = OfferedCredential::default();
+    }
     let pending = (credential.pending && Slot::Opamp.accepted_by(capabilities)).then(|| {
         let certificate = credential.certificate.as_ref().map_or(&[][..], |certificate| &certificate.cert);
         plan.secrets.segment(
             &[certificate, credential.authorization.as_deref().unwrap_or_default().as_bytes()].concat(),
         )
     });
-    if slots == [0; 3] && pending.is_none() {
+    if (kept.settings || slots == [0; 3]) && pending.is_none() {
         return None;
     }
     let hash = offers.settings.next(slots, pending);

@@ -32,6 +32,8 @@ pub(super) struct Statuses {
     packages: Option<Box<[ReportedPackage]>>,
     /// The error with which the agent rejected the whole current offer.
     offer_error: Option<Box<str>>,
+    /// Whether it reports any offer, current or not.
+    pub(super) has_offer: bool,
 }
 
 #[derive(Debug)]
@@ -79,6 +81,8 @@ impl Statuses {
             ),
             None => (false, true),
         });
+        self.has_offer = !statuses.server_provided_all_packages_hash.is_empty()
+            || self.iter().any(|it| it.offered.is_some());
         let refused = !statuses.error_message.is_empty();
         self.offer_error = (refused && is_current).then(|| sanitize(&statuses.error_message).into());
         // An agent that restarted during an installation has acknowledged the offer, but may no longer have it.

@@ -7,7 +7,7 @@ use model::time::UnixMillis;
 use opamp_proto::InstanceUid;
 
 use super::released::{Gates, Incarnation, Released};
-use super::{APPLY_TIMEOUT, Coverage, Fault, FaultKind, Phase, Status, Step};
+use super::{APPLY_TIMEOUT, Coverage, Fault, FaultKind, Phase, Status, Step, batch_size};
 use crate::assignment::delivery::{ControlGroup, Sample, Update, Verdict};
 use crate::assignment::strategy::{DEFAULT_SOAK, RolloutRecord};
 use crate::assignment::{ApplyStatus, ApprovalState, Assignment, Grant, Slot, Strategy};
@@ -19,6 +19,8 @@ const MIN_SUSPICIOUS_DEPARTURES: u64 = 3;
 #[derive(Debug, Clone, Default)]
 pub struct Rollout {
     batch_size: u64,
+    /// The batch size as a percentage, for a fleet that grows; 0 if the size is fixed.
+    percent: u8,
     /// How long to wait for disconnected agents. `None` waits indefinitely if the whole batch disconnected.
     absence_timeout: Option<Duration>,
     strategy: Strategy,
@@ -52,10 +54,12 @@ impl Rollout {
             self.strategy.telemetry_gate = Some(false);
         }
         self.soaks = self.strategy.soaks(assignment.rollout_percent);
-        self.batch_size = assignment.batch_size;
         self.stage = assignment.batches;
         self.approval = assignment.approval;
         self.record = RolloutRecord::of(assignment).unwrap_or_default();
+        // The stored size counts the agents that a catch-up leaves alone.
+        self.batch_size = if self.record.is_catch_up { 1 } else { assignment.batch_size };
+        self.percent = if assignment.has_implicit_grants() { 0 } else { assignment.rollout_percent };
     }
 
     /// Sets how long the telemetry gate lets the revision intentionally buffer data.
@@ -95,6 +99,30 @@ impl Rollout {
         if live * 2 <= self.record.fleet * 3 { self.record.fleet } else { live }
     }
 
+    /// The batch size, which grows with the fleet.
+    fn batch(&self, fleet: u64) -> u64 {
+        if self.percent == 0 { self.batch_size } else { self.batch_size.max(batch_size(fleet, self.percent)) }
+    }
+
+    /// Whether the target may be settled, which gives it to all other agents at once: an agent has passed a stage, and
+    /// no stage would be skipped. `unreleased` counts the known agents that lack the target, and `absent` those that
+    /// recently disconnected without a goodbye, even before the rollout began.
+    pub fn is_proven(&self, now: UnixMillis, unreleased: u64, absent: u64) -> bool {
+        let has_passed = |agent: &Released| {
+            agent.apply_status == ApplyStatus::Applied
+                && agent.healthy != Some(false)
+                && agent.failure.or_else(|| agent.fault(self.gates(), now)).is_none()
+                && !agent.departed_within(self.soaks.0)
+        };
+        let (fleet, released) = (self.record.fleet, self.released.len() as u64);
+        let missing = fleet.saturating_sub(released).min(unreleased);
+        // A few agents that never return must not keep the revision from new ones.
+        let is_remainder = missing * 4 <= released
+            && self.strategy.next_stage(self.batch(fleet), fleet, released, missing) == missing
+            && !self.strategy.needs_approval(self.stage);
+        (missing == 0 || is_remainder) && absent <= released && self.released.values().any(has_passed)
+    }
+
     pub(super) fn gates(&self) -> Gates {
         Gates {
             soaks: self.stage > 0 && !self.soaks.0.max(self.soaks.1).is_zero(),
@@ -105,7 +133,9 @@ impl Rollout {
 
     /// Adds an agent released now or before a restart. Its status is reported separately.
     pub fn release(&mut self, uid: InstanceUid, grant: &Grant) {
-        self.released.insert(uid, Released::new(grant, self.absence_timeout.unwrap_or(APPLY_TIMEOUT)));
+        let mut agent = Released::new(grant, self.absence_timeout.unwrap_or(APPLY_TIMEOUT));
+        agent.forgiven |= (1..=self.record.closed_stage).contains(&grant.batch);
+        self.released.insert(uid, agent);
     }
 
     /// Marks that the last stage took every candidate.
@@ -216,6 +246,9 @@ impl Rollout {
                 agent.applied_at = Some(now);
                 agent.stable_since = Some(now);
             }
+            if agent.is_held() {
+                agent.since = now;
+            }
             agent.unhealthy_since =
                 agent.unhealthy_since.or(Some(now)).filter(|_| agent.healthy == Some(false));
             new.extend(agent.fault(gates, now).filter(|_| agent.failure.is_none()).map(|kind| (*uid, kind)));
@@ -265,6 +298,11 @@ impl Rollout {
     /// Whether an agent was released.
     pub fn has(&self, uid: InstanceUid) -> bool {
         self.released.contains_key(&uid)
+    }
+
+    /// Whether a released agent's offer is withheld.
+    pub fn is_held(&self, uid: InstanceUid) -> bool {
+        self.released.get(&uid).is_some_and(Released::is_held)
     }
 
     /// The counts, and what the current stage waits for.
@@ -336,18 +374,24 @@ impl Rollout {
         }
         // Agents that replace departed ones are new candidates after every soak, but do not count as fleet growth.
         let joined = candidates.saturating_sub(self.departed());
-        if candidates == 0 || (gates.soaks && self.drained && !all_departed && joined * 10 <= status.released)
+        let held = self.released.values().filter(|agent| agent.is_held() && agent.disconnected_at.is_none());
+        let held_stage = held.map(|agent| agent.batch).max();
+        let is_last = gates.soaks && self.drained && !all_departed && joined * 10 <= status.released;
+        let fleet = self.fleet_size(candidates);
+        if held_stage
+            .is_some_and(|stage| candidates == 0 || (stage == self.stage && !self.last_batch_applied()))
         {
+            Step::Wait(None)
+        } else if candidates == 0 || (is_last && held_stage.is_none() && self.is_proven(now, u64::MAX, 0)) {
             Step::Finish
         } else if self.approval == ApprovalState::NotRequested && self.strategy.needs_approval(self.stage) {
             Step::AskApproval
         } else if all_departed {
             Step::Release(1)
-        } else if self.strategy.stages().is_empty() && joined <= self.batch_size {
+        } else if self.strategy.stages().is_empty() && joined <= self.batch(fleet) {
             Step::Release(candidates)
         } else {
-            let fleet = self.fleet_size(candidates);
-            Step::Release(self.strategy.next_stage(self.batch_size, fleet, status.released, candidates))
+            Step::Release(self.strategy.next_stage(self.batch(fleet), fleet, status.released, candidates))
         }
     }
 
@@ -387,7 +431,8 @@ impl Rollout {
         let gates = self.gates();
         let open =
             || self.released.values().filter(|agent| !agent.forgiven && agent.fault(gates, now).is_none());
-        let awaited = open().filter(|agent| !agent.is_settled() && !agent.has_left(gates, now));
+        let awaited =
+            open().filter(|agent| !agent.is_settled() && !agent.is_held() && !agent.has_left(gates, now));
         let recovering = open().filter(|agent| !agent.departed).filter_map(|agent| agent.recovers_by(now));
         if let Some(due) = awaited.map(Released::due).chain(recovering).min() {
             return Some(Phase::Applying(due));

@@ -120,6 +120,7 @@ impl Released {
         let watched = gates.soaks && self.was_healthy;
         let is_lost = watched && self.disconnected_at.is_some() && !self.departed && now >= self.due();
         match self.apply_status {
+            ApplyStatus::Held => None,
             ApplyStatus::Failed => Some(FaultKind::Failed),
             ApplyStatus::Applied if self.was_healthy && self.healthy == Some(false) => {
                 self.recovers_by(now).is_none_or(|due| now >= due).then_some(FaultKind::HealthLost)
@@ -173,6 +174,11 @@ impl Released {
         self.forgiven || matches!(self.apply_status, ApplyStatus::Applied)
     }
 
+    /// Whether its offer is withheld, so that no response is due.
+    pub(super) const fn is_held(&self) -> bool {
+        !self.forgiven && matches!(self.apply_status, ApplyStatus::Held)
+    }
+
     /// Returns the deadline for waiting on this agent.
     pub(super) fn due(&self) -> UnixMillis {
         match self.disconnected_at {
@@ -195,6 +201,7 @@ impl Released {
     pub(super) fn has_left(&self, gates: Gates, now: UnixMillis) -> bool {
         self.fault(gates, now).is_none()
             && !self.is_settled()
+            && !self.is_held()
             && self.disconnected_at.is_some()
             && now >= self.due()
     }

@@ -1,18 +1,19 @@
 //! Removes the values of stored secrets from what agents report, before it reaches the database or a user.
 
-use agent_config::secret::Scrubber;
-use agent_config::{ConfigFile, ConfigFiles, Drift, Format};
 use bytes::Bytes;
 use opamp_proto::Part;
 use opamp_proto::wire::any_value::Value;
 use opamp_proto::wire::{self, Message};
 use redact::redact_message;
 
+use crate::secret::Scrubber;
+use crate::{ConfigFile, ConfigFiles, Drift, Format};
+
 /// A status up to this size is never shortened for lists, so it can be masked when it is shown.
 const MAX_SHORT_STATUS_BYTES: usize = 256;
 
 /// Returns the encoded part with secrets removed, or `None` if it contains none and can be stored unchanged.
-pub(crate) fn scrub_part(scrubber: &Scrubber, part: Part, raw: &[u8]) -> Option<Bytes> {
+pub fn scrub_part(scrubber: &Scrubber, part: Part, raw: &[u8]) -> Option<Bytes> {
     match part {
         _ if scrubber.is_empty()
             && (part != Part::RemoteConfigStatus || raw.len() <= MAX_SHORT_STATUS_BYTES) =>
@@ -41,18 +42,18 @@ fn scrub_encoded<M: Scrub + Message + Default + Clone + PartialEq>(
 
 /// Computes the drift of a stored effective configuration. Both sides are scrubbed the same way, since ordinary text in
 /// a revision may happen to equal a secret.
-pub(crate) fn drift(scrubber: &Scrubber, offered: &ConfigFiles, effective: Bytes) -> Option<Vec<Drift>> {
+pub fn drift(scrubber: &Scrubber, offered: &ConfigFiles, effective: Bytes) -> Option<Vec<Drift>> {
     let mut effective = wire::EffectiveConfig::decode(effective).ok()?.config_map?;
     effective.scrub(scrubber);
     let scrub = |file: &ConfigFile| ConfigFile {
         body: scrubber.scrub_file(file.format(), &file.body),
         ..file.clone()
     };
-    agent_config::drift(&ConfigFiles::try_new(offered.iter().map(scrub)).ok()?, &effective)
+    crate::drift(&ConfigFiles::try_new(offered.iter().map(scrub)).ok()?, &effective)
 }
 
 /// A wire type that may contain secret values.
-pub(crate) trait Scrub {
+pub trait Scrub {
     /// Replaces the secret values.
     fn scrub(&mut self, scrubber: &Scrubber);
 }

@@ -1,23 +1,24 @@
 //! An agent's progress with the desired revision of one slot.
 
-use fleet_model::assignment::{ApplyStatus, Desired};
-use fleet_model::{ConfigPlacement, ConfigState};
+use crate::assignment::recovery::KEPT;
+use crate::assignment::{ApplyStatus, Desired};
+use crate::{ConfigPlacement, ConfigState};
 
 /// An agent's state in one slot, as a rollout sees it.
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
-pub(crate) struct SlotStatus {
-    pub(crate) desired: Desired,
+pub struct SlotStatus {
+    pub desired: Desired,
     #[serde(rename = "place")]
-    pub(crate) placement: ConfigPlacement,
+    pub placement: ConfigPlacement,
     /// `None` while nothing is released to it.
     #[serde(rename = "standing")]
-    pub(crate) apply_status: Option<ApplyStatus>,
+    pub apply_status: Option<ApplyStatus>,
     /// Whether it was healthy when `desired` last changed.
-    pub(crate) was_healthy: bool,
+    pub was_healthy: bool,
 }
 
 impl SlotStatus {
-    pub(crate) const UNMANAGED: Self = Self {
+    pub const UNMANAGED: Self = Self {
         desired: Desired::Unmanaged,
         placement: ConfigPlacement::UNMANAGED,
         apply_status: None,
@@ -25,11 +26,26 @@ impl SlotStatus {
     };
 
     /// Whether the agent can accept the assigned revision.
-    pub(crate) fn is_capable(&self) -> bool {
+    pub fn is_capable(&self) -> bool {
         self.placement.state != ConfigState::NotConfigurable
     }
 
-    pub(crate) fn record(&mut self, outcome: Outcome) {
+    /// With `keeps`, the state of an agent that keeps what it runs. To a rollout, it is an agent that waits for a stage.
+    #[must_use]
+    pub fn kept_if(self, keeps: bool) -> Self {
+        if !keeps || self.desired == Desired::Unmanaged || !self.is_capable() {
+            return self;
+        }
+        let assignment = self.desired.assignment();
+        Self {
+            desired: assignment.map_or(Desired::Unmanaged, Desired::Waiting),
+            placement: ConfigPlacement { assignment, reason: KEPT.to_owned(), ..ConfigPlacement::UNMANAGED },
+            apply_status: None,
+            was_healthy: self.was_healthy,
+        }
+    }
+
+    pub fn record(&mut self, outcome: Outcome) {
         let (state, apply_status, reason) = match outcome {
             _ if self.desired == Desired::Unmanaged => (ConfigState::Unmanaged, None, String::new()),
             // Nothing can be expected of such an agent, so no rollout waits for it.
@@ -57,7 +73,7 @@ impl SlotStatus {
 
 /// The agent's progress with its desired revision.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     Unsupported(String),
     Unreleased,
     /// Offered to an agent that lacks the capability to report a status.

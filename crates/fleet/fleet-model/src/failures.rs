@@ -6,18 +6,19 @@ use std::collections::hash_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fleet_model::{ConfigPlacement, ConfigState};
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 
+use crate::{ConfigPlacement, ConfigState};
+
 /// How long a failure counts as recent.
-pub(crate) const RECENT_WINDOW: Duration = Duration::from_secs(3600);
+pub const RECENT_WINDOW: Duration = Duration::from_secs(3600);
 /// Maximum number of tracked failures. Beyond this, the problem is fleet-wide and its reason is already recorded.
 const MAX_TRACKED: usize = 200_000;
 
 /// Failing agents and the time each failure began.
 #[derive(Debug, Default)]
-pub(crate) struct Failures(Mutex<HashMap<InstanceUid, (UnixMillis, ConfigPlacement)>>);
+pub struct Failures(Mutex<HashMap<InstanceUid, (UnixMillis, ConfigPlacement)>>);
 
 /// Agents that failed for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +35,7 @@ impl Failures {
 
     /// Records an agent's placement. `stored` is its persisted placement, which identifies failures from before this
     /// server started.
-    pub(crate) fn record(
+    pub fn record(
         &self,
         uid: InstanceUid,
         placement: &ConfigPlacement,
@@ -57,12 +58,12 @@ impl Failures {
     }
 
     /// Whether an agent is tracked, so that its stored placement need not be read.
-    pub(crate) fn contains(&self, uid: InstanceUid) -> bool {
+    pub fn contains(&self, uid: InstanceUid) -> bool {
         self.all().contains_key(&uid)
     }
 
     /// Returns up to `limit` of the most frequent reasons among recent, unresolved failures.
-    pub(crate) fn groups(&self, now: UnixMillis, limit: usize) -> Vec<FailureGroup> {
+    pub fn groups(&self, now: UnixMillis, limit: usize) -> Vec<FailureGroup> {
         let mut groups: HashMap<String, (u64, InstanceUid)> = HashMap::new();
         let mut all = self.all();
         all.retain(|_, (at, _)| now.since(*at) < RECENT_WINDOW);

@@ -1,0 +1,62 @@
+//! Compares an agent's packages and connection settings with a database that lost changes.
+
+use fleet_model::Slot;
+use fleet_model::assignment::recovery::{Evidence, Verdict};
+
+use super::{AssignedSlot, Offers, Outcome, outcome};
+use crate::configs::recovery::mismatch;
+use crate::configs::{Configs, Plan};
+use crate::opamp::LiveAgent;
+
+/// What must not be offered.
+#[derive(Debug, Default)]
+pub(super) struct Kept {
+    /// The slots in which the agent keeps what it runs.
+    pub(super) slots: Vec<Slot>,
+    /// All connection settings, because they are one offer.
+    pub(super) settings: bool,
+    /// All packages, because the agent has not reported which it has.
+    pub(super) packages: bool,
+    /// A new credential.
+    pub(super) credential: bool,
+}
+
+impl Configs {
+    pub(super) fn kept_offers(&self, agent: &LiveAgent, plan: &Plan, offers: &Offers) -> Kept {
+        let (recovery, data) = (self.recovery(), agent.data());
+        let credential = recovery.frozen_since.is_some() && data.is_approved() && !data.was_enrolled();
+        let mut kept = Kept { credential, ..Kept::default() };
+        if recovery.lost_at.is_none() {
+            return kept;
+        }
+        let mut settings = Vec::new();
+        for &AssignedSlot { slot, winner, .. } in &offers.slots {
+            let is_package = matches!(slot, Slot::Package(_));
+            let desired = plan.desired(slot, agent.instance_uid(), Some(winner));
+            let evidence = match outcome(agent, plan, (&offers.settings, &offers.packages), slot, desired) {
+                Outcome::Unsupported(_) | Outcome::Unreleased => continue,
+                Outcome::Unreported => Evidence::Unreported,
+                Outcome::Applying(_) | Outcome::Applied | Outcome::Failed(_) => Evidence::Same,
+                Outcome::Offered if is_package => mismatch(agent, offers.packages.has_offer),
+                Outcome::Offered => mismatch(agent, offers.settings.has_offer()),
+            };
+            if !is_package {
+                settings.push((slot, winner, evidence));
+                continue;
+            }
+            match self.compare(agent, plan, (slot, evidence), [winner].into_iter()) {
+                Verdict::Offer => {}
+                Verdict::Keep => kept.slots.push(slot),
+                Verdict::Wait => kept.packages = true,
+            }
+        }
+        if let Some(evidence) = settings.iter().map(|(.., evidence)| *evidence).max() {
+            let winners = settings.iter().map(|(_, winner, _)| *winner);
+            let verdict = self.compare(agent, plan, (Slot::Opamp, evidence), winners);
+            kept.settings = verdict != Verdict::Offer;
+            settings.retain(|(.., evidence)| verdict == Verdict::Keep && *evidence != Evidence::Same);
+            kept.slots.extend(settings.into_iter().map(|(slot, ..)| slot));
+        }
+        kept
+    }
+}

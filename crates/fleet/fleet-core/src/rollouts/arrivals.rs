@@ -1,0 +1,109 @@
+//! Ends a rollout that has no candidates left, and reopens it when agents arrive that must not skip its stages.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use fleet_model::assignment::Rollout;
+use fleet_model::assignment::rollout::APPLY_TIMEOUT;
+use fleet_model::{Assignment, ConfigPlacement, ConfigState};
+use fleet_store::AssignmentChange;
+use model::{AssignmentId, RevisionId, UnixMillis};
+use server_base::clock;
+use store::StoreError;
+use tokio::time::Instant;
+
+use super::Rollouts;
+use super::steps::finish;
+use crate::plan::Plan;
+
+/// How often the store is searched for waiting agents that sent no update, such as those that were silent.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
+/// Agents that were lost this shortly before a rollout began are expected back.
+const RECENT: Duration = Duration::from_secs(3600);
+
+/// The assignments that agents wait for.
+#[derive(Debug, Default)]
+pub(super) struct Arrivals {
+    assignments: HashSet<AssignmentId>,
+    searched_at: Option<Instant>,
+}
+
+impl Rollouts {
+    /// Notes a connected agent's placement, in case it waits for a stage.
+    pub(super) fn note_arrival(&mut self, plan: &Plan, placement: &ConfigPlacement) {
+        self.arrivals.assignments.extend(self.configs.awaited_assignment(plan, placement));
+    }
+
+    /// Reopens the rollouts that agents wait for.
+    pub(super) async fn reopen_all(&mut self) -> Result<(), StoreError> {
+        let (configs, recovery) = (self.configs.clone(), self.configs.recovery());
+        let plan = configs.plan();
+        if self.arrivals.searched_at.is_none_or(|at| at.elapsed() >= SEARCH_INTERVAL) {
+            if plan.assignments().iter().any(|one| recovery.may_reopen(one)) {
+                let placements = self.store.connected_placements().await?;
+                placements.iter().for_each(|placement| self.note_arrival(&plan, placement));
+            }
+            self.arrivals.searched_at = Some(Instant::now());
+        }
+        for id in std::mem::take(&mut self.arrivals.assignments) {
+            let _changing = configs.change_lock.lock().await;
+            let plan = configs.plan();
+            match plan.assignment(id).filter(|one| recovery.may_reopen(one)) {
+                Some(one) if recovery.is_frozen(one) => drop(self.arrivals.assignments.insert(id)),
+                Some(one) => {
+                    self.commit_change(&plan, AssignmentChange::of(one.reopened(clock::now()))).await?
+                }
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The change that ends a rollout: it settles a proven target, and leaves any other open. `None` while missing
+    /// agents may still be reconnecting after a restart.
+    pub(super) async fn end(
+        &self,
+        plan: &Plan,
+        (assignment, target): (&Assignment, RevisionId),
+        now: UnixMillis,
+    ) -> Result<Option<AssignmentChange>, StoreError> {
+        let Some((_, rollout)) = self.running.get(&assignment.id) else { return Ok(None) };
+        if assignment.settled == Some(target) || self.is_proven(plan, assignment, rollout, now).await? {
+            return Ok(Some(finish(assignment, target, now)));
+        }
+        let is_reconnecting = assignment.batches > 0
+            && assignment.updated_at < self.started
+            && now.since(self.started) < self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
+        Ok((!is_reconnecting).then(|| AssignmentChange::of(assignment.suspended(now))))
+    }
+
+    async fn is_proven(
+        &self,
+        plan: &Plan,
+        assignment: &Assignment,
+        rollout: &Rollout,
+        now: UnixMillis,
+    ) -> Result<bool, StoreError> {
+        if !rollout.is_proven(now, 0, 0) {
+            return Ok(false);
+        }
+        let unreleased = self.unreleased(assignment).await?;
+        let rivals = plan.assignments().iter().filter(|one| one.slot == assignment.slot);
+        let rivals = rivals.map(|one| (one.id, one.selector.clone())).collect();
+        let since = assignment.rollout_started.before(RECENT);
+        let counts = self.store.match_counts_since(assignment.slot, rivals, Some(since)).await?;
+        let absent = counts.iter().find(|(id, _)| *id == assignment.id).map_or(0, |(_, count)| count.offline);
+        Ok(rollout.is_proven(now, unreleased, absent))
+    }
+
+    /// How many of an assignment's known agents lack its target, connected or not.
+    pub(super) async fn unreleased(&self, assignment: &Assignment) -> Result<u64, StoreError> {
+        let counts = self.store.assignment_counts().await?;
+        let unreleased = counts.iter().filter(|count| {
+            count.assignment == assignment.id
+                && count.revision != assignment.target
+                && count.state != ConfigState::NotConfigurable
+        });
+        Ok(unreleased.map(|count| count.agents).sum())
+    }
+}

@@ -1,0 +1,188 @@
+//! The holds of agents that differ from a database that lost changes: one per assignment, and one for pinned agents.
+
+use std::collections::HashSet;
+
+use agent_config::restore::with_secret_references;
+use fleet_core::plan::Plan;
+use fleet_model::Assignment;
+use fleet_model::assignment::recovery::Answer;
+use fleet_store::Override;
+use model::AssignmentId;
+use model::alert::Owner;
+use model::hold::{Decision, Hold, HoldKind};
+use opamp_proto::InstanceUid;
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use store::Expected;
+
+use crate::configs::import_files;
+use crate::context::Context;
+
+const PREFIX: &str = "restored-";
+/// Maximum number of configurations that one discard imports. With variables, every agent can run another one.
+const MAX_IMPORTS: usize = 5;
+/// Maximum number of configurations that are searched for what a release would stop.
+const MAX_COMPARED: usize = 20;
+/// The longest part of an import's name that is taken from its configuration.
+const MAX_STEM: usize = 48;
+
+pub(crate) async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
+    let (plan, recovery) = (context.configs.plan(), context.configs.recovery());
+    if recovery.lost_at.is_none() {
+        return Ok(Vec::new());
+    }
+    let mut holds = Vec::new();
+    for (id, agents) in context.store.kept_counts().await? {
+        let (mut hold, is_config) = match id.map(|id| plan.assignment(id)) {
+            None => (pins_hold(agents), true),
+            Some(Some(one)) if recovery.needs_answer(one) => {
+                (assignment_hold(&plan, one, agents), one.slot.is_config())
+            }
+            Some(_) => continue,
+        };
+        if is_config {
+            hold.effects
+                .extend(context.configs.reported_losses(samples(context, id, MAX_COMPARED).await?).await?);
+        }
+        holds.push(Hold { since: recovery.lost_at, ..hold });
+    }
+    Ok(holds)
+}
+
+/// One of a hold's agents for each configuration that they run.
+async fn samples(
+    context: &Context,
+    id: Option<AssignmentId>,
+    limit: usize,
+) -> Result<Vec<InstanceUid>, ApiError> {
+    let (agents, mut hashes) = (context.store.kept_agents(id).await?, HashSet::new());
+    Ok(agents.into_iter().filter_map(|(uid, hash)| hashes.insert(hash).then_some(uid)).take(limit).collect())
+}
+
+fn summary(subject: &str, agents: u64) -> String {
+    let agents = if agents == 1 { "1 agent runs".to_owned() } else { format!("{agents} agents run") };
+    format!("The database lost changes, and {agents} something other than it has for {subject}.")
+}
+
+fn pins_hold(agents: u64) -> Hold {
+    Hold {
+        kind: HoldKind::Agents,
+        subject: format!("{PREFIX}pins"),
+        owner: Owner::Server,
+        summary: summary("their pins", agents),
+        effects: vec!["pinned agents return to the revisions and secrets in the database".to_owned()],
+        since: None,
+        on_release:
+            "They get their pinned revisions at once. To keep what one runs, import it and pin it to that."
+                .to_owned(),
+        on_discard: None,
+    }
+}
+
+fn resource_name<'p>(plan: &'p Plan, assignment: &Assignment) -> &'p str {
+    assignment.goal().and_then(|id| plan.revision(id)).map_or("", |loaded| &loaded.config)
+}
+
+fn assignment_hold(plan: &Plan, assignment: &Assignment, agents: u64) -> Hold {
+    let (id, name) = (assignment.id, resource_name(plan, assignment));
+    let (effect, on_release) = match assignment.return_revision().and_then(|id| plan.revision(id)) {
+        Some(loaded) => {
+            let version = loaded.version().unwrap_or_else(|| format!("revision {}", loaded.number));
+            (format!("agents return to {name} {version}"), "They return in stages.")
+        }
+        None => (format!("agents return to what assignment {id} left them with"), "They return at once."),
+    };
+    let (companions, import) = match assignment.slot.is_config() {
+        true => {
+            (", with the layers and secrets in the database", ", and it is imported as a new configuration")
+        }
+        false => ("", ""),
+    };
+    Hold {
+        kind: HoldKind::Agents,
+        subject: format!("{PREFIX}{id}"),
+        owner: Owner::Server,
+        summary: summary(&format!("{name} (assignment {id})"), agents),
+        effects: vec![effect + companions],
+        since: None,
+        on_release: format!("{on_release} First set again any secret that was rotated since."),
+        on_discard: Some(format!("They keep what they run until your next rollout{import}.")),
+    }
+}
+
+/// Whether a hold is one of these.
+pub(crate) fn owns(hold: &Hold) -> bool {
+    hold.subject.starts_with(PREFIX)
+}
+
+pub(crate) async fn decide(
+    context: &Context,
+    caller: &Caller,
+    hold: &Hold,
+    decision: Decision,
+) -> Result<(), ApiError> {
+    let (configs, server, plan) = (&context.configs, &context.server, context.configs.plan());
+    let Ok(id) = hold.subject.trim_start_matches(PREFIX).parse().map(AssignmentId) else {
+        return match decision {
+            Decision::Release => renew_pins(context, caller, &plan).await,
+            Decision::Discard => {
+                Err(ApiError::conflict("pin these agents to another revision, or unpin them"))
+            }
+        };
+    };
+    let assignment =
+        plan.assignment(id).ok_or_else(|| ApiError::not_found(format!("there is no assignment {id}")))?;
+    let entry = |action| caller.entry(action, format!("assignment/{id}"));
+    match (decision, assignment.return_revision()) {
+        (Decision::Release, Some(revision)) => {
+            let (batch, entry) = (assignment.return_strategy(), entry("assignment.set-revision"));
+            configs.set_revision(server, id, Expected::default(), revision, batch, entry).await?;
+        }
+        (Decision::Release, None) => {
+            configs.answer(server, id, Answer::AtOnce, entry("assignment.change")).await?;
+        }
+        (Decision::Discard, _) => {
+            if assignment.slot.is_config() {
+                import(context, caller, &plan, assignment).await?;
+            }
+            configs.answer(server, id, Answer::Keep, entry("assignment.change")).await?;
+        }
+    }
+    Ok(())
+}
+
+/// A pin that is newer than the loss releases its agent.
+async fn renew_pins(context: &Context, caller: &Caller, plan: &Plan) -> Result<(), ApiError> {
+    for (uid, _) in context.store.kept_agents(None).await? {
+        let Some(old) = plan.pinned(uid) else { continue };
+        let pin = Override { created_by: caller.name(), created_at: clock::now(), ..old.clone() };
+        let entry = caller.entry("agent.pin", format!("agent/{uid}"));
+        context.configs.pin(&context.server, uid, Some(pin), entry).await?;
+    }
+    Ok(())
+}
+
+/// Saves what the agents run as new configurations. Nothing is offered, because a report can lack settings and secrets.
+async fn import(
+    context: &Context,
+    caller: &Caller,
+    plan: &Plan,
+    assignment: &Assignment,
+) -> Result<(), ApiError> {
+    let written = assignment.goal().and_then(|id| plan.revision(id)?.files.as_ref());
+    let stem: String = resource_name(plan, assignment).chars().take(MAX_STEM).collect();
+    let mut number = 1;
+    for uid in samples(context, Some(assignment.id), MAX_IMPORTS).await? {
+        while context.store.config(&format!("{stem}-recovered-{number}")).await?.is_some() {
+            number += 1;
+        }
+        let name = format!("{stem}-recovered-{number}");
+        let without_secrets = |files| with_secret_references(files, written);
+        // An agent keeps what it runs even if that cannot be imported.
+        if let Err(error) = import_files(context, caller, uid, name, None, without_secrets).await {
+            tracing::warn!(agent = %uid, "cannot import what agent {uid} runs: {}", plan.secrets.mask(error.detail()));
+        }
+    }
+    Ok(())
+}
