@@ -11,6 +11,7 @@ use super::files::{ConfigFile, ConfigFiles, Format, InvalidFiles};
 use super::merge::{Overwrite, merge};
 use super::{collector, document};
 
+mod file;
 pub(crate) mod typos;
 
 /// Maximum number of problems reported.
@@ -45,6 +46,7 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
         found.extend(typos::reference_warnings(&files, file_index).into_iter().map(warning));
         match read(file, file_index, &mut budget) {
             Ok(document) => {
+                found.extend(file::problems(file, file_index, &document));
                 if let Some(position) = document.second_document {
                     let message = "a second YAML document starts here; agents read only the first";
                     found.push((position, Severity::Warning, message.to_owned()));

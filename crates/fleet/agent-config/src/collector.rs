@@ -51,7 +51,7 @@ pub(super) fn components(root: &Node, area: Area) -> &[Entry] {
 }
 
 /// Returns the IDs in a pipeline's list or in `service.extensions`, skipping `${…}` references that only the agent can
-/// resolve.
+/// resolve, and the marker for an earlier part's items.
 pub(super) fn ids(list: Option<&Arc<Node>>) -> impl Iterator<Item = (&str, Position)> {
     let (one, many) = match list.map(|list| &list.value) {
         Some(Value::List(items)) => (None, items.as_slice()),
@@ -59,7 +59,8 @@ pub(super) fn ids(list: Option<&Arc<Node>>) -> impl Iterator<Item = (&str, Posit
         Some(Value::Map(_)) | None => (None, [].as_slice()),
     };
     let nodes = one.into_iter().chain(many).filter(|item| !item.is_null_or_empty());
-    nodes.filter_map(|item| Some((item.text()?.trim(), item.position))).filter(|(id, _)| !is_template(id))
+    let ids = nodes.filter_map(|item| Some((item.text()?.trim(), item.position)));
+    ids.filter(|(id, _)| !is_template(id) && *id != crate::merge::INHERITED)
 }
 
 /// Whether a text holds something that only the agent can resolve, such as `${env:HOST}`.

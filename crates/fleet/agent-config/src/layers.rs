@@ -8,8 +8,9 @@ use model::document::Severity;
 use model::document::tree::{Entry, Node, ResolvedScalar, Value};
 use redact::reference::is_name;
 
-use crate::collector::has_sections;
-use crate::merge::merge;
+use crate::collector::{has_sections, pipelines};
+use crate::merge::{INHERITED, inherits, merge};
+use crate::outline::Outline;
 use crate::secret::{has_collector_section, template};
 use crate::show::path_text;
 use crate::{ConfigFile, ConfigFiles, Format, Problem, document, yaml};
@@ -96,11 +97,54 @@ pub fn delivered(files: &ConfigFiles) -> Option<ConfigFiles> {
 
 /// Whether these files must be rendered before agents can get them.
 pub fn needs_rendering(files: &ConfigFiles) -> bool {
-    template::has_variables(files) || files.iter().any(|file| file.name == VARIABLES_FILE)
+    template::has_variables(files)
+        || files.iter().any(|file| file.name == VARIABLES_FILE || extends_lists(file))
+}
+
+/// Whether a file adds to a pipeline's list instead of replacing it.
+fn extends_lists(file: &ConfigFile) -> bool {
+    let root = document::merge(file.body.contains(INHERITED).then(|| parse(file, 0)).flatten());
+    let all = root.as_deref().and_then(pipelines).unwrap_or_default();
+    all.iter().flat_map(|pipeline| pipeline.value.entries()).any(|list| inherits(&list.value))
+}
+
+/// Drops the markers of lists that no earlier part sets.
+fn without_markers(root: &Arc<Node>) -> Arc<Node> {
+    let mut result = root.clone();
+    for pipeline in pipelines(root).unwrap_or_default() {
+        for list in pipeline.value.entries().iter().filter(|list| inherits(&list.value)) {
+            let items = list.value.items().iter().filter(|item| item.text() != Some(INHERITED)).cloned();
+            let path = ["service", "pipelines", &pipeline.key, &list.key];
+            result = yaml::set(Some(&result), &path, yaml::list(items));
+        }
+    }
+    result
+}
+
+/// The parts to merge for checking a draft on an agent that has these named parts. The draft replaces the part of its
+/// name. Without one it is another layer, unless it is complete or takes over a pipeline of the first part.
+pub fn with_draft<'a>(
+    parts: &[(&str, &'a ConfigFiles)],
+    name: Option<&str>,
+    draft: &'a ConfigFiles,
+) -> Vec<&'a ConfigFiles> {
+    if parts.iter().any(|(part, _)| Some(*part) == name) {
+        return parts.iter().map(|(part, files)| if Some(*part) == name { draft } else { *files }).collect();
+    }
+    let own = Outline::of(draft, []);
+    let base = parts.first().map(|(_, files)| Outline::of(files, [])).unwrap_or_default();
+    let takes_over = own.pipelines.iter().any(|(name, pipeline)| {
+        base.pipelines.contains_key(name) && !pipeline.receivers.is_empty() && !pipeline.exporters.is_empty()
+    });
+    let is_complete = own.has_pipelines() && own.missing.is_empty();
+    let is_layer = draft.iter().any(extends_lists)
+        || delivered(draft).is_none()
+        || (own.is_collector() && !is_complete && !takes_over);
+    parts.iter().filter(|_| is_layer).map(|(_, files)| *files).chain([draft]).collect()
 }
 
 /// The supervisor parses every file as YAML, whatever its content type.
-fn parse(file: &ConfigFile, part: usize) -> Option<Arc<Node>> {
+pub(crate) fn parse(file: &ConfigFile, part: usize) -> Option<Arc<Node>> {
     let format = if file.format() == Format::Json { Format::Json } else { Format::Yaml };
     document::read(format, &file.body, u16::try_from(part).ok()?, &mut Default::default()).ok()?.root
 }
@@ -125,7 +169,8 @@ pub fn compose(parts: &[&ConfigFiles]) -> Result<Composed, String> {
         let is_empty_map = |root: &Node| matches!(&root.value, Value::Map(entries) if entries.is_empty());
         is_collector && root.as_deref().is_some_and(|root| has_sections(root) || is_empty_map(root))
     });
-    if merged.first().map(|(part, ..)| part) == merged.last().map(|(part, ..)| part) {
+    let is_one_part = merged.first().map(|(part, ..)| part) == merged.last().map(|(part, ..)| part);
+    if is_one_part && !merged.iter().any(|(_, file, _)| extends_lists(file)) {
         others.append(&mut merged);
         others.sort_by_key(|(part, ..)| *part);
     }
@@ -135,7 +180,8 @@ pub fn compose(parts: &[&ConfigFiles]) -> Result<Composed, String> {
     }
     if let Some((part, first, _)) = merged.first() {
         let roots = merged.iter().filter_map(|(.., root)| root.clone());
-        let body = merge_roots(roots, &mut composed.conflicts).map(|root| yaml::print(&root)).transpose()?;
+        let root = merge_roots(roots, &mut composed.conflicts);
+        let body = root.map(|root| yaml::print(&without_markers(&root))).transpose()?;
         let name = if first.format() == Format::Json { "collector.yaml" } else { &first.name };
         let file = ConfigFile::new(name, Some("text/yaml".to_owned()), body.unwrap_or_default());
         set(&mut files, ("", name.to_owned()), (*part, file), &mut composed.conflicts);
@@ -232,6 +278,39 @@ mod tests {
         let merged = "processors:\n  batch:\n    timeout: \"5s\"\nreceivers:\n  otlp: null\n\
                       service:\n  extensions:\n    - a\n    - b\n";
         assert_eq!(composed.files, Some(files(&[("", merged), ("ca.pem", "y")])));
+    }
+
+    #[test]
+    fn a_layer_extends_a_list_where_its_marker_stands() {
+        let base = files(&[("", "service::pipelines::logs: {processors: [batch], exporters: a}")]);
+        let lists = "{receivers: [..., r], processors: [filter, ...], exporters: [..., a, b]}";
+        let layer = files(&[("", &format!("service::pipelines::logs: {lists}"))]);
+        let merged = |parts: &[&ConfigFiles]| {
+            let composed = compose(parts).unwrap();
+            assert_eq!(conflicts(&composed), []);
+            composed.files.unwrap().as_slice()[0].body.split_whitespace().skip(3).collect::<String>()
+        };
+        assert_eq!(merged(&[&base, &layer]), "exporters:-a-bprocessors:-filter-batchreceivers:-r");
+        assert_eq!(merged(&[&layer]), "exporters:-a-bprocessors:-filterreceivers:-r");
+        assert!(needs_rendering(&layer) && !needs_rendering(&files(&[("", "# ...\nservice: {}")])));
+    }
+
+    #[test]
+    fn a_draft_is_checked_with_the_parts_that_it_would_join() {
+        let config = |pipeline: &str, defined: &str| {
+            let lists = "{receivers: [otlp], exporters: [debug]}";
+            files(&[(
+                "",
+                &format!("receivers: {{otlp: }}\n{defined}\nservice::pipelines::{pipeline}: {lists}"),
+            )])
+        };
+        let (base, layer) = (config("logs", "exporters: {debug: }"), config("logs/shop", ""));
+        let (broken_base, complete) = (config("logs", ""), config("traces", "exporters: {debug: }"));
+        let parts = [("base", &base)];
+        assert_eq!(with_draft(&parts, Some("shop"), &layer), [&base, &layer]);
+        assert_eq!(with_draft(&parts, None, &broken_base), [&broken_base]);
+        assert_eq!(with_draft(&parts, None, &complete), [&complete]);
+        assert_eq!(with_draft(&[parts[0], ("shop", &layer)], Some("base"), &complete), [&complete, &layer]);
     }
 
     #[test]

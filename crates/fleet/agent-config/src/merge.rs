@@ -13,6 +13,9 @@ use super::show::path_text;
 /// Bytes that expanding one file's paths may allocate. Aliases can multiply a small file.
 const MAX_EXPANDED_BYTES: usize = 16 << 20;
 
+/// In a pipeline's list, stands for the items that earlier parts put there. Only Muster understands it.
+pub(super) const INHERITED: &str = "...";
+
 /// A value that a later file replaces with a different one.
 #[derive(Debug)]
 pub(super) struct Overwrite {
@@ -41,6 +44,17 @@ fn merge_nodes<'a>(
             let mut seen = HashSet::new();
             Value::List(
                 old.iter().chain(later.items()).filter(|id| seen.insert(id.text())).cloned().collect(),
+            )
+        }
+        (_, Value::List(new)) if matches!(path[..], ["service", "pipelines", _, _]) && inherits(later) => {
+            let old = if earlier.text().is_some() { std::slice::from_ref(earlier) } else { earlier.items() };
+            let items = new.iter().flat_map(|item| match item.text() {
+                Some(INHERITED) => old,
+                _ => std::slice::from_ref(item),
+            });
+            let mut seen = HashSet::new();
+            Value::List(
+                items.filter(|id| !id.is_null_or_empty() && seen.insert(id.text())).cloned().collect(),
             )
         }
         (Value::Map(old), Value::Map(new)) => {
@@ -73,6 +87,11 @@ fn merge_nodes<'a>(
         }
     };
     Arc::new(Node::new(earlier.position, value))
+}
+
+/// Whether a list has the [`INHERITED`] marker.
+pub(super) fn inherits(list: &Node) -> bool {
+    list.items().iter().any(|item| item.text() == Some(INHERITED))
 }
 
 /// Rewrites `a::b: 1` as `a: {b: 1}` in a Collector configuration. Other agents' keys stay as they are.

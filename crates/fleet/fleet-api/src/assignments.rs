@@ -109,6 +109,9 @@ pub struct Assignment {
     /// Gate coverage of the rollout; absent if it was not recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gates: Option<GateCoverage>,
+    /// In the response to a change, the effects of its plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<crate::impact::PlannedEffect>,
 }
 
 /// Why a rollout is paused.
@@ -308,6 +311,27 @@ pub struct PreviewRequest {
     /// As in the request that starts the rollout.
     #[serde(default, skip_serializing_if = "RolloutStrategy::is_empty")]
     pub strategy: RolloutStrategy,
+    /// Up to 500 other rollouts that start together with this one. `impact` judges their merge.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub with: Vec<Companion>,
+}
+
+/// A rollout that starts together with the previewed one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Companion {
+    /// A configuration's name, or `layer/NAME`.
+    pub config: String,
+    /// The revision's number.
+    pub revision: u32,
+    /// Agent selector; empty matches every agent.
+    pub selector: String,
+    /// Default: the assignment's, or 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority: Option<i32>,
+    /// The assignment to update. Omit for a new one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assignment: Option<String>,
 }
 
 /// Response of `POST /assignments/preview`.
@@ -413,6 +437,9 @@ pub struct Override {
     pub created_by: String,
     /// RFC 3339 timestamp.
     pub created_at: String,
+    /// In the response to a change, the effects of its plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<crate::impact::PlannedEffect>,
 }
 
 /// Response of `GET /agents/{uid}/assignments`.

@@ -97,8 +97,11 @@ pub struct CustomMessageList {
 pub struct ValidationRequest {
     /// Selects the candidate agents, one of which validates; empty matches every agent.
     pub selector: String,
-    /// The whole remote configuration.
+    /// A whole configuration, or a layer, which is merged with what the agent gets.
     pub files: Vec<crate::configs::NewFile>,
+    /// The configuration that the files are a draft of. If the agent gets it as its base or a layer, they replace it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config: Option<String>,
 }
 
 /// Response of `POST /agents/validate-config`.

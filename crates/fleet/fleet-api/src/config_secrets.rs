@@ -24,4 +24,7 @@ pub struct ConfigSecret {
     pub created_by: String,
     /// RFC 3339 timestamp.
     pub created_at: String,
+    /// In the response to a change, the effects of its plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<crate::impact::PlannedEffect>,
 }

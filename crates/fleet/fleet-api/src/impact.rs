@@ -3,10 +3,22 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The destructive effects of assigning, pinning, rolling back or clearing a configuration.
+use crate::states;
+
+/// The plan of a change to what agents run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Impact {
+    /// One sentence about the agents that change.
+    #[schema(required)]
+    pub summary: String,
+    /// Number of agents that would be offered another configuration, at once or in a later stage.
+    #[schema(required)]
+    pub changed_agents: u64,
+    /// What agents would lose, most serious first. Making the change confirms these, except for `invalid merge`,
+    /// which is never sent, and `waits for queue`.
+    #[schema(required)]
+    pub effects: Vec<PlannedEffect>,
     /// Kubernetes resources that an OpAMP Bridge would delete. `detail` is `NAMESPACE/NAME`. Never truncated.
     #[schema(required)]
     pub deleted_resources: ImpactList,
@@ -20,6 +32,20 @@ pub struct Impact {
     /// Settings that the configuration and another layer, or the base, set differently.
     #[schema(required)]
     pub conflicts: Vec<LayerConflict>,
+}
+
+/// An effect that a change has on some agents.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PlannedEffect {
+    /// Such as `lost pipeline`.
+    #[schema(value_type = states::EffectKind)]
+    pub kind: String,
+    /// One line, such as `the pipeline logs stops`. A hold uses the same words.
+    pub detail: String,
+    /// Number of agents; 0 if it would affect only agents that arrive during the rollout.
+    pub agents: u64,
+    /// The names of up to three of them.
+    pub examples: Vec<String>,
 }
 
 /// A setting or file that one part of a configuration overrides in another.

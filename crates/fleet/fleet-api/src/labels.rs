@@ -33,7 +33,7 @@ pub struct LabelChange {
 }
 
 /// Response of `POST /labels`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LabelOutcome {
     /// Number of matching agents.
     pub matched: u64,
@@ -43,4 +43,7 @@ pub struct LabelOutcome {
     #[serde(default)]
     #[schema(required)]
     pub full: u64,
+    /// In the response to a change, the effects of its plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<crate::impact::PlannedEffect>,
 }

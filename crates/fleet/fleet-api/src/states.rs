@@ -14,6 +14,7 @@ publish! {
     CredentialKind = fleet_model::trust::Kind::ALL,
     CustomMessageDirection = fleet_model::states::CustomMessageDirection::ALL,
     DiffLineKind = fleet_model::states::DiffLineKind::ALL,
+    EffectKind = fleet_model::states::EffectKind::ALL,
     Encoding = fleet_model::states::Encoding::ALL,
     IssuedCredential = fleet_model::trust::Kind::ALL.map(fleet_model::trust::Kind::as_str).into_iter().chain([fleet_model::trust::Kind::NONE]),
     MessageDirection = fleet_model::states::MessageDirection::ALL,

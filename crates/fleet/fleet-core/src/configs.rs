@@ -4,7 +4,7 @@
 //! - `guard`: the safety check on every offer.
 //! - `offers`: packages and connection settings.
 //! - `live`, `mirror`: the agents of an assignment on this server and on the others.
-//! - `secrets`, `baselines`, `rejections`: the stored state that offers depend on.
+//! - `secrets`, `baselines`, `rejections`, `ledger`: the stored state that offers depend on.
 //!
 //! An operator's change is durable before it enters the plan, and in the plan before any agent receives it.
 
@@ -13,13 +13,14 @@ pub mod config_tracker;
 mod damping;
 mod decide;
 pub mod error;
-mod failures;
 mod guard;
+pub mod ledger;
 pub(crate) mod live;
 pub(crate) mod mirror;
 pub(crate) mod observed;
 pub(crate) mod offers;
 pub(crate) mod own_metrics;
+mod recovery;
 mod rejections;
 pub(crate) mod secrets;
 mod token_labels;
@@ -30,10 +31,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 pub(crate) use config_tracker::ConfigTracker;
-pub use failures::FailureGroup;
-pub(crate) use failures::Failures;
 use fleet_model::assignment::rollout::Status;
+use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::assignment::{ApplyStatus, Damper};
+pub use fleet_model::failures::FailureGroup;
+use fleet_model::failures::Failures;
 use fleet_model::{ConfigPlacement, ConfigState, Slot};
 use fleet_store::Store;
 pub(crate) use mirror::SyncReply;
@@ -69,13 +71,8 @@ pub(crate) struct AgentUpdate {
 }
 
 impl AgentUpdate {
-    fn of(
-        slot_status: &crate::plan::slot_status::SlotStatus,
-        healthy: Option<bool>,
-        progressed: bool,
-    ) -> Self {
-        let crate::plan::slot_status::SlotStatus { placement, apply_status, was_healthy, desired: _ } =
-            slot_status.clone();
+    fn of(slot_status: &SlotStatus, healthy: Option<bool>, progressed: bool) -> Self {
+        let SlotStatus { placement, apply_status, was_healthy, desired: _ } = slot_status.clone();
         Self {
             placement,
             apply_status,
@@ -128,8 +125,10 @@ pub struct Configs {
     /// Recent failures.
     pub(crate) failures: Failures,
     pub(crate) rejections: Rejections,
+    pub(crate) ledger: ledger::Ledger,
     unsaved_baselines: Mutex<baselines::UnsavedBaselines>,
     offers: offers::SharedOfferState,
+    comparisons: recovery::Comparisons,
     /// Latest status of each active rollout.
     pub statuses: Mutex<HashMap<AssignmentId, Status>>,
     pub telemetry: crate::telemetry::Telemetry,
@@ -153,6 +152,8 @@ impl Configs {
     ) -> Result<Self, StoreError> {
         let plan = Plan::load(&store, sealer).await?;
         let rejections = Rejections::load(&store).await?;
+        let ledger = ledger::Ledger::default();
+        ledger.load(&store, None).await?;
         Ok(Self {
             store,
             hub,
@@ -162,8 +163,10 @@ impl Configs {
             dampers: Mutex::default(),
             failures: Failures::default(),
             rejections,
+            ledger,
             unsaved_baselines: Mutex::default(),
             offers: offers::SharedOfferState::new(settings.public_tls, settings.server_ca.clone()),
+            comparisons: recovery::Comparisons::new(settings.history.clone()),
             statuses: Mutex::default(),
             telemetry: Default::default(),
             wake: Notify::new(),

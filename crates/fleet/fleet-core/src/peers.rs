@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 
 /// The internal routes.
 pub mod route {
+    pub(crate) const BACKLOGS: &str = "/backlogs";
     pub(crate) const CATCH_UP: &str = "/catch-up";
     pub const COUNT: &str = "/count";
     pub(crate) const COVERAGE: &str = "/coverage";
@@ -79,6 +80,8 @@ pub enum Notice {
     /// These agents' failures were cleared.
     Retry(Slot, Vec<Uid>),
     Rejections(Vec<(Uid, Option<Rejected>)>),
+    /// The outlines of these agents, or any confirmations, changed.
+    Ledger(Vec<Uid>),
     /// An enrolment token was created or revoked.
     Tokens,
     /// The trust policy or the client CAs changed.

@@ -1,8 +1,9 @@
 //! Computes which agents an assignment would reach, for previews and for sizing a new rollout.
 
-pub mod impact;
+pub mod change;
 pub mod missing_components;
 pub(crate) mod render;
+pub mod view;
 
 use std::collections::HashMap;
 

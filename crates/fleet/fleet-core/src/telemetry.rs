@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use agent_config::effects::Backlog;
 use fleet_model::assignment::delivery::{Baseline, Sample};
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
@@ -93,6 +94,13 @@ impl Telemetry {
             .map(|(uid, _)| *uid)
             .take(limit)
             .collect()
+    }
+
+    /// The agents with queues that do not drain.
+    pub(crate) fn backlogs(&self, now: UnixMillis) -> Vec<(InstanceUid, Vec<Backlog>)> {
+        let all = lock(&self.windows);
+        let found = all.iter().filter_map(|(uid, window)| Some((*uid, lock(window).backlogs(now)?)));
+        found.filter(|(_, backlogs)| !backlogs.is_empty()).collect()
     }
 
     /// Forgets agents that have stopped reporting.

@@ -7,6 +7,18 @@ states! {
         Base64 = "base64",
     }
 
+    /// What a configuration change does to an agent.
+    pub enum EffectKind {
+        InvalidMerge = "invalid merge",
+        UndefinedComponent = "undefined component",
+        LostPipeline = "lost pipeline",
+        LostExporter = "lost exporter",
+        LostReceiver = "lost receiver",
+        LostLayer = "lost layer",
+        LostQueue = "lost queue",
+        WaitsForQueue = "waits for queue",
+    }
+
     /// Where an agent's value of a variable comes from.
     pub enum VariableSource {
         File = "file",

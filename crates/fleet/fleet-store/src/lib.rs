@@ -5,6 +5,7 @@ pub mod assignments;
 mod config_secrets;
 pub mod configs;
 pub mod credentials;
+pub mod outlines;
 mod packages;
 mod rejections;
 mod restarts;

@@ -23,6 +23,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(history::messages))
         .routes(routes!(labels::show, labels::replace))
         .routes(routes!(labels::change))
+        .routes(routes!(labels::preview))
         .routes(routes!(views::list, views::create))
         .routes(routes!(views::remove))
 }

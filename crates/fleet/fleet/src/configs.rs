@@ -14,7 +14,7 @@ pub(crate) mod scope;
 pub(super) mod strategy;
 mod targeting;
 
-pub(crate) use revisions::config_name;
+pub(crate) use revisions::{config_name, import_files};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -33,12 +33,15 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(revisions::diff_revisions))
         .routes(routes!(config_secrets::list))
         .routes(routes!(config_secrets::set, config_secrets::remove))
+        .routes(routes!(config_secrets::preview))
         .routes(routes!(assignments::list, assignments::create))
         .routes(routes!(targeting::preview))
         .routes(routes!(assignments::show, assignments::change, assignments::remove))
         .routes(routes!(assignments::set_revision))
         .routes(routes!(impact::preview_clear))
+        .routes(routes!(impact::preview_delete))
         .routes(routes!(impact::preview_pin))
+        .routes(routes!(impact::preview_unpin))
         .routes(routes!(rollouts::pause))
         .routes(routes!(rollouts::resume))
         .routes(routes!(rollouts::abort))

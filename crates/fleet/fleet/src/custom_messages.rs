@@ -47,7 +47,7 @@ async fn validate_config(
     // The agent is given the secrets that the files reference.
     let entry = caller.entry("config.validate", "agents".to_owned());
     context.store.record_action(entry.with(None, Some(json!({ "selector": request.selector })))).await?;
-    Ok(Json(context.configs.validate_files(&context.server, agents, request.files).await?))
+    Ok(Json(context.configs.validate_files(&context.server, agents, request.files, request.config).await?))
 }
 
 /// Fetches the recent output of an agent under Muster's supervisor. Requires the operator role.

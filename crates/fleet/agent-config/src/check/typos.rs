@@ -4,7 +4,13 @@ use model::document::tree::{Entry, Node, Position};
 
 use crate::ConfigFile;
 
-const PROVIDERS: [&str; 3] = ["secret", "env", "file"];
+const PROVIDERS: [&str; 5] = ["secret", "env", "file", "var", "attr"];
+/// What people guess for Muster's own references.
+const GUESSES: [(&str, &[&str]); 3] = [
+    ("var", &["var", "vars", "variable", "variables", "label", "labels", "tag", "param"]),
+    ("attr", &["attr", "attrs", "attribute", "attributes", "resource", "agent"]),
+    ("secret", &["secret", "secrets"]),
+];
 const SECTIONS: [&str; 5] = ["receivers", "processors", "exporters", "connectors", "extensions"];
 
 /// Returns the entry of `words` that `text` is a likely misspelling of.
@@ -72,8 +78,24 @@ pub(super) fn reference_warnings(files: &[&ConfigFile], file_index: usize) -> Ve
     all
 }
 
+/// Returns a warning for a reference such as `${label:KEY}`, `${var.KEY}` or `${var: KEY}`.
+fn wrong_guess(inner: &str) -> Option<String> {
+    let (scheme, key) = inner.split_once([':', '.']).filter(|(_, key)| !key.starts_with('-'))?;
+    let (name, separator) = (scheme.trim_start_matches(['{', ' ']), inner.get(scheme.len()..=scheme.len())?);
+    let (word, _) = GUESSES.iter().find(|(_, guesses)| guesses.contains(&name))?;
+    let has_space = key.starts_with(' ');
+    // Elastic Agent has `${agent.id}`.
+    let is_wrong = if separator == "." { name != "agent" } else { scheme != *word || has_space };
+    let space = if has_space { " " } else { "" };
+    is_wrong
+        .then(|| format!("${{{scheme}{separator}{space}…}} is sent as written; did you mean ${{{word}:…}}?"))
+}
+
 /// Returns a warning for `${inner}`. It omits the key, which may be a secret value written by mistake.
 fn reference_warning(inner: &str, files: &[&ConfigFile]) -> Option<String> {
+    if let Some(warning) = wrong_guess(inner) {
+        return Some(warning);
+    }
     // `${NAME:-default}` names a variable.
     let (scheme, key) = inner.split_once(':').filter(|(_, key)| !key.starts_with('-'))?;
     if scheme == "file" {
@@ -89,4 +111,26 @@ fn reference_warning(inner: &str, files: &[&ConfigFile]) -> Option<String> {
     let word = misspelling(scheme, &PROVIDERS)
         .filter(|word| *word == "secret" || !scheme.contains(char::is_uppercase))?;
     Some(format!("${{{scheme}:…}} is sent as written; did you mean ${{{word}:…}}?"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_guessed_reference_gets_a_warning_with_the_fix() {
+        let fix = |inner| Some(reference_warning(inner, &[])?.split_once("mean ")?.1.to_owned());
+        for inner in
+            ["label:region", "labels.region", "vars:region", "var.region", "var: a", "{ var:a", "vra:a"]
+        {
+            assert_eq!(fix(inner).as_deref(), Some("${var:…}?"), "{inner}");
+        }
+        assert_eq!(fix("attribute:host.name").as_deref(), Some("${attr:…}?"));
+        assert_eq!(fix("secret.key").as_deref(), Some("${secret:…}?"));
+        for inner in
+            ["var:a.b", "attr:host.name", "secret:k-${var:a", "env:A", "label:-x", "VAR:x", "agent.id"]
+        {
+            assert_eq!(fix(inner), None, "{inner}");
+        }
+    }
 }

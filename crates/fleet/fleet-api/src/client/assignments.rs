@@ -122,6 +122,16 @@ impl Client {
         self.get(&(path(id) + "/clear-preview")).await
     }
 
+    /// `GET /assignments/{id}/delete-preview`.
+    pub async fn preview_delete(&self, id: &str) -> Result<Impact, ClientError> {
+        self.get(&(path(id) + "/delete-preview")).await
+    }
+
+    /// `GET /agents/{uid}/config/unpin-preview`.
+    pub async fn preview_unpin(&self, uid: &str) -> Result<Impact, ClientError> {
+        self.get(&format!("/agents/{}/config/unpin-preview", percent_encode(uid))).await
+    }
+
     /// `POST /agents/{uid}/config/preview`.
     pub async fn preview_pin(&self, uid: &str, pin: &NewOverride) -> Result<Impact, ClientError> {
         self.send(Method::POST, &format!("/agents/{}/config/preview", percent_encode(uid)), Some(pin)).await

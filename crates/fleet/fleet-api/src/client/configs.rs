@@ -11,6 +11,7 @@ use crate::configs::{
     Check, CheckRequest, ConfigDetail, ConfigImport, ConfigPage, ConfigQuery, Diff, DiffQuery, DraftDiff,
     NewConfig, NewRevision, Revision, RevisionList,
 };
+use crate::impact::Impact;
 
 fn path(name: &str) -> String {
     format!("/configs/{}", percent_encode(name))
@@ -89,6 +90,12 @@ impl Client {
         secret: &SetSecret,
     ) -> Result<ConfigSecret, ClientError> {
         self.send(Method::PUT, &format!("/config-secrets/{}", percent_encode(name)), Some(secret)).await
+    }
+
+    /// `POST /config-secrets/{name}/preview`.
+    pub async fn preview_config_secret(&self, name: &str, secret: &SetSecret) -> Result<Impact, ClientError> {
+        self.send(Method::POST, &format!("/config-secrets/{}/preview", percent_encode(name)), Some(secret))
+            .await
     }
 
     /// `DELETE /config-secrets/{name}`.

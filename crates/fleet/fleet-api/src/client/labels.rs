@@ -6,6 +6,7 @@ use reqwest::Method;
 
 use super::Client;
 use crate::agents::{ForgetAgents, ForgottenAgents};
+use crate::impact::Impact;
 use crate::labels::{LabelChange, LabelOutcome};
 use crate::views::{NewView, View, ViewList};
 
@@ -13,6 +14,11 @@ impl Client {
     /// `POST /labels`.
     pub async fn change_labels(&self, change: &LabelChange) -> Result<LabelOutcome, ClientError> {
         self.send(Method::POST, "/labels", Some(change)).await
+    }
+
+    /// `POST /labels/preview`.
+    pub async fn preview_labels(&self, change: &LabelChange) -> Result<Impact, ClientError> {
+        self.send(Method::POST, "/labels/preview", Some(change)).await
     }
 
     /// `POST /agents/forget`.

@@ -70,6 +70,9 @@ pub(crate) enum ConfigSecretsVerb {
         /// Read the value from this file instead of standard input or a prompt
         #[arg(long, value_name = "FILE")]
         from_file: Option<PathBuf>,
+        /// Show what would change without setting it
+        #[arg(long)]
+        dry_run: bool,
         #[command(flatten)]
         output: Output,
         #[command(flatten)]
@@ -164,7 +167,8 @@ pub(crate) struct ConfigsApply {
 pub(crate) struct ConfigsCheck {
     #[command(flatten)]
     pub(crate) sources: Sources,
-    /// Also have one matching agent under `muster supervisor` validate the files, without applying them
+    /// Also have one matching agent under `muster supervisor` validate the files, without applying them. A layer is
+    /// merged with what that agent gets
     #[arg(long, value_name = "SELECTOR")]
     pub(crate) on: Option<String>,
     #[command(flatten)]

@@ -96,16 +96,8 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
     if !confirm_plan(args.confirmation, args.output.format, &preview, &heading)? {
         return Ok(());
     }
-    let PreviewRequest {
-        config,
-        revision,
-        selector,
-        priority,
-        batch_percent,
-        strategy,
-        assignment: _,
-        limit: _,
-    } = preview_request;
+    let PreviewRequest { config, revision, selector, priority, batch_percent, strategy, .. } =
+        preview_request;
     let new = NewAssignment { config, revision, selector, priority, batch_percent, strategy };
     let created = client.create_assignment(&new).await?;
     finish(&client, args.output.format, "created", created, limit).await
@@ -215,6 +207,7 @@ fn preview_request_for(assignment: &Assignment) -> PreviewRequest {
         strategy: RolloutStrategy::default(),
         assignment: Some(assignment.id.clone()),
         limit: Some(MAX_LISTED_AGENTS),
+        with: Vec::new(),
     }
 }
 
@@ -256,12 +249,11 @@ pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Fai
         ..preview_request_for(&assignment)
     };
     let preview = fetch_preview(&client, &preview_request).await?;
-    if !confirm_plan(
-        args.confirmation,
-        args.output.format,
-        &preview,
-        &describe_patch(&assignment, &patch, status.layer),
-    )? {
+    let mut heading = describe_patch(&assignment, &patch);
+    if patch.selector.is_some() || patch.priority.is_some() {
+        heading = format!("{heading}\n{}", sanitize(&preview.impact.summary));
+    }
+    if !confirm_plan(args.confirmation, args.output.format, &preview, &heading)? {
         return Ok(());
     }
     let changed = apply_patch(&client, &assignment, tag, &patch).await?;
@@ -273,7 +265,7 @@ pub(super) fn is_same_selector(text: &str, selector: &str) -> bool {
 }
 
 /// Describes a patch, one line per changed setting.
-fn describe_patch(assignment: &Assignment, patch: &AssignmentPatch, is_layer: bool) -> String {
+fn describe_patch(assignment: &Assignment, patch: &AssignmentPatch) -> String {
     let AssignmentPatch { selector, priority, batch_percent, strategy } = patch;
     let mut lines = vec![format!("Change assignment {} ({}).", assignment.id, sanitize(&assignment.config))];
     if let Some(selector) = selector {
@@ -282,10 +274,6 @@ fn describe_patch(assignment: &Assignment, patch: &AssignmentPatch, is_layer: bo
             selector_text(&assignment.selector),
             selector_text(selector)
         ));
-        lines.push(String::from(match is_layer {
-            true => "Agents that no longer match lose the layer at once, unless it is all that they run.",
-            false => "Agents that no longer match keep their configuration, unless another assignment matches them.",
-        }));
     }
     if let Some(priority) = priority {
         lines.push(format!("priority: {} -> {priority}", assignment.priority));

@@ -252,6 +252,7 @@ pub(super) fn preview_request_from_args(target: &Target, limit: u32) -> Result<P
         assignment: None,
         limit: Some(limit),
         strategy: target.strategy.request(),
+        with: Vec::new(),
     })
 }
 

@@ -4,7 +4,7 @@ use api_base::secrets::SetSecret;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cli_base::args::{ConfirmFlags, Format, Global};
-use cli_base::confirmation::confirm_changes;
+use cli_base::confirmation::{confirm_changes, confirm_changes_as};
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::read_secret;
 use cli_base::output;
@@ -12,6 +12,7 @@ use cli_base::output::sanitize;
 use fleet_api::Client;
 use fleet_api::config_secrets::ConfigSecret;
 
+use super::impact;
 use crate::args::configs::ConfigSecretsVerb;
 use crate::client;
 
@@ -20,9 +21,10 @@ pub(super) async fn run(verb: ConfigSecretsVerb, global: &Global) -> Result<(), 
         ConfigSecretsVerb::List { output, connection } => {
             list(&client(&connection, global)?, output.format).await
         }
-        ConfigSecretsVerb::Set { name, from_file, output, connection } => {
+        ConfigSecretsVerb::Set { name, from_file, dry_run, output, connection } => {
             let client = client(&connection, global)?;
-            set(&client, &name, &read_secret(&name, from_file.as_deref())?, output.format).await
+            let value = read_secret(&name, from_file.as_deref())?;
+            set(&client, &name, &value, ConfirmFlags { yes: true, dry_run }, output.format).await
         }
         ConfigSecretsVerb::Rm { name, confirmation, connection } => {
             rm(&client(&connection, global)?, &name, confirmation).await
@@ -49,13 +51,25 @@ async fn list(client: &Client, format: Format) -> Result<(), Failure> {
     output::value(format, &list, table, || list.items.iter().map(|secret| secret.name.clone()).collect())
 }
 
-async fn set(client: &Client, name: &str, value: &[u8], format: Format) -> Result<(), Failure> {
+async fn set(
+    client: &Client,
+    name: &str,
+    value: &[u8],
+    confirmation: ConfirmFlags,
+    format: Format,
+) -> Result<(), Failure> {
     let value = cli_base::input::secret_text(value, "the secret")?;
     let value = value.as_bytes();
     // `echo` and editors end a one-line value with a newline that would break an HTTP header.
     let line = value.strip_suffix(b"\r\n").or_else(|| value.strip_suffix(b"\n"));
     let value = line.filter(|line| !line.contains(&b'\n')).unwrap_or(value);
-    let secret = client.set_config_secret(name, &SetSecret { content: STANDARD.encode(value) }).await?;
+    let new = SetSecret { content: STANDARD.encode(value) };
+    let preview = impact::or_empty(client.preview_config_secret(name, &new).await)?;
+    let plan = impact::plan(&preview, confirmation, &format!("Set secret {name}."));
+    if !confirm_changes_as(confirmation, format, &preview, &plan)? {
+        return Ok(());
+    }
+    let secret = client.set_config_secret(name, &new).await?;
     let usage_hint = match secret.used_by.is_empty() {
         true => format!("reference it as ${{secret:{name}}}"),
         false => format!("used by {}", used_by_text(&secret)),

@@ -148,7 +148,10 @@ async fn check(args: ConfigsCheck, global: &Global) -> Result<(), Failure> {
     let mut checked = client.check_config(&check_request).await?;
     let (mut accepted, mut rejected) = (String::new(), "the server would reject these files".to_owned());
     if let Some(selector) = args.on.filter(|_| checked.valid) {
-        let request = ValidationRequest { selector, files: check_request.files };
+        // `configs apply` names a configuration after its file or directory.
+        let name = args.sources.files.first().and_then(|path| path.file_name()?.to_str()?.split('.').next());
+        let request =
+            ValidationRequest { selector, files: check_request.files, config: name.map(str::to_owned) };
         let validation = client.validate_config(&request).await?;
         let host = validation.host.map(|host| format!(" on {}", sanitize(&host))).unwrap_or_default();
         let agent = format!("agent {}{host}", validation.instance_uid);

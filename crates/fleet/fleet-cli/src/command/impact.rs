@@ -5,11 +5,14 @@ use cli_base::args::ConfirmFlags;
 use cli_base::failure::Failure;
 use cli_base::output;
 use cli_base::output::{pluralize, sanitize};
-use fleet_api::impact::{Impact, ImpactItem};
+use fleet_api::impact::{Impact, ImpactItem, PlannedEffect};
 
 /// Formats an impact, followed by a blank line. Empty if there is no impact.
 pub(super) fn text(impact: &Impact) -> String {
-    let mut text = String::new();
+    let mut text: String = impact.effects.iter().map(effect_line).collect();
+    if !text.is_empty() {
+        text.push('\n');
+    }
     for (list, verb, singular, plural) in [
         (&impact.deleted_resources, "Deletes", "Kubernetes resource", "Kubernetes resources"),
         (&impact.stopped_collectors, "Stops", "Collector", "Collectors"),
@@ -39,6 +42,15 @@ pub(super) fn text(impact: &Impact) -> String {
     text
 }
 
+fn effect_line(effect: &PlannedEffect) -> String {
+    let more = if effect.agents > effect.examples.len() as u64 { ", …" } else { "" };
+    let agents = match effect.agents {
+        0 => "agents that arrive during the rollout".to_owned(),
+        count => format!("{}: {}{more}", pluralize(count, "agent", "agents"), effect.examples.join(", ")),
+    };
+    sanitize(&format!("! {} ({agents})", effect.detail)) + "\n"
+}
+
 fn line(item: &ImpactItem) -> String {
     let agent =
         item.host.as_ref().or(item.name.as_ref()).map_or_else(|| "-".to_owned(), |name| sanitize(name));
@@ -53,6 +65,11 @@ pub(super) fn with_impact(impact: &Impact, confirmation: ConfirmFlags, plan: &st
         text.lines().for_each(output::note);
     }
     text + plan
+}
+
+/// Formats the server's plan of a change, under a heading that repeats the request.
+pub(super) fn plan(impact: &Impact, confirmation: ConfirmFlags, heading: &str) -> String {
+    with_impact(impact, confirmation, format!("{heading} {}", sanitize(&impact.summary)).trim_end())
 }
 
 /// Returns an empty impact if an older server lacks the route.

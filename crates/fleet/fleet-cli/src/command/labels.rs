@@ -78,15 +78,13 @@ async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
             Failure::new(Kind::NotFound, text).hint("Test the selector with muster agents list -l SELECTOR.")
         );
     }
-    let plan = format!(
-        "On {total} agents ({}): {}. Assignments that select by these labels may give them another configuration.",
-        selector_text(&selector),
-        describe_change(&change)
-    );
+    let heading = format!("On {total} agents ({}): {}.", selector_text(&selector), describe_change(&change));
+    let preview = impact::or_empty(client.preview_labels(&change).await)?;
+    let plan = impact::plan(&preview, args.confirmation, &heading);
     if !confirm_changes_as(
         args.confirmation,
         args.output.format,
-        &serde_json::json!({ "matched": total }),
+        &serde_json::json!({ "matched": total, "impact": preview }),
         &plan,
     )? {
         return Ok(());
@@ -109,7 +107,9 @@ pub(super) async fn label(args: AgentsLabel, global: &Global) -> Result<(), Fail
     let change = LabelChange { agents: Some(vec![uid.clone()]), ..parse_change(&args.labels)? };
     let before = client.agent(&uid).await?.summary.labels;
     let current = if before.is_empty() { "no labels".to_owned() } else { labels_text(&before) };
-    let plan = format!("On agent {uid} ({current}): {}.", describe_change(&change));
+    let heading = format!("On agent {uid} ({current}): {}.", describe_change(&change));
+    let preview = impact::or_empty(client.preview_labels(&change).await)?;
+    let plan = impact::plan(&preview, args.confirmation, &heading);
     if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }
@@ -140,7 +140,7 @@ pub(super) async fn pin(args: AgentsOverride, global: &Global) -> Result<(), Fai
         describe_config(&agent.config)
     );
     let new_override = NewOverride { config: args.config, revision: Some(revision) };
-    let plan = impact::with_impact(
+    let plan = impact::plan(
         &impact::or_empty(client.preview_pin(&uid, &new_override).await)?,
         args.confirmation,
         &plan,
@@ -164,10 +164,9 @@ pub(super) async fn unpin(args: AgentsUnset, global: &Global) -> Result<(), Fail
     if !agent.config.pinned {
         return Err(Failure::new(Kind::NotFound, format!("agent {uid} is not pinned")));
     }
-    let plan = format!(
-        "Unpin agent {uid} so that it follows its assignments; it currently has {}.",
-        describe_config(&agent.config)
-    );
+    let heading = format!("Unpin agent {uid}; it currently has {}.", describe_config(&agent.config));
+    let plan =
+        impact::plan(&impact::or_empty(client.preview_unpin(&uid).await)?, args.confirmation, &heading);
     if !confirm_changes(args.confirmation, &plan)? {
         return Ok(());
     }

@@ -8,7 +8,6 @@ use cli_base::output;
 use cli_base::output::sanitize;
 use fleet_api::Client;
 use fleet_api::assignments::{AssignedQuery, Assignment};
-use fleet_model::assignment::slot::{CONNECTION_PREFIX, PACKAGE_PREFIX};
 
 use super::assignments::find;
 use super::impact;
@@ -122,30 +121,19 @@ pub(super) async fn rm(args: AssignmentsRm, global: &Global) -> Result<(), Failu
         let states = ["rolling", "paused", "done", "aborted", "rolling back", "rolled back"];
         require_state(assignment, &states, "omit --clear to remove it without waiting for its agents")?;
     }
-    let is_layer = client.assignment_status(&assignment.id).await?.layer;
-    let effect = match args.clear {
-        true if is_layer => "lose the layer at once, which deletes its Kubernetes resources",
-        true if assignment.config.starts_with(PACKAGE_PREFIX) => "uninstall the package",
-        true if assignment.config.starts_with(CONNECTION_PREFIX) => "stop sending their own telemetry",
-        true => {
-            "lose the configuration, which stops supervised Collectors and deletes its Kubernetes resources"
-        }
-        false => "fall back to the next matching assignment, or keep their configuration if there is none",
+    let preview = match args.clear {
+        true => client.preview_clear(&assignment.id).await,
+        false => client.preview_delete(&assignment.id).await,
     };
-    let mut question = format!(
-        "Remove assignment {} ({}, {}): its {} agents {effect}.",
+    let heading = format!(
+        "Remove assignment {} ({}, {}).",
         assignment.id,
         sanitize(&assignment.config),
-        selector_text(&assignment.selector),
-        assignment.progress.eligible
+        selector_text(&assignment.selector)
     );
+    let mut question = impact::plan(&impact::or_empty(preview)?, args.confirmation, &heading);
     if args.clear {
         question.push_str(&agent_list(&client, &assignment.id).await?);
-        question = impact::with_impact(
-            &impact::or_empty(client.preview_clear(&assignment.id).await)?,
-            args.confirmation,
-            &question,
-        );
     }
     if !confirm_changes(args.confirmation, &question)? {
         return Ok(());

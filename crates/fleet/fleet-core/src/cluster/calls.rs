@@ -22,6 +22,10 @@ type Reply<T> = Result<Json<T>, ApiError>;
 pub(crate) fn router(server: Server<Endpoint>) -> Router {
     Router::new()
         .route(
+            route::BACKLOGS,
+            post(async |State(server): ServerState| Json(server.handler().configs.local_backlogs())),
+        )
+        .route(
             route::CATCH_UP,
             post(async |State(server): ServerState| -> Reply<()> {
                 Ok(Json(catch_up(&server, false).await?))

@@ -84,6 +84,9 @@ async fn apply(
         let changed = endpoint.store.trust_changed_since(since).await?;
         trust::remote::apply_decision(server, changed.into_iter().map(|uid| (uid, false)).collect(), false);
     }
+    if is_reload {
+        endpoint.configs.ledger.load(&endpoint.store, None).await?;
+    }
     let plan_changed = is_reload || notices.contains(&Notice::Plan);
     for notice in notices {
         match notice {
@@ -97,6 +100,10 @@ async fn apply(
             }
             Notice::Labels(uids) => {
                 endpoint.configs.load_remote_labels(uids.iter().map(|uid| uid.0).collect()).await?
+            }
+            Notice::Ledger(uids) => {
+                let uids = uids.iter().map(|uid| uid.0).collect();
+                endpoint.configs.ledger.load(&endpoint.store, Some(uids)).await?;
             }
             Notice::Rejections(changes) => endpoint.configs.apply_remote_rejections(changes),
             Notice::Decision { agents, revokes } => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use agent_config::secret::Scrubber;
 use fleet_model::assignment::apply_status::{apply_status, config_state};
+use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::assignment::{ApplyStatus, Desired, ReportedStatus, SlotContent};
 use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, RemoteConfigStatus, Slot};
 use fleet_store::Rejection;
@@ -17,7 +18,6 @@ use redact::{abbreviate, redact_message};
 
 use super::guard::{Bridge, Pods, Withheld};
 use crate::plan::Plan;
-use crate::plan::slot_status::SlotStatus;
 use crate::plan::stack::{Outcome, Stack, Subject};
 
 /// Maximum length of a stored reason, in bytes.
@@ -37,6 +37,8 @@ pub(crate) struct ConfigTracker {
     pub(super) offer: Option<Arc<ConfigOffer>>,
     /// Why the guard withholds the offer.
     pub(super) withheld: Option<Box<Withheld>>,
+    /// Fingerprint of the last offer that the ledger recorded as applied.
+    pub(super) recorded: Option<u64>,
     /// Whether it was offered anything in this session.
     pub(super) was_offered: bool,
     /// Set if it is a Kubernetes OpAMP Bridge.
@@ -76,6 +78,7 @@ impl ConfigTracker {
             is_restacked: false,
             offer: None,
             withheld: None,
+            recorded: None,
             was_offered: false,
             bridge: None,
             pods: None,
@@ -116,6 +119,11 @@ impl ConfigTracker {
     pub(super) fn fingerprint(&self) -> Option<u64> {
         self.effective_desired().revision()?;
         self.offer.as_ref()?.hash().last_chunk().copied().map(u64::from_be_bytes)
+    }
+
+    /// Whether it reports this hash as applied.
+    pub(super) fn has_applied(&self, hash: &[u8]) -> bool {
+        self.status == RemoteConfigStatus::Applied && self.hash.as_deref() == Some(hash)
     }
 
     /// Builds the agent's stack on the given base.
@@ -213,6 +221,7 @@ impl ConfigTracker {
         self.offer.as_ref().map(|offer| match self.withheld.as_deref() {
             // No response can arrive, so no rollout waits for one.
             Some(Withheld::Unsuitable(_) | Withheld::Unneeded) => ApplyStatus::Applied,
+            Some(Withheld::Held(_)) => ApplyStatus::Held,
             _ => match apply_status(offer.hash(), &self.reported_status(session)) {
                 ApplyStatus::Applied if self.unready_pods().is_some() => ApplyStatus::Applying,
                 status => status,
@@ -284,6 +293,7 @@ impl ConfigTracker {
             (_, Some(Withheld::Unneeded)) => {
                 (ConfigState::Unmanaged, "it runs nothing from this assignment".to_owned())
             }
+            (_, Some(Withheld::Held(cause))) => (ConfigState::Offered, cause.clone()),
             (ConfigState::Offered, Some(Withheld::Pending(cause))) => (state, cause.clone()),
             _ => (state, self.reason(plan, state, session)),
         }

@@ -1,10 +1,11 @@
 //! The final check before a session is given a configuration offer: an offer must not remove anything that an operator
 //! did not ask to remove. If that is uncertain, the offer is withheld and the agent's state shows why.
 //!
-//! An offer to an OpAMP Bridge is composed from the effective configuration in the current report, never from the
+//! `effects` compares an offer with what a Collector runs. An offer to an OpAMP Bridge is composed from the effective configuration in the current report, never from the
 //! stored one, which may be stale and has no secrets. So each offer starts with a request for the Bridge's full state.
 //! The offer keeps the revision's hash, so changes to other resources do not trigger a new offer.
 
+mod effects;
 mod pods;
 
 use std::collections::BTreeSet;
@@ -16,7 +17,7 @@ use fleet_model::assignment::{Desired, DesiredSource};
 use fleet_model::{Assignment, AssignmentState};
 use model::UnixMillis;
 use opamp_proto::Part;
-use opamp_proto::server::ConfigOffer;
+use opamp_proto::server::{ConfigOffer, ServerSession};
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _};
 use opamp_server::StatusReport;
 pub(super) use pods::Pods;
@@ -36,6 +37,8 @@ pub(super) enum Withheld {
     Unsuitable(String),
     /// An offer is not safe yet.
     Pending(String),
+    /// It has effects that nobody confirmed.
+    Held(String),
     /// The agent has nothing from this assignment to clear.
     Unneeded,
 }
@@ -69,6 +72,7 @@ impl Configs {
         tracker: &mut ConfigTracker,
         report: Option<&StatusReport<'_>>,
     ) {
+        self.record_applied(agent, plan, tracker);
         let refusal = refusal(agent, plan, tracker);
         let desired_offer =
             tracker.offer.clone().filter(|_| tracker.rolled_back.is_none() && refusal.is_none());
@@ -90,7 +94,10 @@ impl Configs {
         } else if let (lead, Some(bridge)) = (tracker.effective_desired(), &mut tracker.bridge) {
             self.guard_bridge(agent, plan, bridge, (lead, tracker.stack.as_deref(), desired_offer), report)
         } else {
-            guard_other_agent(agent, plan, tracker, desired_offer).and_then(|offer| match &mut tracker.pods {
+            let checked =
+                desired_offer.as_ref().map_or(Ok(()), |it| self.check_effects(agent, plan, tracker, it));
+            let permitted = guard_other_agent(agent, plan, tracker, desired_offer);
+            permitted.and_then(|offer| checked.map(|()| offer)).and_then(|offer| match &mut tracker.pods {
                 Some(pods) => pods.adapt_offer(agent, offer, report),
                 None => Ok(offer),
             })
@@ -219,6 +226,13 @@ fn is_clearing(plan: &Plan, desired: Desired) -> bool {
     assignment.is_some_and(|assignment| assignment.state == AssignmentState::Clearing)
 }
 
+/// Whether an agent is known to have no remote configuration.
+fn runs_nothing_remote(session: &ServerSession) -> bool {
+    session.config_hash().unwrap_or_default().is_empty()
+        && session.is_complete()
+        && session.capabilities().has(Bit::ReportsRemoteConfig)
+}
+
 fn guard_other_agent(
     agent: &LiveAgent,
     plan: &Plan,
@@ -227,10 +241,10 @@ fn guard_other_agent(
 ) -> GuardResult {
     agent.read(|session| {
         let applied_hash = session.config_hash().unwrap_or_default();
-        let never_had_any = applied_hash.is_empty()
-            && session.is_complete()
-            && session.capabilities().has(Bit::ReportsRemoteConfig);
-        if never_had_any && !tracker.was_offered && is_clearing(plan, tracker.effective_desired()) {
+        if runs_nothing_remote(session)
+            && !tracker.was_offered
+            && is_clearing(plan, tracker.effective_desired())
+        {
             return Err(Withheld::Unneeded);
         }
         Ok(desired_offer.or_else(|| plan.orphaned_baseline(session.uid(), applied_hash)))

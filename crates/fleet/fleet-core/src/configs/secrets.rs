@@ -10,6 +10,7 @@ use fleet_store::ConfigSecret;
 use model::RevisionId;
 use opamp_server::Server;
 use serde_json::json;
+use server_base::clock;
 use store::{AuditEntry, StoreError};
 use zeroize::Zeroizing;
 
@@ -28,15 +29,31 @@ impl Configs {
     ) -> Result<ConfigSecret, ChangeError> {
         let _guard = self.change_lock.lock().await;
         let plan = self.plan();
-        let old = &plan.secrets;
-        if let Some((row, _)) = old.get(&name).filter(|(_, current)| *current == value) {
+        if let Some((row, _)) = plan.secrets.get(&name).filter(|(_, current)| *current == value) {
             return Ok(row.clone());
         }
+        let (row, next) = self.with_secret(&plan, name, value, audit.actor.name.clone()).await?;
+        let entry = audit.with(None, Some(json!({ "version": row.version })));
+        self.store.put_config_secret(row.clone(), entry).await?;
+        self.set_plan(next);
+        Self::decide_all(server).await;
+        Ok(row)
+    }
+
+    /// A secret's next version, and the plan that has it.
+    pub(crate) async fn with_secret(
+        &self,
+        plan: &Plan,
+        name: String,
+        value: Zeroizing<String>,
+        created_by: String,
+    ) -> Result<(ConfigSecret, Plan), ChangeError> {
+        let old = &plan.secrets;
         let versions = old.versions.iter().filter(|(row, _)| row.name == name).map(|(row, _)| row.version);
         let version = versions.max().unwrap_or(0) + 1;
         let sealed = old.sealer.seal(&ConfigSecret::sealed_as(&name, version), value.as_bytes())?;
-        let created_by = audit.actor.name.clone();
-        let row = ConfigSecret { name, version, sealed, created_by, created_at: audit.at, is_current: true };
+        let row =
+            ConfigSecret { name, version, sealed, created_by, created_at: clock::now(), is_current: true };
         let next =
             plan.with_secrets(old.replacing(&row.name, Some((row.clone(), value))), &self.store).await?;
         for known in next.revisions() {
@@ -46,12 +63,7 @@ impl Configs {
                     .map_err(|problem| unusable(&known.config, known.number, &problem))?;
             }
         }
-        self.store
-            .put_config_secret(row.clone(), audit.with(None, Some(json!({ "version": version }))))
-            .await?;
-        self.set_plan(next);
-        Self::decide_all(server).await;
-        Ok(row)
+        Ok((row, next))
     }
 
     /// Removes a secret that is not in use; false if there is no such secret.

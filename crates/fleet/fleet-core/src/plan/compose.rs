@@ -3,14 +3,16 @@
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use agent_config::bridge::Contents;
 use agent_config::files::MAX_BYTES;
 use agent_config::layers::{self, Composed, Conflict, Values};
+use agent_config::outline::Outline;
 use agent_config::secret::template::{Placeholder, Reference, Substitution, Template, Variable};
 use agent_config::{ConfigFile, ConfigFiles};
 use bytes::Bytes;
+use fleet_model::assignment::Desired;
 use fleet_model::states::VariableSource as Source;
 use model::{Attributes, Labels, RevisionId};
 use opamp_proto::hash::sha256;
@@ -45,6 +47,7 @@ pub(crate) struct Composition {
     /// Indexes refer to the revisions that were composed.
     pub(crate) conflicts: Vec<Conflict>,
     pub(crate) contents: Contents,
+    pub(crate) outline: Arc<Outline>,
     has_base: bool,
     /// The offer, if it is the same for every agent.
     shared: Option<Arc<ConfigOffer>>,
@@ -56,6 +59,8 @@ pub(crate) struct Rendering {
     secrets: Arc<Secrets>,
     /// One per template placeholder.
     values: Box<[Value]>,
+    /// Used only if variables name components.
+    outline: OnceLock<Arc<Outline>>,
 }
 
 enum Value {
@@ -97,6 +102,26 @@ impl Compositions {
     }
 }
 
+impl Plan {
+    /// The outline of a revision by itself.
+    pub fn outline(&self, id: RevisionId) -> Option<Arc<Outline>> {
+        Some(self.compositions.get(self, vec![Some(id)]).ok()?.outline.clone())
+    }
+
+    /// The outline of the offer to an agent that has neither layers nor variables, and is not a Bridge.
+    pub(crate) fn plain_outline(&self, desired: Desired) -> Option<Arc<Outline>> {
+        match desired {
+            Desired::Revision(_, id)
+                if self.revision(id)?.contents.as_ref()?.rejection_reason(false).is_none() =>
+            {
+                self.outline(id)
+            }
+            Desired::Clear(_) => Some(Arc::default()),
+            _ => None,
+        }
+    }
+}
+
 fn tagged(hash: &[u8], has_base: bool) -> Bytes {
     let tag = if has_base { &[][..] } else { BASELESS };
     [tag, hash.get(tag.len()..).unwrap_or_default()].concat().into()
@@ -106,11 +131,17 @@ impl Composition {
     fn new(plan: &Plan, key: &[Option<RevisionId>]) -> Result<Self, String> {
         let files = key.iter().flatten().map(|id| plan.revision(*id)?.files.as_ref());
         let parts: Vec<_> = files.collect::<Option<_>>().ok_or("a revision's files cannot be read")?;
-        Self::of(plan, &parts, key.first().is_some_and(Option::is_some))
+        let names = key.iter().skip(1).flatten().filter_map(|id| Some(plan.revision(*id)?.config.clone()));
+        Self::of(plan, &parts, key.first().is_some_and(Option::is_some), names.collect())
     }
 
     /// Composes files that are given in merge order.
-    pub(crate) fn of(plan: &Plan, parts: &[&ConfigFiles], has_base: bool) -> Result<Self, String> {
+    pub(crate) fn of(
+        plan: &Plan,
+        parts: &[&ConfigFiles],
+        has_base: bool,
+        layer_names: Vec<String>,
+    ) -> Result<Self, String> {
         let Composed { files, values, conflicts } = layers::compose(parts)?;
         let files = files.ok_or("its configurations only set variables; assign one with files")?;
         let template = Template::of(&files).map_err(|it| format!("{}: {}", it.file, it.message))?;
@@ -121,7 +152,8 @@ impl Composition {
             let map = AgentRemoteConfig::decode(offer.encode()).unwrap_or_default().config;
             ConfigOffer::with_hash(map.unwrap_or_default(), tagged(offer.hash(), has_base))
         });
-        Ok(Self { template, values, conflicts, contents: Contents::of(&files), has_base, shared })
+        let outline = Arc::new(Outline::of(&files, layer_names));
+        Ok(Self { template, values, conflicts, contents: Contents::of(&files), outline, has_base, shared })
     }
 
     /// The variables that it uses, with repetitions.
@@ -183,7 +215,12 @@ impl Composition {
             }
         };
         let values = self.template.placeholders().iter().map(value).collect::<Result<_, String>>()?;
-        let rendering = Rendering { composition: self.clone(), secrets: secrets.clone(), values };
+        let rendering = Rendering {
+            composition: self.clone(),
+            secrets: secrets.clone(),
+            values,
+            outline: OnceLock::new(),
+        };
         let inserted: usize = (0..rendering.values.len()).map(|index| rendering.text(index).len()).sum();
         match self.template.size() + inserted <= MAX_BYTES {
             true => Ok(rendering),
@@ -207,6 +244,15 @@ impl Rendering {
             Value::Secret(index) => Substitution::Masked(self.secrets.at(*index).0),
         });
         ConfigFiles::try_new(files).ok()
+    }
+
+    pub(crate) fn outline(&self) -> Arc<Outline> {
+        let shared = &self.composition.outline;
+        if !shared.has_variable_ids() {
+            return shared.clone();
+        }
+        let own = |files| Arc::new(Outline::of(&files, shared.layers().cloned()));
+        self.outline.get_or_init(|| self.files().map_or_else(|| shared.clone(), own)).clone()
     }
 
     /// Builds the offer. Secrets enter its hash as keyed digests, so the hash cannot be used to test guesses.

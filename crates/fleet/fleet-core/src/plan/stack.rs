@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent_config::bridge;
+use agent_config::outline::Outline;
+use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::assignment::{ApplyStatus, Desired, DesiredSource};
 use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, Slot};
 use model::{AssignmentId, Attributes, RevisionId};
@@ -14,7 +16,6 @@ use opamp_proto::server::ConfigOffer;
 
 use super::Plan;
 use super::compose::{Rendering, is_baseless};
-use super::slot_status::SlotStatus;
 
 const NO_BASE: &str = "it runs a configuration that no assignment provides, and a layer alone would replace it; \
                        assign a base configuration";
@@ -75,8 +76,15 @@ impl Part {
     /// Returns the revision being rolled out, unless the agent already has it.
     fn pending(&self, plan: &Plan) -> Option<RevisionId> {
         let assignment = plan.assignment(self.desired.assignment()?)?;
-        let is_open = matches!(assignment.state, AssignmentState::Rolling | AssignmentState::Paused);
-        assignment.target.filter(|target| is_open && self.desired.revision() != Some(*target))
+        assignment.target.filter(|target| assignment.is_open() && self.desired.revision() != Some(*target))
+    }
+
+    /// Whether a stage of a rollout released its revision.
+    fn is_staged(&self, plan: &Plan) -> bool {
+        let assignment = self.desired.assignment().and_then(|id| plan.assignment(id));
+        assignment.is_some_and(|it| {
+            self.revision.is_some() && it.target == self.revision && it.settled != it.target
+        })
     }
 
     fn is_applied(&self) -> bool {
@@ -98,6 +106,12 @@ impl Part {
             + u8::from(is_changing)
             + u8::from(has_failed)
     }
+}
+
+/// The key of a composition: the base, even if there is none, and the layers that contribute.
+fn key(revisions: &[Option<RevisionId>]) -> Vec<Option<RevisionId>> {
+    let contributing = revisions.iter().enumerate().filter(|(index, id)| *index == 0 || id.is_some());
+    contributing.map(|(_, id)| *id).collect()
 }
 
 impl Stack {
@@ -160,6 +174,9 @@ impl Stack {
                 self.parts[index].refusal = refusal.map(Into::into);
             }
         }
+        for (index, revision) in self.revisions(plan, None).into_iter().enumerate() {
+            self.parts[index].revision = revision;
+        }
         self.outcome = match self.parts.iter().any(|part| part.revision.is_some()) {
             true => {
                 self.render(plan, facts, None).map(Arc::new).map_or_else(Outcome::Withheld, |rendering| {
@@ -205,14 +222,41 @@ impl Stack {
         (uid, attributes): (InstanceUid, &Attributes),
         replacement: Option<(Slot, RevisionId)>,
     ) -> Result<Rendering, String> {
-        let revision = |(index, part): (usize, &Part)| {
-            let revision =
-                replacement.filter(|(slot, _)| *slot == part.slot).map(|(_, id)| id).or(part.revision);
-            (index == 0 || revision.is_some()).then_some(revision)
-        };
-        let composition =
-            plan.compositions.get(plan, self.parts.iter().enumerate().filter_map(revision).collect())?;
+        let composition = plan.compositions.get(plan, key(&self.revisions(plan, replacement)))?;
         composition.render(&plan.secrets, plan.labels(uid), attributes)
+    }
+
+    /// The revision of each part. A stage takes along the revisions that other parts are rolling out if it does not fit
+    /// their current ones, as when an exporter is renamed in a base and in a layer.
+    fn revisions(&self, plan: &Plan, replacement: Option<(Slot, RevisionId)>) -> Vec<Option<RevisionId>> {
+        let replaced = |part: &Part| replacement.filter(|(slot, _)| *slot == part.slot).map(|(_, id)| id);
+        let current: Vec<_> = self.parts.iter().map(|part| replaced(part).or(part.revision)).collect();
+        if replacement.is_none() && !self.parts.iter().any(|part| part.is_staged(plan)) {
+            return current;
+        }
+        let upcoming = |part: &Part| {
+            let is_paused = plan.assignment(part.desired.assignment()?)?.state == AssignmentState::Paused;
+            part.pending(plan).filter(|_| part.refusal.is_none() && !is_paused)
+        };
+        let joint: Vec<_> = self
+            .parts
+            .iter()
+            .map(|part| replaced(part).or_else(|| upcoming(part)).or(part.revision))
+            .collect();
+        let unresolved = |all: &[_]| Some(plan.compositions.get(plan, key(all)).ok()?.outline.unresolved());
+        let fits_better = joint != current
+            && unresolved(&joint).zip(unresolved(&current)).is_some_and(|(joint, current)| joint < current);
+        if fits_better { joint } else { current }
+    }
+
+    /// The outline of the offer to an agent that is not a Bridge.
+    pub(crate) fn outline(&self, plan: &Plan) -> Option<Arc<Outline>> {
+        match &self.outcome {
+            Outcome::Plain => plan.plain_outline(self.base().desired),
+            Outcome::Emptied(_) => Some(Arc::default()),
+            Outcome::Rendered(rendering, _) => Some(rendering.outline()),
+            Outcome::Withheld(_) => None,
+        }
     }
 
     pub(crate) fn base(&self) -> &Part {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use agent_config::collector::Area;
+use agent_config::effects::Backlog;
 use fleet_api::telemetry::Throughput;
 use fleet_model::assignment::delivery::{Flow, MAX_SAMPLES, SIGNALS, Sample, bit};
 use model::UnixMillis;
@@ -15,6 +16,8 @@ use super::{RETENTION, Rates, total};
 const AVERAGING_WINDOW: Duration = Duration::from_secs(55);
 /// An agent without a report for this long has no rate. Upstream's supervisor reports once a minute.
 const STALE_AFTER: Duration = Duration::from_secs(75);
+/// An exporter's default retry delay grows to 45 s, and a shutdown drops the data that waits for a retry.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(45);
 
 /// An agent's recent samples. Its size is bounded by `MAX_SAMPLES` and by the series of one report.
 #[derive(Debug, Clone, Default)]
@@ -97,6 +100,25 @@ impl Window {
             let lost = signals.iter().map(|flow| flow.lost as f32).sum();
             [traces, metrics, logs, lost].map(|count| count / seconds.max(0.1))
         }))
+    }
+
+    /// The exporters that have queued data and recently sent none. `None` if that is unknown: the first sample covers
+    /// the Collector's whole life.
+    pub(crate) fn backlogs(&self, now: UnixMillis) -> Option<Vec<Backlog>> {
+        let latest = self.last_report_at().filter(|at| now.since(*at) < STALE_AFTER)?;
+        let within = |time| self.samples.iter().filter(move |it| latest.since(it.to) < time);
+        let queued =
+            self.increase.iter().filter(|(key, counts)| key.0 == Area::Exporter && counts[QUEUED] > 0);
+        if self.samples.len() < 2 && queued.clone().next().is_some() {
+            return None;
+        }
+        let backlog = |((_, id, signal), _): (&Series, _)| {
+            let exporter_bit = bit(&[id, signal]);
+            let is_stalled = |sample: &Sample| sample.exporters.stalled & exporter_bit != 0;
+            let is_stuck = within(STALE_AFTER).all(is_stalled);
+            within(MAX_RETRY_DELAY).any(is_stalled).then(|| Backlog { exporter: id.to_string(), is_stuck })
+        };
+        Some(queued.filter_map(backlog).collect())
     }
 
     /// A component's rates in the latest sample.

@@ -27,6 +27,8 @@ pub enum Scope {
     },
     /// One agent.
     Agent(InstanceUid),
+    /// Every agent, pinned or not.
+    All,
 }
 
 /// An approved agent that accepts remote configuration.
@@ -86,6 +88,7 @@ impl Store {
                     (Some(Selected::of(conn, selector)?), select(stronger)?, unpinned, &[0; 16])
                 }
                 Scope::Agent(uid) => (None, Vec::new(), "a.uid = ?2", uid.as_bytes()),
+                Scope::All => (None, Vec::new(), "a.uid <> ?2", &[0; 16]),
             };
             let (live, bridges) = (LiveEpochs::load(conn)?, select(&bridges)?);
             let mut statement = conn.prepare_cached(&format!(

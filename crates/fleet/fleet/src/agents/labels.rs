@@ -3,10 +3,13 @@
 
 use axum::Json;
 use axum::extract::State;
+use fleet_api::impact::{Impact, PlannedEffect};
 use fleet_api::labels::{LabelChange, LabelOutcome, Labels};
+use fleet_core::preview::change::Change;
 use fleet_store::{LabelReport, LabelTarget};
 use model::label::{self, InvalidLabel};
-use model::{Role, Scope, Selector};
+use model::{Role, Selector};
+use opamp_proto::InstanceUid;
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -53,7 +56,7 @@ pub(super) async fn replace(
     let uid = instance_uid(&uid)?;
     let change = model::LabelChange::replacing(labels.clone()).map_err(|error| invalid("labels", &error))?;
     let entry = caller.entry("label.change", format!("agent/{uid}"));
-    let report = apply_change(&context, &caller, LabelTarget::One(uid, versions), change, entry).await?;
+    let (report, _) = apply_change(&context, &caller, LabelTarget::One(uid, versions), change, entry).await?;
     if report.matched == 0 {
         return Err(agent_not_found(uid));
     }
@@ -73,16 +76,40 @@ pub(super) async fn change(
     let details = json!({
         "selector": &body.selector, "agents": &body.agents, "set": &body.set, "remove": &body.remove,
     });
+    let (target, change) = parse(body)?;
+    let entry = caller.entry("label.change", "agents").with(None, Some(details));
+    let (report, effects) = apply_change(&context, &caller, target, change, entry).await?;
+    let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
+    let LabelReport { matched, changed, over_limit: full } = report;
+    Ok(Json(LabelOutcome {
+        matched: count(matched),
+        changed: count(changed.len()),
+        full: count(full.len()),
+        effects,
+    }))
+}
+
+/// Previews what a label change would do to the agents' configurations. Changes nothing. Requires the operator role.
+#[utoipa::path(post, path = "/labels/preview", operation_id = "preview_labels", tag = "agents",
+    request_body = LabelChange, responses((status = OK, description = "What would change.", body = Impact)))]
+pub(super) async fn preview(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(body): Body<LabelChange>,
+) -> Result<Json<Impact>, ApiError> {
+    caller.require(Role::Operator)?;
+    let (target, change) = parse(body)?;
+    let (_, uids) = resolve(&context, &caller, target, &change).await?;
+    Ok(Json(context.preview(&caller, Change::Labels(&uids, &change)).await?))
+}
+
+fn parse(body: LabelChange) -> Result<(LabelTarget, model::LabelChange), ApiError> {
     let LabelChange { selector, agents, set, remove } = body;
     let change = model::LabelChange::try_new(set, remove).map_err(|error| invalid("set", &error))?;
     if change.is_empty() {
         return Err(ApiError::unprocessable(Some("set".to_owned()), "specify labels to set or remove"));
     }
-    let entry = caller.entry("label.change", "agents").with(None, Some(details));
-    let report = apply_change(&context, &caller, target(selector, agents)?, change, entry).await?;
-    let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
-    let LabelReport { matched, changed, over_limit: full } = report;
-    Ok(Json(LabelOutcome { matched: count(matched), changed: count(changed.len()), full: count(full.len()) }))
+    Ok((target(selector, agents)?, change))
 }
 
 async fn apply_change(
@@ -91,30 +118,30 @@ async fn apply_change(
     target: LabelTarget,
     change: model::LabelChange,
     entry: AuditEntry,
-) -> Result<LabelReport, ApiError> {
-    let target = match caller.scope() {
-        Some(scope) => restrict_to_scope(context, scope, target, &change).await?,
-        None => target,
-    };
+) -> Result<(LabelReport, Vec<PlannedEffect>), ApiError> {
+    let (target, uids) = resolve(context, caller, target, &change).await?;
+    let planned = context.plan(caller, Change::Labels(&uids, &change)).await?;
     let report = context.configs.label(&context.server, target, change, entry).await?;
     context.hub.changed(report.changed.iter().map(|(uid, _)| *uid));
-    Ok(report)
+    Ok((report, context.confirm(caller, planned, None).await?))
 }
 
-/// Restricts a target to the agents in `scope`. Fails unless the scope permits the change for all of them.
-async fn restrict_to_scope(
+/// Restricts a target to the caller's scope, and lists its agents. Fails unless the scope permits the change for all of
+/// them.
+async fn resolve(
     context: &Context,
-    scope: &Scope,
+    caller: &Caller,
     target: LabelTarget,
     change: &model::LabelChange,
-) -> Result<LabelTarget, ApiError> {
+) -> Result<(LabelTarget, Vec<InstanceUid>), ApiError> {
     let uids = match &target {
         LabelTarget::Selector(selector) => {
-            context.store.target_agents(selector.clone(), Some(scope.clone()), true).await?
+            context.store.target_agents(selector.clone(), caller.scope().cloned(), true).await?
         }
         LabelTarget::Agents(uids) => uids.clone(),
         LabelTarget::One(uid, _) => vec![*uid],
     };
+    let Some(scope) = caller.scope() else { return Ok((target, uids)) };
     let (constraints, mut in_scope) =
         (crate::configs::scope::label_constraints(&context.configs, scope).await?, Vec::new());
     for (uid, before) in context.store.labels_of(uids).await? {
@@ -123,11 +150,8 @@ async fn restrict_to_scope(
             in_scope.push(uid);
         }
     }
-    Ok(if matches!(target, LabelTarget::One(..)) && !in_scope.is_empty() {
-        target
-    } else {
-        LabelTarget::Agents(in_scope)
-    })
+    let is_one = matches!(target, LabelTarget::One(..)) && !in_scope.is_empty();
+    Ok((if is_one { target } else { LabelTarget::Agents(in_scope.clone()) }, in_scope))
 }
 
 fn target(selector: Option<String>, agents: Option<Vec<String>>) -> Result<LabelTarget, ApiError> {

@@ -9,8 +9,11 @@ use fleet_api::assignments::{
     Assignment as AssignmentJson, AssignmentPage, AssignmentPatch, AssignmentQuery, DeleteAssignment,
     NewAssignment, SetRevision,
 };
+use fleet_api::impact::PlannedEffect;
 use fleet_core::assignments::NewRollout;
 use fleet_core::plan::Plan;
+use fleet_core::preview::Proposal;
+use fleet_core::preview::change::Change;
 use fleet_model::assignment::DEFAULT_BATCH_PERCENT;
 use fleet_model::assignment::slot::LAYER_PREFIX;
 use fleet_model::{Assignment, AssignmentState, Slot};
@@ -25,6 +28,7 @@ use server_base::http::version::{IfMatch, WithEtag};
 use super::revisions::config_not_found as unknown_config;
 use super::{config_json, strategy};
 use crate::context::Context;
+use crate::plans::ChangePlan;
 
 /// Lists assignments, highest priority first.
 #[utoipa::path(get, path = "/assignments", operation_id = "list_assignments", tag = "assignments",
@@ -84,6 +88,8 @@ pub(super) async fn create(
     let details = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
         "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
         "strategy": fleet_core::strategy::with_defaults(&parsed_strategy, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
+    let proposal = Proposal { id: None, slot, selector: &selector, priority };
+    let planned = context.plan(&caller, Change::Rollout(proposal, &row, &[])).await?;
     let rollout = NewRollout {
         config: row.config,
         slot,
@@ -96,8 +102,8 @@ pub(super) async fn create(
     };
     let entry = caller.entry("assignment.create", "assignment").with(None, Some(details));
     let created = context.configs.assign(&context.server, rollout, entry).await?;
-    let json = to_json(&context, &created).await?;
-    Ok((StatusCode::CREATED, WithEtag(created.version, Json(json))).into_response())
+    let effects = context.confirm(&caller, planned, Some((created.id, row.id))).await?;
+    Ok((StatusCode::CREATED, respond_with(&context, created, effects).await?).into_response())
 }
 
 /// Shows an assignment and its rollout progress.
@@ -130,6 +136,17 @@ pub(super) async fn change(
     let new_selector = patch.selector.as_deref().map(|text| selector(&caller, text)).transpose()?;
     let batch_percent = percent(patch.batch_percent)?;
     let parsed_strategy = strategy::with_batch(strategy::parse(patch.strategy)?, batch_percent);
+    let plan = context.configs.plan();
+    let planned = match plan.assignment(id).filter(|_| new_selector.is_some() || patch.priority.is_some()) {
+        Some(found) => {
+            let selector = new_selector.as_ref().unwrap_or(&found.selector);
+            let priority = patch.priority.unwrap_or(found.priority);
+            context
+                .plan(&caller, Change::Retarget(found, Proposal { selector, priority, ..found.into() }))
+                .await?
+        }
+        None => ChangePlan::default(),
+    };
     let amend = move |assignment: &mut Assignment| {
         assignment.strategy = parsed_strategy.clone().merged_over(&assignment.strategy);
         assignment.rollout_strategy = parsed_strategy.merged_over(&assignment.rollout_strategy);
@@ -141,7 +158,7 @@ pub(super) async fn change(
         assignment.rollout_percent = batch_percent.unwrap_or(assignment.rollout_percent);
     };
     let changed = context.configs.amend(&context.server, id, version.0, amend, entry).await?;
-    respond(&context, changed).await
+    respond_with(&context, changed, context.confirm(&caller, planned, None).await?).await
 }
 
 /// Rolls out a revision; an older one rolls back, the same one retries. Requires the operator role.
@@ -167,8 +184,9 @@ pub(super) async fn set_revision(
         strategy::inherit(&plan, (found, &row), percent(batch_percent)?, strategy::parse(requested)?),
     );
     let entry = caller.entry("assignment.set-revision", format!("assignment/{id}"));
+    let planned = context.plan(&caller, Change::Rollout(found.into(), &row, &[])).await?;
     let changed = context.configs.set_revision(&context.server, id, version.0, row.id, batch, entry).await?;
-    respond(&context, changed).await
+    respond_with(&context, changed, context.confirm(&caller, planned, Some((id, row.id))).await?).await
 }
 
 /// Deletes an assignment. Its agents keep their configuration, or with `clear` get an empty one first.
@@ -189,7 +207,12 @@ pub(super) async fn remove(
     let clear = parameters.parse("clear", "true or false", |text| text.parse().ok())?.unwrap_or(false);
     let action = if clear { "assignment.clear" } else { "assignment.delete" };
     let (id, entry) = (assignment_id(&id)?, caller.entry(action, format!("assignment/{id}")));
+    let plan = context.configs.plan();
+    let found = find(&plan, &id.to_string())?;
+    let planned =
+        context.plan(&caller, if clear { Change::Clear(found) } else { Change::Remove(found) }).await?;
     context.configs.unassign(&context.server, id, version.0, clear, entry).await?;
+    context.confirm(&caller, planned, None).await?;
     Ok(if clear { StatusCode::ACCEPTED } else { StatusCode::NO_CONTENT })
 }
 
@@ -216,14 +239,18 @@ pub(super) async fn revision_of(
     found.ok_or_else(|| ApiError::not_found(format!("{config} has no revision {number}")))
 }
 
-async fn to_json(context: &Context, assignment: &Assignment) -> Result<AssignmentJson, ApiError> {
-    let plan = context.configs.plan();
-    let stats = config_json::AssignmentStats::load(context, &plan, [assignment]).await?;
-    Ok(config_json::assignment(&stats, assignment))
+pub(super) async fn respond(context: &Context, assignment: Assignment) -> Result<Response, ApiError> {
+    respond_with(context, assignment, Vec::new()).await
 }
 
-pub(super) async fn respond(context: &Context, assignment: Assignment) -> Result<Response, ApiError> {
-    let json = to_json(context, &assignment).await?;
+async fn respond_with(
+    context: &Context,
+    assignment: Assignment,
+    effects: Vec<PlannedEffect>,
+) -> Result<Response, ApiError> {
+    let plan = context.configs.plan();
+    let stats = config_json::AssignmentStats::load(context, &plan, [&assignment]).await?;
+    let json = AssignmentJson { effects, ..config_json::assignment(&stats, &assignment) };
     Ok(WithEtag(assignment.version, Json(json)).into_response())
 }
 

@@ -181,6 +181,7 @@ pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> Assignmen
         rollout_strategy: fleet_core::strategy::with_defaults(&one.rollout_strategy, one.rollout_percent),
         stage: strategy::stage(plan, one, statuses.get(&one.id)),
         gates: strategy::recorded_coverage(one, statuses.get(&one.id)),
+        effects: Vec::new(),
     }
 }
 

@@ -1,10 +1,11 @@
-//! Previews of pinning an agent and of clearing an assignment. Assignment previews are in `targeting`.
+//! Previews of pinning and unpinning an agent, and of removing an assignment. Assignment previews are in `targeting`.
 
 use axum::Json;
 use axum::extract::State;
 use fleet_api::assignments::NewOverride;
 use fleet_api::impact::Impact;
-use fleet_core::preview::impact::Planned;
+use fleet_core::preview::change::Change;
+use fleet_model::Slot;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam};
@@ -13,20 +14,43 @@ use super::assignments::{find, revision_of};
 use super::overrides::require_agent;
 use crate::context::Context;
 
-/// Maximum number of stopped Collectors listed.
-const MAX_LISTED: u32 = 100;
-
 /// Previews what deleting an assignment with `clear` would delete or stop. Changes nothing.
 #[utoipa::path(get, path = "/assignments/{id}/clear-preview", operation_id = "preview_clear", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id.")),
     responses((status = OK, description = "What would be deleted or stopped.", body = Impact)))]
 pub(super) async fn preview_clear(
     State(context): State<Context>,
-    _: Caller,
+    caller: Caller,
     PathParam(id): PathParam,
 ) -> Result<Json<Impact>, ApiError> {
     let plan = context.configs.plan();
-    Ok(Json(context.configs.clear_impact(find(&plan, &id)?, MAX_LISTED).await?))
+    let assignment = find(&plan, &id)?;
+    let mut impact = context.preview(&caller, Change::Clear(assignment)).await?;
+    match assignment.slot {
+        Slot::Package(_) => "Its agents uninstall the package.".clone_into(&mut impact.summary),
+        Slot::Telemetry => "Its agents stop sending their own telemetry.".clone_into(&mut impact.summary),
+        _ => {}
+    }
+    Ok(Json(impact))
+}
+
+/// Previews what deleting an assignment without `clear` would change. Changes nothing.
+#[utoipa::path(get, path = "/assignments/{id}/delete-preview", operation_id = "preview_delete", tag = "assignments",
+    params(("id" = String, Path, description = "The assignment's id.")),
+    responses((status = OK, description = "What would change.", body = Impact)))]
+pub(super) async fn preview_delete(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(id): PathParam,
+) -> Result<Json<Impact>, ApiError> {
+    let plan = context.configs.plan();
+    let assignment = find(&plan, &id)?;
+    let mut impact = context.preview(&caller, Change::Remove(assignment)).await?;
+    if !assignment.slot.is_config() {
+        "Its agents follow the next matching assignment, or keep what they have."
+            .clone_into(&mut impact.summary);
+    }
+    Ok(Json(impact))
 }
 
 /// Previews what pinning an agent to a revision would delete, stop or withhold. Changes nothing.
@@ -43,5 +67,19 @@ pub(super) async fn preview_pin(
     require_agent(&context, uid).await?;
     super::revisions::require_config_name(&config)?;
     let (row, _) = revision_of(&context, &caller, &config, revision).await?;
-    Ok(Json(context.configs.impact(Planned::Pin(uid), &row, MAX_LISTED).await?.0))
+    Ok(Json(context.preview(&caller, Change::Pin(uid, Some(row.id))).await?))
+}
+
+/// Previews what unpinning an agent would change. Changes nothing.
+#[utoipa::path(get, path = "/agents/{uid}/config/unpin-preview", operation_id = "preview_unpin", tag = "assignments",
+    params(("uid" = String, Path, description = "The agent's instance_uid.")),
+    responses((status = OK, description = "What would change.", body = Impact)))]
+pub(super) async fn preview_unpin(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(uid): PathParam,
+) -> Result<Json<Impact>, ApiError> {
+    let uid = crate::context::instance_uid(&uid)?;
+    require_agent(&context, uid).await?;
+    Ok(Json(context.preview(&caller, Change::Pin(uid, None)).await?))
 }

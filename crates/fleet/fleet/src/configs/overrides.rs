@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use fleet_api::assignments::{NewOverride, Override as OverrideJson};
+use fleet_core::preview::change::Change;
 use fleet_store::Override;
 use model::Role;
 use opamp_proto::InstanceUid;
@@ -36,14 +37,11 @@ pub(super) async fn pin(
     let entry = caller.entry("agent.pin", format!("agent/{uid}"));
     let entry = entry.with(None, Some(json!({ "config": config, "revision": number })));
     let pin = Override { uid, revision: row.id, created_by: caller.name(), created_at: clock::now() };
-    let json = OverrideJson {
-        config,
-        revision: number,
-        created_by: pin.created_by.clone(),
-        created_at: rfc3339(pin.created_at),
-    };
+    let (created_by, created_at) = (pin.created_by.clone(), rfc3339(pin.created_at));
+    let planned = context.plan(&caller, Change::Pin(uid, Some(row.id))).await?;
     context.configs.pin(&context.server, uid, Some(pin), entry).await?;
-    Ok(Json(json))
+    let effects = context.confirm(&caller, planned, None).await?;
+    Ok(Json(OverrideJson { config, revision: number, created_by, created_at, effects }))
 }
 
 /// Unpins an agent so that it follows assignments again. Requires the operator role.
@@ -58,8 +56,9 @@ pub(super) async fn unpin(
     caller.require(Role::Operator)?;
     let uid = crate::context::instance_uid(&uid)?;
     let entry = caller.entry("agent.unpin", format!("agent/{uid}"));
+    let planned = context.plan(&caller, Change::Pin(uid, None)).await?;
     match context.configs.pin(&context.server, uid, None, entry).await? {
-        true => Ok(StatusCode::NO_CONTENT),
+        true => context.confirm(&caller, planned, None).await.map(|_| StatusCode::NO_CONTENT),
         false => Err(ApiError::not_found(format!("agent {uid} is not pinned"))),
     }
 }

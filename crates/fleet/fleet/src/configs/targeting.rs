@@ -3,17 +3,16 @@
 use axum::Json;
 use axum::extract::State;
 use fleet_api::assignments::{
-    AgentAssignment, AgentAssignmentList, AssignedAgent, AssignedPage, AssignedQuery, Preview, PreviewAgent,
-    PreviewRequest, RevisionRef,
+    AgentAssignment, AgentAssignmentList, AssignedAgent, AssignedPage, AssignedQuery, Companion, Preview,
+    PreviewAgent, PreviewRequest, RevisionRef,
 };
-use fleet_api::impact::Impact;
 use fleet_core::plan::Plan;
-use fleet_core::preview::impact::{Planned, Refused};
+use fleet_core::preview::change::Change;
 use fleet_core::preview::{Proposal, missing_components};
 use fleet_model::assignment::DEFAULT_BATCH_PERCENT;
 use fleet_model::states::PreviewEffect;
-use fleet_model::{ConfigState, ConnectionState, Slot};
-use fleet_store::{AgentQuery, PreviewOutcome};
+use fleet_model::{Assignment, ConfigState, ConnectionState, Slot};
+use fleet_store::{AgentQuery, PreviewOutcome, RevisionRow};
 use model::Selector;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -22,6 +21,10 @@ use server_base::http::request::{Body, Parameters, PathParam};
 use super::assignments::{find, percent, revision_of, selector};
 use super::strategy;
 use crate::context::Context;
+use crate::plans::{ChangePlan, Refused};
+
+/// Maximum number of rollouts that a preview takes into account besides its own.
+const MAX_COMPANIONS: usize = 500;
 
 /// Lists the agents governed by an assignment.
 #[utoipa::path(get, path = "/assignments/{id}/agents", operation_id = "list_assigned_agents", tag = "assignments",
@@ -99,6 +102,7 @@ pub(super) async fn preview(
         assignment,
         limit,
         strategy: requested,
+        with,
     } = request;
     let (row, slot) = revision_of(&context, &caller, &config, revision).await?;
     let plan = context.configs.plan();
@@ -115,10 +119,8 @@ pub(super) async fn preview(
     crate::context::check_selector(&caller, &selector)?;
     let proposal = Proposal { id: existing.map(|one| one.id), slot, selector: &selector, priority };
     let mut found = context.configs.preview(proposal, row.id, limit).await?;
-    let (impact, refused) = match slot.is_config() {
-        true => context.configs.impact(Planned::Assignment(proposal), &row, limit).await?,
-        false => (Impact::default(), Refused::new()),
-    };
+    let ChangePlan { impact, refused, .. } =
+        plan_rollout(&context, &caller, (existing, proposal, &row), with, limit).await?;
     let placements = context.store.slot_placements(slot, refused.keys().copied().collect()).await?;
     for (agent, _) in refused.values() {
         let count = match agent.connected {
@@ -164,12 +166,46 @@ pub(super) async fn preview(
     }))
 }
 
+/// Plans a rollout together with its companions, or a change to an assignment's selector or priority.
+async fn plan_rollout(
+    context: &Context,
+    caller: &Caller,
+    (existing, proposal, row): (Option<&Assignment>, Proposal<'_>, &RevisionRow),
+    companions: Vec<Companion>,
+    limit: u32,
+) -> Result<ChangePlan, ApiError> {
+    if companions.len() > MAX_COMPANIONS {
+        let detail = format!("with can have at most {MAX_COMPANIONS} rollouts");
+        return Err(ApiError::unprocessable(Some("with".to_owned()), detail));
+    }
+    let (plan, mut resolved) = (context.configs.plan(), Vec::new());
+    for Companion { config, revision, selector: text, priority, assignment } in companions {
+        let (row, slot) = revision_of(context, caller, &config, Some(revision)).await?;
+        let known = find_visible(context, caller, &plan, assignment.as_deref()).await?;
+        let priority = priority.or(known.map(|one| one.priority)).unwrap_or(0);
+        let slot = known.map(|one| one.slot).filter(|it| *it == Slot::Layer(row.config)).unwrap_or(slot);
+        resolved.push((known.map(|one| one.id), slot, selector(caller, &text)?, priority, row));
+    }
+    let mut others = Vec::new();
+    for (id, slot, selector, priority, row) in &resolved {
+        others.push((Proposal { id: *id, slot: *slot, selector, priority: *priority }, row));
+    }
+    let is_retargeted = |one: &&Assignment| {
+        one.goal() == Some(row.id) && (&one.selector, one.priority) != (proposal.selector, proposal.priority)
+    };
+    let change = match existing.filter(is_retargeted) {
+        Some(one) => Change::Retarget(one, proposal),
+        None => Change::Rollout(proposal, row, &others),
+    };
+    context.plan_change(caller, change, limit).await
+}
+
 async fn find_visible<'p>(
     context: &Context,
     caller: &Caller,
     plan: &'p Plan,
     id: Option<&str>,
-) -> Result<Option<&'p fleet_model::Assignment>, ApiError> {
+) -> Result<Option<&'p Assignment>, ApiError> {
     let Some(id) = id else { return Ok(None) };
     let (found, is_visible) = (find(plan, id)?, super::scope::visible(&context.configs, caller).await?);
     let missing = || ApiError::not_found(format!("there is no assignment {}", found.id));

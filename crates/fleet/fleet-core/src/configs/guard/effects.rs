@@ -1,0 +1,202 @@
+//! Holds an offer whose effects on an agent nobody confirmed, and looks at held agents again until they can go on.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_config::effects::{Backlog, Effect, lost_queues};
+use agent_config::outline::Outline;
+use fleet_model::{Assignment, AssignmentState};
+use fleet_store::outlines::Confirmed;
+use opamp_proto::InstanceUid;
+use opamp_proto::server::ConfigOffer;
+use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig, Message as _};
+use opamp_server::Server;
+use server_base::clock;
+use store::StoreError;
+use tokio::time::Instant;
+
+use super::{Withheld, runs_nothing_remote};
+use crate::configs::ledger::{HELD, SEPARATOR, State};
+use crate::configs::{ConfigTracker, Configs, Plan};
+use crate::opamp::{Endpoint, LiveAgent};
+use crate::peers::Uid;
+
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a reconnected agent keeps waiting for its queue without metrics. Two samples take up to two minutes.
+const METRICS_GRACE: Duration = Duration::from_secs(150);
+/// Maximum number of effects in a reason. The others follow once these are confirmed.
+const MAX_LISTED: usize = 20;
+/// Maximum number of effective configurations held in memory at once.
+const CHUNK_SIZE: usize = 500;
+
+fn offered_outline(plan: &Plan, tracker: &ConfigTracker) -> Option<Arc<Outline>> {
+    tracker.stack.as_ref().map_or_else(|| plan.plain_outline(tracker.desired), |stack| stack.outline(plan))
+}
+
+/// Whether an automatic rollback has the effect by taking back what its revision brought.
+fn is_undone(plan: &Plan, uid: InstanceUid, effect: &Effect) -> bool {
+    let has = |id| match effect {
+        Effect::LostLayer(name) => plan.revision(id).is_some_and(|loaded| loaded.config == *name),
+        _ => plan.outline(id).is_some_and(|outline| effect.takes_from(&outline)),
+    };
+    plan.assignments().iter().filter(|assignment| assignment.slot.is_config()).any(|assignment| {
+        let Some(grant) = plan.grant(assignment.id, uid).filter(|grant| grant.reverted) else { return false };
+        match effect {
+            Effect::InvalidMerge(_) => false,
+            // The revision may be what blocks the queue.
+            Effect::LostQueue(_) => assignment.state == AssignmentState::RollingBack,
+            _ => has(grant.revision) && !grant.previous.revision().is_some_and(has),
+        }
+    })
+}
+
+/// Whether an operator confirmed the effect for this agent, or for a revision that it gets.
+fn is_confirmed(
+    state: &State,
+    plan: &Plan,
+    (uid, tracker): (InstanceUid, &ConfigTracker),
+    effect: &Effect,
+) -> bool {
+    let covers = |assignment: &Assignment, revision: Option<_>| {
+        let Some(revision) = revision.or(assignment.goal()) else { return false };
+        let subject = Confirmed::Rollout(assignment.id, revision);
+        let is_changing =
+            assignment.target == Some(revision) || assignment.state == AssignmentState::Clearing;
+        match effect {
+            Effect::InvalidMerge(_) => false,
+            // A later outage is another loss.
+            Effect::LostQueue(_) => is_changing && state.is_confirmed(subject, Some(effect)),
+            _ => {
+                state.is_confirmed(subject, Some(effect))
+                    || (is_changing && state.is_confirmed(subject, None))
+            }
+        }
+    };
+    let stacked =
+        tracker.stack.iter().flat_map(|stack| &stack.parts).map(|part| (part.desired, part.revision));
+    let plain = tracker.stack.is_none().then(|| (tracker.desired, tracker.desired.revision()));
+    state.is_confirmed(Confirmed::Agent(uid), Some(effect))
+        || stacked.chain(plain).any(|(desired, revision)| {
+            desired.assignment().and_then(|id| plan.assignment(id)).is_some_and(|it| covers(it, revision))
+        })
+}
+
+impl Configs {
+    /// Records the outline of an offer that the agent has applied.
+    pub(super) fn record_applied(&self, agent: &LiveAgent, plan: &Plan, tracker: &mut ConfigTracker) {
+        let Some(offer) = tracker.offer.as_ref().filter(|_| tracker.bridge.is_none()) else { return };
+        let fingerprint = offer.hash().last_chunk().copied().map(u64::from_be_bytes);
+        if tracker.recorded != fingerprint
+            && tracker.has_applied(offer.hash())
+            && let Some(outline) = offered_outline(plan, tracker)
+        {
+            tracker.recorded = fingerprint;
+            self.ledger.lock().record(agent.instance_uid(), outline);
+        }
+    }
+
+    /// Fails if the offer has an effect on the agent that is not confirmed. An offer that has left is not taken back.
+    pub(super) fn check_effects(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        tracker: &ConfigTracker,
+        offer: &ConfigOffer,
+    ) -> Result<(), Withheld> {
+        let (is_sent, is_blank, capabilities) = agent.read(|session| {
+            let is_sent = session.config_hash() == Some(&offer.hash()[..])
+                || session.offered().is_some_and(|(offered, _)| offered.hash() == offer.hash());
+            (is_sent, runs_nothing_remote(session), session.capabilities())
+        });
+        if is_sent || !capabilities.has(Bit::AcceptsRemoteConfig) {
+            return Ok(());
+        }
+        let Some(next) = offered_outline(plan, tracker) else { return Ok(()) };
+        let (uid, now) = (agent.instance_uid(), clock::now());
+        let backlogs = self.telemetry.read(uid, |window| window.backlogs(now)).flatten();
+        let mut state = self.ledger.lock();
+        let current = state.outline(uid).filter(|_| !is_blank).unwrap_or_default();
+        let mut open = state.effects(&current, &next);
+        open.extend(match backlogs {
+            Some(backlogs) => lost_queues(&current, &backlogs),
+            None if now.since(agent.data().since()) < METRICS_GRACE => state.queues(uid),
+            None => Vec::new(),
+        });
+        open.dedup();
+        open.retain(|effect| {
+            let is_prevented = state.effective.get(&uid).is_some_and(|it| effect.is_prevented(&current, it));
+            !is_prevented
+                && !is_confirmed(&state, plan, (uid, tracker), effect)
+                && !is_undone(plan, uid, effect)
+        });
+        state.set_queues(uid, open.iter().filter(|it| matches!(it, Effect::LostQueue(_))).cloned().collect());
+        if open.is_empty() {
+            if !capabilities.has(Bit::ReportsRemoteConfig) {
+                state.record(uid, next);
+            }
+            return Ok(());
+        }
+        state.held.insert(uid, open.iter().any(|effect| effect.depends_on_local_files(&current)));
+        drop(state);
+        let lines: Vec<_> = open.iter().take(MAX_LISTED).map(Effect::to_string).collect();
+        Err(Withheld::Held(format!("{HELD}{}", lines.join(SEPARATOR))))
+    }
+
+    /// Stores the ledger, and runs the guard again for held agents: a queue may have drained, or another server may have
+    /// stored a confirmation.
+    pub(crate) async fn review_holds(&self, server: &Server<Endpoint>) {
+        if let Err(error) = self.ledger.flush(&self.store, &self.peers).await {
+            tracing::debug!(error = &error as &dyn std::error::Error, "cannot store what agents run");
+        }
+        if self.ledger.lock().reviewed.is_none_or(|at| at.elapsed() >= REVIEW_INTERVAL) {
+            self.offer_to_held(server).await;
+        }
+    }
+
+    pub(crate) async fn offer_to_held(&self, server: &Server<Endpoint>) {
+        let held = self.ledger.lock().held.clone();
+        let with_local_files = held.iter().filter(|(_, matters)| **matters).map(|(uid, _)| *uid).collect();
+        let effective = self.effective_outlines(with_local_files).await.unwrap_or_default();
+        {
+            let mut state = self.ledger.lock();
+            state.held.retain(|uid, _| !held.contains_key(uid));
+            state.effective = effective;
+            state.reviewed = Some(Instant::now());
+        }
+        if !held.is_empty() {
+            let agents = held.keys().filter_map(|uid| server.agents().get(*uid)).collect();
+            let configs = server.handler().configs.clone();
+            server.visit(agents, move |agent| configs.offer_again(agent)).await;
+        }
+    }
+
+    /// The outlines of agents' effective configurations, which include their local files.
+    pub async fn effective_outlines(
+        &self,
+        uids: Vec<InstanceUid>,
+    ) -> Result<HashMap<InstanceUid, Arc<Outline>>, StoreError> {
+        let mut all = HashMap::new();
+        for chunk in uids.chunks(CHUNK_SIZE) {
+            let stored = self.store.effective_configs(chunk.to_vec()).await?;
+            let parse = move || {
+                let mut cache = HashMap::new();
+                let outline = |bytes: &bytes::Bytes| {
+                    let files = EffectiveConfig::decode(bytes.clone()).unwrap_or_default().config_map;
+                    Arc::new(Outline::of_wire(&files.unwrap_or_default()))
+                };
+                let all = stored.into_iter();
+                all.map(|(uid, bytes)| (uid, cache.entry(bytes).or_insert_with_key(outline).clone()))
+                    .collect()
+            };
+            let parsed: Vec<_> = tokio::task::spawn_blocking(parse).await.unwrap_or_default();
+            all.extend(parsed);
+        }
+        Ok(all)
+    }
+
+    /// This server's agents with queues that do not drain.
+    pub(crate) fn local_backlogs(&self) -> Vec<(Uid, Vec<Backlog>)> {
+        self.telemetry.backlogs(clock::now()).into_iter().map(|(uid, all)| (Uid(uid), all)).collect()
+    }
+}

@@ -1,0 +1,187 @@
+//! What the guard compares an offer with: the outline that each agent last applied, and the effects that operators
+//! confirmed. Outlines are written behind, and only when they change. Confirmations are durable before they count.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use agent_config::effects::{Effect, effects};
+use agent_config::outline::Outline;
+use fleet_store::Store;
+use fleet_store::outlines::{AgentOutline, Confirmed, Outlines};
+use opamp_proto::InstanceUid;
+use store::StoreError;
+use tokio::time::Instant;
+
+use crate::peers::{Notice, Peers, wrap};
+
+/// Starts the reason of an agent whose offer is held.
+pub const HELD: &str = "held: ";
+/// Separates the effects in that reason.
+pub const SEPARATOR: &str = "; ";
+/// Agents choose their layers by their attributes, so the number of pairs needs a bound.
+const MAX_CACHED: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    state: Mutex<State>,
+    /// Orders loads and writes, so that an older read never replaces a newer write.
+    io: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    /// Empty outlines are omitted.
+    outlines: HashMap<InstanceUid, Arc<Outline>>,
+    /// The queues that agents wait for. Stored, because metrics do not survive a restart of the server.
+    queues: HashMap<InstanceUid, Vec<Effect>>,
+    dirty: HashSet<InstanceUid>,
+    /// `None` confirms every loss, for a change that was in progress during an upgrade.
+    confirmed: HashMap<Confirmed, BTreeSet<Option<Effect>>>,
+    spent: Vec<(InstanceUid, Effect)>,
+    /// This server's held agents, and whether their local files matter.
+    pub(super) held: HashMap<InstanceUid, bool>,
+    /// The effective configurations of those whose local files matter.
+    pub(super) effective: HashMap<InstanceUid, Arc<Outline>>,
+    pub(super) reviewed: Option<Instant>,
+    /// Effects by pair of digests.
+    cache: HashMap<(u64, u64), Vec<Effect>>,
+}
+
+fn to_json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+impl State {
+    pub(crate) fn outline(&self, uid: InstanceUid) -> Option<Arc<Outline>> {
+        self.outlines.get(&uid).cloned()
+    }
+
+    pub(crate) fn has_outlines(&self) -> bool {
+        !self.outlines.is_empty()
+    }
+
+    pub(crate) fn effects(&mut self, current: &Outline, next: &Outline) -> Vec<Effect> {
+        if self.cache.len() >= MAX_CACHED {
+            self.cache.clear();
+        }
+        self.cache.entry((current.digest(), next.digest())).or_insert_with(|| effects(current, next)).clone()
+    }
+
+    pub(super) fn is_confirmed(&self, subject: Confirmed, effect: Option<&Effect>) -> bool {
+        self.confirmed.get(&subject).is_some_and(|all| all.contains(&effect.cloned()))
+    }
+
+    pub(crate) fn confirmed(&self, subject: Confirmed) -> Vec<Effect> {
+        self.confirmed.get(&subject).into_iter().flatten().flatten().cloned().collect()
+    }
+
+    pub(crate) fn queues(&self, uid: InstanceUid) -> Vec<Effect> {
+        self.queues.get(&uid).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn set_queues(&mut self, uid: InstanceUid, queues: Vec<Effect>) {
+        if self.queues(uid) != queues {
+            self.dirty.insert(uid);
+            self.queues.remove(&uid);
+            self.queues.extend((!queues.is_empty()).then_some((uid, queues)));
+        }
+    }
+
+    /// Records what an agent applied. That spends the confirmations of the effects that have now happened.
+    pub(crate) fn record(&mut self, uid: InstanceUid, outline: Arc<Outline>) {
+        self.set_queues(uid, Vec::new());
+        if let Some(confirmed) = self.confirmed.get_mut(&Confirmed::Agent(uid)) {
+            let is_spent = |it: &Effect| matches!(it, Effect::LostQueue(_)) || !it.takes_from(&outline);
+            let spent = confirmed.extract_if(.., |it| it.as_ref().is_some_and(is_spent));
+            self.spent.extend(spent.flatten().map(|effect| (uid, effect)));
+        }
+        if self.outlines.get(&uid).map_or(0, |known| known.digest()) != outline.digest() {
+            self.dirty.insert(uid);
+            self.outlines.remove(&uid);
+            self.outlines.extend((!outline.is_empty()).then_some((uid, outline)));
+        }
+    }
+}
+
+impl Ledger {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+        server_base::lock(&self.state)
+    }
+
+    /// Reads all confirmations, and the outlines of these agents or of all. Changes that are not stored yet win.
+    pub(crate) async fn load(&self, store: &Store, uids: Option<Vec<InstanceUid>>) -> Result<(), StoreError> {
+        let _io = self.io.lock().await;
+        let (stored, confirmations) = (store.outlines(uids).await?, store.confirmations().await?);
+        let parse =
+            |(digest, json): (i64, String)| Some((digest, Arc::new(serde_json::from_str(&json).ok()?)));
+        let outlines: HashMap<_, Arc<Outline>> = stored.by_digest.into_iter().filter_map(parse).collect();
+        let state = &mut *self.lock();
+        for agent in stored.agents.into_iter().filter(|agent| !state.dirty.contains(&agent.uid)) {
+            let outline = outlines.get(&agent.digest).filter(|outline| !outline.is_empty());
+            let queues = serde_json::from_str::<Vec<_>>(&agent.queues).ok().filter(|all| !all.is_empty());
+            state.outlines.remove(&agent.uid);
+            state.outlines.extend(outline.map(|outline| (agent.uid, outline.clone())));
+            state.queues.remove(&agent.uid);
+            state.queues.extend(queues.map(|queues| (agent.uid, queues)));
+        }
+        state.confirmed.clear();
+        for (subject, json) in confirmations {
+            state
+                .confirmed
+                .entry(subject)
+                .or_default()
+                .extend(serde_json::from_str::<Option<Effect>>(&json).ok());
+        }
+        for (uid, effect) in &state.spent {
+            state.confirmed.entry(Confirmed::Agent(*uid)).or_default().remove(&Some(effect.clone()));
+        }
+        Ok(())
+    }
+
+    /// Stores what changed and notifies the other servers. After an error, the next call retries.
+    pub(crate) async fn flush(&self, store: &Store, peers: &Peers) -> Result<(), StoreError> {
+        let _io = self.io.lock().await;
+        let mut outlines = Outlines::default();
+        let (dirty, spent) = {
+            let mut state = self.lock();
+            for uid in &state.dirty {
+                let outline = state.outline(*uid).unwrap_or_default();
+                let digest = outline.digest().cast_signed();
+                outlines.by_digest.entry(digest).or_insert_with(|| to_json(&*outline));
+                outlines.agents.push(AgentOutline {
+                    uid: *uid,
+                    digest,
+                    queues: to_json(&state.queues(*uid)),
+                });
+            }
+            (std::mem::take(&mut state.dirty), std::mem::take(&mut state.spent))
+        };
+        if dirty.is_empty() && spent.is_empty() {
+            return Ok(());
+        }
+        let rows = spent.iter().map(|(uid, effect)| (*uid, to_json(effect))).collect();
+        if let Err(error) = store.put_outlines(outlines, rows).await {
+            let mut state = self.lock();
+            state.dirty.extend(dirty);
+            state.spent.extend(spent);
+            return Err(error);
+        }
+        peers.publish(Notice::Ledger(wrap(dirty)));
+        Ok(())
+    }
+
+    /// Replaces the effects that are confirmed for these subjects.
+    pub(crate) async fn confirm(
+        &self,
+        store: &Store,
+        peers: &Peers,
+        all: Vec<(Confirmed, BTreeSet<Effect>)>,
+    ) -> Result<(), StoreError> {
+        // An effect that was spent earlier must not delete its new confirmation.
+        self.flush(store, peers).await?;
+        let rows = all.iter().map(|(subject, effects)| (*subject, effects.iter().map(to_json).collect()));
+        store.put_confirmations(rows.collect()).await?;
+        peers.publish(Notice::Ledger(Vec::new()));
+        self.load(store, Some(Vec::new())).await
+    }
+}

@@ -1,0 +1,301 @@
+//! Gathers what is needed to plan a change to what agents run, and stores the effects that were confirmed.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use agent_config::bridge;
+use agent_config::effects::{Backlog, Effect, effects};
+use agent_config::outline::Outline;
+use fleet_model::{Assignment, AssignmentState, Slot};
+use fleet_store::agents::affected::{Affected, Scope};
+use fleet_store::outlines::Confirmed;
+use fleet_store::{Override, RevisionRow};
+use model::{AssignmentId, LabelChange, RevisionId, UnixMillis};
+use opamp_proto::InstanceUid;
+use opamp_server::Server;
+use store::StoreError;
+
+use super::render::StoredAgent;
+use super::{Configs, Plan, Proposal, preview_query};
+use crate::configs::error::ChangeError;
+use crate::opamp::Endpoint;
+use crate::peers::{Uid, route};
+
+/// A change to what agents run.
+#[derive(Clone, Copy)]
+pub enum Change<'a> {
+    /// A rollout of a revision, together with the rollouts that start with it.
+    Rollout(Proposal<'a>, &'a RevisionRow, &'a [(Proposal<'a>, &'a RevisionRow)]),
+    /// A new selector or priority.
+    Retarget(&'a Assignment, Proposal<'a>),
+    Remove(&'a Assignment),
+    Clear(&'a Assignment),
+    Pin(InstanceUid, Option<RevisionId>),
+    Labels(&'a [InstanceUid], &'a LabelChange),
+    /// A secret's name and its new value.
+    Secret(&'a str, &'a str),
+}
+
+impl std::fmt::Debug for Change<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Change").finish_non_exhaustive()
+    }
+}
+
+/// What a change is about.
+#[derive(Debug, Clone, Copy)]
+pub enum Subject {
+    /// A revision is assigned or pinned, in place of the `previous` one of its assignment.
+    Rollout {
+        slot: Slot,
+        revision: RevisionId,
+        previous: Option<RevisionId>,
+    },
+    Clear(AssignmentId),
+    Other,
+}
+
+/// What is needed to plan a change.
+#[derive(Debug)]
+pub struct Survey {
+    pub before: Arc<Plan>,
+    pub after: Plan,
+    /// The two plans once the rollouts in progress have finished; `None` if there are none.
+    pub finished: Option<(Plan, Plan)>,
+    pub subject: Subject,
+    /// The agents that it may alter, connected ones first.
+    pub agents: Vec<(Affected, StoredAgent)>,
+    /// What they last applied.
+    pub outlines: HashMap<InstanceUid, Arc<Outline>>,
+    pub backlogs: HashMap<InstanceUid, Vec<Backlog>>,
+}
+
+/// Returns the set of agents that an assignment controls.
+fn controlled(plan: &Plan, proposal: Proposal<'_>) -> Scope {
+    let query = preview_query(plan, proposal, RevisionId(0), 0);
+    let stronger = query.stronger.into_iter().map(|(_, selector)| selector).collect();
+    Scope::Assignment { selector: query.selector, stronger }
+}
+
+impl Configs {
+    /// Surveys a change for the agents in a scope; `None` if it concerns no configuration.
+    pub async fn survey(
+        &self,
+        change: Change<'_>,
+        scope: Option<&model::Scope>,
+    ) -> Result<Option<Survey>, ChangeError> {
+        let before = self.plan();
+        let Some((after, subject)) = self.after(&before, change).await? else { return Ok(None) };
+        let mut agents = self.concerned_agents(&before, change).await?;
+        let unlabelled = model::Labels::new();
+        agents.retain(|it| {
+            scope.is_none_or(|scope| scope.allows_agent(before.labels(it.uid).unwrap_or(&unlabelled)))
+        });
+        let uids: Vec<_> = agents.iter().map(|agent| agent.uid).collect();
+        let outlines = {
+            let ledger = self.ledger.lock();
+            uids.iter().filter_map(|uid| Some((*uid, ledger.outline(*uid)?))).collect()
+        };
+        let mut stored = self.stored_agents(uids).await?;
+        let agents =
+            agents.into_iter().filter_map(|agent| stored.remove(&agent.uid).map(|it| (agent, it))).collect();
+        let is_open = before.assignments().iter().any(Assignment::is_open);
+        let finished = is_open.then(|| (before.finished(), after.finished()));
+        let backlogs = self.backlogs().await;
+        Ok(Some(Survey { before, after, finished, subject, agents, outlines, backlogs }))
+    }
+
+    /// The effects to confirm for a change, if they are known without visiting its agents.
+    pub async fn known_effects(&self, change: Change<'_>) -> Result<Option<BTreeSet<Effect>>, ChangeError> {
+        let plan = self.plan();
+        let is_blank = |id| plan.outline(id).is_some_and(|outline| outline.is_empty());
+        let has_outlines = self.ledger.lock().has_outlines();
+        let mut configs = plan.assignments().iter().filter(|it| it.slot.is_config());
+        let runs_nothing =
+            !has_outlines && configs.all(|it| !it.slot.is_layer() && it.goal().is_some_and(is_blank));
+        match change {
+            Change::Rollout(proposal, ..) if runs_nothing && !proposal.slot.is_layer() => {
+                Ok(Some(BTreeSet::new()))
+            }
+            Change::Secret(..) => Ok(self.backlogs().await.is_empty().then(BTreeSet::new)),
+            Change::Rollout(proposal, row, []) => self.unchanged_effects(&plan, proposal, row).await,
+            _ => Ok(None),
+        }
+    }
+
+    /// For a revision with the outline of the settled one: what was confirmed for that, which offline agents still face.
+    async fn unchanged_effects(
+        &self,
+        plan: &Plan,
+        proposal: Proposal<'_>,
+        row: &RevisionRow,
+    ) -> Result<Option<BTreeSet<Effect>>, ChangeError> {
+        let assignment = proposal.id.and_then(|id| plan.assignment(id)).filter(|it| it.target.is_none());
+        let Some((id, settled)) = assignment.and_then(|it| Some((it.id, it.settled?))) else {
+            return Ok(None);
+        };
+        let Some((after, _)) = self.after(plan, Change::Rollout(proposal, row, &[])).await? else {
+            return Ok(None);
+        };
+        let outline = plan.outline(settled).filter(|it| !it.has_variable_ids() && settled != row.id);
+        // A layer's outline by itself does not show what it does to the base.
+        if proposal.slot.is_layer() || outline.is_none() || outline != after.outline(row.id) {
+            return Ok(None);
+        }
+        let confirmed = self.ledger.lock().confirmed(Confirmed::Rollout(id, settled));
+        Ok(Some(confirmed.into_iter().filter(|it| !matches!(it, Effect::LostQueue(_))).collect()))
+    }
+
+    /// The plan after a change; `None` if the change concerns no configuration.
+    async fn after(&self, before: &Plan, change: Change<'_>) -> Result<Option<(Plan, Subject)>, ChangeError> {
+        let mut after = before.clone();
+        let subject = match change {
+            Change::Rollout(Proposal { slot, .. }, ..) | Change::Retarget(_, Proposal { slot, .. })
+                if !slot.is_config() =>
+            {
+                return Ok(None);
+            }
+            Change::Remove(it) | Change::Clear(it) if !it.slot.is_config() => return Ok(None),
+            Change::Clear(it) if before.withdrawn.contains(&it.id) => return Ok(None),
+            Change::Rollout(proposal, row, others) => {
+                for (new_id, (proposal, row)) in
+                    (i64::MAX - 1000..).zip([(proposal, row)].iter().chain(others))
+                {
+                    let id = proposal.id.or(Some(AssignmentId(new_id)));
+                    let settled = Proposal { id, ..*proposal }.settled(row.config, row.id);
+                    after.remove(settled.id);
+                    after.put(settled);
+                }
+                let previous = proposal.id.and_then(|id| before.assignment(id)?.settled);
+                Subject::Rollout { slot: proposal.slot, revision: row.id, previous }
+            }
+            Change::Retarget(it, Proposal { selector, priority, .. }) => {
+                after.put(Assignment { selector: selector.clone(), priority, ..it.clone() });
+                Subject::Other
+            }
+            Change::Remove(it) => {
+                after.remove(it.id);
+                Subject::Other
+            }
+            Change::Clear(it) => {
+                after.put(Assignment { state: AssignmentState::Clearing, ..it.clone() });
+                Subject::Clear(it.id)
+            }
+            Change::Pin(uid, revision) => {
+                let pin = |revision| Override {
+                    uid,
+                    revision,
+                    created_by: String::new(),
+                    created_at: UnixMillis(0),
+                };
+                after.pin(uid, revision.map(pin));
+                revision.map_or(Subject::Other, |revision| Subject::Rollout {
+                    slot: Slot::Config,
+                    revision,
+                    previous: None,
+                })
+            }
+            Change::Labels(uids, change) => {
+                let labels = |uid: &InstanceUid| before.labels(*uid).cloned().unwrap_or_default();
+                after.label(uids.iter().filter_map(|uid| Some((*uid, change.apply(&labels(uid)).ok()?))));
+                Subject::Other
+            }
+            Change::Secret(name, value) => {
+                after =
+                    self.with_secret(before, name.into(), value.to_owned().into(), String::new()).await?.1;
+                Subject::Other
+            }
+        };
+        after.load_revisions(&self.store).await?;
+        Ok(Some((after, subject)))
+    }
+
+    /// The agents whose configuration a change may alter, connected ones first.
+    async fn concerned_agents(&self, plan: &Plan, change: Change<'_>) -> Result<Vec<Affected>, StoreError> {
+        let scopes = match change {
+            Change::Rollout(proposal, ..) => vec![controlled(plan, proposal)],
+            Change::Retarget(it, proposal) => vec![controlled(plan, proposal), controlled(plan, it.into())],
+            Change::Remove(it) | Change::Clear(it) => vec![controlled(plan, it.into())],
+            Change::Labels(..) | Change::Secret(..) if plan.is_empty() => Vec::new(),
+            Change::Pin(uid, _) | Change::Labels(&[uid], _) => vec![Scope::Agent(uid)],
+            Change::Labels(..) | Change::Secret(..) => vec![Scope::All],
+        };
+        let (mut agents, mut seen) = (Vec::new(), HashSet::new());
+        for scope in scopes {
+            let found = self.store.affected_agents(scope, bridge::selectors(), true).await?;
+            agents.extend(found.into_iter().filter(|agent| seen.insert(agent.uid)));
+        }
+        if let Change::Labels(uids, _) = change {
+            let labelled: HashSet<_> = uids.iter().collect();
+            agents.retain(|agent| labelled.contains(&agent.uid));
+        }
+        Ok(agents)
+    }
+
+    /// The agents on any server with queues that do not drain.
+    async fn backlogs(&self) -> HashMap<InstanceUid, Vec<Backlog>> {
+        let remote = self.peers.call_reachable::<Vec<(Uid, Vec<Backlog>)>>(route::BACKLOGS, &()).await;
+        remote.into_iter().flatten().chain(self.local_backlogs()).map(|(uid, all)| (uid.0, all)).collect()
+    }
+
+    /// Stores the effects that the caller `confirms`, and lets held agents go on. Call it after the change: a failure
+    /// then leaves a hold, and no confirmation without its change.
+    pub async fn confirm(
+        &self,
+        server: &Server<Endpoint>,
+        mut all: Vec<(Confirmed, BTreeSet<Effect>)>,
+        confirms: impl Fn(&str) -> bool + Send,
+    ) -> Result<(), StoreError> {
+        for (subject, effects) in &mut all {
+            let known = self.ledger.lock().confirmed(*subject);
+            effects.retain(|effect| known.contains(effect) || confirms(&effect.to_string()));
+            // A retry does not show the effects on agents that already have the revision.
+            effects.extend(known.into_iter().filter(|_| matches!(subject, Confirmed::Rollout(..))));
+        }
+        all.retain(|(subject, effects)| !self.ledger.lock().confirmed(*subject).iter().eq(effects));
+        if !all.is_empty() {
+            self.ledger.confirm(&self.store, &self.peers, all).await?;
+            self.offer_to_held(server).await;
+        }
+        Ok(())
+    }
+
+    /// What agents would lose by their offers, judged by the effective configurations that they report. For agents whose
+    /// stored outlines are outdated, as after a restore. It includes what local files provide.
+    pub async fn reported_losses(&self, uids: Vec<InstanceUid>) -> Result<BTreeSet<String>, StoreError> {
+        let (plan, effective) = (self.plan().finished(), self.effective_outlines(uids.clone()).await?);
+        let mut losses = BTreeSet::new();
+        for (uid, stored) in self.stored_agents(uids).await? {
+            if let Some((current, next)) = effective.get(&uid).zip(stored.stack(&plan).outline(&plan)) {
+                losses.extend(effects(current, &next));
+            }
+        }
+        losses.retain(|it| !matches!(it, Effect::InvalidMerge(_) | Effect::Undefined(_)));
+        Ok(losses.iter().map(|it| format!("{it}, unless it comes from local files")).collect())
+    }
+
+    /// Confirms the effects with these texts for held agents. Returns `false`, and confirms nothing, if one is an invalid
+    /// merge that lacks something that this server provided.
+    pub async fn release_held(
+        &self,
+        server: &Server<Endpoint>,
+        uids: Vec<InstanceUid>,
+        texts: &[String],
+    ) -> Result<bool, StoreError> {
+        self.ledger.load(&self.store, Some(uids.clone())).await?;
+        let (plan, mut released) = (self.plan(), Vec::new());
+        for (uid, stored) in self.stored_agents(uids).await? {
+            let next = stored.stack(&plan).outline(&plan).unwrap_or_default();
+            let mut ledger = self.ledger.lock();
+            let current = ledger.outline(uid).unwrap_or_default();
+            let mut effects = [ledger.effects(&current, &next), ledger.queues(uid)].concat();
+            effects.retain(|effect| texts.contains(&effect.to_string()));
+            if effects.iter().any(|it| matches!(it, Effect::InvalidMerge(_)) && it.takes_from(&current)) {
+                return Ok(false);
+            }
+            effects.extend(ledger.confirmed(Confirmed::Agent(uid)));
+            released.push((Confirmed::Agent(uid), effects.into_iter().collect()));
+        }
+        self.confirm(server, released, |_| true).await.map(|()| true)
+    }
+}

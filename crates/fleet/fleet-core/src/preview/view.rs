@@ -1,0 +1,61 @@
+//! What a stored agent is offered under one plan, for comparing two plans.
+
+use std::sync::Arc;
+
+use agent_config::bridge::Contents;
+use agent_config::outline::Outline;
+use fleet_model::Slot;
+use model::{AssignmentId, RevisionId};
+use opamp_proto::InstanceUid;
+use opamp_proto::server::ConfigOffer;
+
+use super::Plan;
+use super::render::{StoredAgent, conflicts};
+use crate::plan::stack::{Outcome, Stack};
+
+#[derive(Debug)]
+pub struct View {
+    stack: Stack,
+    pub offer: Option<Arc<ConfigOffer>>,
+    pub outline: Option<Arc<Outline>>,
+    /// Whether the offer is the empty configuration.
+    pub is_cleared: bool,
+}
+
+impl View {
+    pub fn new(plan: &Plan, uid: InstanceUid, stored: &StoredAgent) -> Self {
+        let stack = stored.stack(plan);
+        let offer = stack.offer(plan, uid).cloned();
+        Self { is_cleared: offer.as_ref() == Some(&plan.empty), offer, outline: stack.outline(plan), stack }
+    }
+
+    pub fn revisions(&self) -> impl Iterator<Item = RevisionId> {
+        self.stack.parts.iter().filter_map(|part| part.revision)
+    }
+
+    /// Why the agent is offered nothing.
+    pub fn withheld(&self) -> Option<String> {
+        if let Outcome::Withheld(reason) = &self.stack.outcome { Some(reason.clone()) } else { None }
+    }
+
+    /// Why the agent cannot accept the revision in a slot.
+    pub fn refusal(&self, slot: Slot) -> Option<String> {
+        self.stack.parts.iter().find(|part| part.slot == slot)?.refusal.as_deref().map(Into::into)
+    }
+
+    /// The conflicts between its parts. With `slot`, only those that involve that slot.
+    pub fn conflicts(&self, plan: &Plan, slot: Option<Slot>) -> Vec<String> {
+        conflicts(plan, &self.stack, slot)
+    }
+}
+
+impl Plan {
+    pub fn contents(&self, revision: RevisionId) -> Option<&Contents> {
+        self.revision(revision)?.contents.as_ref()
+    }
+
+    /// The contents of the revisions that an agent may have from an assignment.
+    pub fn delivered_contents(&self, id: AssignmentId, uid: InstanceUid) -> impl Iterator<Item = &Contents> {
+        self.delivered_revisions(id, uid).filter_map(|id| self.contents(id))
+    }
+}
