@@ -387,3 +387,19 @@ async fn after_a_restore_a_commit_waits_until_history_is_released() {
     assert_outcome(&api, &second, "synced", "").await;
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_base_and_its_variables_reach_an_agent_that_arrives_later() {
+    let (_dir, repository, server) = start().await;
+    let api = Api::admin(&server).await;
+    let listed = manifest(&["muster-variables"]).replace("100", "50");
+    let first = repository.commit(&[
+        ("app/muster.yaml", &listed),
+        ("app/base.yaml", &BASE.replace("endpoint: a", "endpoint: '${var:region}'")),
+        ("app/muster-variables.yaml", "variables: {region: north}"),
+    ]);
+    set_source(&api, &repository, "configs").await;
+    assert_outcome(&api, &first, "synced", "").await;
+    until_offered(&start_agent(&server).await, |it| it.contains("north")).await;
+    server.stop().await;
+}
