@@ -264,7 +264,9 @@ async fn change(
     retry_on_conflict(|| async move {
         caller.require(Role::Operator)?;
         let plan = action.plan(&context.services, project, name).await?;
-        require_own_hosts(context, caller, &plan).await?;
+        if !matches!(action, Action::Stop | Action::Remove) {
+            require_own_hosts(context, caller, &plan).await?;
+        }
         if dry_run {
             return Ok(preview(plan.to_api()));
         }
