@@ -178,7 +178,7 @@ async fn decide(
 fn history_hold(state: &HistoryState) -> Option<Hold> {
     let mut effects = vec![
         "Retention periods and expiries delete old backups, files, images, history and agents",
-        "Git sources and image updates deploy again",
+        "Git sources and image updates deploy again, and rollouts continue",
     ];
     let summary = if let Some(loss) = state.held_loss() {
         effects.push("Cron jobs run again, as the database defines them");

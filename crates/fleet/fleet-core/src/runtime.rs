@@ -292,7 +292,10 @@ impl Serving {
     /// Stores the pending reports and ends the threads.
     pub async fn finish(self) {
         self.shutdown_tx.send_replace(true);
-        let _ = tokio::time::timeout(FINAL_WRITE_TIMEOUT, self.writer).await;
+        let configs = &self.server.handler().configs;
+        let outlines = configs.ledger.flush(&configs.store, &configs.peers);
+        let writes = async { tokio::join!(self.writer, outlines) };
+        let _ = tokio::time::timeout(FINAL_WRITE_TIMEOUT, writes).await;
         let join = move || self.threads.into_iter().for_each(|thread| drop(thread.join()));
         let _ = tokio::task::spawn_blocking(join).await;
     }

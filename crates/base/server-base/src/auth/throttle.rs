@@ -170,9 +170,14 @@ impl<K: Hash + Eq + Clone> Buckets<K> {
         Self { budget, full_at: HashMap::new() }
     }
 
+    /// When a bucket is full. One that was charged while the clock was ahead is full now, or it would lock users out.
+    fn full_at(&self, key: &K, now: UnixMillis) -> UnixMillis {
+        let longest = self.budget.refill * self.budget.burst;
+        self.full_at.get(key).copied().filter(|at| !at.is_due(now, longest)).unwrap_or(now)
+    }
+
     fn wait(&self, key: &K, now: UnixMillis) -> Duration {
-        let Some(full_at) = self.full_at.get(key) else { return Duration::ZERO };
-        let missing = full_at.since(now);
+        let missing = self.full_at(key, now).since(now);
         missing.saturating_sub(self.budget.refill * self.budget.burst.saturating_sub(1))
     }
 
@@ -180,8 +185,8 @@ impl<K: Hash + Eq + Clone> Buckets<K> {
         if self.full_at.len() >= MAX_KEYS && !self.full_at.contains_key(&key) {
             evict(&mut self.full_at, now);
         }
-        let full_at = self.full_at.entry(key).or_insert(now);
-        *full_at = (*full_at).max(now).after(self.budget.refill);
+        let full_at = self.full_at(&key, now).after(self.budget.refill);
+        self.full_at.insert(key, full_at);
     }
 
     fn refund(&mut self, key: &K) {
