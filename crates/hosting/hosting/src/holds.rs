@@ -96,7 +96,7 @@ pub(crate) async fn host_effects(context: &Context, host: &Host) -> Result<Vec<S
     if status.connected_at.is_none() {
         let name = &host.name;
         return Ok(vec![format!(
-            "{name} is not connected; when it is, it removes the containers that the database lacks"
+            "{name} is not connected; what it would remove is unknown, and it is held again if it is ahead"
         )]);
     }
     let projects = context.store.projects_on(host.id.clone()).await?;

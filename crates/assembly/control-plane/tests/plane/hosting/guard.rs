@@ -120,6 +120,12 @@ pub(super) async fn deploy_blog(api: &Api<'_>, version: u32) {
     assert_eq!(api.outcome(&body["id"]).await.state, "done");
 }
 
+/// Any change of a host makes the server compute its state.
+async fn recompute_state(api: &Api<'_>) {
+    let (status, body) = api.call("PATCH", "/hosts/h1", Some(json!({ "labels": {} }))).await;
+    assert_eq!(status, StatusCode::OK, "{body}");
+}
+
 pub(super) async fn find_hold(api: &Api<'_>, id: &str) -> Option<Value> {
     let (_, holds) = api.call("GET", "/holds", None).await;
     holds["items"].as_array().unwrap().iter().find(|it| it["id"] == id).cloned()
@@ -169,9 +175,9 @@ async fn destructive_writes_to_the_store_are_held_while_other_projects_go_on_and
     ];
     let running = shop(&site.state());
     site.take_states();
-    for (version, (sql, effect)) in (1..).zip(cases) {
+    for (sql, effect) in cases {
         write_store(site.dir.path(), sql).await;
-        deploy_blog(&api, version).await;
+        recompute_state(&api).await;
         let effects = answer(&api, "project:shop", "discard").await;
         assert!(effects.contains(effect), "{sql}: {effects}");
         site.take_states().iter().for_each(|state| assert_eq!(shop(state), running, "{sql}"));
@@ -179,8 +185,8 @@ async fn destructive_writes_to_the_store_are_held_while_other_projects_go_on_and
     // A restarted server has nothing but the store.
     let site = site.restart(DELETE_PROJECT).await;
     let api = Api::admin(&site.server).await;
+    deploy_blog(&api, 1).await;
     answer(&api, "project:shop", "discard").await;
-    deploy_blog(&api, 0).await;
     site.take_states().iter().for_each(|state| assert_eq!(shop(state), running));
     deploy_ok(&api, &SHOP.replace("db:1", "db:2")).await;
     assert_eq!(json!(site.state().volumes), running[3]);
@@ -195,10 +201,12 @@ async fn a_released_hold_is_applied_and_its_confirmation_covers_nothing_later() 
     let mounts =
         |target: &str| site.state().replicas.iter().flat_map(|it| &it.mounts).any(|it| it.target == target);
     write_store(site.dir.path(), MOVE_MOUNT).await;
-    deploy_blog(&api, 1).await;
+    recompute_state(&api).await;
     answer(&api, "project:shop", "release").await;
     until("the new mount", || mounts("/pg")).await;
     deploy_ok(&api, SHOP).await;
+    // The host's next state records that the deployment has ended.
+    deploy_blog(&api, 1).await;
     write_store(site.dir.path(), MOVE_MOUNT).await;
     deploy_blog(&api, 2).await;
     assert!(find_hold(&api, "project:shop").await.is_some() && mounts("/pg/data"));
