@@ -171,3 +171,17 @@ fn a_held_agent_neither_fails_nor_passes_and_keeps_the_rollout_going() {
     rollout.update_status(uid(1), ApplyStatus::Waiting, Some(true));
     assert_eq!(rollout.step(now, 0), Step::Wait(Some(now.after(APPLY_TIMEOUT))));
 }
+
+#[test]
+fn a_held_stage_that_disconnects_is_awaited_and_then_replaced_by_one_agent() {
+    let (mut rollout, now) =
+        (stage_of_two(Strategy { stages: Some(vec![20, 90]), ..without_soak() }), UnixMillis(1));
+    for number in 0..2 {
+        rollout.update_status(uid(number), ApplyStatus::Held, Some(true));
+        rollout.update_presence(uid(number), false, None, now);
+    }
+    assert_eq!(
+        (rollout.step(now, 8), rollout.step(now.after(APPLY_TIMEOUT), 8)),
+        (Step::Wait(None), Step::Release(1))
+    );
+}

@@ -374,19 +374,19 @@ impl Rollout {
         }
         // Agents that replace departed ones are new candidates after every soak, but do not count as fleet growth.
         let joined = candidates.saturating_sub(self.departed());
-        let held = self.released.values().filter(|agent| agent.is_held() && agent.disconnected_at.is_none());
-        let held_stage = held.map(|agent| agent.batch).max();
+        let held = || self.released.values().filter(|agent| agent.is_held());
+        let has_held = held().any(|agent| agent.disconnected_at.is_none() || now < agent.due());
+        // A stage in which no agent was sent the revision has tested nothing.
+        let is_untried = held().any(|agent| agent.batch == self.stage) && !self.last_batch_applied();
         let is_last = gates.soaks && self.drained && !all_departed && joined * 10 <= status.released;
         let fleet = self.fleet_size(candidates);
-        if held_stage
-            .is_some_and(|stage| candidates == 0 || (stage == self.stage && !self.last_batch_applied()))
-        {
+        if has_held && (candidates == 0 || is_untried) {
             Step::Wait(None)
-        } else if candidates == 0 || (is_last && held_stage.is_none() && self.is_proven(now, u64::MAX, 0)) {
+        } else if candidates == 0 || (is_last && !has_held && self.is_proven(now, u64::MAX, 0)) {
             Step::Finish
         } else if self.approval == ApprovalState::NotRequested && self.strategy.needs_approval(self.stage) {
             Step::AskApproval
-        } else if all_departed {
+        } else if all_departed || is_untried {
             Step::Release(1)
         } else if self.strategy.stages().is_empty() && joined <= self.batch(fleet) {
             Step::Release(candidates)
