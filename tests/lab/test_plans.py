@@ -197,6 +197,7 @@ def restore(wiki):
     wiki.verify("its release")
 
 
+@full_only
 def test_postgresql_under_a_constant_writer_loses_no_row_without_a_confirmed_plan(world):
     wiki = Wiki(world)
     for stage in (commands, changed_mount, git_push, failover, restore):

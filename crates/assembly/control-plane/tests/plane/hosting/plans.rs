@@ -146,6 +146,25 @@ async fn rollback_skips_the_copies_that_restart_stop_and_start_make() {
 }
 
 #[tokio::test]
+async fn replicas_that_already_shared_a_volume_start_again_after_a_stop() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = api.live_host("h1").await;
+    let with = |options: &str| database(1, "data", "").replace("image:", &format!("{options}, image:"));
+    deploy_ok(&api, &with("deploy: {replicas: 1}")).await;
+    act(&api, "stop").await;
+    assert_eq!(api.deploy(&with("deploy: {replicas: 2}")).await.0, StatusCode::CONFLICT);
+    deploy_ok(&api, &with("deploy: {replicas: 2}, x-muster: {share_volumes: true}")).await;
+    deploy_ok(&api, &with("deploy: {replicas: 2}")).await;
+    act(&api, "stop").await;
+    act(&api, "start").await;
+    assert_eq!(api.service("db").await.ready, 2);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_name_added_after_a_failed_first_deployment_selects_that_volume() {
     simulate();
     let dir = tempfile::tempdir().unwrap();

@@ -76,6 +76,11 @@ impl Services {
             neighbours.extend(self.store.projects_on(host).await?);
         }
         let mut findings = review(snapshot, &proposed, hosts, &neighbours);
+        if !findings.refusals.is_empty() {
+            // Replicas that shared their data until they were stopped may start again.
+            findings.refusals =
+                review(&self.before_stops(snapshot).await?, &proposed, hosts, &neighbours).refusals;
+        }
         let releases = plan.planned.iter().flat_map(|it| &it.release);
         let forced =
             |it: &&hosting_model::hosting::Release| desired_order(snapshot, it) != it.spec.update.order;
@@ -94,6 +99,24 @@ impl Services {
         plan.refusals.append(&mut findings.refusals);
         plan.writes.extend(findings.effects.into_iter().map(ProjectWrite::Confirm));
         Ok(())
+    }
+
+    /// Returns the project with each stopped service's specification as it was before the stop.
+    async fn before_stops(&self, snapshot: &ProjectSnapshot) -> Result<ProjectSnapshot, StoreError> {
+        let mut before = snapshot.clone();
+        for id in snapshot.services.iter().flat_map(|it| &it.current) {
+            let Some(stopped) = before.releases.get_mut(id).filter(|it| it.spec.scale.count() == 0) else {
+                continue;
+            };
+            let replaced = self.store.replaced_releases(stopped.service_id.clone()).await?;
+            let releases = self.store.releases(stopped.service_id.clone(), 1000).await?;
+            if let Some(ran) =
+                releases.into_iter().find(|it| replaced.get(id) == Some(&it.id) && it.spec.scale.count() > 1)
+            {
+                stopped.spec = ran.spec;
+            }
+        }
+        Ok(before)
     }
 }
 
