@@ -34,12 +34,17 @@ SELECT kind, name, '' FROM (
     UNION ALL SELECT 'registry', registry FROM registry_credential
 ) stored WHERE NOT EXISTS (SELECT 1 FROM ownership o WHERE o.kind = stored.kind AND o.name = stored.name);
 
--- An upgrade suspends nothing: the oldest local admin inherits from users who have lost the role.
+-- An upgrade suspends nothing: the oldest local admin inherits from users who have lost the role, and inherits the
+-- sources of users whose session at the identity provider may have ended unnoticed.
 UPDATE ownership SET account_id = coalesce(
     (SELECT a.id FROM account a
      WHERE a.name = ownership.created_by AND a.disabled_at IS NULL AND coalesce(a.access_until, 1) > 0
+         AND (a.access_until IS NULL OR ownership.kind <> 'source')
          AND (a.role = 'admin' OR (a.role = 'operator' AND ownership.kind IN ('token', 'silence', 'backup-schedule')))),
     (SELECT min(a.id) FROM account a WHERE a.role = 'admin' AND a.disabled_at IS NULL AND a.access_until IS NULL));
+
+UPDATE ownership SET created_by = (SELECT a.name FROM account a WHERE a.id = ownership.account_id)
+WHERE created_by = '' AND account_id IS NOT NULL;
 
 -- What a source may deploy, as JSON. NULL: everything.
 ALTER TABLE git_source ADD COLUMN scope TEXT;

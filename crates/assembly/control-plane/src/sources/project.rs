@@ -59,7 +59,7 @@ pub(super) async fn describe_applied(
     let (project, packed) = (project_name(source), read(api, source, checkout).await?);
     let started = deployment(api, source.status.deployment.as_deref()).await?;
     let releases = running_releases(api, project).await?;
-    AppliedServices::new(&sources.sealer, (project, &packed.request), releases, started.as_ref())
+    AppliedServices::default().after(&sources.sealer, (project, &packed.request), releases, started.as_ref())
 }
 
 async fn deployment(api: &LocalApi, id: Option<&str>) -> Result<Option<Deployment>, SyncError> {
@@ -229,8 +229,9 @@ pub(super) async fn deploy(
     let (api, project) = (&attempt.api, project_name(attempt.source));
     let releases = running_releases(api, project).await?;
     let started: Option<Deployment> = api.post(&format!("/projects/{project}/deployments"), &request).await?;
+    let before = attempt.status.services.take().unwrap_or_default();
     attempt.status.services =
-        Some(AppliedServices::new(&attempt.sources.sealer, (project, &request), releases, started.as_ref())?);
+        Some(before.after(&attempt.sources.sealer, (project, &request), releases, started.as_ref())?);
     attempt.status.deployment = started.map(|it| it.id);
     attempt.status.uploads =
         request.uploads.into_iter().filter(|(_, it)| it.files > 0).map(|(path, _)| path).collect();

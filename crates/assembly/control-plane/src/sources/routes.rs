@@ -124,6 +124,10 @@ async fn set(
         Some(_) => request_sync(&sources, &caller, &source, SyncRequest::default()),
         None => describe(&sources, &caller, &source),
     };
+    if sources.store.user_by_name(caller.user_name()).await?.is_some_and(|it| !it.is_local()) {
+        let warning = "the source is suspended whenever the identity provider ends your session, until you sign in again";
+        saved.source.warnings.push(warning.to_owned());
+    }
     Ok(Json(saved))
 }
 

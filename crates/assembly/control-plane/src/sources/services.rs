@@ -1,11 +1,11 @@
 //! What the commits of a source last said about each service. With it, a service that an operator has stopped, scaled,
 //! rolled back or removed stays that way until a commit changes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hosting_api::services::{Deploy, Deployment, Project};
 use hosting_core::services::deploy::ValidatedDeployment;
-use hosting_model::hosting::DeploymentState;
+use hosting_model::hosting::{DeploymentState, Release};
 use hosting_store::Store;
 use model::UnixMillis;
 use serde::{Deserialize, Serialize};
@@ -17,8 +17,6 @@ use super::SyncError;
 use super::calls::{LocalApi, temporary};
 
 const SEALED_AS: &str = "git-source-variables";
-/// No release has this number, so a service with it stays overridden.
-const OVERRIDDEN: u32 = 0;
 
 type Variables = BTreeMap<String, String>;
 /// The number of the release that each service runs or is moving to.
@@ -30,6 +28,8 @@ pub(super) struct AppliedServices {
     fingerprints: BTreeMap<String, String>,
     /// The releases that the source left the services with.
     releases: Releases,
+    /// Services that someone else has changed since, even if they run those releases.
+    overridden: BTreeSet<String>,
     /// The values that the fingerprints were made with, sealed, in hex.
     variables: String,
     /// The deployment that the last applied commit started.
@@ -48,18 +48,22 @@ pub(super) struct Comparison {
 
 impl AppliedServices {
     /// Describes a request that has been carried out. Its kept services stay overridden.
-    pub(super) fn new(
+    pub(super) fn after(
+        &self,
         sealer: &Sealer,
         (project, request): (&str, &Deploy),
         mut releases: Releases,
         started: Option<&Deployment>,
     ) -> Result<Self, SyncError> {
         started.iter().flat_map(|it| &it.services).for_each(|it| set(&mut releases, &it.name, it.to));
-        releases.extend(request.keep_services.iter().map(|name| (name.clone(), OVERRIDDEN)));
+        for name in &request.keep_services {
+            set(&mut releases, name, self.releases.get(name).copied());
+        }
         let variables = serde_json::to_vec(&request.variables).map_err(temporary)?;
         Ok(Self {
             fingerprints: fingerprints(sealer, project, request),
             releases,
+            overridden: request.keep_services.iter().cloned().collect(),
             variables: hex::encode(sealer.seal(SEALED_AS, &variables).map_err(temporary)?.ciphertext),
             deployment: started.map(|it| it.id.clone()),
             applied_at: Some(clock::now()),
@@ -71,13 +75,27 @@ impl AppliedServices {
         deployment.services.iter().for_each(|it| set(&mut self.releases, &it.name, it.from));
     }
 
-    /// Marks the services that others have deployed since. A release number does not show a rollback to the source's own.
+    /// Judges the services that others have deployed since. A restart, an image update, and a start after a stop override
+    /// nothing. A rollback does, even to the source's own release.
     pub(super) async fn mark_deployed(&mut self, store: &Store, project: &str) -> Result<(), StoreError> {
         let Some(snapshot) = store.project(project).await? else { return Ok(()) };
-        for deployment in store.deployments(Some(snapshot.project.id), i64::MAX, 100).await? {
-            let is_since = self.applied_at.is_some_and(|at| deployment.created_at > at);
-            if is_since && deployment.state != DeploymentState::RolledBack {
-                self.releases.extend(deployment.items.into_iter().map(|it| (it.service_name, OVERRIDDEN)));
+        let mut since = store.deployments(Some(snapshot.project.id.clone()), i64::MAX, 100).await?;
+        since.retain(|it| {
+            self.applied_at.is_some_and(|at| it.created_at > at) && it.state != DeploymentState::RolledBack
+        });
+        for service in &snapshot.services {
+            if !since.iter().flat_map(|it| &it.items).any(|it| it.service_id == service.id) {
+                continue;
+            }
+            let (name, all) = (&service.name, store.releases(service.id.clone(), 100).await?);
+            let own = all.iter().find(|it| self.releases.get(name) == Some(&it.number));
+            let is_newest = |running: &&Release| all.iter().all(|it| it.number <= running.number);
+            let running = snapshot.desired(service).release.filter(is_newest);
+            if let Some(running) = running.filter(|it| own.is_some_and(|own| is_copy(it, own))) {
+                self.overridden.remove(name);
+                self.releases.insert(name.clone(), running.number);
+            } else {
+                self.overridden.insert(name.clone());
             }
         }
         Ok(())
@@ -102,7 +120,7 @@ impl AppliedServices {
         let is_overridden = |name: &&String| {
             let Some(before) = self.fingerprints.get(*name) else { return false };
             [&current, &with_old_values].iter().any(|it| it.get(*name) == Some(before))
-                && running.get(*name) != self.releases.get(*name)
+                && (self.overridden.contains(*name) || running.get(*name) != self.releases.get(*name))
         };
         let overridden: Vec<_> = current.keys().filter(is_overridden).cloned().collect();
         Comparison {
@@ -120,6 +138,15 @@ pub(super) async fn running_releases(api: &LocalApi, project: &str) -> Result<Re
     let running = deployment.filter(|it| DeploymentState::of(&it.state) == Some(DeploymentState::Running));
     running.iter().flat_map(|it| &it.services).for_each(|it| set(&mut releases, &it.name, it.to));
     Ok(releases)
+}
+
+/// Whether a release differs from another only in what a restart or an image update changes.
+fn is_copy(release: &Release, original: &Release) -> bool {
+    let mut spec = release.spec.clone();
+    spec.image_pins.clone_from(&original.spec.image_pins);
+    spec.image_updates.applied = original.spec.image_updates.applied;
+    spec.update.replaces_running = original.spec.update.replaces_running;
+    spec == original.spec && release.files == original.files
 }
 
 fn set(releases: &mut Releases, service: &str, number: Option<u32>) {

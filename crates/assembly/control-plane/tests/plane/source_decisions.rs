@@ -403,3 +403,18 @@ async fn a_base_and_its_variables_reach_an_agent_that_arrives_later() {
     until_offered(&start_agent(&server).await, |it| it.contains("north")).await;
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_service_still_gets_a_new_variable_with_the_next_commit() {
+    let (_dir, repository, server) = start().await;
+    let api = Api::admin(&server).await;
+    let _host = api.live_host("h1").await;
+    let first = repository.commit(&[("app/compose.yaml", &services(&["a:${TAG:-1}"]))]);
+    set_source(&api, &repository, "project").await;
+    assert_outcome(&api, &first, "synced", "").await;
+    by_hand(&api, "POST", "/services/shop/a/restart", Value::Null).await;
+    ok(&api, "PATCH", "/projects/shop/variables", json!({ "variables": { "TAG": "2" } })).await;
+    sync(&api, &repository.commit(&[]), "synced", "").await;
+    assert_eq!(running(&api).await, "a:2x1");
+    server.stop().await;
+}

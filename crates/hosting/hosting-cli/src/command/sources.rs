@@ -122,6 +122,9 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
     new.scope = Some(scope).filter(|it| *it != Scope::default());
     new.unscoped = args.unscoped;
     let saved = client(&connection, global)?.set_source(&name, &new).await?;
+    for warning in &saved.source.warnings {
+        output::warning(&sanitize(warning));
+    }
     let text = || {
         let hook = saved.secret.as_deref().map(|secret| {
             let (url, secret) = (sanitize(&saved.source.hook_url), sanitize(secret));
