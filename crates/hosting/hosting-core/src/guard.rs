@@ -9,10 +9,11 @@ use std::sync::{Arc, Mutex};
 use host_proto::desired::Domain;
 use host_proto::id::{FileId, HostId, ProjectId, ReplicaId, ServiceId};
 use hosting_model::hosting::ingress::Domains;
-use hosting_model::hosting::{MeshHost, Phase, ProjectSnapshot, Replica, Segment};
+use hosting_model::hosting::{Effect, MeshHost, Phase, ProjectSnapshot, Replica, Segment, VolumePlacement};
 use hosting_store::Store;
 use hosting_store::sent::SentProject;
 use model::UnixMillis;
+use scheduler::restore::users;
 use scheduler::storage::{Effects, effects};
 use server_base::{clock, error_chain, lock};
 use store::StoreError;
@@ -183,8 +184,9 @@ impl Guard {
         stored: Option<&ProjectSnapshot>,
     ) -> Result<Option<Held>, StoreError> {
         let mut hosts = self.compare(id, stored);
+        let mut confirmed = Vec::new();
         if hosts.iter().any(|it| !it.effects.is_empty()) {
-            let confirmed = self.store.confirmed_effects(id.clone()).await?;
+            confirmed = self.store.confirmed_effects(id.clone()).await?;
             for mut one in std::mem::take(&mut hosts) {
                 one.effects.retain(|effect, _| !confirmed.iter().any(|it| it.covers(effect)));
                 if one.effects.is_empty() || self.store.host(one.host.as_str()).await?.is_some() {
@@ -196,7 +198,7 @@ impl Guard {
             }
         }
         let effects: Effects = hosts.iter().flat_map(|it| it.effects.clone()).collect();
-        let running = (!effects.is_empty()).then(|| merge(hosts, stored)).flatten();
+        let running = (!effects.is_empty()).then(|| merge(hosts, stored, &confirmed)).flatten();
         let Some(running) = running else {
             if lock(&self.held).remove(id).is_some() {
                 self.wake_hosts();
@@ -454,20 +456,54 @@ fn files<'a>(parts: impl Iterator<Item = &'a Arc<ProjectSnapshot>>) -> BTreeSet<
     parts.flat_map(|it| it.releases.values()).flat_map(|it| it.files.values().cloned()).collect()
 }
 
+/// A part without what was removed on purpose since it was sent, as when its host is offline or fenced.
+fn without_confirmed(
+    part: &ProjectSnapshot,
+    stored: Option<&ProjectSnapshot>,
+    confirmed: &[Effect],
+) -> ProjectSnapshot {
+    let mut part = part.clone();
+    let is_kept = |it: &Replica| !confirmed.contains(&Effect::ContainerForgotten(it.id.clone()));
+    part.replicas.retain(is_kept);
+    part.jobs.retain(|it| is_kept(&it.replica));
+    for service in &mut part.services {
+        let mut records = stored.into_iter().flat_map(|it| &it.services);
+        let is_gone = !records.any(|it| it.id == service.id && it.current.is_some());
+        if is_gone && confirmed.contains(&Effect::ServiceRemoved(service.id.clone())) {
+            service.current = None;
+            part.replicas
+                .iter_mut()
+                .filter(|it| it.service_id == service.id)
+                .for_each(|it| it.phase = Phase::Removing);
+        }
+    }
+    let is_abandoned = |it: &&VolumePlacement| {
+        confirmed.contains(&Effect::VolumeDetached(it.id.clone())) && users(&part, it).next().is_none()
+    };
+    let volumes = part.volumes.iter().filter(|it| !is_abandoned(it)).cloned().collect();
+    ProjectSnapshot { volumes, ..part }
+}
+
 /// Joins a project's parts, with the latest reports of its replicas. A host that the held change does not affect may
-/// have been sent it, so a service is taken from a host that runs it, and an affected one if there is one.
-fn merge(mut hosts: Vec<Comparison>, stored: Option<&ProjectSnapshot>) -> Option<ProjectSnapshot> {
-    hosts.sort_by_key(|it| it.effects.is_empty());
-    let (first, others) = hosts.split_first()?;
-    let mut all = ProjectSnapshot::clone(&first.part);
-    for Comparison { part, .. } in others {
-        let is_known = |service: &ServiceId| {
-            let runs = |it: &ProjectSnapshot| it.replicas_of(service).next().is_some();
-            has_service(&all, service) && (runs(&all) || !runs(part))
-        };
-        let services: Vec<_> = part.services.iter().filter(|it| !is_known(&it.id)).cloned().collect();
+/// have been sent it, so a service is taken from a host that runs it: an affected one if there is one, then the one
+/// with the newest part.
+fn merge(
+    mut hosts: Vec<Comparison>,
+    stored: Option<&ProjectSnapshot>,
+    confirmed: &[Effect],
+) -> Option<ProjectSnapshot> {
+    hosts.sort_by_key(|it| (it.effects.is_empty(), std::cmp::Reverse(it.part.project.version)));
+    let parts: Vec<_> = hosts.iter().map(|it| without_confirmed(&it.part, stored, confirmed)).collect();
+    let (first, others) = parts.split_first()?;
+    let mut all = first.clone();
+    let runs =
+        |it: &ProjectSnapshot, service: &ServiceId| it.containers().any(|it| it.service_id == *service);
+    for part in others {
+        let services = part.services.iter().filter(|it| runs(part, &it.id) && !runs(&all, &it.id));
+        let services: Vec<_> = services.cloned().collect();
         for (id, release) in &part.releases {
-            if !all.releases.contains_key(id) || services.iter().any(|it| it.id == release.service_id) {
+            let is_missing = has_service(&all, &release.service_id) && !all.releases.contains_key(id);
+            if is_missing || services.iter().any(|it| it.id == release.service_id) {
                 all.releases.insert(id.clone(), release.clone());
             }
         }
@@ -482,6 +518,13 @@ fn merge(mut hosts: Vec<Comparison>, stored: Option<&ProjectSnapshot>) -> Option
         if let Some(latest) = stored.and_then(|it| it.replica(&replica.id)) {
             replica.report.clone_from(&latest.report);
         }
+    }
+    // A service that runs nowhere keeps its record. Without one, it was removed, unless the whole project was.
+    if let Some(stored) = stored {
+        let is_idle = |id: &ServiceId| !runs(&all, id) && !has_service(stored, id);
+        let removed: Vec<_> = all.services.iter().map(|it| it.id.clone()).filter(is_idle).collect();
+        all.services.retain(|it| !removed.contains(&it.id));
+        all.releases.retain(|_, it| !removed.contains(&it.service_id));
     }
     all.services.sort_by(|a, b| a.name.cmp(&b.name));
     all.replicas.sort_by(|a, b| a.id.cmp(&b.id));

@@ -272,3 +272,23 @@ async fn what_runs_is_not_held_after_an_upgrade_and_is_guarded_from_then_on() {
     assert_eq!(shop(&site.state()), running);
     site.server.stop().await;
 }
+
+#[tokio::test]
+async fn discarding_a_hold_does_not_undo_what_an_offline_host_has_missed() {
+    simulate();
+    let web = "web: {image: web, x-muster: {placement: {host: h1}}}";
+    let far = "far: {image: far, x-muster: {placement: {host: h2}}}";
+    let site = Site::start(&format!("services: {{{web}}}")).await;
+    let api = Api::admin(&site.server).await;
+    let (_, _, other) = api.live_host("h2").await;
+    let old = web.replace("web", "old");
+    deploy_ok(&api, &format!("services: {{{web}, {far}, {old}}}")).await;
+    api.disconnect("h2", other).await;
+    deploy_ok(&api, &format!("services: {{{web}, {far}}}")).await;
+    write_store(site.dir.path(), "DELETE FROM service WHERE name = 'web'").await;
+    recompute_state(&api).await;
+    answer(&api, "project:shop", "discard").await;
+    assert_eq!(api.call("GET", "/services/shop/old", None).await.0, StatusCode::NOT_FOUND);
+    assert_eq!([api.service("web").await.replicas.len(), api.service("far").await.replicas.len()], [1, 1]);
+    site.server.stop().await;
+}
