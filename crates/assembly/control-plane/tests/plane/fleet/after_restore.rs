@@ -246,26 +246,21 @@ async fn discarding_imports_what_runs_without_its_secrets_and_a_new_rollout_goes
 async fn agents_that_match_the_backup_are_not_held_and_its_rollout_waits_for_a_person() {
     let mut fleet = Fleet::start(2).await;
     revise(&fleet.operator, SECOND).await;
-    let request = json!({ "revision": 2, "batch_percent": 50, "strategy": { "approval": "first" } });
-    fleet.operator.call_ok("POST", "/assignments/1/revision", request).await;
-    fleet.until(ASSIGNMENT, |one| one["stage"]["phase"] == "awaiting approval").await;
-    fleet.operator.call_ok("POST", "/assignments/1/pause", json!({})).await;
-    // The backup has a rollout that is ready for its next stage, but no agent to release.
-    let request = json!({ "selector": "ring=2", "strategy": { "approval": "none" } });
-    fleet.operator.call_ok("PATCH", ASSIGNMENT, request).await;
-    fleet.operator.call_ok("POST", "/assignments/1/resume", Value::Null).await;
-    until_state(&fleet.operator, ASSIGNMENT, "done").await;
+    assign(&fleet.operator, json!({ "selector": "ring=2", "priority": 1, "batch_percent": 50 })).await;
+    until_state(&fleet.operator, "/assignments/2", "done").await;
     fleet.back_up();
 
     let mut fleet = fleet.restart().await;
+    fleet.until("/overview", |body| body["agents"]["connected"] == 2).await;
     fleet.operator.call_ok("POST", "/labels", json!({ "selector": "", "set": { "ring": "2" } })).await;
-    let waiting =
-        fleet.until(ASSIGNMENT, |one| one["progress"]["applied"] == 1 && one["progress"]["waiting"] == 1);
-    assert_eq!(waiting.await["state"], "done");
+    // A person's rollout goes ahead, which also shows that the rollout task has had its turn.
+    assign(&fleet.operator, json!({ "selector": "ring=3" })).await;
+    fleet.until("/assignments/3", |one| one["state"] == "done").await;
+    assert_eq!(fleet.until("/assignments/2", |one| one["progress"]["waiting"] == 2).await["state"], "done");
     fleet.until_holds(&[]).await;
     assert_eq!(fleet.offers, 0);
     fleet.answer("history:server", "release").await;
-    fleet.until(ASSIGNMENT, |one| one["settled_revision"] == 2).await;
+    fleet.until("/assignments/2", |one| one["settled_revision"] == 2).await;
 
     // They follow the database again, so a change while they are away is no sign of lost history.
     let mut fleet = fleet.restart().await;
