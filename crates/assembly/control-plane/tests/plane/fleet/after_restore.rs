@@ -244,7 +244,7 @@ async fn discarding_imports_what_runs_without_its_secrets_and_a_new_rollout_goes
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn agents_that_match_the_backup_are_not_held_and_its_rollout_waits_for_a_person() {
-    let mut fleet = Fleet::start(2).await;
+    let fleet = Fleet::start(2).await;
     revise(&fleet.operator, SECOND).await;
     assign(&fleet.operator, json!({ "selector": "ring=2", "priority": 1, "batch_percent": 50 })).await;
     until_state(&fleet.operator, "/assignments/2", "done").await;
