@@ -126,6 +126,8 @@ def test_no_removal_rollback_label_or_restore_stops_a_pipeline_that_its_plan_did
     fleet.until_running({"main", "extra"})
     for hold in holds():
         equal(stopped("\n".join(hold["effects"])), {"extra"}, f"the plan of {hold['id']}")
+    plan = Operator(world, server).cli("assignments create audit --layer --all --dry-run")
+    equal(stopped(plan), {"extra"}, "the plan of a rollout after the restore")
 
 
 @starts_first

@@ -106,6 +106,8 @@ struct Found {
     agent: Affected,
     current: Arc<Outline>,
     effects: BTreeSet<Effect>,
+    /// Earlier confirmations that still apply.
+    confirmed: Vec<Effect>,
     /// The queues that it would wait for.
     awaited: Vec<Effect>,
 }
@@ -178,12 +180,14 @@ impl Estimate {
         }
         let current =
             self.survey.outlines.get(&agent.uid).or(now.0.outline.as_ref()).cloned().unwrap_or_default();
-        let mut found =
-            Found { agent: agent.clone(), current, effects: BTreeSet::new(), awaited: Vec::new() };
+        let (effects, confirmed, awaited) = Default::default();
+        let mut found = Found { agent: agent.clone(), current, effects, confirmed, awaited };
         // A change that leaves the outline alone does not confirm what is already held.
         let is_concerned = slot.is_some() || [now, later].iter().any(|(old, new)| old.outline != new.outline);
         if is_concerned {
             self.add_losses(&mut found, now, new);
+        } else {
+            found.confirmed = self.survey.confirmed.remove(&agent.uid).unwrap_or_default();
         }
         if let Some(backlogs) = self.survey.backlogs.get(&agent.uid).filter(|_| changes) {
             found.add_queues(backlogs, &now.0, new);
@@ -241,6 +245,10 @@ impl Estimate {
                 found.effects.extend(all.iter().filter(counts).cloned());
             }
         }
+        if let Some(effective) = self.survey.kept.get(&found.agent.uid) {
+            let is_loss = |it: &Effect| !matches!(it, Effect::InvalidMerge(_) | Effect::Undefined(_));
+            found.effects.extend(effects(effective, end).into_iter().filter(is_loss));
+        }
         let running = old.outline.as_ref().unwrap_or(&current);
         if last.is_cleared && running.is_collector() {
             add(&mut self.plan.impact.stopped_collectors, &found.agent, CLEARED, self.limit);
@@ -268,7 +276,7 @@ impl Estimate {
             self.plan.all.extend(effects(&from, &to));
             lines.extend(self.plan.all.iter().map(|it| ((false, it.clone()), line(it, false))));
         }
-        for Found { agent, current, mut effects, mut awaited } in std::mem::take(&mut self.found) {
+        for Found { agent, current, mut effects, confirmed, mut awaited } in std::mem::take(&mut self.found) {
             let happens =
                 |it: &Effect| !effective.get(&agent.uid).is_some_and(|own| it.is_prevented(&current, own));
             effects.retain(happens);
@@ -290,6 +298,7 @@ impl Estimate {
             }
             effects.retain(|it| !matches!(it, Effect::InvalidMerge(_)));
             self.plan.all.extend(effects.iter().cloned());
+            effects.extend(confirmed);
             self.plan.by_agent.push((Confirmed::Agent(agent.uid), effects));
         }
         self.plan.impact.summary = match self.plan.impact.changed_agents {

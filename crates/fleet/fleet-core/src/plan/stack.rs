@@ -174,7 +174,7 @@ impl Stack {
                 self.parts[index].refusal = refusal.map(Into::into);
             }
         }
-        for (index, revision) in self.revisions(plan, None).into_iter().enumerate() {
+        for (index, revision) in self.revisions(plan, facts, None).into_iter().enumerate() {
             self.parts[index].revision = revision;
         }
         self.outcome = match self.parts.iter().any(|part| part.revision.is_some()) {
@@ -222,13 +222,19 @@ impl Stack {
         (uid, attributes): (InstanceUid, &Attributes),
         replacement: Option<(Slot, RevisionId)>,
     ) -> Result<Rendering, String> {
-        let composition = plan.compositions.get(plan, key(&self.revisions(plan, replacement)))?;
+        let composition =
+            plan.compositions.get(plan, key(&self.revisions(plan, (uid, attributes), replacement)))?;
         composition.render(&plan.secrets, plan.labels(uid), attributes)
     }
 
     /// The revision of each part. A stage takes along the revisions that other parts are rolling out if it does not fit
-    /// their current ones, as when an exporter is renamed in a base and in a layer.
-    fn revisions(&self, plan: &Plan, replacement: Option<(Slot, RevisionId)>) -> Vec<Option<RevisionId>> {
+    /// their current ones, as when an exporter is renamed in a base and in a layer, or a layer brings a variable.
+    fn revisions(
+        &self,
+        plan: &Plan,
+        (uid, attributes): (InstanceUid, &Attributes),
+        replacement: Option<(Slot, RevisionId)>,
+    ) -> Vec<Option<RevisionId>> {
         let replaced = |part: &Part| replacement.filter(|(slot, _)| *slot == part.slot).map(|(_, id)| id);
         let current: Vec<_> = self.parts.iter().map(|part| replaced(part).or(part.revision)).collect();
         if replacement.is_none() && !self.parts.iter().any(|part| part.is_staged(plan)) {
@@ -236,16 +242,22 @@ impl Stack {
         }
         let upcoming = |part: &Part| {
             let is_paused = plan.assignment(part.desired.assignment()?)?.state == AssignmentState::Paused;
-            part.pending(plan).filter(|_| part.refusal.is_none() && !is_paused)
+            part.pending(plan)
+                .filter(|_| part.refusal.as_deref().is_none_or(|it| it == NO_BASE) && !is_paused)
         };
         let joint: Vec<_> = self
             .parts
             .iter()
             .map(|part| replaced(part).or_else(|| upcoming(part)).or(part.revision))
             .collect();
-        let unresolved = |all: &[_]| Some(plan.compositions.get(plan, key(all)).ok()?.outline.unresolved());
+        let unresolved = |all: &[_]| {
+            let composition = plan.compositions.get(plan, key(all)).ok()?;
+            composition.render(&plan.secrets, plan.labels(uid), attributes).ok()?;
+            Some(composition.outline.unresolved())
+        };
         let fits_better = joint != current
-            && unresolved(&joint).zip(unresolved(&current)).is_some_and(|(joint, current)| joint < current);
+            && unresolved(&joint)
+                .is_some_and(|joint| unresolved(&current).is_none_or(|current| joint < current));
         if fits_better { joint } else { current }
     }
 

@@ -67,7 +67,11 @@ pub struct Survey {
     pub agents: Vec<(Affected, StoredAgent)>,
     /// What they last applied.
     pub outlines: HashMap<InstanceUid, Arc<Outline>>,
+    /// The effective configurations of those that keep what they run after a restore, which `outlines` predates.
+    pub kept: HashMap<InstanceUid, Arc<Outline>>,
     pub backlogs: HashMap<InstanceUid, Vec<Backlog>>,
+    /// The effects that are already confirmed for those with a backlog.
+    pub confirmed: HashMap<InstanceUid, Vec<Effect>>,
 }
 
 /// Returns the set of agents that an assignment controls.
@@ -96,13 +100,21 @@ impl Configs {
             let ledger = self.ledger.lock();
             uids.iter().filter_map(|uid| Some((*uid, ledger.outline(*uid)?))).collect()
         };
+        let mut kept = HashMap::new();
+        if self.recovery().lost_at.is_some() {
+            let placements = self.store.agent_placements(uids.clone()).await?.into_iter();
+            let uids = placements.filter(|(_, placement)| placement.is_kept()).map(|(uid, _)| uid);
+            kept = self.effective_outlines(uids.collect()).await?;
+        }
         let mut stored = self.stored_agents(uids).await?;
         let agents =
             agents.into_iter().filter_map(|agent| stored.remove(&agent.uid).map(|it| (agent, it))).collect();
         let is_open = before.assignments().iter().any(Assignment::is_open);
         let finished = is_open.then(|| (before.finished(), after.finished()));
         let backlogs = self.backlogs().await;
-        Ok(Some(Survey { before, after, finished, subject, agents, outlines, backlogs }))
+        let confirmed = |uid: &InstanceUid| (*uid, self.ledger.lock().confirmed(Confirmed::Agent(*uid)));
+        let confirmed = backlogs.keys().map(confirmed).collect();
+        Ok(Some(Survey { before, after, finished, subject, agents, outlines, kept, backlogs, confirmed }))
     }
 
     /// The effects to confirm for a change, if they are known without visiting its agents.
@@ -114,6 +126,7 @@ impl Configs {
         let runs_nothing =
             !has_outlines && configs.all(|it| !it.slot.is_layer() && it.goal().is_some_and(is_blank));
         match change {
+            _ if self.recovery().lost_at.is_some() => Ok(None),
             Change::Rollout(proposal, ..) if runs_nothing && !proposal.slot.is_layer() => {
                 Ok(Some(BTreeSet::new()))
             }
