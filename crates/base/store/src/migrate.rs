@@ -44,6 +44,12 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0030_health_history.sql"),
     include_str!("../migrations/0031_charts.sql"),
     include_str!("../migrations/0032_canaries_and_image_checks.sql"),
+    include_str!("../migrations/0033_host_confirmations.sql"),
+    include_str!("../migrations/0034_scope_limits.sql"),
+    include_str!("../migrations/0035_agent_confirmations.sql"),
+    include_str!("../migrations/0036_proven_revisions.sql"),
+    include_str!("../migrations/0037_history.sql"),
+    include_str!("../migrations/0038_owners.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.

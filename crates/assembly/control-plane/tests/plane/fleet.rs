@@ -1,9 +1,11 @@
 //! Tests of fleet management, and their helpers: operator logins, and agents that apply every offer.
 
+mod after_restore;
 mod bridge;
 mod config_secrets;
 pub(crate) mod configs;
 mod connections;
+mod effects;
 mod enrolment;
 mod flapping_and_drift;
 mod history;
@@ -17,6 +19,7 @@ mod persistence;
 mod revisions;
 pub(crate) mod rollout_gates;
 mod rollout_status;
+mod stages;
 pub(crate) mod telemetry_gate;
 mod trust;
 
