@@ -166,9 +166,8 @@ async fn a_new_network_volume_needs_host_access() {
     };
     for options in [nfs, "{type: cifs, o: addr=192.0.2.1, device: '//nas/a'}"] {
         assert_refused(ant, ANT_DEPLOY, mounting(1, options, true), (409, "without a scope")).await;
-        assert_refused(admin, ANT_DEPLOY, mounting(1, options, false), (409, "--allow-host-access")).await;
     }
-    deploy(admin, "ant-shop", mounting(1, nfs, true)).await;
+    deploy(admin, "ant-shop", mounting(1, nfs, false)).await;
     deploy(ant, "ant-shop", mounting(2, nfs, false)).await;
     assert_refused(ant, ANT_DEPLOY, mounting(3, &nfs.replace("/a", "/b"), false), (409, "network volume v"))
         .await;

@@ -93,7 +93,7 @@ pub(crate) async fn check_planned_domains(
 }
 
 /// Returns the refusals for network volumes that the project does not have yet. The host's kernel mounts them, from any
-/// address that the host can reach, so adding one needs host access.
+/// address that the host can reach, so a scoped operator cannot add one, and a Git source needs approval.
 pub(crate) async fn network_volume_refusals(
     store: &Store,
     caller: &Caller,
@@ -106,7 +106,8 @@ pub(crate) async fn network_volume_refusals(
         .iter()
         .flat_map(|service| service.spec.shared.volumes.iter().map(move |volume| (&service.name, volume)));
     let remote: Vec<_> = volumes.filter(|(_, it)| it.kind() == VolumeKind::Remote).collect();
-    if remote.is_empty() || (allow_host_access && (caller.scope().is_none() || caller.is_unattended())) {
+    let is_allowed = if caller.is_unattended() { allow_host_access } else { caller.scope().is_none() };
+    if remote.is_empty() || is_allowed {
         return Ok(Vec::new());
     }
     let snapshot = store.project(project).await?;
@@ -116,10 +117,7 @@ pub(crate) async fn network_volume_refusals(
             released.chain(snapshot.volumes.iter().map(|it| &it.spec)).any(|it| it.options == new.options)
         })
     };
-    let fix = match caller.scope().filter(|_| !caller.is_unattended()) {
-        Some(_) => "have an operator without a scope deploy it once",
-        None => "add --allow-host-access",
-    };
+    let fix = "have an operator without a scope deploy it once";
     let refusal = |(service, volume): (&String, &VolumeSpec)| {
         format!("{service}: the network volume {} needs host access; {fix}", volume.name)
     };
