@@ -116,8 +116,15 @@ pub(super) fn preview_query(
             && !plan.withdrawn.contains(&one.id)
             && (one.priority > priority || (one.priority == priority && one.id < effective_id))
     };
-    let stronger =
+    let higher_priority =
         plan.assignments().iter().filter(has_precedence).map(|one| (one.id, one.selector.clone())).collect();
     let platforms = plan.catalogue.platform_selectors(revision);
-    PreviewQuery { slot, selector: selector.clone(), stronger, platforms, revision: Some(revision), limit }
+    PreviewQuery {
+        slot,
+        selector: selector.clone(),
+        higher_priority,
+        platforms,
+        revision: Some(revision),
+        limit,
+    }
 }

@@ -85,21 +85,21 @@ pub(crate) struct JoinArgs {
     #[arg(long)]
     pub(crate) start: bool,
     #[command(flatten)]
-    pub(crate) places: HostAgentArgs,
+    pub(crate) paths: HostAgentArgs,
 }
 
 /// `muster agent status`.
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
-    pub(crate) places: HostAgentArgs,
+    pub(crate) paths: HostAgentArgs,
 }
 
 /// `muster agent doctor`.
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
-    pub(crate) places: HostAgentArgs,
+    pub(crate) paths: HostAgentArgs,
     #[command(flatten)]
     pub(crate) output: cli_base::args::Output,
 }
@@ -114,7 +114,7 @@ pub(crate) struct LeaveArgs {
     #[arg(long)]
     pub(crate) yes: bool,
     #[command(flatten)]
-    pub(crate) places: HostAgentArgs,
+    pub(crate) paths: HostAgentArgs,
 }
 
 /// `muster agent host-access`.
@@ -124,7 +124,7 @@ pub(crate) struct HostAccessArgs {
     #[arg(value_parser = ["allow", "deny"])]
     pub(crate) setting: Option<String>,
     #[command(flatten)]
-    pub(crate) places: HostAgentArgs,
+    pub(crate) paths: HostAgentArgs,
 }
 
 /// `muster agent upgrade-keys`.
@@ -137,5 +137,5 @@ pub(crate) struct UpgradeKeysArgs {
     #[arg(long, value_name = "KEY", value_parser = super::public_key)]
     pub(crate) remove: Vec<String>,
     #[command(flatten)]
-    pub(crate) places: HostAgentArgs,
+    pub(crate) paths: HostAgentArgs,
 }

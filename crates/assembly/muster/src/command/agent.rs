@@ -53,7 +53,7 @@ pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
         AgentVerb::UpgradeKeys(args) => upgrade_keys(args),
         AgentVerb::Status(args) => status(args),
         AgentVerb::Doctor(args) => {
-            doctor::report(&runtime.block_on(run_checks(&options(args.places)?))?, args.output.format)
+            doctor::report(&runtime.block_on(run_checks(&options(args.paths)?))?, args.output.format)
         }
         AgentVerb::Leave(args) => runtime.block_on(leave(args)),
     }
@@ -118,7 +118,7 @@ fn shell_quote(word: &str) -> String {
 }
 
 async fn join(args: JoinArgs) -> Result<(), Failure> {
-    let agent = options(args.places.clone())?;
+    let agent = options(args.paths.clone())?;
     let options = JoinOptions {
         agent: agent.clone(),
         server: args.server.clone(),
@@ -225,7 +225,7 @@ async fn boot(options: Options) -> Result<(), Failure> {
 }
 
 fn host_access(args: HostAccessArgs) -> Result<(), Failure> {
-    let options = options(args.places)?;
+    let options = options(args.paths)?;
     let name = host_agent::status(&options).map_err(|error| Failure::of(&error))?.name;
     let file = options.host_access_file();
     let changed = match args.setting.as_deref() {
@@ -241,7 +241,7 @@ fn host_access(args: HostAccessArgs) -> Result<(), Failure> {
 }
 
 fn upgrade_keys(args: UpgradeKeysArgs) -> Result<(), Failure> {
-    let keys = change_keys(&options(args.places)?, &args.add, &args.remove)?;
+    let keys = change_keys(&options(args.paths)?, &args.add, &args.remove)?;
     if keys.is_empty() {
         output::note("This host accepts no upgrades. Trust a key with: muster agent upgrade-keys --add KEY");
     }
@@ -255,7 +255,7 @@ fn change_keys(options: &Options, add: &[String], remove: &[String]) -> Result<V
 }
 
 fn status(args: StatusArgs) -> Result<(), Failure> {
-    let status = host_agent::status(&options(args.places)?).map_err(|error| Failure::of(&error))?;
+    let status = host_agent::status(&options(args.paths)?).map_err(|error| Failure::of(&error))?;
     let mut lines = vec![
         format!("host       {} ({})", status.name, status.host_id),
         format!("server     {}", status.server),
@@ -279,7 +279,7 @@ fn status(args: StatusArgs) -> Result<(), Failure> {
 }
 
 async fn leave(args: LeaveArgs) -> Result<(), Failure> {
-    let options = options(args.places)?;
+    let options = options(args.paths)?;
     let status = host_agent::status(&options).map_err(|error| Failure::of(&error))?;
     let plan = if args.remove_containers {
         format!(

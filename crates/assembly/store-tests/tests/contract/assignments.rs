@@ -280,7 +280,7 @@ async fn preview_reports_each_agents_outcome() {
         platforms: Vec::new(),
         slot: Slot::Config,
         selector: Selector::parse("env=prod").unwrap(),
-        stronger: Vec::new(),
+        higher_priority: Vec::new(),
         revision: Some(revision),
         limit: 100,
     };
@@ -311,8 +311,8 @@ async fn preview_reports_each_agents_outcome() {
     let few = fixture.store.preview(PreviewQuery { limit: 1, ..query.clone() }).await.unwrap();
     assert_eq!((few.matched, few.agents.len(), few.agents[0].outcome), (5, 1, O::WouldApply));
 
-    let stronger = vec![(AssignmentId(3), Selector::parse("service.name=x").unwrap())];
-    let outranked = fixture.store.preview(PreviewQuery { stronger, ..query }).await.unwrap();
+    let higher_priority = vec![(AssignmentId(3), Selector::parse("service.name=x").unwrap())];
+    let outranked = fixture.store.preview(PreviewQuery { higher_priority, ..query }).await.unwrap();
     assert_eq!((outranked.outranked, outranked.would_apply), (4, 0));
     assert!(outranked.agents.iter().any(|one| one.outcome == O::Outranked(AssignmentId(3))));
 }

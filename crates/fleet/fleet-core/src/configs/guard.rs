@@ -91,8 +91,8 @@ impl Configs {
             // It may be a Bridge. A reconnecting agent describes itself in its next message.
             let is_late = report.is_some_and(|report| !report.is_first());
             Err(Withheld::Pending(if is_late { "the agent has not described itself" } else { "" }.to_owned()))
-        } else if let (lead, Some(bridge)) = (tracker.effective_desired(), &mut tracker.bridge) {
-            self.guard_bridge(agent, plan, bridge, (lead, tracker.stack.as_deref(), desired_offer), report)
+        } else if let (desired, Some(bridge)) = (tracker.effective_desired(), &mut tracker.bridge) {
+            self.guard_bridge(agent, plan, bridge, (desired, tracker.stack.as_deref(), desired_offer), report)
         } else {
             let checked =
                 desired_offer.as_ref().map_or(Ok(()), |it| self.check_effects(agent, plan, tracker, it));
@@ -118,7 +118,7 @@ impl Configs {
         (desired, stack, desired_offer): (Desired, Option<&Stack>, Option<Arc<ConfigOffer>>),
         report: Option<&StatusReport<'_>>,
     ) -> GuardResult {
-        let (reported, is_relisted) = bridge.observe(report);
+        let (reported, resources_changed) = bridge.observe(report);
         let (applied_hash, offered) = agent.read(|session| {
             (
                 session.config_hash().unwrap_or_default().to_vec(),
@@ -157,7 +157,7 @@ impl Configs {
         }
         let Some(reported) = reported else {
             let is_status = report.is_some_and(|report| report.changed().contains(Part::RemoteConfigStatus));
-            if offered.is_some() && !is_relisted && !is_status {
+            if offered.is_some() && !resources_changed && !is_status {
                 return Ok(offered);
             }
             if !std::mem::replace(&mut bridge.is_config_requested, true) {
@@ -193,11 +193,11 @@ impl Bridge {
         let Some(report) = report else { return (None, false) };
         let listed =
             report.part(Part::Health).map(bridge::listed_resources).filter(|listed| *listed != self.listed);
-        let is_relisted = listed.map(|listed| self.listed = listed).is_some();
+        let resources_changed = listed.map(|listed| self.listed = listed).is_some();
         let effective = report.part::<wire::EffectiveConfig>(Part::EffectiveConfig);
         // A full state without it means that the Bridge cannot list its resources: ask again after a heartbeat.
         self.is_config_requested &= effective.is_none() && report.raw(Part::Description).is_some();
-        (effective.map(|effective| effective.config_map.unwrap_or_default().config_map), is_relisted)
+        (effective.map(|effective| effective.config_map.unwrap_or_default().config_map), resources_changed)
     }
 }
 

@@ -77,8 +77,8 @@ pub struct Survey {
 /// Returns the set of agents that an assignment controls.
 fn controlled(plan: &Plan, proposal: Proposal<'_>) -> Scope {
     let query = preview_query(plan, proposal, RevisionId(0), 0);
-    let stronger = query.stronger.into_iter().map(|(_, selector)| selector).collect();
-    Scope::Assignment { selector: query.selector, stronger }
+    let higher_priority = query.higher_priority.into_iter().map(|(_, selector)| selector).collect();
+    Scope::Assignment { selector: query.selector, higher_priority }
 }
 
 impl Configs {

@@ -84,7 +84,7 @@ pub(crate) struct CoverageRequest {
     slot: Slot,
     revision: RevisionId,
     selector: String,
-    stronger: Vec<String>,
+    higher_priority: Vec<String>,
     effects: Effects,
 }
 
@@ -106,13 +106,13 @@ impl Configs {
     ) -> Result<Coverage, StoreError> {
         let stored =
             self.store.revision_by_id(revision).await?.map(|(_, _, files)| files).unwrap_or_default();
-        let stronger = preview_query(&self.plan(), proposal, revision, 0).stronger;
-        let stronger = stronger.iter().map(|(_, selector)| selector.to_string()).collect();
+        let higher_priority = preview_query(&self.plan(), proposal, revision, 0).higher_priority;
+        let higher_priority = higher_priority.iter().map(|(_, selector)| selector.to_string()).collect();
         let effects =
             tokio::task::spawn_blocking(move || Effects::of(to_config_files(&stored).ok().as_ref()));
         let (slot, selector, effects) =
             (proposal.slot, proposal.selector.to_string(), effects.await.unwrap_or_default());
-        let request = CoverageRequest { slot, revision, selector, stronger, effects };
+        let request = CoverageRequest { slot, revision, selector, higher_priority, effects };
         let remote = self.peers.call_reachable::<Coverage>(route::COVERAGE, &request).await;
         Ok(remote.into_iter().fold(Self::local_coverage(server.clone(), request).await, Coverage::plus))
     }
@@ -121,7 +121,8 @@ impl Configs {
     pub(crate) async fn local_coverage(server: Server<Endpoint>, survey: CoverageRequest) -> Coverage {
         let scan = move || {
             let (configs, selector) = (&server.handler().configs, Selector::parse(&survey.selector).ok()?);
-            let stronger: Vec<_> = survey.stronger.iter().filter_map(|it| Selector::parse(it).ok()).collect();
+            let higher_priority: Vec<_> =
+                survey.higher_priority.iter().filter_map(|it| Selector::parse(it).ok()).collect();
             let (plan, mut sum) = (configs.plan(), Coverage::default());
             server.agents().for_each(|agent| {
                 let (uid, data, attributes) = (agent.instance_uid(), agent.data(), attributes(agent));
@@ -136,7 +137,7 @@ impl Configs {
                     && !is_pinned
                     && current != Some(survey.revision)
                     && matches(&selector)
-                    && !stronger.iter().any(matches)
+                    && !higher_priority.iter().any(matches)
                 {
                     let is_healthy = data.health() != Some(false);
                     sum = sum.plus(Coverage {

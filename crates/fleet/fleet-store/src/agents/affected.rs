@@ -23,7 +23,7 @@ pub enum Scope {
     Assignment {
         selector: Selector,
         /// Selectors of the assignments that take precedence.
-        stronger: Vec<Selector>,
+        higher_priority: Vec<Selector>,
     },
     /// One agent.
     Agent(InstanceUid),
@@ -82,10 +82,10 @@ impl Store {
             let select = |selectors: &[Selector]| -> Result<Vec<_>, StoreError> {
                 selectors.iter().map(|selector| Selected::of(conn, selector)).collect()
             };
-            let (selected, stronger, condition, uid) = match &scope {
-                Scope::Assignment { selector, stronger } => {
+            let (selected, higher_priority, condition, uid) = match &scope {
+                Scope::Assignment { selector, higher_priority } => {
                     let unpinned = "a.uid <> ?2 AND a.uid NOT IN (SELECT uid FROM agent_override)";
-                    (Some(Selected::of(conn, selector)?), select(stronger)?, unpinned, &[0; 16])
+                    (Some(Selected::of(conn, selector)?), select(higher_priority)?, unpinned, &[0; 16])
                 }
                 Scope::Agent(uid) => (None, Vec::new(), "a.uid = ?2", uid.as_bytes()),
                 Scope::All => (None, Vec::new(), "a.uid <> ?2", &[0; 16]),
@@ -103,7 +103,7 @@ impl Store {
                 let id = row.get(0)?;
                 let has = |set: &Selected| set.contains(id);
                 let is_bridge = bridges.iter().any(has);
-                if (all || is_bridge) && selected.iter().all(has) && !stronger.iter().any(has) {
+                if (all || is_bridge) && selected.iter().all(has) && !higher_priority.iter().any(has) {
                     found.push(Affected {
                         uid: value::uid(&row.get::<_, [u8; 16]>(1)?)?,
                         name: row.get(2)?,

@@ -77,8 +77,9 @@ impl Store {
         self.read_snapshot(move |reader| {
             let conn = &reader.conn;
             let selected = Selected::of(conn, &query.selector)?;
-            let stronger = query.stronger.iter().map(|(_, selector)| Selected::of(conn, selector));
-            let stronger = stronger.collect::<Result<Vec<_>, _>>()?;
+            let higher_priority =
+                query.higher_priority.iter().map(|(_, selector)| Selected::of(conn, selector));
+            let higher_priority = higher_priority.collect::<Result<Vec<_>, _>>()?;
             let mut statement = conn.prepare_cached(
                 "SELECT a.id, r.available_components, a.uid, nullif(a.name, ''), nullif(a.host, '')
                  FROM agent a JOIN agent_report r ON r.agent_id = a.id
@@ -89,7 +90,7 @@ impl Store {
             let (mut gaps, mut by_blob) = (ComponentGaps::default(), HashMap::new());
             while let Some(row) = rows.next_row()? {
                 let id = row.get(0)?;
-                if !selected.contains(id) || stronger.iter().any(|other| other.contains(id)) {
+                if !selected.contains(id) || higher_priority.iter().any(|other| other.contains(id)) {
                     continue;
                 }
                 let blob: Option<i64> = row.get(1)?;

@@ -26,7 +26,7 @@ pub struct PreviewQuery {
     pub slot: Slot,
     pub selector: Selector,
     /// The assignments that take precedence, highest first.
-    pub stronger: Vec<(AssignmentId, Selector)>,
+    pub higher_priority: Vec<(AssignmentId, Selector)>,
     /// Unless empty, only agents that match one of these can take the revision.
     pub platforms: Vec<Selector>,
     /// The revision to assign; `None` only lists the matching agents.
@@ -101,8 +101,8 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
     let transaction = reader.conn.snapshot()?;
     let live = LiveEpochs::load(&transaction)?;
     let selected = Selected::of(&transaction, &query.selector)?;
-    let stronger = query
-        .stronger
+    let higher_priority = query
+        .higher_priority
         .iter()
         .map(|(id, selector)| Ok((*id, Selected::of(&transaction, selector)?)))
         .collect::<Result<Vec<_>, StoreError>>()?;
@@ -131,7 +131,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
         let current_revision = row.get::<_, Option<i64>>(4)?.map(RevisionId);
         let outcome = if pinned.contains(&id) {
             PreviewOutcome::Overridden
-        } else if let Some((id, _)) = stronger.iter().find(|(_, selected)| selected.contains(id)) {
+        } else if let Some((id, _)) = higher_priority.iter().find(|(_, selected)| selected.contains(id)) {
             PreviewOutcome::Outranked(*id)
         } else if row.get(5)? {
             PreviewOutcome::Unapproved

@@ -327,8 +327,7 @@ impl<'a> Review<'a> {
         let adopted = snapshot.adoption.iter().flat_map(|it| &it.pending).flat_map(|it| &it.containers);
         let foreign = view.inventory.iter().flat_map(|it| &it.containers);
         let foreign = foreign.filter(|it| !adopted.clone().any(|original| original.id == it.id));
-        for WritableMount { storage, shareable: open, .. } in writable_mounts_on(snapshot, release, &host.id)
-        {
+        for WritableMount { storage, shareable, .. } in writable_mounts_on(snapshot, release, &host.id) {
             let mut others = Vec::new();
             for other in foreign.clone().filter(|it| it.writes(&storage, &snapshot.project.name, &image)) {
                 let adopt = other
@@ -336,7 +335,7 @@ impl<'a> Review<'a> {
                     .as_ref()
                     .filter(|_| snapshot.replicas.is_empty())
                     .map(|it| format!(", take it over with muster adopt {} {}", host.name, it.project));
-                others.push((format!("container {}", other.name), open, adopt.unwrap_or_default()));
+                others.push((format!("container {}", other.name), shareable, adopt.unwrap_or_default()));
             }
             for project in self.neighbours.iter().filter(|it| it.project.id != snapshot.project.id) {
                 for replica in project
@@ -353,7 +352,7 @@ impl<'a> Review<'a> {
                         .into_iter()
                         .find(|it| storage.conflicts(&it.storage, related));
                     let writer = format!("service {}/{}", project.project.name, service.name);
-                    others.extend(their_mount.map(|it| (writer, open || it.shareable, String::new())));
+                    others.extend(their_mount.map(|it| (writer, shareable || it.shareable, String::new())));
                 }
             }
             others.dedup();

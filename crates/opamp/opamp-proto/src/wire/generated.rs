@@ -47,18 +47,18 @@ pub struct KeyValue {
     #[prost(message, optional, tag = "2")]
     pub value: ::core::option::Option<AnyValue>,
 }
-/// What a client sends: a status report, a heartbeat, a request, or several of these at once.
+/// A message from an agent: a status report, a heartbeat, a request, or several of these at once.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AgentToServer {
     /// Exactly 16 bytes (UID-7).
     #[prost(bytes = "bytes", tag = "1")]
     pub instance_uid: ::prost::bytes::Bytes,
-    /// Grows by one with each message (SEQ-1).
+    /// Incremented for each message (SEQ-1).
     #[prost(uint64, tag = "2")]
     pub sequence_num: u64,
     #[prost(message, optional, tag = "3")]
     pub agent_description: ::core::option::Option<AgentDescription>,
-    /// Bits of AgentCapabilities; 0 says nothing.
+    /// Bits of AgentCapabilities; 0 means unset.
     #[prost(uint64, tag = "4")]
     pub capabilities: u64,
     #[prost(message, optional, tag = "5")]
@@ -88,13 +88,13 @@ pub struct AgentToServer {
 /// The last message of an agent (CLOSE-1).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AgentDisconnect {}
-/// The agent itself asks for connection settings (CONN-26).
+/// An agent's request for connection settings (CONN-26).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConnectionSettingsRequest {
     #[prost(message, optional, tag = "1")]
     pub opamp: ::core::option::Option<OpAmpConnectionSettingsRequest>,
 }
-/// Settings wanted for the OpAMP connection.
+/// Requested settings for the OpAMP connection.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpAmpConnectionSettingsRequest {
     #[prost(message, optional, tag = "1")]
@@ -115,11 +115,11 @@ pub struct AvailableComponents {
         ::prost::alloc::string::String,
         ComponentDetails,
     >,
-    /// Made by the agent, opaque to the server (COMPONENTS-5).
+    /// Computed by the agent, opaque to the server (COMPONENTS-5).
     #[prost(bytes = "bytes", tag = "2")]
     pub hash: ::prost::bytes::Bytes,
 }
-/// One component and what it contains.
+/// A component and its subcomponents.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ComponentDetails {
     #[prost(message, repeated, tag = "1")]
@@ -130,7 +130,7 @@ pub struct ComponentDetails {
         ComponentDetails,
     >,
 }
-/// What a server sends: the answer to an AgentToServer, or something of its own accord.
+/// A message from a server: a response to an AgentToServer, or a server-initiated message.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerToAgent {
     /// The instance_uid last received from this agent (UID-12).
@@ -148,7 +148,7 @@ pub struct ServerToAgent {
     /// Bits of ServerToAgentFlags.
     #[prost(uint64, tag = "6")]
     pub flags: u64,
-    /// Bits of ServerCapabilities; 0 says nothing (SCAP-4).
+    /// Bits of ServerCapabilities; 0 means unset (SCAP-4).
     #[prost(uint64, tag = "7")]
     pub capabilities: u64,
     #[prost(message, optional, tag = "8")]
@@ -161,7 +161,7 @@ pub struct ServerToAgent {
     #[prost(message, optional, tag = "11")]
     pub custom_message: ::core::option::Option<CustomMessage>,
 }
-/// Where and with what the agent is to reach the OpAMP server.
+/// Endpoint and credentials for the OpAMP connection.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OpAmpConnectionSettings {
     /// A WebSocket or HTTP URL (CONN-36).
@@ -171,7 +171,7 @@ pub struct OpAmpConnectionSettings {
     pub headers: ::core::option::Option<Headers>,
     #[prost(message, optional, tag = "3")]
     pub certificate: ::core::option::Option<TlsCertificate>,
-    /// 0 switches heartbeats off (HB-7).
+    /// 0 disables heartbeats (HB-7).
     #[prost(uint64, tag = "4")]
     pub heartbeat_interval_seconds: u64,
     #[prost(message, optional, tag = "5")]
@@ -179,7 +179,7 @@ pub struct OpAmpConnectionSettings {
     #[prost(message, optional, tag = "6")]
     pub proxy: ::core::option::Option<ProxyConnectionSettings>,
 }
-/// Where the agent is to send its own telemetry, by OTLP over HTTP.
+/// The OTLP/HTTP destination for the agent's own telemetry.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TelemetryConnectionSettings {
     #[prost(string, tag = "1")]
@@ -193,7 +193,7 @@ pub struct TelemetryConnectionSettings {
     #[prost(message, optional, tag = "5")]
     pub proxy: ::core::option::Option<ProxyConnectionSettings>,
 }
-/// A destination that only the agent knows how to use.
+/// An agent-specific destination.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OtherConnectionSettings {
     #[prost(string, tag = "1")]
@@ -260,7 +260,7 @@ pub struct TlsCertificate {
     #[prost(bytes = "bytes", tag = "3")]
     pub ca_cert: ::prost::bytes::Bytes,
 }
-/// Connection settings that the server offers; what is unset stays as it is (CONN-29).
+/// Connection settings that the server offers; unset fields are left unchanged (CONN-29).
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConnectionSettingsOffers {
     /// Covers all settings, also those left out here (CONN-28).
@@ -303,7 +303,7 @@ pub struct PackageAvailable {
     #[prost(bytes = "bytes", tag = "4")]
     pub hash: ::prost::bytes::Bytes,
 }
-/// Where the file of a package is and how to check it.
+/// The URL, hash and signature of a package file.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DownloadableFile {
     #[prost(string, tag = "1")]
@@ -334,19 +334,19 @@ pub mod server_error_response {
         RetryInfo(super::RetryInfo),
     }
 }
-/// When to try again.
+/// The retry delay.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryInfo {
     #[prost(uint64, tag = "1")]
     pub retry_after_nanoseconds: u64,
 }
-/// An order to the agent.
+/// A command for the agent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerToAgentCommand {
     #[prost(enumeration = "CommandType", tag = "1")]
     pub r#type: i32,
 }
-/// Who and where the agent is.
+/// The agent's identifying and non-identifying attributes.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AgentDescription {
     #[prost(message, repeated, tag = "1")]
@@ -354,7 +354,7 @@ pub struct AgentDescription {
     #[prost(message, repeated, tag = "2")]
     pub non_identifying_attributes: ::prost::alloc::vec::Vec<KeyValue>,
 }
-/// The health of the agent or of a part of it.
+/// The health of the agent or of a component.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ComponentHealth {
     #[prost(bool, tag = "1")]
@@ -364,7 +364,7 @@ pub struct ComponentHealth {
     pub start_time_unix_nano: u64,
     #[prost(string, tag = "3")]
     pub last_error: ::prost::alloc::string::String,
-    /// Free text of the agent's own (HEALTH-7).
+    /// Agent-defined status text (HEALTH-7).
     #[prost(string, tag = "4")]
     pub status: ::prost::alloc::string::String,
     #[prost(fixed64, tag = "5")]
@@ -384,7 +384,7 @@ pub struct EffectiveConfig {
     #[prost(message, optional, tag = "1")]
     pub config_map: ::core::option::Option<AgentConfigMap>,
 }
-/// What became of the remote configuration.
+/// The status of the remote configuration.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoteConfigStatus {
     /// The config_hash received last (RCFG-6).
@@ -395,7 +395,7 @@ pub struct RemoteConfigStatus {
     #[prost(string, tag = "3")]
     pub error_message: ::prost::alloc::string::String,
 }
-/// What became of the offered connection settings.
+/// The status of the offered connection settings.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConnectionSettingsStatus {
     #[prost(bytes = "bytes", tag = "1")]
@@ -418,7 +418,7 @@ pub struct PackageStatuses {
     #[prost(string, tag = "3")]
     pub error_message: ::prost::alloc::string::String,
 }
-/// One package as the agent has it.
+/// The status of one package.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PackageStatus {
     #[prost(string, tag = "1")]
@@ -477,7 +477,7 @@ pub struct AgentConfigFile {
     pub body: ::prost::bytes::Bytes,
     #[prost(string, tag = "2")]
     pub content_type: ::prost::alloc::string::String,
-    /// What the body is for, specific to the agent type.
+    /// The purpose of the body, specific to the agent type.
     #[prost(string, tag = "3")]
     pub role: ::prost::alloc::string::String,
 }
@@ -497,12 +497,12 @@ pub struct CustomMessage {
     #[prost(bytes = "bytes", tag = "3")]
     pub data: ::prost::bytes::Bytes,
 }
-/// What an agent asks for in AgentToServer.flags.
+/// Bits of AgentToServer.flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum AgentToServerFlags {
     Unspecified = 0,
-    /// The server is to generate the instance_uid (UID-10, UID-11).
+    /// Asks the server to generate the instance_uid (UID-10, UID-11).
     RequestInstanceUid = 1,
 }
 impl AgentToServerFlags {
@@ -525,14 +525,14 @@ impl AgentToServerFlags {
         }
     }
 }
-/// What a server asks for in ServerToAgent.flags.
+/// Bits of ServerToAgent.flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ServerToAgentFlags {
     Unspecified = 0,
-    /// Report everything again (FLAG-2).
+    /// Requests the full state (FLAG-2).
     ReportFullState = 1,
-    /// Send the components, not only their hash (COMPONENTS-2).
+    /// Requests the components, not only their hash (COMPONENTS-2).
     ReportAvailableComponents = 2,
 }
 impl ServerToAgentFlags {
@@ -561,7 +561,7 @@ impl ServerToAgentFlags {
         }
     }
 }
-/// What a server can do.
+/// Server capabilities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ServerCapabilities {
@@ -618,7 +618,7 @@ impl ServerCapabilities {
         }
     }
 }
-/// The place of a package in an agent.
+/// Package type: top-level or add-on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum PackageType {
@@ -645,7 +645,7 @@ impl PackageType {
         }
     }
 }
-/// The kinds of error.
+/// Error types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ServerErrorResponseType {
@@ -677,7 +677,7 @@ impl ServerErrorResponseType {
         }
     }
 }
-/// The orders there are.
+/// Command types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum CommandType {
@@ -701,7 +701,7 @@ impl CommandType {
         }
     }
 }
-/// What an agent can do.
+/// Agent capabilities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum AgentCapabilities {

@@ -45,6 +45,7 @@ pub(super) struct Released {
     /// Whether it reports no status, and is only assumed to have applied the revision.
     pub(super) assumed: bool,
     pub(super) unhealthy_since: Option<UnixMillis>,
+    /// Whether its failures are ignored, as after an operator resumes the rollout.
     pub(super) forgiven: bool,
     /// The gate that it failed. Never reset, so a flapping agent counts exactly once.
     pub(super) failure: Option<FaultKind>,

@@ -60,11 +60,11 @@ pub(super) async fn join(
         .join(join_attempt(&context, &request, &host_token)?, entry(address.to_string()))
         .await?;
     match joined {
-        JoinOutcome::Host { host, is_retry: again } => {
+        JoinOutcome::Host { host, is_retry } => {
             context.throttle.succeeded(attempt, clock::now());
-            tracing::info!(host = %host.id, %address, again, "the machine at {address} joined as host {}",
+            tracing::info!(host = %host.id, %address, again = is_retry, "the machine at {address} joined as host {}",
                 host.name);
-            if !again {
+            if !is_retry {
                 // The replaced machine's token is no longer valid, so it must not receive any more messages.
                 context.services.live.replace_machine(&host.id);
                 context.services.topology.invalidate();
