@@ -29,11 +29,11 @@
 
 <Fault what="Could not load your account" error={status.error} />
 {#if status.value?.local}
-  {@const { enabled, recovery_codes_left: left } = status.value}
+  {@const { enabled, recovery_codes_left: left, required } = status.value}
   <Section title="Change password"><PasswordForm /></Section>
   <Section title="Two-factor authentication" aside={enabled ? 'on' : 'off'}>
     {#if recovery}<Secret title="Recovery codes: each replaces the app for one sign-in" name="recovery codes" text={recovery.join('\n')} onclose={() => (recovery = null)} />{/if}
-    <p class="muted small">{enabled ? `Signing in requires a code from your authenticator app. ${count(left, 'recovery code')} left.` : 'Require a code from an authenticator app (TOTP) when you sign in.'}</p>
+    <p class="muted small">{enabled ? `Signing in requires a code from your authenticator app. ${count(left, 'recovery code')} left.` : required ? 'This server requires a second factor. Set one up to continue.' : 'Require a code from an authenticator app (TOTP) when you sign in.'}</p>
     <div class="fields"><button type="button" class="button" onclick={() => (asking = enabled ? 'disable' : 'begin')}>{enabled ? 'Turn off' : 'Set up'}</button></div>
   </Section>
 {:else if status.value}<Section title="Single sign-on"><p class="muted">Your identity provider manages your password and second factor.</p></Section>{/if}

@@ -59,6 +59,7 @@ const DONE: Record<string, string> = {
   'host.mesh': 'changed the mesh settings of', 'domain.add': 'added', 'domain.remove': 'removed', 'domain.retry': 'retried the certificate of', 'ingress.change': 'changed',
   'ingress-certificate.issue': 'obtained', 'ingress-certificate.upload': 'uploaded', 'ingress-certificate.remove': 'deleted',
   'assignment.approve': 'approved a stage of', 'assignment.await-approval': 'requested approval for', 'assignment.failure': 'tolerated a failure in',
+  'assignment.reopen': 'continued the rollout of', 'hold.release': 'released', 'hold.discard': 'discarded', 'user.take-over': 'took over the objects of',
   'assignment.rollback': 'started rolling back', 'assignment.rolled-back': 'rolled back',
   'build.start': 'started a build in', 'build.cancel': 'cancelled build', 'job.run': 'ran a job of', 'job.cancel': 'cancelled job',
   'image.push': 'pushed', 'image.delete': 'deleted', 'image.prune': 'pruned', 'volume.delete': 'deleted',

@@ -6,6 +6,7 @@
   import { ApiError } from '../lib/api';
   import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
+  import { signIn } from '../lib/sign-in';
 
   let username = $state('');
   let password = $state('');
@@ -24,6 +25,9 @@
     error = null;
     try {
       await session.signIn(username, password, code?.trim());
+      // Until a required second factor is set up, no other page works.
+      const totp = await signIn.totp().catch(() => null);
+      if (totp?.required && !totp.enabled) router.go('/settings/account');
     } catch (cause) {
       error = cause instanceof ApiError ? cause : new ApiError(0, 'console error', String(cause));
       if (isAbout(error, 'totp-required')) [code, error] = ['', null];
