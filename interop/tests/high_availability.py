@@ -80,7 +80,7 @@ class Postgres:
 
     def take_copy(self) -> None:
         """A replica that receives nothing after this moment."""
-        command = [*self.prefix, self.programs / "pg_basebackup", "--dbname", self.url, "--pgdata=copy", "--checkpoint=fast", "--no-sync"]
+        command = [*self.prefix, str(self.programs / "pg_basebackup"), "--dbname", self.url, "--pgdata=copy", "--checkpoint=fast", "--no-sync"]
         done = subprocess.run(command, cwd=self.folder, capture_output=True, text=True)
         equal(done.returncode, 0, f"exit code of pg_basebackup: {done.stderr}")
 
