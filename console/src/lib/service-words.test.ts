@@ -1,6 +1,6 @@
 // The sentences about services, deployments and plans.
 import { expect, test } from 'vitest';
-import { deployment, release, replica, service } from '../testing/services';
+import { deployment, replica, service } from '../testing/services';
 import { changeWords, awayWords, deploymentSentence, deployWords, fullReplicaName, replicaName, servicesSentence, stateWords, stepWords, tookWords, toReleaseWords } from './service-words';
 import type { Plan, PlannedService } from './services';
 

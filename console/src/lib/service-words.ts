@@ -1,5 +1,5 @@
 // What services, deployments and plans are in words. The words for states are those of states.ts.
-import type { DeployedService, Deployment, Plan, Release, Replica, Service } from './services';
+import type { DeployedService, Deployment, Plan, Replica, Service } from './services';
 import { count, number, oneLine, shortDigests } from './text';
 import { span } from './time';
 
