@@ -19,7 +19,7 @@ from test_client_telemetry import Sink, attributes
 from world import BIN, check, equal, starts_first, stays, wait_for
 
 COLLECTOR = BIN / "collector"
-OWN_CAPABILITIES = ["io.muster.supervisor.validate", "io.muster.supervisor.metrics", "io.muster.supervisor.output"]
+OWN_CAPABILITIES = [f"io.muster.supervisor.{name}" for name in ("validate", "metrics", "output", "drain")]
 
 
 def faulty_collector(world):

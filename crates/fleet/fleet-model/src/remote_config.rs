@@ -11,6 +11,20 @@ pub const VALIDATE_CAPABILITY: &str = "io.muster.supervisor.validate";
 pub const METRICS_CAPABILITY: &str = "io.muster.supervisor.metrics";
 /// The custom capability with which it returns its agent's recent output. The response is the request followed by the text.
 pub const OUTPUT_CAPABILITY: &str = "io.muster.supervisor.output";
+/// The custom capability with which a server makes it apply a configuration without waiting for its exporters' queues.
+/// The message is the configuration's hash.
+pub const DRAIN_CAPABILITY: &str = "io.muster.supervisor.drain";
+const WAITING: &str = "waiting for queues: ";
+
+/// The health status of a supervisor that defers a restart until these exporters have delivered their queues.
+pub fn waiting_status<'a>(exporters: impl IntoIterator<Item = &'a str>) -> String {
+    format!("{WAITING}{}", Vec::from_iter(exporters).join(", "))
+}
+
+/// The exporters in a [`waiting_status`]; none for any other status.
+pub fn awaited_exporters(status: &str) -> impl Iterator<Item = &str> {
+    status.strip_prefix(WAITING).into_iter().flat_map(|list| list.split(", "))
+}
 
 states! {
     /// Status of the last received remote configuration.

@@ -3,17 +3,19 @@
 
 mod agent;
 mod custom;
+mod drain;
 mod launcher;
 mod standby;
 mod startup;
 mod telemetry;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_config::own_metrics;
 use bytes::Bytes;
-use fleet_model::remote_config::{OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
+use fleet_model::remote_config::{DRAIN_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
 use launcher::{Identity, Launcher};
 use nix::sys::signal::Signal;
 use opamp_client::{Client, Event, Events, Notification};
@@ -24,7 +26,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::description;
 use crate::machine::{Action, Input, Machine, Slot, Transition};
 use crate::plan::{Desired, Plan};
 use crate::settings::{Mode, Settings};
@@ -50,6 +51,11 @@ struct Driver {
     description: wire::AgentDescription,
     /// The error from probing the Collector at startup, if any.
     probe_error: Option<String>,
+    /// Why the last remote configuration failed, if it did.
+    config_error: Option<String>,
+    /// The last reported health, without the status of a deferred restart.
+    health: wire::ComponentHealth,
+    drain: drain::Drain,
     server_capabilities: Vec<String>,
     was_connected: bool,
     is_connected: bool,
@@ -97,7 +103,7 @@ pub(crate) async fn run(
         tokio::select! {
             input = driver.next_input() => driver.handle(input).await,
             _ = hangup.recv() => driver.enqueue(Change::Reread),
-            () = stop_requested() => driver.feed(Input::Shutdown),
+            () = stop_requested() => driver.shut_down(),
         }
     }
     driver.client.stop().await;
@@ -118,6 +124,8 @@ impl Driver {
     async fn next_input(&mut self) -> Wakeup {
         let deadline =
             self.machine.poll_timeout().map(|moment| self.started_at + Duration::from_millis(moment.0));
+        let review = self.drain.is_waiting().then(|| Instant::now() + drain::REVIEW_INTERVAL);
+        let deadline = deadline.into_iter().chain(review).min();
         let (run, metrics) = (&mut self.run, &mut self.metrics);
         let export = async {
             let metrics = metrics.as_mut()?;
@@ -144,20 +152,33 @@ impl Driver {
             Wakeup::Agent(event) => self.handle_event(event).await,
             Wakeup::Server(notification) => self.handle_notification(notification),
             Wakeup::Offer(job) => self.queue.push_back(job),
-            Wakeup::Metrics(export) => self.relay_metrics(export).await,
+            Wakeup::Metrics(export) => {
+                let now = self.now();
+                if let Some(queues) = &mut self.drain.queues
+                    && let Some(report) = own_metrics::decode(&export)
+                {
+                    queues.record(now, &report);
+                }
+                self.relay_metrics(export).await;
+            }
             Wakeup::Timer => self.feed(Input::Timer),
             Wakeup::Validated(result) => {
                 let Some(trial) = &mut self.trial else { return };
                 trial.validated = result.is_ok();
-                let result = result.map(|prepared| trial.prepared = *prepared);
-                self.feed(Input::Validated(result));
+                match result.map(|prepared| trial.prepared = *prepared) {
+                    Ok(()) => self.defer(Input::Validated(Ok(()))),
+                    invalid => self.feed(Input::Validated(invalid)),
+                }
             }
         }
     }
 
+    fn now(&self) -> Moment {
+        Moment(u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX))
+    }
+
     fn feed(&mut self, input: Input) {
-        let now = Moment(u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX));
-        self.machine.handle(now, input);
+        self.machine.handle(self.now(), input);
     }
 
     fn handle_notification(&mut self, notification: Notification) {
@@ -169,7 +190,10 @@ impl Driver {
                 config: Some(offer.config),
                 config_hash: offer.hash,
             }),
-            Notification::Event(Event::RestartRequested) => Change::Restart,
+            Notification::Event(Event::RestartRequested) => match self.force_restart() {
+                true => return,
+                false => Change::Restart,
+            },
             Notification::Event(Event::InstanceUidChanged { new, .. }) => {
                 self.report_description();
                 Change::InstanceUid(new)
@@ -192,6 +216,9 @@ impl Driver {
             Notification::CustomMessage(message) if message.capability == OUTPUT_CAPABILITY => {
                 return self.send_output(&message.data);
             }
+            Notification::CustomMessage(message) if message.capability == DRAIN_CAPABILITY => {
+                return self.drain.confirm(message.data);
+            }
             Notification::ServerCustomCapabilities(names) => {
                 connection.inspect(|connection| connection.set_custom_capabilities(names.clone()));
                 self.server_capabilities = names;
@@ -213,23 +240,27 @@ impl Driver {
 
     /// Only the latest change of each kind matters, which also bounds the queue.
     fn enqueue(&mut self, change: Change) {
-        self.queue.retain(|job| std::mem::discriminant(&job.change) != std::mem::discriminant(&change));
+        self.queue.retain(|job| !job.change.is_same_kind(&change));
         self.queue.push_back(Job { change, reply: None });
     }
 
     /// Executes pending actions and starts queued jobs. Returns false when the supervisor should exit.
     fn advance(&mut self) -> bool {
         loop {
+            self.review_deferred();
             while let Some(action) = self.machine.poll_action() {
                 if action == Action::Exit {
                     return false;
                 }
                 self.perform(action);
             }
-            if self.machine.is_busy() {
+            if self.machine.is_busy() || self.drain.is_waiting() {
                 return true;
             }
-            let Some(job) = self.queue.pop_front() else { return true };
+            let Some(job) = self.queue.pop_front() else {
+                self.set_blocked(BTreeSet::new());
+                return true;
+            };
             self.propose(job);
         }
     }
@@ -279,7 +310,7 @@ impl Driver {
     /// Finishes a job that did not change the agent. A restart command still restarts it.
     fn leave_unchanged(&mut self, job: Job, result: Result<(), String>) {
         if matches!(job.change, Change::Restart) {
-            self.feed(Input::Restart);
+            self.defer(Input::Restart);
         }
         self.finish(job, result);
     }
@@ -323,14 +354,13 @@ impl Driver {
                     false => self.leave_unchanged(trial.job, Err(reason)),
                 }
             }
-            Action::ForwardHealth => self.run.iter().for_each(|run| self.report_health(run.health.clone())),
-            Action::ReportDown(reason) => self.report_down(&reason),
-            Action::ReportIdle => {
-                let result = self.probe_error.clone().map_or(Ok(()), Err);
-                self.probe_error.iter().for_each(|reason| tracing::error!("{reason}"));
-                self.report_health(description::health("no configuration", result, 0));
-                self.client.set_effective_config(wire::AgentConfigMap::default());
+            Action::ForwardHealth => {
+                if let Some(health) = self.run.as_ref().map(|run| run.health.clone()) {
+                    self.report_health(health);
+                }
             }
+            Action::ReportDown(reason) => self.report_down(&reason),
+            Action::ReportIdle => self.report_idle(),
             Action::Exit => {}
         }
     }
@@ -365,9 +395,15 @@ impl Driver {
         self.finish(job, Ok(()));
     }
 
-    fn finish(&self, job: Job, result: Result<(), String>) {
+    fn finish(&mut self, job: Job, result: Result<(), String>) {
         if let Err(reason) = &result {
             tracing::warn!("change rejected: {reason}");
+        }
+        if matches!(job.change, Change::Remote(_)) {
+            self.config_error = result.clone().err();
+            if self.config_error.is_some() && self.current.files.is_none() {
+                self.report_idle();
+            }
         }
         match (job.change, job.reply, result) {
             (Change::Remote(remote), _, Ok(())) => {

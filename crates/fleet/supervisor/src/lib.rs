@@ -2,7 +2,8 @@
 //!
 //! Reading order: [`settings`] (supervisor.yaml), `plan` (what to run), `machine` (every decision about the process,
 //! without I/O), then `driver`, which connects the machine to `process`, `storage` and the OpAMP client in `uplink`.
-//! `collector` and `generic` are the two modes. [`install`] sets up the systemd unit.
+//! `collector` and `generic` are the two modes. `queues` decides when a Collector can restart without losing data.
+//! [`install`] sets up the systemd unit.
 
 mod collector;
 mod connections;
@@ -17,6 +18,7 @@ mod output;
 mod plan;
 pub mod policy;
 mod process;
+mod queues;
 pub mod settings;
 mod storage;
 mod uplink;

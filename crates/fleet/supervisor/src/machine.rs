@@ -53,6 +53,8 @@ pub(crate) enum Input {
     /// Valid only while `Machine::is_busy` is false.
     Restart,
     Validated(Result<(), String>),
+    /// Ends a trial without a verdict. Valid only in place of `Validated`.
+    Withdraw,
     Committed(Result<(), String>),
     Health(Result<(), String>),
     /// The agent sent a message, or a health check finished.
@@ -171,6 +173,7 @@ impl Machine {
                 self.trial = None;
                 self.actions.push_back(Action::Reject(reason));
             }
+            (Input::Withdraw, _) => self.trial = None,
             (Input::Committed(Ok(())), Some((transition, Stage::Committing))) => self.accept(transition),
             (Input::Committed(Err(reason)), Some(_)) => self.reject(now, reason),
             // The agent most likely kept its old configuration, so it is reloaded regardless of its last health check.

@@ -14,7 +14,9 @@ use std::time::Duration;
 
 pub(crate) use agent::base_name;
 use bytes::Bytes;
-use fleet_model::remote_config::{METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
+use fleet_model::remote_config::{
+    DRAIN_CAPABILITY, METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY,
+};
 use model::document::tree::Node;
 use nix::sys::signal::Signal;
 use opamp_proto::AgentCapabilities;
@@ -229,6 +231,7 @@ impl Settings {
             (VALIDATE_CAPABILITY, validates),
             (METRICS_CAPABILITY, self.relays_metrics()),
             (OUTPUT_CAPABILITY, self.reports_output()),
+            (DRAIN_CAPABILITY, self.relays_metrics()),
         ];
         all.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.to_owned()).collect()
     }

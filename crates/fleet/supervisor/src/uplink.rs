@@ -28,6 +28,12 @@ pub(crate) enum Change {
     Restart,
 }
 
+impl Change {
+    pub(crate) fn is_same_kind(&self, other: &Self) -> bool {
+        std::mem::discriminant(self) == std::mem::discriminant(other)
+    }
+}
+
 pub(crate) struct Job {
     pub(crate) change: Change,
     pub(crate) reply: Option<oneshot::Sender<Result<(), String>>>,
@@ -92,9 +98,8 @@ pub(crate) fn packages(settings: &Settings, storage: &Path, jobs: &Jobs) -> Resu
     let packages = Packages::signed_by(storage.join("packages"), &settings.agent.package_keys);
     let packages = packages.map_err(|error| format!("agent.package.public_keys: {error}"))?;
     let mut limits = opamp_client::PackageLimits::default();
-    let timing = settings.agent.timing;
-    // An upgrade may wait for other trials before its own.
-    limits.hook_timeout += (timing.startup + timing.healthy_window + timing.stop_grace) * 4;
+    // An upgrade waits for as long as a backend is down. Its trial has its own time limits.
+    limits.hook_timeout = Duration::MAX;
     let hook = Upgrades { jobs: jobs.clone(), binary: settings.agent.package_binary.clone() };
     Ok(Some(packages.limits(limits).hook(hook)))
 }

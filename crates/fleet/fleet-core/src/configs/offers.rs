@@ -123,6 +123,12 @@ impl Configs {
             }
             let statuses = (&offers.settings, &offers.packages);
             slot_status.record(outcome(agent, &plan, statuses, *slot, slot_status.desired));
+            if let (Slot::Package(_), Some(ApplyStatus::Applying)) = (*slot, slot_status.apply_status)
+                && let Some(reason) = agent.data().deferral()
+            {
+                slot_status.apply_status = Some(ApplyStatus::Held);
+                slot_status.placement.reason = reason.into();
+            }
             if kept.slots.contains(slot) {
                 *slot_status = slot_status.clone().kept_if(true);
             }

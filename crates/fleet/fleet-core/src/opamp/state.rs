@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fleet_model::assignment::delivery::bit;
 use fleet_model::health::unhealthy_components;
+use fleet_model::remote_config::awaited_exporters;
 use fleet_model::state::PollGap;
 use fleet_store::AgentWrite;
 use model::UnixMillis;
@@ -14,6 +15,7 @@ use opamp_proto::server::Kept;
 use opamp_proto::wire::{ComponentHealth, Message as _};
 
 use super::OfferedCredential;
+use crate::configs::config_tracker::sanitize_text;
 use crate::configs::{ConfigTracker, Offers};
 
 /// Application state of a live agent.
@@ -29,6 +31,8 @@ pub struct AgentState {
     health: AtomicU8,
     /// Whether its health shows a Muster supervisor with nothing to run.
     idle: AtomicBool,
+    /// Its health status, while that says that a Muster supervisor defers a restart.
+    deferral: Mutex<Option<Box<str>>>,
     /// The start time in its health report; 0 for none.
     started: AtomicU64,
     has_components: AtomicBool,
@@ -117,6 +121,10 @@ impl AgentState {
         self.idle.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn deferral(&self) -> Option<Box<str>> {
+        server_base::lock(&self.deferral).clone()
+    }
+
     /// The set of its unhealthy components; `None` if it reports no components.
     pub(crate) fn unhealthy_components(&self) -> Option<u64> {
         self.has_components.load(Ordering::Relaxed).then(|| self.unhealthy_components.load(Ordering::Relaxed))
@@ -140,6 +148,8 @@ impl AgentState {
         self.health.store(1 + u8::from(health.healthy), Ordering::Relaxed);
         self.started.store(health.start_time_unix_nano, Ordering::Relaxed);
         self.idle.store(self.started() == 0 && health.status == "no configuration", Ordering::Relaxed);
+        let is_deferring = awaited_exporters(&health.status).next().is_some();
+        *server_base::lock(&self.deferral) = is_deferring.then(|| sanitize_text(&health.status).into());
         // Most reports have no unhealthy component, and so need no names.
         let components = health.components_healthy();
         let tree = (components == Some(false)).then(|| ComponentHealth::decode(encoded).ok()).flatten();

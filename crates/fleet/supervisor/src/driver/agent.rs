@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fleet_model::remote_config::waiting_status;
 use opamp_proto::agent::Status;
 use opamp_proto::wire;
 use tokio::sync::mpsc;
@@ -67,6 +68,7 @@ impl Driver {
     pub(super) fn start_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
         self.run = None;
         self.write_config(&plan)?;
+        self.watch_queues(&plan);
         let trial = self.trial.as_mut().filter(|trial| Arc::ptr_eq(&trial.plan, &plan));
         let standby = trial.and_then(|trial| trial.prepared.standby.take());
         self.run = Some(match standby.and_then(|standby| standby.release(&plan)) {
@@ -92,6 +94,7 @@ impl Driver {
 
     pub(super) fn reload_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
         let directory = self.write_config(&plan)?;
+        self.watch_queues(&plan);
         let (Some(run), Some(reload)) = (&mut self.run, &self.launcher.settings.agent.reload) else {
             return Ok(());
         };
@@ -207,15 +210,36 @@ impl Driver {
         ));
     }
 
-    pub(super) fn report_health(&self, health: wire::ComponentHealth) {
+    pub(super) fn report_health(&mut self, health: wire::ComponentHealth) {
         if let Some(telemetry) = &self.telemetry {
             telemetry.healthy.record(health.healthy.into(), &[]);
+        }
+        self.health = health;
+        self.publish_health();
+    }
+
+    pub(super) fn publish_health(&self) {
+        let mut health = self.health.clone();
+        if !self.drain.blocked.is_empty() {
+            health.status = waiting_status(self.drain.blocked.iter().map(String::as_str));
+            health.status_time_unix_nano = unix_nanos();
         }
         self.client.set_health(health);
     }
 
+    /// Running nothing is healthy only if nothing was meant to run.
+    pub(super) fn report_idle(&mut self) {
+        let failure = self.config_error.as_ref();
+        let failure =
+            failure.map(|cause| format!("nothing is running, because the configuration failed: {cause}"));
+        self.probe_error.iter().for_each(|reason| tracing::error!("{reason}"));
+        let result = self.probe_error.clone().or(failure).map_or(Ok(()), Err);
+        self.report_health(description::health("no configuration", result, 0));
+        self.client.set_effective_config(wire::AgentConfigMap::default());
+    }
+
     /// Reports a failure that the supervisor detected, with the agent's last reported component health.
-    pub(super) fn report_down(&self, reason: &str) {
+    pub(super) fn report_down(&mut self, reason: &str) {
         let reason = self.explain(reason);
         tracing::warn!("{reason}");
         let running = self.run.as_ref().filter(|run| run.started != 0);

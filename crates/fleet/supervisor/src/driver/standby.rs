@@ -1,7 +1,7 @@
 //! Shortens the telemetry gap of a restart. The next Collector is started while the old one still runs, with a FIFO as
 //! its configuration file. It loads and initialises its binary, then blocks on the FIFO until the old one has exited.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,9 +48,18 @@ impl Standby {
     pub(super) fn release(self, plan: &Plan) -> Option<Run> {
         let Self { run, path, mut fifo } = self;
         let body = plan.files.as_ref()?.get(CONFIG_FILE)?.clone();
-        std::fs::remove_file(&path).ok()?;
-        std::os::unix::fs::symlink(format!("{CONFIG}/{CONFIG_FILE}"), &path).ok()?;
+        link_to_config(&path).ok()?;
         tokio::spawn(async move { fifo.write_all(&body).await });
         Some(run)
     }
+
+    /// Ends the process. The running Collector may have been started from the same path, so the link is restored.
+    pub(super) fn cancel(self) {
+        let _ = link_to_config(&self.path);
+    }
+}
+
+fn link_to_config(path: &Path) -> std::io::Result<()> {
+    std::fs::remove_file(path)?;
+    std::os::unix::fs::symlink(format!("{CONFIG}/{CONFIG_FILE}"), path)
 }

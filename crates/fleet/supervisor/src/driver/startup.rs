@@ -40,7 +40,7 @@ pub(super) async fn start(
     let (settings, directory) = (&launcher.settings, &launcher.storage.directory);
     let (sender, offers) = mpsc::unbounded_channel();
     let packages = uplink::packages(settings, directory, &Jobs(sender.clone()))?;
-    let (desired, interrupted) = restore(&launcher, takeover, packages.as_ref())?;
+    let (desired, LastOffer { interrupted, error }) = restore(&launcher, takeover, packages.as_ref())?;
     let hash = desired.remote.as_ref().map(|remote| remote.config_hash.clone());
     let (current, rejection) = match Plan::render(settings, desired.clone(), launcher.port()) {
         Ok(plan) => (plan, None),
@@ -65,6 +65,7 @@ pub(super) async fn start(
             Some(cause) => format!("{error}: {cause}"),
             None => error.to_string(),
         })?;
+    let config_error = rejection.clone().or(error);
     match (hash, rejection) {
         (Some(hash), Some(reason)) => {
             tracing::error!(reason, "not running the stored remote configuration");
@@ -91,18 +92,27 @@ pub(super) async fn start(
         run: None,
         description,
         probe_error,
+        config_error,
+        health: Default::default(),
+        drain: Default::default(),
         server_capabilities: Vec::new(),
         was_connected: false,
         is_connected: false,
     })
 }
 
-/// Also returns whether the last supervisor ended while it was applying a configuration.
+/// What became of the last remote configuration that the previous supervisor was offered.
+struct LastOffer {
+    /// The supervisor ended while it was applying it.
+    interrupted: bool,
+    error: Option<String>,
+}
+
 fn restore(
     launcher: &Launcher,
     takeover: Takeover,
     packages: Option<&Packages>,
-) -> Result<(Desired, bool), String> {
+) -> Result<(Desired, LastOffer), String> {
     let (settings, storage) = (&launcher.settings, &launcher.storage);
     let mut client_state = FileStorage::new(&storage.directory);
     let saved = client_state.load().map_err(|error| error.to_string())?;
@@ -133,13 +143,17 @@ fn restore(
         client_state.save(&reset).map_err(|error| error.to_string())?;
     }
     let remote = stored.filter(|_| enabled(Bit::AcceptsRemoteConfig));
-    let status = saved.and_then(|saved| saved.remote_config).map(|config| config.status);
+    let last = saved.and_then(|saved| saved.remote_config);
+    let last = LastOffer {
+        interrupted: last.as_ref().is_some_and(|it| it.status == RemoteConfigStatuses::Applying),
+        error: last.filter(|it| it.status == RemoteConfigStatuses::Failed).map(|it| it.error),
+    };
     let mut connections = accepted.other_connections;
     connections.retain(|_, _| enabled(Bit::AcceptsOtherConnectionSettings));
     let local = Default::default();
     let desired =
         Desired { remote, telemetry, connections, local, executable, instance_uid, fallback: false };
-    Ok((desired, status == Some(RemoteConfigStatuses::Applying)))
+    Ok((desired, last))
 }
 
 /// Makes the server offer its configuration again if the stored copy is missing, or if an allow list refused it, since

@@ -133,6 +133,15 @@ fn an_invalid_candidate_does_not_touch_the_agent() {
 }
 
 #[test]
+fn a_withdrawn_candidate_gets_no_verdict_and_does_not_touch_the_agent() {
+    let mut sim = Sim::running();
+    sim.feed(Input::Propose(Transition::Restart));
+    assert_eq!(sim.feed(Input::Withdraw), []);
+    assert!(!sim.machine.is_busy());
+    assert_eq!(sim.wait(100_000), []);
+}
+
+#[test]
 fn a_candidate_that_hangs_after_a_healthy_report_is_killed_and_rolled_back() {
     let mut sim = Sim::trying();
     sim.feed(Input::Health(Ok(())));

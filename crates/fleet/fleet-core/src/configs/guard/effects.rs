@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use agent_config::effects::{Backlog, Effect, lost_queues};
 use agent_config::outline::Outline;
+use fleet_model::remote_config::{DRAIN_CAPABILITY, awaited_exporters};
 use fleet_model::{Assignment, AssignmentState};
 use fleet_store::outlines::Confirmed;
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
-use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig, Message as _};
+use opamp_proto::wire::{AgentCapabilities as Bit, CustomMessage, EffectiveConfig, Message as _};
 use opamp_server::Server;
 use server_base::clock;
 use store::StoreError;
@@ -82,6 +83,11 @@ fn is_confirmed(
         })
 }
 
+fn held(effects: &[Effect]) -> Withheld {
+    let lines: Vec<_> = effects.iter().take(MAX_LISTED).map(Effect::to_string).collect();
+    Withheld::Held(format!("{HELD}{}", lines.join(SEPARATOR)))
+}
+
 impl Configs {
     /// Records the outline of an offer that the agent has applied.
     pub(super) fn record_applied(&self, agent: &LiveAgent, plan: &Plan, tracker: &mut ConfigTracker) {
@@ -109,12 +115,19 @@ impl Configs {
                 || session.offered().is_some_and(|(offered, _)| offered.hash() == offer.hash());
             (is_sent, runs_nothing_remote(session), session.capabilities())
         });
-        if is_sent || !capabilities.has(Bit::AcceptsRemoteConfig) {
+        if is_sent {
+            return self.check_deferral(agent, plan, tracker, offer);
+        }
+        if !capabilities.has(Bit::AcceptsRemoteConfig) {
             return Ok(());
         }
         let Some(next) = offered_outline(plan, tracker) else { return Ok(()) };
         let (uid, now) = (agent.instance_uid(), clock::now());
-        let backlogs = self.telemetry.read(uid, |window| window.backlogs(now)).flatten();
+        let backlogs = match agent.data().deferral() {
+            // The supervisor guards its queues. Without this offer, it would go on to apply the one that it replaces.
+            Some(_) => Some(Vec::new()),
+            None => self.telemetry.backlogs_of(uid, now),
+        };
         let mut state = self.ledger.lock();
         let current = state.outline(uid).filter(|_| !is_blank).unwrap_or_default();
         let mut open = state.effects(&current, &next);
@@ -138,9 +151,40 @@ impl Configs {
             return Ok(());
         }
         state.held.insert(uid, open.iter().any(|effect| effect.depends_on_local_files(&current)));
+        Err(held(&open))
+    }
+
+    /// Muster's supervisor checks the queues again just before it restarts. An offer that it defers is held like one that
+    /// has not left, until the supervisor goes on or is told that the loss is confirmed.
+    fn check_deferral(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        tracker: &ConfigTracker,
+        offer: &ConfigOffer,
+    ) -> Result<(), Withheld> {
+        let (uid, hash) = (agent.instance_uid(), offer.hash());
+        let Some(status) = agent.data().deferral().filter(|_| !tracker.has_applied(hash)) else {
+            return Ok(());
+        };
+        if agent.read(|session| session.config_hash() != Some(&hash[..]) || session.config_failed()) {
+            return Ok(());
+        }
+        let mut state = self.ledger.lock();
+        let effects = awaited_exporters(&status).map(|id| Effect::LostQueue(id.to_owned()));
+        let open: Vec<_> = effects.filter(|it| !is_confirmed(&state, plan, (uid, tracker), it)).collect();
+        state.set_queues(uid, open.clone());
+        if !open.is_empty() {
+            state.held.insert(uid, false);
+            return Err(held(&open));
+        }
         drop(state);
-        let lines: Vec<_> = open.iter().take(MAX_LISTED).map(Effect::to_string).collect();
-        Err(Withheld::Held(format!("{HELD}{}", lines.join(SEPARATOR))))
+        let skip =
+            CustomMessage { capability: DRAIN_CAPABILITY.into(), r#type: "skip".into(), data: hash.clone() };
+        if agent.send_custom_message(&skip).is_err() {
+            self.ledger.lock().held.insert(uid, false);
+        }
+        Ok(())
     }
 
     /// Stores the ledger, and runs the guard again for held agents: a queue may have drained, or another server may have

@@ -1,0 +1,176 @@
+//! Decides whether the Collector can restart without losing data, from its own metrics. It has no I/O and no clock.
+//!
+//! A Collector that shuts down drops the requests that wait for a retry, and tries each other queued request once. A
+//! restart is therefore safe only while its exporters deliver, and only a new export can show that they still do.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_config::outline::{Outline, Queue};
+use fleet_model::assignment::delivery::{Report, Role, Signal};
+use model::document::tree::Node;
+use opamp_proto::{Moment, wire};
+
+use crate::collector::CONFIG_FILE;
+use crate::collector::link::METRICS_PATH;
+use crate::plan::Files;
+
+/// The longest delay between two retries with default settings. A request may wait this long after an outage ends.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(45);
+/// The default `max_elapsed_time`. An exporter that sends nothing for this long drops data without any restart.
+const MAX_ELAPSED_TIME: Duration = Duration::from_secs(300);
+/// An export that is this late is not expected any more.
+const EXPORT_MARGIN: Duration = Duration::from_secs(5);
+/// Bounds the wait for an export if `own_metrics_interval` is long.
+const MAX_EXPORT_WAIT: Duration = Duration::from_secs(30);
+/// A queue that delivers but is longer than usual is normally gone sooner than this, and is not reported until then.
+const REPORT_AFTER: Duration = Duration::from_secs(60);
+/// Exporter types that have no backend.
+const LOCAL_EXPORTERS: [&str; 3] = ["debug", "file", "nop"];
+
+/// The exporters of a rendered configuration.
+#[derive(Default)]
+pub(crate) struct Exporters {
+    section: Option<Arc<Node>>,
+    outline: Outline,
+    reports_metrics: bool,
+}
+
+impl Exporters {
+    pub(crate) fn of(files: Option<&Files>) -> Self {
+        let Some(body) = files.and_then(|files| files.get(CONFIG_FILE)) else { return Self::default() };
+        let file = wire::AgentConfigFile { body: body.clone(), ..Default::default() };
+        let config_map = [(CONFIG_FILE.to_owned(), file)].into();
+        Self {
+            section: crate::yaml::parse(body).ok().flatten().and_then(|root| root.get("exporters").cloned()),
+            outline: Outline::of_wire(&wire::AgentConfigMap { config_map }),
+            reports_metrics: String::from_utf8_lossy(body).contains(METRICS_PATH),
+        }
+    }
+
+    fn may_queue_in_memory(&self) -> bool {
+        self.section.iter().flat_map(|section| section.entries()).any(|entry| {
+            let kind = entry.key.split('/').next().unwrap_or_default();
+            !LOCAL_EXPORTERS.contains(&kind) && self.outline.queue(&entry.key) != Some(Queue::Persistent)
+        })
+    }
+
+    /// Whether `next` removes the exporter, or changes its settings or its authenticator.
+    fn is_changed_by(&self, next: &Self, id: &str) -> bool {
+        let settings = |exporters: &Self| exporters.section.as_ref()?.get(id).cloned();
+        self.outline.is_redirected_by(&next.outline, id)
+            || settings(self).zip(settings(next)).is_some_and(|(old, new)| !old.is_equivalent(&new))
+    }
+}
+
+/// The recent past of one exporter and signal.
+#[derive(Default)]
+struct History {
+    sent: u64,
+    last_sent: Option<Moment>,
+    /// When it last had pending data and had sent none since the previous export. `None` once nothing is pending.
+    last_stall: Option<Moment>,
+    pending: Vec<(Moment, u64)>,
+    has_backlog: bool,
+}
+
+impl History {
+    /// A busy exporter always has something pending, so only an amount above its recent minimum is a backlog.
+    fn record(&mut self, now: Moment, has_sent: bool, pending: u64) {
+        if has_sent {
+            self.last_sent = Some(now);
+        }
+        let is_recent = |at: &Moment| now - *at < MAX_RETRY_DELAY;
+        self.last_stall = match pending {
+            0 => None,
+            _ if has_sent => self.last_stall.filter(is_recent),
+            _ => Some(now),
+        };
+        let usual = self.pending.iter().map(|(_, pending)| *pending).min().unwrap_or(0);
+        self.has_backlog = self.last_stall.is_some() || pending > usual;
+        self.pending.retain(|(at, _)| is_recent(at));
+        self.pending.push((now, pending));
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Restart,
+    /// The next export decides.
+    Wait,
+    /// These exporters do not deliver their backlog.
+    Blocked(BTreeSet<String>),
+}
+
+/// The in-memory queues of a running Collector.
+pub(crate) struct Queues {
+    exporters: Exporters,
+    interval: Duration,
+    /// The time of the last export, or of the start.
+    updated: Moment,
+    /// Identifies the counters. The last export before a reload may arrive after it.
+    counters_start: u64,
+    histories: BTreeMap<(Box<str>, Signal), History>,
+}
+
+impl Queues {
+    /// `None` if the configuration has no such queue, or does not export metrics every `interval`.
+    pub(crate) fn new(now: Moment, exporters: Exporters, interval: Duration) -> Option<Self> {
+        (exporters.reports_metrics && exporters.may_queue_in_memory()).then(|| Self {
+            exporters,
+            interval,
+            updated: now,
+            counters_start: 0,
+            histories: BTreeMap::new(),
+        })
+    }
+
+    pub(crate) fn record(&mut self, now: Moment, report: &Report) {
+        self.updated = now;
+        if std::mem::replace(&mut self.counters_start, report.start) != report.start && !report.is_delta {
+            self.histories.clear();
+        }
+        for ((_, id, signal), counts) in report.series.iter().filter(|(series, _)| series.0 == Role::Exporter)
+        {
+            let pending = match self.exporters.outline.queue(id).unwrap_or_default() {
+                Queue::Memory => counts.queued.max(counts.in_flight),
+                // A shutdown sends the batch that is being filled.
+                Queue::Batching => counts.in_flight,
+                Queue::Persistent => None,
+            };
+            let history = self.histories.entry((id.clone(), *signal)).or_default();
+            let before = std::mem::replace(&mut history.sent, counts.sent);
+            let has_sent = counts.sent > if report.is_delta { 0 } else { before };
+            history.record(now, has_sent, pending.unwrap_or(0));
+        }
+    }
+
+    /// Judges a restart into `next` that has been ready since `since`.
+    pub(crate) fn verdict(&self, now: Moment, since: Moment, next: &Exporters) -> Verdict {
+        let give_up = (self.updated + self.interval + EXPORT_MARGIN).min(since + MAX_EXPORT_WAIT);
+        if self.updated <= since && now < give_up {
+            return Verdict::Wait;
+        }
+        // Waiting for an exporter that does not work at all would keep out the change that repairs it.
+        let is_repaired = |id: &str, history: &History| {
+            history.last_sent.is_none_or(|at| now - at >= MAX_ELAPSED_TIME)
+                && self.exporters.is_changed_by(next, id)
+        };
+        let backlogs: Vec<_> = self
+            .histories
+            .iter()
+            .filter(|((id, _), history)| history.has_backlog && !is_repaired(id, history))
+            .collect();
+        if backlogs.is_empty() {
+            Verdict::Restart
+        } else if now - since >= REPORT_AFTER || backlogs.iter().any(|(_, it)| it.last_stall.is_some()) {
+            Verdict::Blocked(backlogs.iter().map(|((id, _), _)| id.to_string()).collect())
+        } else {
+            Verdict::Wait
+        }
+    }
+}
