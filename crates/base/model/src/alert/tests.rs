@@ -1,10 +1,12 @@
 //! Tests the alert state machine and notifications together, on a virtual clock with the default rules.
 
+mod notify;
+
 use super::machine::{Evaluation, step};
 use super::notify::{AlertSnapshot, Message, Receiver, SentNotification, due_messages};
 use super::*;
 
-const ROUTE_ALL: Route = Route { min_severity: Severity::Warning, scope: None };
+const ROUTE_ALL: Route = Route { min_severity: Severity::Warning, scope: None, events: None };
 
 struct Sim {
     alerts: Vec<Alert>,
@@ -34,7 +36,7 @@ impl Sim {
     }
 
     /// Evaluates every ten seconds, and returns the titles of the messages sent.
-    fn run(&mut self, seconds: i64, conditions: &[Condition]) -> Vec<String> {
+    fn run(&mut self, seconds: i64, conditions: &[Problem]) -> Vec<String> {
         let before = self.messages.len();
         for _ in 0..seconds / 10 {
             self.now.0 += 10_000;
@@ -50,8 +52,12 @@ impl Sim {
                 }
             }
             let snapshot = AlertSnapshot { alerts: &self.alerts, silences: &self.silences, rules, now };
-            let receiver =
-                Receiver { route: &self.route, sent: &self.sent, tracks_incidents: self.tracks_incidents };
+            let receiver = Receiver {
+                subject: "channel/ops",
+                route: &self.route,
+                sent: &self.sent,
+                tracks_incidents: self.tracks_incidents,
+            };
             for (message, sent) in due_messages(snapshot, receiver) {
                 self.sent.retain(|id, _| !message.alerts.contains(id));
                 self.sent.extend(sent);
@@ -61,7 +67,7 @@ impl Sim {
         self.messages[before..].iter().map(|it| it.title.clone()).collect()
     }
 
-    fn assert_quiet(&mut self, seconds: i64, conditions: &[Condition]) {
+    fn assert_quiet(&mut self, seconds: i64, conditions: &[Problem]) {
         assert_eq!(self.run(seconds, conditions), [""; 0]);
     }
 
@@ -71,8 +77,8 @@ impl Sim {
     }
 }
 
-fn service(name: &str) -> Condition {
-    Condition::new(
+fn service(name: &str) -> Problem {
+    Problem::new(
         Rule::ServiceDown,
         format!("shop/{name}"),
         Owner::Project("shop".to_owned()),
@@ -80,8 +86,8 @@ fn service(name: &str) -> Condition {
     )
 }
 
-fn host(name: &str) -> Condition {
-    Condition::new(
+fn host(name: &str) -> Problem {
+    Problem::new(
         Rule::HostOffline,
         name,
         Owner::Host(name.to_owned(), Labels::new()),
@@ -89,15 +95,15 @@ fn host(name: &str) -> Condition {
     )
 }
 
-fn on_host(name: &str) -> Condition {
-    Condition { cause: Some((Rule::HostOffline, "h1".to_owned())), ..service(name) }
+fn on_host(name: &str) -> Problem {
+    Problem { cause: Some((Rule::HostOffline, "h1".to_owned())), ..service(name) }
 }
 
-fn agents_gone(count: u64, since: UnixMillis) -> Condition {
-    Condition {
+fn agents_gone(count: u64, since: UnixMillis) -> Problem {
+    Problem {
         count,
         since: Some(since),
-        ..Condition::new(Rule::AgentsGone, "all", Owner::Agents(Labels::new()), "")
+        ..Problem::new(Rule::AgentsGone, "all", Owner::Agents(Labels::new()), "")
     }
 }
 
@@ -106,21 +112,50 @@ fn shop_scope() -> Option<Scope> {
 }
 
 #[test]
-fn a_crash_loop_is_one_alert_and_one_crash_is_none() {
+fn a_problem_that_keeps_returning_is_one_alert_and_one_crash_is_none() {
     let mut sim = Sim::new();
     sim.assert_quiet(10, &[service("web")]);
     sim.assert_quiet(3_600, &[]);
     assert_eq!(sim.alerts, []);
     let titles: Vec<_> =
-        (0..50).flat_map(|_| [sim.run(10, &[service("web")]), sim.run(200, &[])].concat()).collect();
+        (0..50).flat_map(|_| [sim.run(20, &[service("web")]), sim.run(40, &[])].concat()).collect();
     assert_eq!(titles, ["[CRITICAL] service_down: shop/web"]);
     assert_eq!(sim.run(3_600, &[]), ["[RESOLVED] service_down: shop/web"]);
     assert_eq!(sim.run(3_600, &[service("web")]), ["[CRITICAL] service_down: shop/web"]);
 }
 
 #[test]
+fn separate_short_gaps_do_not_add_up_to_an_alert() {
+    for (down, up) in [(20, 120), (10, 60), (50, 290)] {
+        let mut sim = Sim::new();
+        for _ in 0..50 {
+            sim.assert_quiet(down, &[service("web")]);
+            sim.assert_quiet(up, &[]);
+        }
+    }
+}
+
+#[test]
+fn frequent_suppression_hides_neither_a_problem_nor_its_end() {
+    let (mut sim, backup) = (Sim::new(), [Problem::unknown(Rule::ServiceDown, "shop/web")]);
+    let mut between_backups = |problems: &[Problem]| -> Vec<String> {
+        (0..20).flat_map(|_| [sim.run(30, problems), sim.run(30, &backup)].concat()).collect()
+    };
+    assert_eq!(between_backups(&[service("web")]), ["[CRITICAL] service_down: shop/web"]);
+    assert_eq!(between_backups(&[]), ["[RESOLVED] service_down: shop/web"]);
+    assert_eq!(between_backups(&[service("web")]), ["[CRITICAL] service_down: shop/web"]);
+}
+
+#[test]
+fn a_cause_younger_than_its_delay_inhibits_its_effects() {
+    let mut sim = Sim::new();
+    let outage = [Problem { since: Some(sim.now), ..host("h1") }, on_host("web")];
+    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] host_offline: h1"]);
+}
+
+#[test]
 fn downtime_and_unknown_subjects_neither_fire_nor_resolve() {
-    let (mut sim, unknown) = (Sim::new(), [Condition::unknown(Rule::HostOffline, "h1")]);
+    let (mut sim, unknown) = (Sim::new(), [Problem::unknown(Rule::HostOffline, "h1")]);
     sim.assert_quiet(3_600, &unknown);
     sim.assert_quiet(20, &[host("h1")]);
     sim.restart_after(3_600);
