@@ -70,6 +70,9 @@ pub struct Host {
     pub in_sync: bool,
     /// Current problems, one sentence each, most severe first.
     pub problems: Vec<String>,
+    /// Whether it works, the worst first.
+    #[serde(default)]
+    pub conditions: Vec<api_base::status::Condition>,
     /// `/etc/machine-id`; matches the `host.id` of OpAMP agents on this host.
     pub machine_id: String,
     /// Clock skew in milliseconds; positive if the host is ahead.

@@ -62,6 +62,9 @@ pub struct Domain {
     /// Time of the next attempt, RFC 3339.
     #[schema(required)]
     pub retry_at: Option<String>,
+    /// Whether it works, the worst first.
+    #[serde(default)]
+    pub conditions: Vec<api_base::status::Condition>,
 }
 
 impl Domain {

@@ -34,6 +34,9 @@ pub struct Job {
     /// The latest run.
     #[schema(required)]
     pub last_run: Option<Task>,
+    /// Whether it works, the worst first.
+    #[serde(default)]
+    pub conditions: Vec<api_base::status::Condition>,
 }
 
 /// A list of jobs.

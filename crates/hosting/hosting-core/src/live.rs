@@ -19,8 +19,9 @@ use host_proto::report::{ItemResult, ReplicaReport};
 use host_proto::server::{Admission, HostRateLimiter};
 use host_proto::stream::{Reset, Stream};
 use host_proto::{Frame, Moment, ToServer};
-use hosting_model::hosting::Subnet;
+use hosting_model::hosting::{Host, Subnet};
 use model::UnixMillis;
+use scheduler::conditions::replica::{HostPresence, Hosts};
 use scheduler::failover::{Monitor, Timers};
 use scheduler::{Drained, IsolatedNetworks, OccupiedSubnet, Presence, Routes};
 use server_base::charts::Chart;
@@ -35,6 +36,8 @@ use tracker::{AssignedReplicas, HostTracker, SentState};
 const COMMAND_QUEUE_CAPACITY: usize = 256;
 /// Maximum number of exec sessions and tunnel connections across all hosts.
 const MAX_STREAMS: usize = 512;
+/// How long an incident, such as a refused clone, stays a problem of its host.
+const ALERT_RETENTION: Duration = Duration::from_hours(1);
 
 /// Connections and in-memory state of all hosts.
 #[derive(Debug)]
@@ -197,6 +200,7 @@ impl LiveHosts {
             alerts,
             ..
         } = entry.state.clone();
+        let oldest_alert = server_base::clock::now().before(ALERT_RETENTION);
         LiveHostStatus {
             online: entry.is_online(self.timers),
             connected_at: entry.link.as_ref().map(|link| link.connected_at),
@@ -211,8 +215,18 @@ impl LiveHosts {
             cpu_used,
             skew_ms,
             degraded,
-            alerts,
+            alerts: alerts.into_iter().filter(|(at, _)| *at > oldest_alert).map(|(_, text)| text).collect(),
         }
+    }
+
+    /// Captures a host's connection state.
+    pub fn host_presence(&self, host: &Host) -> HostPresence {
+        HostPresence::new(host, self.presence(&host.id), self.is_without_engine(&host.id))
+    }
+
+    /// Captures the connection states of hosts.
+    pub fn presences(&self, hosts: &[Host]) -> Hosts {
+        hosts.iter().map(|host| (host.id.clone(), self.host_presence(host))).collect()
     }
 
     /// Returns whether a host is online, expected to reconnect, or offline.

@@ -21,7 +21,7 @@ use crate::Store;
 
 pub(super) const COLUMNS: &str =
     "id, name, machine_id, instance_id, wg_public_key, mesh_ip, labels, facts, agent_version, mode,
-    allowed_paths, adopting, generation, joined_at, last_seen, version, epoch";
+    allowed_paths, adopting, generation, joined_at, last_seen, version, epoch, maintenance_since";
 
 /// A partial update of a host; `None` leaves a field unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -95,6 +95,8 @@ impl Store {
             after.name = name.unwrap_or(after.name);
             after.labels = labels.unwrap_or(after.labels);
             after.mode = mode.unwrap_or(after.mode);
+            after.maintenance_since =
+                (after.mode == HostMode::Maintenance).then(|| before.maintenance_since.unwrap_or(entry.at));
             after.allowed_paths = allowed_paths.unwrap_or(after.allowed_paths);
             after.adopting = adopting.unwrap_or(after.adopting);
             after.version += 1;
@@ -118,8 +120,9 @@ impl Store {
                 json::first(&mut select, [id.as_str()], |row| json::read(row, 0, "label"))?
                     .unwrap_or_default();
             scoped.record(scope.as_ref(), &before.labels, &after.labels);
-            let sql = "UPDATE host SET scoped_labels = ?2 WHERE id = ?1";
-            db.conn.execute(sql, (id.as_str(), json::encode(&scoped, "label")?))?;
+            let sql = "UPDATE host SET scoped_labels = ?2, maintenance_since = ?3 WHERE id = ?1";
+            let maintenance_since = after.maintenance_since.map(|it| it.0);
+            db.conn.execute(sql, (id.as_str(), json::encode(&scoped, "label")?, maintenance_since))?;
             audit::record(db, &entry.with(Some(audit_state(&before)), Some(audit_state(&after))))?;
             Ok(after)
         })
@@ -255,6 +258,7 @@ pub(super) fn host(row: &Row<'_>) -> Result<Host, StoreError> {
         last_seen: optional_millis(row, 14)?,
         version: unsigned(row.get(15)?),
         epoch: row.get(16)?,
+        maintenance_since: optional_millis(row, 17)?,
     })
 }
 

@@ -236,6 +236,7 @@ fn new_host(conn: &Connection, attempt: &JoinAttempt, token: &JoinToken) -> Resu
         facts: attempt.facts.clone(),
         agent_version: attempt.agent_version.clone(),
         mode: HostMode::Normal,
+        maintenance_since: None,
         allowed_paths: Vec::new(),
         adopting: false,
         epoch: None,

@@ -63,6 +63,8 @@ pub struct TaskFilter {
     pub before: Option<String>,
     /// Only those that have not ended.
     pub unfinished: bool,
+    /// Only those that had not ended by this time.
+    pub active_since: Option<UnixMillis>,
     /// At most this many.
     pub limit: Option<u32>,
 }
@@ -96,13 +98,16 @@ impl Store {
     /// Lists tasks, newest first.
     pub async fn tasks(&self, filter: TaskFilter) -> Result<Vec<Task>, StoreError> {
         self.read(move |reader| {
-            let TaskFilter { kinds, project, scope, service, name, before, unfinished, limit } = filter;
+            let TaskFilter { kinds, project, scope, service, name, before, unfinished, active_since, limit } =
+                filter;
             let kinds: Vec<_> = kinds.iter().map(|it| format!("'{}'", it.as_str())).collect();
             let mut conditions = vec!["TRUE".to_owned()];
             conditions.extend((!kinds.is_empty()).then(|| format!("kind IN ({})", kinds.join(", "))));
             conditions.extend(unfinished.then(|| "finished_at IS NULL".to_owned()));
             conditions
                 .extend(scope.map(|it| store::sql::scopes::name_condition("project", "", &it.projects)));
+            conditions
+                .extend(active_since.map(|it| format!("(finished_at IS NULL OR finished_at > {})", it.0)));
             let mut values = Vec::new();
             for (comparison, value) in
                 [("project =", project), ("service =", service), ("name =", name), ("id <", before)]

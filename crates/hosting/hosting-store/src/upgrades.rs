@@ -1,6 +1,7 @@
 //! Agent upgrades and their uploaded binaries.
 
 use host_proto::id::HostId;
+use host_proto::upgrade::UpgradePhase;
 use model::UnixMillis;
 use serde::{Deserialize, Serialize};
 use store::audit;
@@ -72,6 +73,13 @@ pub struct HostProgress {
     pub reason: Option<String>,
 }
 
+impl HostProgress {
+    /// Whether the new binary failed or was rolled back.
+    pub const fn has_failed(&self) -> bool {
+        matches!(self.state, HostState::Started(UpgradePhase::Failed | UpgradePhase::RolledBack))
+    }
+}
+
 /// A host's progress in an upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -82,7 +90,7 @@ pub enum HostState {
     Skipped,
     /// Its wave has started.
     #[serde(untagged)]
-    Started(host_proto::upgrade::UpgradePhase),
+    Started(UpgradePhase),
 }
 
 impl Store {

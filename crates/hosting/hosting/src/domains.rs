@@ -1,6 +1,5 @@
 //! Routes for domains, ingress settings and certificates. No response contains a private key.
 
-pub(crate) mod alerts;
 pub(crate) mod dns_provider;
 mod rules;
 mod settings;
@@ -28,6 +27,7 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, LargeBody, Parameters, PathParam};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
+pub(crate) use views::subjects;
 
 use crate::context::Context;
 
@@ -56,8 +56,7 @@ fn domain_not_found(name: &str) -> ApiError {
     responses((status = OK, description = "By name and path.", body = DomainList)))]
 async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<DomainList>, ApiError> {
     let snapshot = context.services.ingress.snapshot().await?;
-    let mut items =
-        views::domains(&snapshot, &context.services.ingress.hosts_without_access_rules(&snapshot));
+    let mut items = views::domains(&context, &snapshot);
     items.retain(|it| caller.can_access_project(&it.project));
     Ok(Json(DomainList { items }))
 }
@@ -118,9 +117,7 @@ pub(super) async fn add_domain(
     };
     context.services.ingress.update(decide).await?;
     let snapshot = context.services.ingress.snapshot().await?;
-    let added = views::domains(&snapshot, &context.services.ingress.hosts_without_access_rules(&snapshot))
-        .into_iter()
-        .find(|it| it.id() == new.to_string());
+    let added = views::domains(&context, &snapshot).into_iter().find(|it| it.id() == new.to_string());
     Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
 }
 

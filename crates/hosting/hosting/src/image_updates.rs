@@ -1,4 +1,4 @@
-//! Detects when an image tag points to a new digest, and raises an alert or deploys it. A digest is deployed
+//! Detects when an image tag points to a new digest, and deploys it if the service asks for that. A digest is deployed
 //! automatically at most once, so a rollback holds until the tag changes again.
 
 pub(crate) mod routes;
@@ -13,10 +13,9 @@ use host_proto::{Frame, ToAgent, ToServer};
 use hosting_core::live::LinkCommand;
 use hosting_core::services::Services;
 use hosting_core::services::deploy::{DeployError, DeploymentPlan};
-use hosting_model::hosting::{ProjectSnapshot, Release, Service};
-use hosting_model::service::ANY_HOST;
-use hosting_model::service::image_update::{Action, Check, State, TrackedImage};
-use model::alert::{Condition, Owner, Rule};
+use hosting_core::services::image_updates::{tracked, wants_updates};
+use hosting_model::hosting::{ProjectSnapshot, Service};
+use hosting_model::service::image_update::{Check, TrackedImage};
 use scheduler::Presence;
 use server_base::{clock, error_chain, lock};
 use store::{AuditEntry, StoreError};
@@ -26,7 +25,6 @@ use crate::Context;
 
 const TICK_INTERVAL: Duration = Duration::from_secs(5);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
-const RULES: &[Rule] = &[Rule::ImageOutdated, Rule::ImageCheckFailed];
 const ACTION: &str = "project.update-images";
 
 /// Projects that have image updates disabled, with the version that was checked, so that they are not loaded again.
@@ -34,8 +32,6 @@ type SkippedProjects = Mutex<BTreeMap<ProjectId, u64>>;
 
 pub(crate) fn start(context: &Context) {
     let (services, skipped) = (context.services.clone(), Arc::<SkippedProjects>::default());
-    let shared = (services.clone(), skipped.clone());
-    server_base::alerts::watch(context, RULES, move || conditions(shared.clone()));
     let state = (services, skipped, context.history.clone());
     context.supervise("image updates", &state, |(services, skipped, history)| async move {
         loop {
@@ -72,56 +68,9 @@ async fn projects_with_updates(
     Ok(items)
 }
 
-/// The services that are not stopped, with their current releases.
-fn tracked<'a>(snapshot: &'a ProjectSnapshot, checks: &'a [Check]) -> Vec<(&'a Service, TrackedImage<'a>)> {
-    let current =
-        |it: &'a Service| Some((it, TrackedImage::new(snapshot.releases.get(it.current.as_ref()?)?, checks)));
-    snapshot.services.iter().filter_map(current).filter(|(_, it)| it.release.spec.scale.count() > 0).collect()
-}
-
-fn wants_updates(snapshot: &ProjectSnapshot) -> bool {
-    snapshot.releases.values().any(|it| it.spec.image_updates.action != Action::Off)
-}
-
 fn message(plan: &DeploymentPlan) -> String {
     let lines: BTreeSet<_> = plan.planned.iter().filter_map(|it| it.changes.first().cloned()).collect();
     Vec::from_iter(lines).join("; ")
-}
-
-async fn conditions(
-    (services, skipped): (Arc<Services>, Arc<SkippedProjects>),
-) -> Result<Vec<Condition>, StoreError> {
-    let mut items = Vec::new();
-    for snapshot in projects_with_updates(&services, &skipped).await? {
-        let project = &snapshot.project;
-        let checks = services.store.image_checks(project.id.clone()).await?;
-        let is_changing = snapshot.deployment.is_some()
-            || matches!(automatic_update(&services, &snapshot, &checks).await, Ok(Some(_)));
-        for (service, tracked) in tracked(&snapshot, &checks) {
-            let (name, spec) = (&project.name, &tracked.release.spec);
-            let subject = format!("{name}/{}", service.name);
-            let condition = |rule, description| {
-                let image = spec.container.image.short();
-                let summary = format!(
-                    "The tag {image} of service {subject} {description}; see muster images check {name}"
-                );
-                Condition::new(rule, &subject, Owner::Project(name.clone()), summary)
-            };
-            match if is_changing { State::Unchecked } else { tracked.state() } {
-                _ if spec.image_updates.action == Action::Off => {}
-                State::Current => {}
-                State::Available => items.push(condition(Rule::ImageOutdated, "has moved")),
-                State::Unchecked => {
-                    items.extend(RULES.iter().map(|rule| Condition::unknown(*rule, &subject)))
-                }
-                State::Failed | State::Untracked => {
-                    items.push(condition(Rule::ImageCheckFailed, "cannot be checked"));
-                    items.push(Condition::unknown(Rule::ImageOutdated, &subject));
-                }
-            }
-        }
-    }
-    Ok(items)
 }
 
 /// Runs the checks and the deployment that are due. Reloads the project, because the previous project may have
@@ -134,36 +83,13 @@ async fn update_images(services: &Services, project: &ProjectId) -> Result<(), D
         snapshot.hosts().into_iter().any(|it| services.live.presence(it) == Presence::Awaited);
     if snapshot.deployment.is_none() && !is_reconnecting {
         let checks = check_images(services, &snapshot, |it| it.is_due(clock::now())).await?;
-        if let Some(plan) = automatic_update(services, &snapshot, &checks).await? {
+        if let Some(plan) = services.automatic_image_update(&snapshot, &checks).await? {
             let entry =
                 AuditEntry::system(clock::now(), ACTION, format!("project/{}", snapshot.project.name));
             services.start_planned(&plan, "image update", &message(&plan), &entry).await?;
         }
     }
     Ok(())
-}
-
-/// Plans the deployment that may start without approval, if any.
-async fn automatic_update(
-    services: &Services,
-    snapshot: &ProjectSnapshot,
-    checks: &[Check],
-) -> Result<Option<DeploymentPlan>, DeployError> {
-    let mut due = Vec::new();
-    for (service, tracked) in tracked(snapshot, checks) {
-        let was_tried = |it: &Release| it.spec.image_pins.get(ANY_HOST) == tracked.available();
-        if tracked.release.spec.image_updates.action == Action::Deploy
-            && tracked.available().is_some()
-            && !services.store.releases(service.id.clone(), 1000).await?.iter().any(was_tried)
-        {
-            due.push((service, tracked));
-        }
-    }
-    if due.is_empty() {
-        return Ok(None);
-    }
-    let plan = services.plan_image_update(snapshot, &due).await?;
-    Ok(Some(plan).filter(|it| it.refusals.is_empty() && it.destructive.is_empty()))
 }
 
 /// Looks up the tags that are due, each once, and returns all checks of the project.

@@ -62,16 +62,10 @@ async fn list(
                     next_run_at: spec.cron().and_then(|it| it.next(clock::now())).map(clock::rfc3339),
                     ..Job::default()
                 };
-                let filter = TaskFilter {
-                    kinds: TaskKind::JOBS.to_vec(),
-                    project: Some(job.project.clone()),
-                    service: Some(job.service.clone()),
-                    name: Some(name.clone()),
-                    limit: Some(1),
-                    ..TaskFilter::default()
-                };
-                let runs = context.store.tasks(filter).await?;
-                job.last_run = crate::tasks::list_json(&context, &caller, &runs).await?.items.pop();
+                let status = crate::conditions::of_job(&context, &snapshot, service, name).await?;
+                job.conditions = context.status.json(&status.subject, vec![status.condition]);
+                job.last_run =
+                    crate::tasks::list_json(&context, &caller, status.last_run.as_slice()).await?.items.pop();
                 list.items.push(job);
             }
         }

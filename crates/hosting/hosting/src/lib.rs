@@ -4,6 +4,7 @@
 mod alerts;
 mod availability;
 mod builds;
+mod conditions;
 mod context;
 mod domains;
 pub mod holds;

@@ -3,8 +3,10 @@
 use std::sync::atomic::Ordering;
 
 use hosting_core::services::Services;
-use hosting_store::ServiceCounts;
+use hosting_model::states::ServiceState;
 use scheduler::Presence;
+use scheduler::conditions::service::availability;
+use server_base::clock;
 use store::StoreError;
 
 /// The end of the year 9999, which stands for no expiry in X.509.
@@ -47,17 +49,19 @@ impl HostingMetrics {
                 (_, false) => &mut joining,
             } += 1;
         }
-        let is_unobservable = |id| live.presence(id) != Presence::Online || live.is_without_engine(id);
+        let (hosts, now) = (live.presences(&services.store.hosts().await?), clock::now());
         let (mut desired, mut ready) = (0, 0);
         let labels = ["working", "degraded", "failed", "stranded", "stopped"];
         let mut states = labels.map(|label| (label, 0));
-        for counts in services.store.service_counts().await?.values() {
-            let observable = counts.by_host.iter().filter(|(host, _)| !is_unobservable(host));
-            let working: u32 = observable.map(|(_, (_, ready))| ready).sum();
-            desired += u64::from(counts.desired);
-            ready += u64::from(working.min(counts.desired));
-            let state = service_state(counts, working, counts.by_host.keys().all(is_unobservable));
-            states.iter_mut().filter(|(label, _)| *label == state).for_each(|(_, count)| *count += 1);
+        for snapshot in services.store.project_snapshots().await? {
+            for counts in snapshot.services.iter().map(|it| availability(&snapshot, it, &hosts, now)) {
+                desired += u64::from(counts.required);
+                ready += u64::from(counts.ready.min(counts.required));
+                states
+                    .iter_mut()
+                    .filter(|(it, _)| *it == label(counts.state))
+                    .for_each(|(_, count)| *count += 1);
+            }
         }
         let outcomes = &services.outcomes;
         let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
@@ -80,38 +84,13 @@ impl HostingMetrics {
     }
 }
 
-/// Returns the state label for a service with `working` working replicas. `is_unobservable` means that none of its
-/// hosts can report.
-fn service_state(counts: &ServiceCounts, working: u32, is_unobservable: bool) -> &'static str {
-    match (counts.desired, working) {
-        (0, _) => "stopped",
-        (desired, working) if working >= desired => "working",
-        (_, 0) if is_unobservable && !counts.by_host.is_empty() => "stranded",
-        (_, 0) => "failed",
-        _ => "degraded",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn service_state_follows_known_replica_states() {
-        let service_on = |desired, hosts: &[&str]| ServiceCounts {
-            desired,
-            by_host: hosts.iter().map(|host| (host.parse().unwrap(), (1, 1))).collect(),
-        };
-        for (counts, working, is_unobservable, label) in [
-            (service_on(0, &[]), 0, true, "stopped"),
-            (service_on(2, &["hst_1", "hst_2"]), 2, false, "working"),
-            (service_on(2, &["hst_1", "hst_2"]), 1, false, "degraded"),
-            (service_on(2, &["hst_1"]), 0, false, "failed"),
-            (service_on(2, &["hst_1"]), 0, true, "stranded"),
-            // A service that never started serving is on no host.
-            (service_on(2, &[]), 0, true, "failed"),
-        ] {
-            assert_eq!(service_state(&counts, working, is_unobservable), label, "{counts:?}");
+const fn label(state: ServiceState) -> &'static str {
+    match state {
+        ServiceState::Healthy | ServiceState::Running | ServiceState::Completed | ServiceState::Updating => {
+            "working"
+        }
+        ServiceState::Degraded | ServiceState::Failed | ServiceState::Stranded | ServiceState::Stopped => {
+            state.as_str()
         }
     }
 }

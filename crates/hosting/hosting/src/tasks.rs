@@ -51,6 +51,7 @@ async fn list(
         service,
         name,
         before,
+        active_since: None,
         unfinished: false,
         limit: Some(limit),
     };

@@ -3,6 +3,7 @@
 pub(super) mod rules;
 
 use cli_base::args::{ConfirmFlags, Global};
+use cli_base::conditions;
 use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
@@ -50,6 +51,7 @@ fn table(domains: &[Domain]) -> String {
     let row = |it: &Domain| {
         vec![
             sanitize(&it.url),
+            conditions::cell(&it.conditions),
             sanitize(&format!("{}/{}:{}", it.project, it.service, it.port)),
             it.backends.to_string(),
             sanitize(&it.source),
@@ -58,7 +60,7 @@ fn table(domains: &[Domain]) -> String {
         ]
     };
     let mut text = output::table(
-        &["url", "service", "backends", "source", "certificate", "expires"],
+        &["url", "health", "service", "backends", "source", "certificate", "expires"],
         domains.iter().map(row),
     );
     for domain in domains {

@@ -3,6 +3,7 @@
 mod upgrades;
 
 use cli_base::args::{Format, Global};
+use cli_base::conditions;
 use cli_base::confirmation::confirm;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
@@ -55,6 +56,7 @@ async fn list(args: &HostsList, global: &Global) -> Result<(), Failure> {
             let head = [
                 "name",
                 "state",
+                "health",
                 "replicas",
                 "engine",
                 "cpu",
@@ -76,6 +78,7 @@ fn row(host: &Host) -> Vec<String> {
     vec![
         sanitize(&host.name),
         state(host),
+        conditions::cell(&host.conditions),
         format!("{}/{}", host.ready, host.replicas),
         or_dash(host.engine.as_deref()),
         host.cpu_used.map_or_else(|| "-".to_owned(), |share| format!("{:.0} %", share * 100.0)),
@@ -153,6 +156,7 @@ fn details(host: &Host) -> String {
         ("name", sanitize(&host.name)),
         ("id", host.id.clone()),
         ("state", format!("{}{since}", state(host))),
+        ("health", conditions::cell(&host.conditions)),
         ("replicas", format!("{} of {} ready", host.ready, host.replicas)),
         ("sync", format!("{sync} (generation {})", host.generation)),
         ("address", or_dash(host.address.as_deref())),
@@ -173,9 +177,10 @@ fn details(host: &Host) -> String {
     ];
     lines.extend(host.clock_skew_ms.map(|skew| ("clock", format!("{skew} ms off"))));
     let problems = host.problems.iter().map(|problem| format!("\n  {}", sanitize(problem)));
+    let head = key_value_lines(&lines) + &super::services::condition_lines(&host.conditions);
     match host.problems.is_empty() {
-        true => key_value_lines(&lines),
-        false => key_value_lines(&lines) + "\n\nproblems" + &problems.collect::<String>(),
+        true => head,
+        false => head + "\n\nproblems" + &problems.collect::<String>(),
     }
 }
 

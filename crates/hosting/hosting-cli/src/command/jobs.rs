@@ -1,6 +1,7 @@
 //! `muster jobs`: the jobs that services define, one-off runs, and the history of runs.
 
 use cli_base::args::{Format, Global};
+use cli_base::conditions;
 use cli_base::failure::Failure;
 use cli_base::input::duration;
 use cli_base::output;
@@ -36,11 +37,14 @@ async fn list(args: &JobsList, global: &Global) -> Result<(), Failure> {
             job.pre_deploy.then(|| "pre-deploy".to_owned()).into_iter().chain(schedule).collect();
         let triggers = if triggers.is_empty() { "on demand".to_owned() } else { triggers.join(", ") };
         let last = job.last_run.as_ref().map(|it| format!("{} {}", it.state, it.created_at));
-        vec![name(job), triggers, or_dash(job.next_run_at.as_deref()), or_dash(last.as_deref())]
+        let health = conditions::cell(&job.conditions);
+        vec![name(job), health, triggers, or_dash(job.next_run_at.as_deref()), or_dash(last.as_deref())]
     };
     let table = || match list.items.is_empty() {
         true => "No jobs yet. Define them under x-muster.jobs of a service.".to_owned(),
-        false => output::table(&["job", "runs", "next run", "last run"], list.items.iter().map(row)),
+        false => {
+            output::table(&["job", "health", "runs", "next run", "last run"], list.items.iter().map(row))
+        }
     };
     output::value(args.output.format, &list, table, || list.items.iter().map(name).collect())
 }

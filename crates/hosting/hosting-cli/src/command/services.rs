@@ -1,6 +1,8 @@
 //! `muster services` and `muster ps`: services, their releases and replicas. Changes are in `super::scale`.
 
+use api_base::status::Condition;
 use cli_base::args::Global;
+use cli_base::conditions;
 use cli_base::failure::Failure;
 use cli_base::output;
 use cli_base::output::sanitize;
@@ -13,7 +15,8 @@ use crate::args::services::{ServicesArgs, ServicesList, ServicesShow, ServicesVe
 use crate::client;
 
 /// Columns of the service table.
-pub(super) const COLUMNS: [&str; 7] = ["service", "state", "ready", "release", "image", "ports", "hosts"];
+pub(super) const COLUMNS: [&str; 8] =
+    ["service", "state", "health", "ready", "release", "image", "ports", "hosts"];
 
 pub fn services(args: ServicesArgs, global: &Global) -> Result<(), Failure> {
     let runtime = runtime()?;
@@ -55,12 +58,25 @@ pub(super) fn service_row(service: &Service) -> Vec<String> {
     vec![
         full_name(service),
         service.state.clone(),
+        conditions::cell(&service.conditions),
         format!("{}/{}", service.ready, service.wanted),
         service.release.map_or_else(|| "-".to_owned(), |number| number.to_string()),
         sanitize(&service.image),
         or_dash(Some(&service.ports.join(", "))),
         or_dash(Some(&hosts.into_iter().collect::<Vec<_>>().join(", "))),
     ]
+}
+
+/// The conditions that are not true, as a paragraph to append to a table; empty if there are none.
+pub(super) fn condition_lines<'a>(all: impl IntoIterator<Item = &'a Condition>) -> String {
+    let mut all: Vec<_> = all.into_iter().cloned().collect();
+    // A condition that another one masks repeats its message.
+    let mut messages = std::collections::BTreeSet::new();
+    all.retain(|it| messages.insert(it.message.clone()));
+    match conditions::lines(&all) {
+        lines if lines.is_empty() => String::new(),
+        lines => format!("\n\n{}", lines.join("\n")),
+    }
 }
 
 async fn show(args: &ServicesShow, global: &Global) -> Result<(), Failure> {
@@ -74,11 +90,12 @@ fn details(service: &Service) -> String {
         ("service", full_name(service)),
         ("id", service.id.clone()),
         ("state", format!("{}, {} of {} replicas ready", service.state, service.ready, service.wanted)),
+        ("health", conditions::cell(&service.conditions)),
         ("waits for", or_dash(service.waits_for.as_deref())),
         ("release", service.release.map_or_else(|| "-".to_owned(), |number| number.to_string())),
         ("image", sanitize(&service.image)),
         ("ports", or_dash(Some(&service.ports.join(", ")))),
-    ]);
+    ]) + &condition_lines(&service.conditions);
     if service.replicas.is_empty() && service.release.is_none() {
         let project = sanitize(&service.project);
         return format!(

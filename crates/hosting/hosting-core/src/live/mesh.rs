@@ -8,7 +8,7 @@ use super::LiveHosts;
 
 impl LiveHosts {
     /// Whether a host reports that it has no interface, or that its tunnels to all connected peers are down.
-    pub(crate) fn is_mesh_failed(&self, id: &HostId) -> bool {
+    pub fn is_mesh_failed(&self, id: &HostId) -> bool {
         let hosts = lock(&self.hosts);
         let Some(status) = hosts.get(id).and_then(|it| it.state.metrics.as_ref()?.mesh.as_ref()) else {
             return false;

@@ -53,7 +53,8 @@ pub struct HostTracker {
     pub(crate) cpu_used: Option<f64>,
     pub(crate) skew_ms: Option<i64>,
     pub degraded: bool,
-    pub(crate) alerts: Vec<String>,
+    /// Incidents, each with the time when it last occurred.
+    pub(crate) alerts: Vec<(UnixMillis, String)>,
     /// Latest reports of the assigned replicas.
     pub(crate) reports: BTreeMap<ReplicaId, ReplicaReport>,
 }

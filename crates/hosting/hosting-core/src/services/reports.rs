@@ -279,8 +279,8 @@ impl Services {
         tracing::warn!(host = %id, "host {id}: {text}");
         self.live.with_entry(id, |entry| {
             let alerts = &mut entry.state.alerts;
-            alerts.retain(|it| *it != text);
-            alerts.push(text);
+            alerts.retain(|(_, it)| *it != text);
+            alerts.push((clock::now(), text));
             if alerts.len() > MAX_ALERTS {
                 alerts.remove(0);
             }

@@ -30,6 +30,8 @@ pub struct Host {
     /// Last reported version of the host agent.
     pub agent_version: String,
     pub mode: HostMode,
+    /// When it entered maintenance; `None` in every other mode.
+    pub maintenance_since: Option<UnixMillis>,
     /// Host paths that containers may mount. Empty allows none.
     pub allowed_paths: Vec<String>,
     /// Set after a restore: the host creates and updates but removes nothing until an operator confirms (STATE-7, R32).

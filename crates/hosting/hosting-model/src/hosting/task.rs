@@ -45,6 +45,8 @@ pub struct TaskDetails {
     pub release_id: Option<ReleaseId>,
     /// The image name that a build pushes, without a tag.
     pub repository: Option<String>,
+    /// The engine name of the volume whose containers a backup stops.
+    pub stops_volume: Option<String>,
 }
 
 states! {

@@ -1,5 +1,6 @@
 //! Converts ingress state to API types.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use host_proto::desired::{HttpRoute, Section};
@@ -11,8 +12,14 @@ use hosting_core::live::LiveHosts;
 use hosting_model::hosting::Host;
 use hosting_model::hosting::ingress::{Certificate, Claim, Settings, name_covers};
 use hosting_model::states::{CertificateSource, CertificateState, DomainProtocol, DomainSource};
+use model::alert::Owner;
+use model::condition::{Condition, Subject};
 use scheduler::certificates::{best, renew_at, unobtainable};
+use scheduler::conditions::domain::DomainFacts;
 use server_base::clock::{self, rfc3339};
+use store::StoreError;
+
+use crate::context::Context;
 
 /// Returns a warning about hosts that predate access rules.
 pub(super) fn outdated_warning(hosts: &[String]) -> Option<String> {
@@ -25,15 +32,45 @@ pub(super) fn outdated_warning(hosts: &[String]) -> Option<String> {
     })
 }
 
-/// `outdated` names the hosts that predate access rules.
-pub(super) fn domains(snapshot: &Snapshot, outdated: &[String]) -> Vec<Domain> {
+pub(super) fn domains(context: &Context, snapshot: &Snapshot) -> Vec<Domain> {
+    let with_condition = |(domain, condition): (Domain, Condition)| Domain {
+        conditions: context.status.json(&subject(&domain), vec![condition]),
+        ..domain
+    };
+    evaluate(context, snapshot).into_iter().map(with_condition).collect()
+}
+
+/// Lists each name of each project once, with its worst condition.
+pub(crate) async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
+    let snapshot = context.services.ingress.snapshot().await?;
+    let mut domains = evaluate(&context, &snapshot);
+    domains.sort_by_key(|(domain, condition)| (subject(domain), Reverse(condition.health())));
+    domains.dedup_by_key(|(domain, _)| subject(domain));
+    let to_subject = |(domain, condition): (Domain, Condition)| {
+        Subject::new(subject(&domain), Owner::Project(domain.project), "/domains", vec![condition])
+    };
+    Ok(domains.into_iter().map(to_subject).collect())
+}
+
+fn subject(domain: &Domain) -> String {
+    format!("{}/{}", domain.project, domain.name)
+}
+
+fn evaluate(context: &Context, snapshot: &Snapshot) -> Vec<(Domain, Condition)> {
+    let outdated = context.services.ingress.hosts_without_access_rules(snapshot);
     let routes = scheduler::ingress::routes(&snapshot.rows.domains, |it| {
         own_address(it).filter(|_| snapshot.is_reachable(&it.host_id))
     });
-    routes.iter().map(|(claim, route)| domain(snapshot, claim, route, outdated)).collect()
+    routes.iter().map(|(claim, route)| domain(snapshot, claim, route, &outdated)).collect()
 }
 
-fn domain(snapshot: &Snapshot, claim: &Claim<'_>, route: &HttpRoute, outdated: &[String]) -> Domain {
+/// `outdated` names the hosts that predate access rules.
+fn domain(
+    snapshot: &Snapshot,
+    claim: &Claim<'_>,
+    route: &HttpRoute,
+    outdated: &[String],
+) -> (Domain, Condition) {
     let (spec, settings) = (claim.domain, &snapshot.rows.settings);
     let (scheme, port, default_port) =
         if spec.https { ("https", settings.https_port, 443) } else { ("http", settings.http_port, 80) };
@@ -58,13 +95,26 @@ fn domain(snapshot: &Snapshot, claim: &Claim<'_>, route: &HttpRoute, outdated: &
     if spec.https {
         add_certificate(snapshot, &mut domain);
     }
-    if snapshot.rows.rules.iter().any(|it| name_covers(&it.name, &spec.name)) {
+    let has_rules = snapshot.rows.rules.iter().any(|it| name_covers(&it.name, &spec.name));
+    let now = clock::now();
+    let condition = scheduler::conditions::domain::condition(&DomainFacts {
+        name: &spec.name,
+        https: spec.https,
+        certificate: best(&snapshot.rows.certificates, &spec.name, now),
+        order_error: domain.error.as_deref(),
+        acme_directory: &settings.acme_directory,
+        ingress_hosts: &snapshot.hosts,
+        has_online_ingress: snapshot.primary.is_some(),
+        has_outdated_ingress: has_rules && !outdated.is_empty(),
+        now,
+    });
+    if has_rules {
         domain.error = outdated_warning(outdated).or(domain.error);
     }
     if snapshot.primary.is_none() {
         domain.error = Some("no ingress host is online; see `muster ingress status`".to_owned());
     }
-    domain
+    (domain, condition)
 }
 
 fn add_certificate(snapshot: &Snapshot, domain: &mut Domain) {

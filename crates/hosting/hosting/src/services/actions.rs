@@ -42,9 +42,7 @@ pub(super) async fn list(
     let mut items = Vec::new();
     for project in projects.into_iter().filter(|it| caller.can_access_project(&it.name)) {
         let Some(snapshot) = context.store.project(project.id.as_str()).await? else { continue };
-        items.extend(
-            snapshot.services.iter().map(|it| service_json::service(&context, &snapshot, it, &hosts)),
-        );
+        items.extend(service_json::services(&context, &snapshot, &hosts).await?);
     }
     Ok(Json(ServiceList { items }))
 }
@@ -61,7 +59,11 @@ pub(super) async fn show(
 ) -> Result<Json<ServiceJson>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
     let (snapshot, service) = find_service(&context, &project, &name).await?;
-    Ok(Json(service_json::service(&context, &snapshot, &service, &hosts)))
+    let found = service_json::services(&context, &snapshot, &hosts)
+        .await?
+        .into_iter()
+        .find(|it| it.name == service.name);
+    found.map(Json).ok_or_else(|| ApiError::not_found(format!("there is no service {project}/{name}")))
 }
 
 /// Lists the releases of a service.

@@ -6,18 +6,18 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use host_proto::id::HostId;
-use host_proto::message::{DockerFacts, OrphanedVolume};
+use host_proto::message::DockerFacts;
 use hosting_api::hosts::{
     ChangeHost, CreatedJoinToken, Host as HostJson, HostList, HostLog, HostLogLine, JoinToken as TokenJson,
     JoinTokenList, NewJoinToken,
 };
 use hosting_core::live::{LiveHostStatus, disks};
-use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Phase, ProjectSnapshot, Replica};
+use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId};
 use hosting_model::states::{HostLogLevel, HostLogSource, HostState};
 use hosting_store::{HostChange, HostRemovalOutcome, RemovalGuard};
 use model::{LabelChange, Role, TokenHash, UnixMillis};
 use scheduler::Presence;
+use scheduler::conditions::host::{HostFacts, conditions, problems};
 use server_base::clock;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
@@ -28,16 +28,11 @@ use server_base::http::version::{IfMatch, WithEtag};
 use super::plans;
 use crate::context::plans::{DryRun, preview};
 use crate::context::{Context, find_host};
-use crate::services::service_json::HostPresence;
 
 /// Default lifetime of a join token (JOIN-9).
 const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(60 * 60);
 const MAX_TOKEN_TTL_SECS: u64 = 7 * SECS_PER_DAY;
 const SECS_PER_DAY: u64 = 24 * 60 * 60;
-/// Maximum number of a host's failed or pending items that are listed individually.
-const MAX_LISTED_ITEMS: usize = 100;
-/// Clock skew above which a problem is reported (R9).
-const MAX_SKEW_MS: i64 = 5_000;
 
 /// Lists hosts.
 #[utoipa::path(get, path = "/hosts", operation_id = "list_hosts", tag = "hosts",
@@ -319,35 +314,14 @@ async fn token_json(context: &Context, token: JoinToken, now: UnixMillis) -> Res
 }
 
 async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<HostJson, ApiError> {
-    let mut status = context.services.live.status(&host.id);
-    let mut replicas = Vec::new();
-    let leftover = context.services.orphaned_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
-    let leftover = leftover.unwrap_or_default();
-    let mut volumes: Vec<String> =
-        unknown_volumes_problem(&leftover).into_iter().filter(|_| caller.scope().is_none()).collect();
-    for snapshot in context.store.projects_on(host.id.clone()).await? {
-        if !caller.can_access_project(&snapshot.project.name) {
-            // These messages name containers, volumes and networks.
-            if !(status.items.is_empty() && status.alerts.is_empty()) {
-                status.alerts = vec!["it has problems that only a role without a scope can see".to_owned()];
-                status.items = Default::default();
-            }
-            continue;
-        }
-        volumes.extend(shadowed_volume_problems(&snapshot, &host.id, &leftover));
-        replicas.extend(
-            snapshot
-                .replicas
-                .iter()
-                .filter(|it| it.host_id == host.id && !snapshot.is_completed(it))
-                .cloned(),
-        );
-    }
-    let desired = replicas.iter().filter(|it| it.is_active()).count();
-    // Readiness is unknown while the host or its engine is unreachable.
-    let is_known = HostPresence::new(&context.services.live, &host.id, host.name.clone()).is_known();
-    let is_serving = |it: &&Replica| is_known && it.phase == Phase::Serving && it.is_ready();
-    let ready = replicas.iter().filter(is_serving).count();
+    let status = context.services.live.status(&host.id);
+    let projects = context.store.projects_on(host.id.clone()).await?;
+    let upgrade = crate::conditions::recent_upgrade(context).await?;
+    let facts = crate::conditions::host_facts(context, &host, &projects, upgrade.as_ref()).await?;
+    let conditions = context.status.json(&host.name, conditions(&facts));
+    let facts = redact_for_caller(caller, facts);
+    let problems = problems(&facts);
+    let (desired, ready) = (facts.replicas().count(), facts.ready());
     let disks = disks::latest(&host.facts, status.metrics.as_ref());
     let disk = disks::image_disk(&disks, engine(&host, &status).or(host.facts.docker.as_ref()));
     let engine = engine(&host, &status).map(|it| it.version.clone());
@@ -376,10 +350,8 @@ async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<Hos
         ready: saturating_u32(ready),
         generation: status.generation,
         in_sync: status.in_sync,
-        problems: problems(&host, &status, &replicas, context.services.live.timers.offline_after)
-            .into_iter()
-            .chain(volumes)
-            .collect(),
+        problems,
+        conditions,
         clock_skew_ms: status.skew_ms,
         joined_at: rfc3339(host.joined_at),
         last_seen: status.last_seen.or(host.last_seen).map(rfc3339),
@@ -393,39 +365,18 @@ async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<Hos
     })
 }
 
-/// Describes leftover volumes that this server does not know.
-fn unknown_volumes_problem(leftover: &[OrphanedVolume]) -> Option<String> {
-    let unowned: Vec<&str> =
-        leftover.iter().filter(|it| it.host_id.is_none()).map(|it| it.name.as_str()).collect();
-    let (first, rest) = unowned.split_first()?;
-    let named = match rest.len() {
-        0 => format!("the volume {first}"),
-        1 => format!("the volumes {first} and {}", rest[0]),
-        more => format!("the volume {first} and {more} more"),
-    };
-    Some(format!(
-        "it has {named}, unknown to this server; redeploy a project to adopt its volumes, or remove \
-         unused ones with docker volume rm"
-    ))
-}
-
-/// Describes project volumes that have a same-named leftover volume, created when this machine was a different host.
-fn shadowed_volume_problems(
-    snapshot: &ProjectSnapshot,
-    host: &HostId,
-    leftover: &[OrphanedVolume],
-) -> Vec<String> {
-    let project = &snapshot.project.name;
-    let local = snapshot.volumes.iter().filter(|it| it.host_id == *host && !it.pending_deletion);
-    let shadowed = local.filter_map(|it| {
-        let other = scheduler::leftover::from_other_host(project, &it.spec.name, leftover)?;
-        Some(format!(
-            "volume {} of {project} was created empty; the data may be in {}, created when this machine \
-             was a different host",
-            it.spec.name, other.name
-        ))
-    });
-    shadowed.collect()
+/// Leaves out the facts that name the containers, volumes and networks of projects outside the caller's scope.
+fn redact_for_caller<'a>(caller: &Caller, mut facts: HostFacts<'a>) -> HostFacts<'a> {
+    let all = facts.projects.len();
+    facts.projects.retain(|it| caller.can_access_project(&it.project.name));
+    if facts.projects.len() < all && !(facts.items.is_empty() && facts.incidents.is_empty()) {
+        facts.incidents = vec!["it has problems that only a role without a scope can see".to_owned()];
+        facts.items.clear();
+    }
+    if caller.scope().is_some() {
+        facts.leftover_volumes.retain(|it| it.host_id.is_some());
+    }
+    facts
 }
 
 /// Returns the state shown for a host.
@@ -443,71 +394,6 @@ fn engine<'a>(host: &'a Host, status: &'a LiveHostStatus) -> Option<&'a DockerFa
         Some(_) => status.engine.as_ref(),
         None => host.facts.docker.as_ref(),
     }
-}
-
-/// Lists a host's problems, most severe first.
-fn problems(
-    host: &Host,
-    status: &LiveHostStatus,
-    replicas: &[Replica],
-    offline_after: Duration,
-) -> Vec<String> {
-    let mut problems = status.alerts.clone();
-    match (status.connected_at, host.last_seen) {
-        (Some(_), _) => {}
-        // Hosts usually reconnect quickly, so the host still counts as online.
-        (None, Some(_)) if status.online => {
-            problems.push("disconnected less than a minute ago; its containers keep running".to_owned());
-        }
-        (None, Some(_)) => {
-            problems.push("not connected; its containers keep running unchanged".to_owned());
-        }
-        (None, None) if clock::now().since(host.joined_at) < offline_after => {}
-        (None, None) => {
-            problems.push(
-                "joined but never connected; check that its agent is running, and the agent log".to_owned(),
-            );
-        }
-    }
-    let has_connected = status.connected_at.is_some() || host.last_seen.is_some();
-    if has_connected && engine(host, status).is_none() {
-        problems.push("the container engine is not responding; start it, or install Docker".to_owned());
-    }
-    if host.adopting {
-        // The count is known only while the host is connected.
-        let unknown = match (status.connected_at, status.unknown_replicas) {
-            (None, _) => String::new(),
-            (Some(_), 1) => " (1 unknown container)".to_owned(),
-            (Some(_), count) => format!(" ({count} unknown containers)"),
-        };
-        problems.push(format!(
-            "removals are suspended because the server's data is older than the host's state{unknown}; \
-             allow them with muster hosts set {} --adopting=false",
-            host.name
-        ));
-    }
-    if status.degraded {
-        problems.push("connected, but reconciliation is stalled; check the agent log".to_owned());
-    }
-    for item in status.items.iter().take(MAX_LISTED_ITEMS) {
-        let reason = item.error.as_deref().unwrap_or("waiting");
-        problems.push(format!("{}: {reason}", item.name));
-    }
-    if status.items.len() > MAX_LISTED_ITEMS {
-        problems.push(format!("{} more similar problems", status.items.len() - MAX_LISTED_ITEMS));
-    }
-    if let Some(skew) = status.skew_ms.filter(|skew| skew.abs() > MAX_SKEW_MS) {
-        let (seconds, direction) = (skew.abs() / 1000, if skew > 0 { "ahead" } else { "behind" });
-        problems.push(format!("its clock is {seconds} s {direction}"));
-    }
-    problems.extend(disks::problems(&disks::latest(&host.facts, status.metrics.as_ref())));
-    let failing = replicas.iter().filter(|it| it.phase == Phase::Serving && !it.is_ready()).count();
-    match failing {
-        0 => {}
-        1 => problems.push("1 replica is failing".to_owned()),
-        _ => problems.push(format!("{failing} replicas are failing")),
-    }
-    problems
 }
 
 fn saturating_u32(count: usize) -> u32 {

@@ -1,0 +1,4 @@
+-- When a host entered maintenance, which limits how long that suppresses alerts. NULL in every other mode.
+ALTER TABLE host ADD COLUMN maintenance_since INTEGER;
+
+UPDATE host SET maintenance_since = coalesce(last_seen, joined_at) WHERE mode = 'maintenance';

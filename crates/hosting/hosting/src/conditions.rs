@@ -1,0 +1,113 @@
+//! Loads what `scheduler::conditions` needs to judge services, hosts and jobs. Lists, pages and alerts all come here.
+
+use hosting_core::live::disks;
+use hosting_core::services::image_updates::wants_updates;
+use hosting_model::hosting::{Host, ProjectSnapshot, Service, Task, TaskKind};
+use hosting_store::tasks::TaskFilter;
+use hosting_store::upgrades::Upgrade;
+use model::condition::Condition;
+use scheduler::conditions::FAILURE_RETENTION;
+use scheduler::conditions::host::HostFacts;
+use scheduler::conditions::job::{self, RECENT_RUNS};
+use scheduler::conditions::replica::{BACKUP_LIMIT, Hosts};
+use scheduler::conditions::service::{self, ServiceFacts};
+use server_base::clock;
+use store::StoreError;
+
+use crate::context::Context;
+
+/// Returns the conditions of a project's services, in their order.
+pub(crate) async fn of_services(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    hosts: &Hosts,
+) -> Result<Vec<Vec<Condition>>, StoreError> {
+    let (store, project, now) = (&context.store, &snapshot.project.id, clock::now());
+    let deployments = store.latest_deployments(project.clone(), now.before(FAILURE_RETENTION)).await?;
+    let mut backups = Vec::new();
+    if !snapshot.volumes.is_empty() && !snapshot.replicas.iter().all(|it| snapshot.is_working(it)) {
+        // Projects can share a volume, so this includes the backups of other projects.
+        let active_since = Some(now.before(BACKUP_LIMIT));
+        backups = store
+            .tasks(TaskFilter { kinds: vec![TaskKind::Backup], active_since, ..TaskFilter::default() })
+            .await?;
+    }
+    let image_checks =
+        if wants_updates(snapshot) { store.image_checks(project.clone()).await? } else { Vec::new() };
+    let update = context.services.automatic_image_update(snapshot, &image_checks).await;
+    let facts = ServiceFacts {
+        snapshot,
+        hosts,
+        deployments: &deployments,
+        backups: &backups,
+        image_checks: &image_checks,
+        is_image_update_due: snapshot.deployment.is_some() || matches!(update, Ok(Some(_))),
+        now,
+    };
+    Ok(snapshot.services.iter().map(|it| service::conditions(&facts, it)).collect())
+}
+
+/// Returns the latest upgrade of agents, if it is recent.
+pub(crate) async fn recent_upgrade(context: &Context) -> Result<Option<Upgrade>, StoreError> {
+    let oldest = clock::now().before(FAILURE_RETENTION);
+    Ok(context.store.upgrades(None, 1).await?.pop().filter(|it| it.finished_at.is_none_or(|at| at > oldest)))
+}
+
+/// Collects the facts about a host. `projects` must include those that have something on it.
+pub(crate) async fn host_facts<'a>(
+    context: &Context,
+    host: &'a Host,
+    projects: &'a [ProjectSnapshot],
+    upgrade: Option<&Upgrade>,
+) -> Result<HostFacts<'a>, StoreError> {
+    let live = &context.services.live;
+    let leftover = context.services.orphaned_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
+    let has_failed =
+        |upgrade: &&Upgrade| upgrade.plan.hosts.iter().any(|it| it.id == host.id && it.has_failed());
+    let status = live.status(&host.id);
+    Ok(HostFacts {
+        host,
+        presence: live.host_presence(host),
+        is_connected: status.connected_at.is_some(),
+        offline_after: live.timers.offline_after,
+        projects: projects.iter().filter(|it| it.is_on(&host.id)).collect(),
+        disk_problems: disks::problems(&disks::latest(&host.facts, status.metrics.as_ref())),
+        incidents: status.alerts,
+        items: status.items,
+        leftover_volumes: leftover.unwrap_or_default(),
+        unknown_replicas: status.unknown_replicas,
+        is_stalled: status.degraded,
+        is_mesh_failed: live.is_mesh_failed(&host.id),
+        skew_ms: status.skew_ms,
+        failed_upgrade: upgrade.filter(has_failed).map(|it| it.id),
+        now: clock::now(),
+    })
+}
+
+/// A job that a service defines.
+pub(crate) struct JobStatus {
+    /// `project/service/job`.
+    pub(crate) subject: String,
+    pub(crate) condition: Condition,
+    pub(crate) last_run: Option<Task>,
+}
+
+pub(crate) async fn of_job(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    service: &Service,
+    name: &str,
+) -> Result<JobStatus, StoreError> {
+    let filter = TaskFilter {
+        kinds: TaskKind::JOBS.to_vec(),
+        project: Some(snapshot.project.name.clone()),
+        service: Some(service.name.clone()),
+        name: Some(name.to_owned()),
+        limit: Some(RECENT_RUNS),
+        ..TaskFilter::default()
+    };
+    let runs = context.store.tasks(filter).await?;
+    let subject = format!("{}/{name}", service::subject(snapshot, service));
+    let condition = job::condition(&subject, &runs, clock::now());
+    Ok(JobStatus { subject, condition, last_run: runs.into_iter().next() })
+}

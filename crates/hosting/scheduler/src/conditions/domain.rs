@@ -1,0 +1,141 @@
+//! The condition of a domain: it is served, with a certificate that is not about to expire.
+
+use std::time::Duration;
+
+use hosting_model::hosting::Host;
+use hosting_model::hosting::ingress::Certificate;
+use model::UnixMillis;
+use model::alert::Rule;
+use model::condition::Condition;
+
+use crate::certificates::renew_at;
+
+/// How long before expiry to alert, capped at a quarter of the certificate's lifetime.
+const WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
+
+/// What the server knows about a domain.
+#[derive(Debug, Clone, Copy)]
+pub struct DomainFacts<'a> {
+    pub name: &'a str,
+    pub https: bool,
+    pub certificate: Option<&'a Certificate>,
+    /// Why a certificate that is due was not issued.
+    pub order_error: Option<&'a str>,
+    pub acme_directory: &'a str,
+    pub ingress_hosts: &'a [Host],
+    pub has_online_ingress: bool,
+    /// It has access rules, and an ingress host is too old to enforce them.
+    pub has_outdated_ingress: bool,
+    pub now: UnixMillis,
+}
+
+/// Computes a domain's condition.
+pub fn condition(facts: &DomainFacts<'_>) -> Condition {
+    let DomainFacts { name, certificate, now, .. } = *facts;
+    let rule = Rule::CertificateExpiring;
+    let unserved = |reason, cause: &str| {
+        Condition::unmet(rule, reason, format!("Domain {name} is not served: {cause}."))
+            .next_step("muster ingress status")
+    };
+    if !facts.has_online_ingress {
+        let cause = facts.ingress_hosts.first().map(|host| (Rule::HostOffline, host.name.clone()));
+        return Condition { cause, ..unserved("no_ingress", "no ingress host is online") };
+    }
+    if facts.has_outdated_ingress {
+        return unserved("ingress_outdated", "an ingress host is too old for its access rules");
+    }
+    let unmet =
+        |reason, text: &str| Condition::unmet(rule, reason, format!("The certificate of {name} {text}."));
+    let condition = match (certificate, facts.order_error) {
+        _ if !facts.https => return Condition::met(rule),
+        (Some(it), _) if it.not_after <= now => unmet("expired", "has expired"),
+        (Some(it), _) if warn_at(it, facts.acme_directory) <= now => {
+            let hours = it.not_after.since(now).as_secs() / 3600;
+            let left =
+                if hours < 48 { format!("{} h", hours + 1) } else { format!("{} days", hours / 24 + 1) };
+            unmet("expiring", &format!("expires within {left}")).since(warn_at(it, facts.acme_directory))
+        }
+        (Some(_), Some(_)) => unmet("order_failed", "could not be renewed"),
+        (Some(_), None) => return Condition::met(rule),
+        (None, Some(_)) => unmet("order_failed", "could not be ordered"),
+        // An attempt that hangs times out, and then has an error.
+        (None, None) => {
+            Condition::unknown(rule, "ordering", format!("The certificate of {name} is being ordered."))
+                .expected()
+        }
+    };
+    let next_step = match facts.order_error {
+        Some(_) => format!("muster domains retry '{name}'"),
+        None => "muster ingress certificates list".to_owned(),
+    };
+    condition.detail(facts.order_error.unwrap_or_default()).next_step(next_step)
+}
+
+fn warn_at(certificate: &Certificate, directory: &str) -> UnixMillis {
+    let near_expiry = certificate
+        .not_after
+        .before(WARNING_PERIOD.min(certificate.not_after.since(certificate.not_before) / 4));
+    // A CA can ask for a later renewal.
+    if certificate.acme_directory.is_some() {
+        near_expiry.max(renew_at(certificate, directory))
+    } else {
+        near_expiry
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY: i64 = 86_400_000;
+
+    fn certificate(days: i64, directory: Option<&str>, suggested: Option<i64>) -> Certificate {
+        Certificate {
+            id: "crt_1".parse().unwrap(),
+            names: Vec::new(),
+            chain_pem: String::new(),
+            issuer: String::new(),
+            acme_directory: directory.map(str::to_owned),
+            not_before: UnixMillis(0),
+            not_after: UnixMillis(days * DAY),
+            created_at: UnixMillis(0),
+            suggested_renewal: suggested.map(|it| UnixMillis(it * DAY)),
+        }
+    }
+
+    #[test]
+    fn the_warning_comes_after_the_renewal_was_due() {
+        let warning_day =
+            |days, directory, suggested| warn_at(&certificate(days, directory, suggested), "ca").0 / DAY;
+        assert_eq!(
+            [
+                warning_day(365, None, None),
+                warning_day(90, Some("ca"), None),
+                warning_day(8, Some("ca"), None)
+            ],
+            [351, 76, 6]
+        );
+        assert_eq!(warning_day(90, Some("ca"), Some(80)), 80);
+    }
+
+    #[test]
+    fn a_failed_renewal_is_a_problem_before_the_certificate_expires() {
+        let served = certificate(90, Some("ca"), None);
+        let reason = |day, order_error| {
+            let facts = DomainFacts {
+                name: "shop.test",
+                https: true,
+                certificate: Some(&served),
+                order_error,
+                acme_directory: "ca",
+                ingress_hosts: &[],
+                has_online_ingress: true,
+                has_outdated_ingress: false,
+                now: UnixMillis(day * DAY),
+            };
+            condition(&facts).reason
+        };
+        let reasons = [reason(65, None), reason(65, Some("CAA")), reason(80, None), reason(90, None)];
+        assert_eq!(reasons, ["", "order_failed", "expiring", "expired"]);
+    }
+}
