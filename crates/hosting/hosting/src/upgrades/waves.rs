@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use host_proto::upgrade::UpgradePhase::{Downloading, Failed, RolledBack, Upgraded};
+use host_proto::upgrade::UpgradePhase::{Downloading, Failed, Upgraded};
 use host_proto::upgrade::UpgradeStatus;
 use hosting_model::states::UpgradeState;
 use hosting_store::upgrades::HostState::{Pending, Skipped, Started};
@@ -27,15 +27,12 @@ pub(super) fn is_active(host: &HostProgress) -> bool {
     matches!(host.state, Started(phase) if !phase.is_final())
 }
 
-fn has_failed(host: &HostProgress) -> bool {
-    matches!(host.state, Started(Failed | RolledBack))
-}
-
-/// The state of an upgrade that has ended.
+/// The state of an upgrade that has ended. One that reached no host has failed.
 pub(super) fn outcome(plan: &Plan, cancelled: bool) -> UpgradeState {
-    match (plan.hosts.iter().any(has_failed), cancelled) {
+    match (plan.hosts.iter().any(HostProgress::has_failed), cancelled) {
         (true, _) => UpgradeState::Failed,
         (false, true) => UpgradeState::Cancelled,
+        (false, false) if plan.hosts.iter().all(|it| it.state == Skipped) => UpgradeState::Failed,
         (false, false) => UpgradeState::Done,
     }
 }
@@ -113,7 +110,7 @@ pub(super) fn step(
 
 #[cfg(test)]
 mod tests {
-    use host_proto::upgrade::UpgradePhase::{self, Unchanged};
+    use host_proto::upgrade::UpgradePhase::{self, RolledBack, Unchanged};
 
     use super::*;
 
@@ -166,6 +163,13 @@ mod tests {
         assert_eq!(waves(&mut plan, |name| if name == "h3" { RolledBack } else { Upgraded }), [1, 3]);
         assert_eq!(outcome(&plan, false).as_str(), "failed");
         assert_eq!(plan.hosts.iter().filter(|it| it.state == Skipped).count(), 26);
+    }
+
+    #[test]
+    fn an_upgrade_that_reached_no_host_has_failed() {
+        let mut plan = plan(3, 50);
+        assert!(step(&mut plan, false, UnixMillis(0), |_| Readiness::Offline));
+        assert_eq!(outcome(&plan, false).as_str(), "failed");
     }
 
     #[test]

@@ -63,12 +63,7 @@ pub(super) async fn upgrades(verb: HostUpgradesVerb, global: &Global) -> Result<
         HostUpgradesVerb::List(args) => {
             let list = client(&args.connection, global)?.host_upgrades().await?;
             let row = |it: &HostUpgrade| {
-                let done = it
-                    .hosts
-                    .iter()
-                    .filter(|host| matches!(host.state.as_str(), "upgraded" | "unchanged"))
-                    .count();
-                let hosts = format!("{done}/{}", it.hosts.len());
+                let hosts = format!("{}/{}", upgraded_hosts(it), it.hosts.len());
                 vec![
                     it.id.to_string(),
                     sanitize(&it.state),
@@ -149,8 +144,16 @@ async fn follow(client: &Client, mut upgrade: HostUpgrade) -> Result<HostUpgrade
     Ok(upgrade)
 }
 
+/// The number of hosts that run the new binary.
+fn upgraded_hosts(upgrade: &HostUpgrade) -> usize {
+    upgrade.hosts.iter().filter(|it| matches!(it.state.as_str(), "upgraded" | "unchanged")).count()
+}
+
 fn print(format: Format, upgrade: &HostUpgrade) -> Result<(), Failure> {
-    let text = || format!("{}\nUpgrade {}: {}", table(upgrade), upgrade.id, sanitize(&upgrade.state));
+    let hosts = format!("{} of {}", upgraded_hosts(upgrade), pluralize(upgrade.hosts.len(), "host", "hosts"));
+    let text = || {
+        format!("{}\nUpgrade {}: {}, {hosts} upgraded", table(upgrade), upgrade.id, sanitize(&upgrade.state))
+    };
     output::value(format, upgrade, text, || vec![upgrade.id.to_string()])
 }
 
