@@ -66,12 +66,23 @@ pub fn from_effective(config: &AgentConfigMap) -> Vec<Pipeline> {
     if !resources.is_empty() {
         return from_resources(&resources, &resources);
     }
-    let mut budget = Budget::default();
-    let files = config.config_map.iter().filter(|(name, _)| *name != "raw" || config.config_map.len() == 1);
-    let root =
-        document::merge(files.filter_map(|(name, file)| drift::read_effective(name, file, &mut budget)?));
+    let root = effective_root(config);
     let side = Side::of(root.as_deref());
     graph(&side, &side)
+}
+
+fn effective_root(config: &AgentConfigMap) -> Option<Arc<Node>> {
+    let mut budget = Budget::default();
+    let files = config.config_map.iter().filter(|(name, _)| *name != "raw" || config.config_map.len() == 1);
+    document::merge(files.filter_map(|(name, file)| drift::read_effective(name, file, &mut budget)?))
+}
+
+/// Whether an agent's effective configuration turns off the metrics that show its pipelines' throughput.
+pub fn disables_own_metrics(config: &AgentConfigMap) -> bool {
+    effective_root(config).is_some_and(|root| {
+        let level = root.at(&["service", "telemetry", "metrics", "level"]).and_then(Node::text);
+        level.is_some_and(|it| it.eq_ignore_ascii_case("none"))
+    })
 }
 
 /// Returns the graphs of a Bridge's resources. A resource that the new revision omits is kept, so it is not marked as

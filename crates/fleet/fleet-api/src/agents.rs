@@ -68,6 +68,10 @@ pub struct AgentQuery {
     /// `healthy`, `unhealthy` or `unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
+    /// Only agents for which this condition is false or unknown: `Connected`, `Healthy`, `Delivering`, `Configured`,
+    /// `InSync` or `Approved`. `any` selects all that need attention.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
     /// State of its configuration: `in sync`, `offered`, `applying`, `failed`, `drifted`, `not configurable` or
     /// `unmanaged`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -92,7 +96,19 @@ pub struct AgentQuery {
 impl AgentQuery {
     /// Returns the URL query string, without the question mark; empty if no field is set.
     pub fn to_query_string(&self) -> String {
-        let Self { selector, q, state, health, config_state, config, replaced, sort, limit, cursor } = self;
+        let Self {
+            selector,
+            q,
+            state,
+            health,
+            condition,
+            config_state,
+            config,
+            replaced,
+            sort,
+            limit,
+            cursor,
+        } = self;
         let text = |name: &'static str, value: &Option<String>| {
             value.as_ref().map(|value| format!("{name}={}", api_base::client::percent_encode(value)))
         };
@@ -101,6 +117,7 @@ impl AgentQuery {
             text("q", q),
             text("state", state),
             text("health", health),
+            text("condition", condition),
             text("config_state", config_state),
             text("config", config),
             replaced.map(|replaced| format!("replaced={replaced}")),
@@ -187,6 +204,34 @@ pub struct AgentSummary {
     #[serde(default)]
     #[schema(required)]
     pub config: AgentConfig,
+    /// Whether it works, the worst condition first. Conditions that do not apply to it are left out.
+    #[serde(default)]
+    #[schema(required)]
+    pub conditions: Vec<api_base::status::Condition>,
+    /// The exporters that make `Delivering` false. The agent itself may report them as healthy.
+    #[serde(default)]
+    #[schema(required)]
+    pub failing_exporters: Vec<FailingExporter>,
+}
+
+/// An exporter that does not deliver, according to the Collector's own metrics.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FailingExporter {
+    /// Such as `otlp/backend`.
+    pub id: String,
+    /// Such as `logs`.
+    pub signal: String,
+    /// Whether it queues or drops its data.
+    pub message: String,
+    /// When it began to fail (RFC 3339).
+    pub since: String,
+}
+
+impl FailingExporter {
+    /// Whether it is the exporter with this ID in the pipeline with this name.
+    pub fn is(&self, pipeline: &str, id: &str) -> bool {
+        self.id == id && pipeline.split('/').next() == Some(&self.signal)
+    }
 }
 
 /// An agent's assigned configuration and its state.

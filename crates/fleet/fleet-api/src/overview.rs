@@ -43,6 +43,32 @@ pub struct Overview {
     #[serde(default)]
     #[schema(required)]
     pub failures: Vec<Failure>,
+    /// The agents whose conditions need attention.
+    #[serde(default)]
+    #[schema(required)]
+    pub attention: Attention,
+}
+
+/// The agents whose conditions need attention.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Attention {
+    /// Number of agents with at least one such condition.
+    pub agents: u64,
+    /// The number for each condition, the worst first.
+    pub conditions: Vec<ConditionCount>,
+}
+
+/// How many agents have one condition that needs attention.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ConditionCount {
+    /// The condition's type, such as `Delivering`.
+    #[serde(rename = "type")]
+    pub condition_type: String,
+    /// `critical` or `warning` if the condition is false, and otherwise `unknown`.
+    #[schema(value_type = api_base::states::ObjectHealth)]
+    pub health: String,
+    /// Number of agents.
+    pub agents: u64,
 }
 
 /// Agent counts by configuration state.

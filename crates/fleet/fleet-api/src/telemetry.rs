@@ -25,7 +25,7 @@ pub struct Pipeline {
     /// `added`, `removed` or `changed` by the revision.
     #[schema(value_type = Option<states::ChangeKind>, required)]
     pub change: Option<String>,
-    /// As reported by the agent.
+    /// As reported by the agent, unless its own metrics show that an exporter is `not delivering`.
     #[schema(required)]
     pub health: Option<PipelineHealth>,
     /// Receivers, and connectors from other pipelines.
@@ -47,7 +47,7 @@ pub struct PipelineNode {
     /// `added` to or `removed` from this pipeline by the revision, or `changed` in its settings.
     #[schema(value_type = Option<states::ChangeKind>, required)]
     pub change: Option<String>,
-    /// As reported by the agent.
+    /// As reported by the agent, unless its own metrics show that an exporter is `not delivering`.
     #[schema(required)]
     pub health: Option<PipelineHealth>,
     /// For the pipeline's signal. Pipelines of one signal that share a component share its counts.

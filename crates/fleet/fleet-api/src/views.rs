@@ -51,6 +51,9 @@ pub struct ViewQuery {
     /// Health.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
+    /// A condition that is false or unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
     /// State of the configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_state: Option<String>,

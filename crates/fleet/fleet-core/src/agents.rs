@@ -6,6 +6,7 @@ mod detail;
 pub(crate) mod expiry;
 pub(crate) mod heartbeat;
 mod messages;
+pub(crate) mod monitor;
 pub mod sessions;
 pub(crate) mod silence;
 mod summary;

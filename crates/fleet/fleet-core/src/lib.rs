@@ -3,7 +3,6 @@
 //! protocol handler, and `runtime` assembles the features.
 
 pub mod agents;
-mod alerts;
 pub mod assignments;
 mod cluster;
 mod components;

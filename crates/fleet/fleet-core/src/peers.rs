@@ -32,7 +32,6 @@ pub mod route {
     pub(crate) const RESTARTABLE: &str = "/restartable";
     pub(crate) const RETRY: &str = "/retry";
     pub(crate) const SESSIONS: &str = "/sessions";
-    pub(crate) const STALLED: &str = "/stalled";
     pub(crate) const SYNC: &str = "/sync";
     pub(crate) const THROUGHPUT: &str = "/throughput";
     pub(crate) const VALIDATE: &str = "/validate";

@@ -200,7 +200,6 @@ impl Runtime {
     /// Starts the rollouts and the other tasks that only the leader runs.
     pub fn lead(&self, base: &server_base::Context) {
         self.configs.become_leader();
-        crate::alerts::start(base, &self.server);
         base.supervise("trust cleanup", &(self.store.clone(), base.history.clone()), trust::task::prune);
         base.supervise("agent restarts", &self.server, crate::restarts::run);
         base.supervise("agent expiry", self, agents::expiry::run);
@@ -255,6 +254,7 @@ impl Runtime {
 
     fn start_tasks(&self, base: &server_base::Context) {
         base.supervise("silent agents", &self.server, agents::silence::run);
+        base.supervise("agent monitor", &self.server, agents::monitor::run);
         base.supervise("server heartbeat", self, crate::agents::heartbeat::run);
         base.supervise("agent trust", &self.server, trust::task::run);
         if self.store.is_shared() {

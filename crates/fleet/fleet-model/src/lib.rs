@@ -5,6 +5,7 @@ extern crate model;
 
 pub mod agent;
 pub mod assignment;
+pub mod condition;
 pub mod failures;
 pub mod health;
 pub mod remote_config;

@@ -2,12 +2,12 @@
 //! `list` and `row` read, and `forget` deletes. `attributes`, `posting` and `select` implement the selector index.
 
 pub mod affected;
-mod alert_groups;
 pub(crate) mod apply;
 mod attributes;
 mod by_name;
 pub(crate) mod cache;
 pub mod components;
+mod conditions;
 pub(crate) mod cursor;
 pub mod enrol;
 pub(crate) mod forget;
@@ -35,7 +35,6 @@ pub(crate) mod stats;
 mod targets;
 pub mod write;
 
-pub use alert_groups::{AlertGroup, AlertGroups};
 pub use cursor::{Cursor, InvalidCursor};
 pub use enrol::{EnrolOutcome, Enrolment};
 pub use forget::ForgetOutcome;

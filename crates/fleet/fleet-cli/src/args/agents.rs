@@ -52,9 +52,12 @@ pub(crate) struct AgentsList {
     /// Filter by connection state: connected, silent or disconnected
     #[arg(long, value_name = "STATE")]
     pub(crate) state: Option<String>,
-    /// Filter by health: healthy, unhealthy or unknown
+    /// Filter by reported health: healthy, unhealthy or unknown
     #[arg(long, value_name = "HEALTH")]
     pub(crate) health: Option<String>,
+    /// Filter by a condition that is false or unknown: Connected, Healthy, Delivering, Configured, InSync, Approved or any
+    #[arg(long, value_name = "TYPE")]
+    pub(crate) condition: Option<String>,
     /// Filter by configuration state: in sync, offered, applying, failed, drifted, not configurable or unmanaged
     #[arg(long, value_name = "STATE")]
     pub(crate) config_state: Option<String>,

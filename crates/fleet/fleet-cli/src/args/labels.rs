@@ -150,6 +150,9 @@ pub(crate) struct ViewsCreate {
     /// Filter by health: healthy, unhealthy or unknown
     #[arg(long, value_name = "HEALTH")]
     pub(crate) health: Option<String>,
+    /// Filter by a condition that is false or unknown
+    #[arg(long, value_name = "TYPE")]
+    pub(crate) condition: Option<String>,
     /// Filter by configuration state
     #[arg(long, value_name = "STATE")]
     pub(crate) config_state: Option<String>,

@@ -3,11 +3,13 @@
 use api_base::ClientError;
 use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};
-use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
+use cli_base::{conditions, output};
 use fleet_api::Client;
-use fleet_api::agents::{AgentConfig, AgentDetail, AgentPage, AgentQuery, AgentSummary, Attribute, Health};
+use fleet_api::agents::{
+    AgentConfig, AgentDetail, AgentPage, AgentQuery, AgentSummary, Attribute, FailingExporter, Health,
+};
 
 use super::configs::ensure_config_exists;
 use super::{agent_commands, history, labels, selection};
@@ -59,6 +61,7 @@ async fn fetch(client: &Client, args: &AgentsList) -> Result<AgentPage, Failure>
         q: args.query.clone(),
         state: args.state.clone(),
         health: args.health.clone(),
+        condition: args.condition.clone(),
         config_state: args.config_state.clone(),
         config: args.config.clone(),
         replaced: args.replaced.then_some(true),
@@ -122,7 +125,7 @@ fn row(agent: &AgentSummary) -> Vec<String> {
         text(&agent.version),
         text(&agent.host),
         agent.state.clone(),
-        health_text(agent.healthy).to_owned(),
+        health_cell(agent),
         config_text(&agent.config),
         text(&agent.last_seen),
         agent.instance_uid.clone(),
@@ -138,12 +141,14 @@ fn config_text(config: &AgentConfig) -> String {
     }
 }
 
-const fn health_text(healthy: Option<bool>) -> &'static str {
-    match healthy {
-        Some(true) => "healthy",
-        Some(false) => "unhealthy",
-        None => "unknown",
-    }
+fn has_condition(agent: &AgentSummary, condition_type: &str) -> bool {
+    agent.conditions.iter().any(|it| it.condition_type == condition_type)
+}
+
+/// An agent that has no fault, but says nothing about its health, is not called healthy.
+fn health_cell(agent: &AgentSummary) -> String {
+    let is_unreported = agent.healthy.is_none() && agent.conditions.iter().all(|it| it.status == "true");
+    if is_unreported { "not reported".to_owned() } else { conditions::cell(&agent.conditions) }
 }
 
 async fn show(args: AgentsShow, global: &Global) -> Result<(), Failure> {
@@ -196,6 +201,10 @@ fn detail_text(agent: &AgentDetail) -> String {
     add("version", summary.version.clone());
     add("host", summary.host.clone());
     add("state", Some(summary.state.clone()));
+    add("health", Some(health_cell(summary)));
+    if summary.state == "connected" && !has_condition(summary, "Delivering") {
+        add("delivery", Some("not measured: no own metrics show exported data".to_owned()));
+    }
     add("transport", summary.transport.clone());
     add("address", summary.peer_address.clone());
     add("connected since", summary.connected_since.clone());
@@ -211,10 +220,15 @@ fn detail_text(agent: &AgentDetail) -> String {
     add("remote config", config.map(|config| with_error(&config.status, config.error.as_deref())));
     add("replaces", summary.replaces.clone());
     add("replaced by", summary.replaced_by.clone());
+    let problems = conditions::lines(&summary.conditions);
+    if !problems.is_empty() {
+        lines.push("\nconditions".to_owned());
+        lines.extend(problems.iter().map(|line| format!("  {line}")));
+    }
     let is_outdated = agent.health.is_some() && agent.summary.healthy.is_none();
-    lines.push(if is_outdated { "\nhealth, as last reported" } else { "\nhealth" }.to_owned());
+    lines.push(if is_outdated { "\nhealth, as last reported" } else { "\nhealth, as reported" }.to_owned());
     match &agent.health {
-        Some(tree) => health_lines("", tree, 1, &mut lines),
+        Some(tree) => health_lines(&[], tree, &summary.failing_exporters, &mut lines),
         None => lines.push("  not reported".to_owned()),
     }
     lines.push("\nattributes".to_owned());
@@ -240,15 +254,24 @@ fn with_error(status: &str, error: Option<&str>) -> String {
     error.map_or_else(|| status.to_owned(), |error| format!("{status}: {error}"))
 }
 
-fn health_lines(name: &str, tree: &Health, depth: usize, lines: &mut Vec<String>) {
-    let status =
-        if tree.status.is_empty() { String::new() } else { format!(" ({})", sanitize(&tree.status)) };
-    let error =
-        if tree.last_error.is_empty() { String::new() } else { format!(": {}", sanitize(&tree.last_error)) };
-    let name = if name.is_empty() { "agent".to_owned() } else { sanitize(name) };
-    lines.push(format!("{}{name}: {}{status}{error}", "  ".repeat(depth), health_text(Some(tree.healthy))));
+/// Prints the component at `path`. A Collector reports an exporter as healthy while its backend is down.
+fn health_lines(path: &[&str], tree: &Health, failing: &[FailingExporter], lines: &mut Vec<String>) {
+    let failure = match path {
+        [pipeline, exporter] => (pipeline.strip_prefix("pipeline:").zip(exporter.strip_prefix("exporter:")))
+            .and_then(|(pipeline, id)| failing.iter().find(|it| it.is(pipeline, id))),
+        _ => None,
+    };
+    let state = if tree.healthy { "healthy" } else { "unhealthy" };
+    let state = match failure {
+        Some(failure) => format!("not delivering ({})", failure.message),
+        None if tree.status.is_empty() => state.to_owned(),
+        None => format!("{state} ({})", tree.status),
+    };
+    let text = with_error(&state, Some(tree.last_error.as_str()).filter(|error| !error.is_empty()));
+    let name = path.last().unwrap_or(&"agent");
+    lines.push(format!("{}{}: {}", "  ".repeat(path.len() + 1), sanitize(name), sanitize(&text)));
     for (name, component) in &tree.components {
-        health_lines(name, component, depth + 1, lines);
+        health_lines(&[path, &[name.as_str()]].concat(), component, failing, lines);
     }
 }
 

@@ -47,12 +47,13 @@ fn row(view: &View) -> Vec<String> {
 
 /// A query as the flags of `muster agents list`.
 fn query_text(query: &ViewQuery) -> String {
-    let ViewQuery { selector, q, state, health, config_state, config, sort, columns: _ } = query;
+    let ViewQuery { selector, q, state, health, condition, config_state, config, sort, columns: _ } = query;
     let flags = [
         ("selector", selector),
         ("query", q),
         ("state", state),
         ("health", health),
+        ("condition", condition),
         ("config-state", config_state),
         ("config", config),
         ("sort", sort),
@@ -64,10 +65,22 @@ fn query_text(query: &ViewQuery) -> String {
 }
 
 async fn create(args: ViewsCreate, global: &Global) -> Result<(), Failure> {
-    let ViewsCreate { name, selector, query, state, health, config_state, config, sort, output, connection } =
-        args;
+    let ViewsCreate {
+        name,
+        selector,
+        query,
+        state,
+        health,
+        condition,
+        config_state,
+        config,
+        sort,
+        output,
+        connection,
+    } = args;
     let columns = Vec::new();
-    let query = ViewQuery { selector, q: query, state, health, config_state, config, sort, columns };
+    let query =
+        ViewQuery { selector, q: query, state, health, condition, config_state, config, sort, columns };
     let client = client(&connection, global)?;
     if let Some(config) = &query.config {
         ensure_config_exists(&client, config).await?;

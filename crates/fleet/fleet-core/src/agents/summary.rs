@@ -56,6 +56,8 @@ pub(super) fn summary(row: fleet_model::AgentSummary, live: Option<&Session>) ->
         replaces: replaces.map(|uid| uid.to_string()),
         labels,
         config: AgentConfig::default(),
+        conditions: Vec::new(),
+        failing_exporters: Vec::new(),
     }
 }
 

@@ -49,7 +49,6 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
         )
         .route(route::RETRY, post(retry))
         .route(route::SESSIONS, post(find_sessions))
-        .route(route::STALLED, post(async |State(server): ServerState| Json(crate::alerts::stalled(&server))))
         .route(route::SYNC, post(sync))
         .route(
             route::THROUGHPUT,

@@ -7,6 +7,7 @@ use agent_config::secret::Scrubber;
 use fleet_model::assignment::apply_status::{apply_status, config_state};
 use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::assignment::{ApplyStatus, Desired, ReportedStatus, SlotContent};
+use fleet_model::condition::AWAITS_BATCH;
 use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, RemoteConfigStatus, Slot};
 use fleet_store::Rejection;
 use model::name::is_invisible;
@@ -18,7 +19,7 @@ use redact::{abbreviate, redact_message};
 
 use super::guard::{Bridge, Pods, Withheld};
 use crate::plan::Plan;
-use crate::plan::stack::{Outcome, Stack, Subject};
+use crate::plan::stack::{Outcome, Stack};
 
 /// Maximum length of a stored reason, in bytes.
 const MAX_REASON_BYTES: usize = 512;
@@ -126,15 +127,9 @@ impl ConfigTracker {
         self.status == RemoteConfigStatus::Applied && self.hash.as_deref() == Some(hash)
     }
 
-    /// Builds the agent's stack on the given base.
-    pub(super) fn stack_for(
-        &self,
-        plan: &Plan,
-        (uid, attributes): (opamp_proto::InstanceUid, &Attributes),
-        desired: Desired,
-    ) -> Option<Box<Stack>> {
-        let applied_hash = self.hash.as_deref().unwrap_or_default();
-        Stack::new(plan, Subject { uid, attributes, applied_hash }, desired).map(Box::new)
+    /// The hash in its last remote configuration status; empty if there is none.
+    pub(super) fn reported_hash(&self) -> &[u8] {
+        self.hash.as_deref().unwrap_or_default()
     }
 
     /// Records a reported description. `in_session` is whether the session stores it in full.
@@ -341,7 +336,7 @@ impl ConfigTracker {
             (ConfigState::Unmanaged, Desired::Waiting(id)) if is_rolled_back(id) => {
                 "the rollout was rolled back".to_owned()
             }
-            (ConfigState::Unmanaged, Desired::Waiting(_)) => "waiting for its batch".to_owned(),
+            (ConfigState::Unmanaged, Desired::Waiting(_)) => AWAITS_BATCH.to_owned(),
             _ if self.is_damped => {
                 "its attributes are changing too often; it keeps its current configuration for a minute"
                     .to_owned()

@@ -7,7 +7,7 @@ use agent_config::{ConfigFiles, bridge};
 use fleet_model::assignment::Desired;
 use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, Slot};
-use model::AssignmentId;
+use model::{AssignmentId, Attributes};
 use opamp_proto::Part;
 use opamp_proto::server::OfferState;
 use opamp_server::StatusReport;
@@ -15,7 +15,7 @@ use opamp_server::StatusReport;
 use super::{AgentUpdate, ConfigTracker, Configs};
 use crate::opamp::LiveAgent;
 use crate::plan::Plan;
-use crate::plan::stack::Stack;
+use crate::plan::stack::{Stack, Subject};
 
 impl Configs {
     /// Handles an agent's status report.
@@ -81,7 +81,7 @@ impl Configs {
         let winner = plan.winner(Slot::Config, uid, &attributes).filter(|_| approved);
         let desired = if approved { plan.desired(Slot::Config, uid, winner) } else { Desired::Unmanaged };
         let may_stack = plan.has_stacks() && approved && is_described(agent);
-        let stack = may_stack.then(|| tracker.stack_for(&plan, (uid, &attributes), desired)).flatten();
+        let stack = may_stack.then(|| self.stack_for(agent, &plan, &tracker, &attributes, desired)).flatten();
         let hash = |stack: &Option<Box<Stack>>| Some(stack.as_ref()?.offer(&plan, uid)?.hash().clone());
         let is_self_induced = report.is_some_and(|report| !report.is_first())
             && (desired != tracker.desired || hash(&stack) != hash(&tracker.stack));
@@ -128,9 +128,24 @@ impl Configs {
     fn restack(&self, agent: &LiveAgent, plan: &Plan, tracker: &mut ConfigTracker) {
         let stack = (plan.has_stacks() && is_described(agent)).then(|| {
             let attributes = agent.read(|session| tracker.attributes(session));
-            tracker.stack_for(plan, (agent.instance_uid(), &attributes), tracker.desired)
+            self.stack_for(agent, plan, tracker, &attributes, tracker.desired)
         });
         self.set_stack(agent, plan, tracker, stack.flatten(), false);
+    }
+
+    /// Builds an agent's stack on the given base.
+    fn stack_for(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        tracker: &ConfigTracker,
+        attributes: &Attributes,
+        desired: Desired,
+    ) -> Option<Box<Stack>> {
+        let (uid, applied_hash) = (agent.instance_uid(), tracker.reported_hash());
+        let running = self.ledger.lock().outline(uid).or_else(|| agent.data().is_idle().then(Arc::default));
+        Stack::new(plan, Subject { uid, attributes, applied_hash, running: running.as_ref() }, desired)
+            .map(Box::new)
     }
 
     /// Replaces an agent's stack and reports the layers that it lost. With `is_unknown`, reports every layer that it
@@ -184,7 +199,8 @@ impl Configs {
         if status.is_some() && lacks_base && !tracker.is_damped {
             self.restack(agent, &plan, tracker);
         }
-        if status.is_some() || tracker.pods.is_some() || matches!(tracker.desired, Desired::Clear(_)) {
+        let follows_health = tracker.pods.is_some() || agent.data().deferral().is_some();
+        if status.is_some() || follows_health || matches!(tracker.desired, Desired::Clear(_)) {
             self.offer(agent, &plan, tracker, Some(report));
         }
         tracker.needs_drift_check |= reports_config_after_offer(agent, report);

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use agent_config::effects::{Effect, effects};
 use agent_config::outline::Outline;
+pub use fleet_model::condition::HELD;
 use fleet_store::Store;
 use fleet_store::outlines::{AgentOutline, Confirmed, Outlines};
 use opamp_proto::InstanceUid;
@@ -14,9 +15,7 @@ use tokio::time::Instant;
 
 use crate::peers::{Notice, Peers, wrap};
 
-/// Starts the reason of an agent whose offer is held.
-pub const HELD: &str = "held: ";
-/// Separates the effects in that reason.
+/// Separates the effects in a reason that starts with [`HELD`].
 pub const SEPARATOR: &str = "; ";
 /// Agents choose their layers by their attributes, so the number of pairs needs a bound.
 const MAX_CACHED: usize = 4096;

@@ -13,6 +13,7 @@ use agent_config::secret::template::{Placeholder, Reference, Substitution, Templ
 use agent_config::{ConfigFile, ConfigFiles};
 use bytes::Bytes;
 use fleet_model::assignment::Desired;
+use fleet_model::condition::{MISSING_ATTRIBUTE, MISSING_VARIABLE, UNUSABLE_SECRET};
 use fleet_model::states::VariableSource as Source;
 use model::{Attributes, Labels, RevisionId};
 use opamp_proto::hash::sha256;
@@ -188,19 +189,19 @@ impl Composition {
     ) -> Result<Rendering, String> {
         let find = |it: &Variable| match self.lookup(it, labels, attributes) {
             Some((value, _)) => Ok(value),
-            None if it.is_attribute => {
-                Err(format!("it does not report the attribute {}; add a default", it.key))
-            }
-            None => {
-                Err(format!("it has no value for the variable {}; set that label or add a default", it.key))
-            }
+            None if it.is_attribute => Err(format!("{MISSING_ATTRIBUTE}{}; add a default", it.key)),
+            None => Err(format!("{MISSING_VARIABLE}{}; set that label or add a default", it.key)),
         };
         let secret = |placeholder: &Placeholder, name: &str| {
             let name = self.values.secrets.get(name).map_or(name, String::as_str);
             let index = secrets.index(name).ok_or_else(|| {
-                format!("secret {name:?} not found; set it with `muster configs secrets set {name}`")
+                format!(
+                    "{UNUSABLE_SECRET}{name:?} not found; set it with `muster configs secrets set {name}`"
+                )
             })?;
-            placeholder.check(secrets.at(index).1).map_err(|reason| format!("secret {name:?} {reason}"))?;
+            placeholder
+                .check(secrets.at(index).1)
+                .map_err(|reason| format!("{UNUSABLE_SECRET}{name:?} {reason}"))?;
             Ok::<_, String>(Value::Secret(index))
         };
         let value = |placeholder: &Placeholder| match &placeholder.reference {

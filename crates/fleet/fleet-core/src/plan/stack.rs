@@ -2,6 +2,8 @@
 //! resulting offer. The agent reports on the whole offer, and `Stack` derives a state for each part, so that a failure
 //! is attributed to the part that changed. Other agents have no stack.
 
+mod partial;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -27,6 +29,8 @@ pub(crate) struct Subject<'a> {
     pub(crate) attributes: &'a Attributes,
     /// The config hash that it reports.
     pub(crate) applied_hash: &'a [u8],
+    /// The outline of what it last applied, if that is known.
+    pub(crate) running: Option<&'a Arc<Outline>>,
 }
 
 /// The base or one layer.
@@ -65,6 +69,8 @@ pub(crate) struct Stack {
     /// The base comes first.
     pub(crate) parts: Vec<Part>,
     pub(crate) outcome: Outcome,
+    /// What the agent runs. If that is unknown, it may run any layer.
+    running: Option<Arc<Outline>>,
 }
 
 impl Part {
@@ -114,6 +120,11 @@ fn key(revisions: &[Option<RevisionId>]) -> Vec<Option<RevisionId>> {
     contributing.map(|(_, id)| *id).collect()
 }
 
+/// Whether an agent that reports this hash runs no remote configuration.
+fn is_blank(plan: &Plan, hash: &[u8]) -> bool {
+    hash.is_empty() || plan.is_empty_config(hash) || plan.local_only.hash() == hash
+}
+
 impl Stack {
     /// The stack of an approved agent whose base is `desired`; `None` if it has neither layers nor variables.
     pub(crate) fn new(plan: &Plan, agent: Subject<'_>, desired: Desired) -> Option<Self> {
@@ -132,7 +143,9 @@ impl Stack {
         let mut parts = Vec::with_capacity(1 + layers.len());
         parts.push(base);
         parts.extend(layers.into_iter().map(|(slot, desired)| Part::new(slot, desired)));
-        let mut stack = Self { parts, outcome: Outcome::Plain };
+        let running =
+            agent.running.cloned().or_else(|| is_blank(plan, agent.applied_hash).then(Arc::default));
+        let mut stack = Self { parts, outcome: Outcome::Plain, running };
         stack.resolve(plan, agent);
         Some(stack)
     }
@@ -149,7 +162,7 @@ impl Stack {
 
     /// Returns a stack with only a base that needs no rendering.
     pub(crate) fn plain(desired: Desired) -> Self {
-        Self { parts: vec![Part::new(Slot::Config, desired)], outcome: Outcome::Plain }
+        Self { parts: vec![Part::new(Slot::Config, desired)], outcome: Outcome::Plain, running: None }
     }
 
     fn resolve(&mut self, plan: &Plan, agent: Subject<'_>) {
@@ -174,32 +187,36 @@ impl Stack {
                 self.parts[index].refusal = refusal.map(Into::into);
             }
         }
-        for (index, revision) in self.revisions(plan, facts, None).into_iter().enumerate() {
-            self.parts[index].revision = revision;
+        let revisions = self.revisions(plan, facts, None);
+        self.parts.iter_mut().zip(&revisions).for_each(|(part, revision)| part.revision = *revision);
+        if revisions.iter().all(Option::is_none) {
+            self.outcome = self.emptied(plan).map_or(Outcome::Plain, Outcome::Emptied);
+            return;
         }
-        self.outcome = match self.parts.iter().any(|part| part.revision.is_some()) {
-            true => {
-                self.render(plan, facts, None).map(Arc::new).map_or_else(Outcome::Withheld, |rendering| {
-                    let offer = rendering.offer();
-                    Outcome::Rendered(rendering, offer)
-                })
+        self.outcome = match self.render_available(plan, facts, &revisions) {
+            Ok((rendering, omitted)) => {
+                for (index, reason) in omitted {
+                    let part = &mut self.parts[index];
+                    part.revision = None;
+                    // A revision that is being rolled out may no longer need the value.
+                    if part.pending(plan).is_none() {
+                        part.refusal = Some(reason.into());
+                    }
+                }
+                let rendering = Arc::new(rendering);
+                Outcome::Rendered(rendering.clone(), rendering.offer())
             }
-            false => self.emptied(plan).map_or(Outcome::Plain, Outcome::Emptied),
+            Err(reason) => Outcome::Withheld(reason),
         };
     }
 
     /// Whether layers can be offered without a base, because they would not replace an existing configuration.
     fn may_go_without_base(&self, plan: &Plan, agent: Subject<'_>) -> bool {
-        let is_blank = |hash: &[u8]| plan.is_empty_config(hash) || plan.local_only.hash() == hash;
         match self.base().desired {
             cleared @ Desired::Clear(_) => {
-                plan.offer(agent.uid, cleared).is_some_and(|it| is_blank(it.hash()))
+                plan.offer(agent.uid, cleared).is_some_and(|it| is_blank(plan, it.hash()))
             }
-            _ => {
-                agent.applied_hash.is_empty()
-                    || is_blank(agent.applied_hash)
-                    || is_baseless(agent.applied_hash)
-            }
+            _ => is_blank(plan, agent.applied_hash) || is_baseless(agent.applied_hash),
         }
     }
 
@@ -215,16 +232,20 @@ impl Stack {
         self.parts.iter().find(|part| matches!(part.desired, Desired::Clear(_)) && part.refusal.is_none())
     }
 
-    /// Renders the parts. `replacement` overrides the revision of one slot.
+    /// Renders the parts. `replacement` overrides the revision of one slot, which must not be left out.
     pub(crate) fn render(
         &self,
         plan: &Plan,
         (uid, attributes): (InstanceUid, &Attributes),
         replacement: Option<(Slot, RevisionId)>,
     ) -> Result<Rendering, String> {
-        let composition =
-            plan.compositions.get(plan, key(&self.revisions(plan, (uid, attributes), replacement)))?;
-        composition.render(&plan.secrets, plan.labels(uid), attributes)
+        let revisions = self.revisions(plan, (uid, attributes), replacement);
+        let (rendering, omitted) = self.render_available(plan, (uid, attributes), &revisions)?;
+        let is_replaced = |index: usize| replacement.is_some_and(|(slot, _)| self.parts[index].slot == slot);
+        omitted
+            .into_iter()
+            .find(|(index, _)| is_replaced(*index))
+            .map_or(Ok(rendering), |(_, reason)| Err(reason))
     }
 
     /// The revision of each part. A stage takes along the revisions that other parts are rolling out if it does not fit
@@ -384,6 +405,9 @@ impl Stack {
             (Some(cause), _) => (S::NotConfigurable, &**cause),
             _ if *state == S::NotConfigurable => (*state, reason.as_str()),
             (_, Desired::Waiting(_)) => (S::Unmanaged, "not released to this agent"),
+            (_, Desired::Revision(..)) if part.revision.is_none() => {
+                (S::Unmanaged, "not released to this agent")
+            }
             (_, Desired::Clear(_)) if is_done => (S::Unmanaged, "the layer was taken back"),
             _ if is_done || apply_status == Some(ApplyStatus::Failed) => (*state, reason.as_str()),
             _ if part.is_applied() && part.revision.is_some() => (S::InSync, ""),

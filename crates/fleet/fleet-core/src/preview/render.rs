@@ -2,9 +2,11 @@
 //! and the API, so it also covers agents that are offline or on another server.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use agent_config::ConfigFiles;
 use agent_config::layers::{Conflict, provides};
+use agent_config::outline::Outline;
 use bytes::Bytes;
 use fleet_api::agents::Offered;
 use fleet_api::layers::{RenderedConfig, RenderedPart, RenderedVariable};
@@ -24,6 +26,7 @@ pub struct StoredAgent {
     uid: InstanceUid,
     attributes: Attributes,
     applied_hash: Bytes,
+    running: Option<Arc<Outline>>,
 }
 
 impl Configs {
@@ -40,7 +43,7 @@ impl Configs {
         let agent = |(uid, [description, status]): (_, [Bytes; 2])| {
             let attributes = AgentDescription::decode(description).map(Attributes::from).unwrap_or_default();
             let applied_hash = RemoteConfigStatus::decode(status).unwrap_or_default().last_remote_config_hash;
-            (uid, StoredAgent { uid, attributes, applied_hash })
+            (uid, StoredAgent { uid, attributes, applied_hash, running: self.ledger.lock().outline(uid) })
         };
         Ok(self.store.descriptions(uids).await?.into_iter().map(agent).collect())
     }
@@ -63,7 +66,12 @@ impl StoredAgent {
     pub(super) fn stack(&self, plan: &Plan) -> Stack {
         let desired =
             plan.desired(Slot::Config, self.uid, plan.winner(Slot::Config, self.uid, &self.attributes));
-        let agent = Subject { uid: self.uid, attributes: &self.attributes, applied_hash: &self.applied_hash };
+        let agent = Subject {
+            uid: self.uid,
+            attributes: &self.attributes,
+            applied_hash: &self.applied_hash,
+            running: self.running.as_ref(),
+        };
         Stack::new(plan, agent, desired).unwrap_or_else(|| Stack::plain(desired))
     }
 

@@ -17,7 +17,7 @@ use super::query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, 
 use super::row::{self, COLUMNS, FROM};
 use super::search::{self, Search};
 use super::select::Selected;
-use super::{by_name, labels, pushdown};
+use super::{by_name, conditions, labels, pushdown};
 use crate::Store;
 
 impl Store {
@@ -41,6 +41,10 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
     let limit = query.limit.clamp(1, AgentQuery::MAX_LIMIT) as usize;
     let live = LiveEpochs::load(&transaction)?;
     let mut selected = Selected::within(&transaction, &query.selector, query.scope.as_ref())?;
+    if let Some(filter) = query.condition {
+        let matching = conditions::matching(&transaction, &selected, filter)?;
+        selected.restrict(true, matching);
+    }
     let last_id = last_id(&transaction)?;
     let mut condition = Condition::of(query);
     let is_plain = query.sort.key == SortKey::Name && !condition.is_filtered && Search::of(query).is_none();

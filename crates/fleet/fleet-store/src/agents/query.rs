@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use fleet_model::condition::ConditionFilter;
 use fleet_model::{AgentSummary, ConfigState, ConnectionState, Slot};
 use model::{AssignmentId, Scope, Selector};
 use opamp_proto::InstanceUid;
@@ -22,6 +23,8 @@ pub struct AgentQuery {
     pub state: Option<ConnectionState>,
     /// Only agents of this health.
     pub health: Option<HealthFilter>,
+    /// Only agents for which this condition is false or unknown.
+    pub condition: Option<ConditionFilter>,
     /// The slot that `config_state`, `assignment` and `waiting` refer to.
     pub slot: Slot,
     /// Only agents whose configuration is in this state.
@@ -55,6 +58,7 @@ impl Default for AgentQuery {
             text: None,
             state: None,
             health: None,
+            condition: None,
             slot: Slot::Config,
             config_state: None,
             config: None,

@@ -10,6 +10,7 @@ use fleet_api::agents::{
     ForgottenAgents,
 };
 use fleet_model::ConfigState;
+use fleet_model::condition::ConditionFilter;
 use fleet_store::{AgentQuery, AgentSort, ForgetOutcome, HealthFilter, SortKey};
 use model::{Role, Selector};
 use opamp_proto::InstanceUid;
@@ -18,10 +19,22 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParam};
 
+use crate::agent_conditions;
 use crate::context::{Context, instance_uid};
 
-const PARAMETERS: [&str; 10] =
-    ["selector", "q", "state", "health", "config_state", "config", "replaced", "sort", "limit", "cursor"];
+const PARAMETERS: [&str; 11] = [
+    "selector",
+    "q",
+    "state",
+    "health",
+    "condition",
+    "config_state",
+    "config",
+    "replaced",
+    "sort",
+    "limit",
+    "cursor",
+];
 /// Maximum length of a selector or search text, checked before parsing.
 const MAX_TEXT: usize = 4096;
 
@@ -35,7 +48,9 @@ pub(super) async fn list(
 ) -> Result<Json<AgentPage>, ApiError> {
     let query = AgentQuery { scope: caller.scope().cloned(), ..query(parameters)? };
     crate::context::check_selector(&caller, &query.selector)?;
-    Ok(Json(context.fleet.list(query).await?))
+    let mut page = context.fleet.list(query).await?;
+    agent_conditions::fill(&context, &mut page.items).await?;
+    Ok(Json(page))
 }
 
 fn query(parameters: Parameters) -> Result<AgentQuery, ApiError> {
@@ -57,6 +72,7 @@ fn query(parameters: Parameters) -> Result<AgentQuery, ApiError> {
         text: parameters.get("q").map(str::to_owned),
         state: parameters.parse("state", "connected, silent or disconnected", |text| text.parse().ok())?,
         health: parameters.parse("health", "healthy, unhealthy or unknown", health)?,
+        condition: parameters.parse("condition", ConditionFilter::CHOICES, ConditionFilter::parse)?,
         config_state: parameters.parse("config_state", &config_state_choices(), |text| text.parse().ok())?,
         config: parameters.get("config").map(str::to_owned),
         include_replaced: parameters
@@ -129,6 +145,7 @@ pub(super) async fn show(
 ) -> Result<Json<AgentDetail>, ApiError> {
     let uid = instance_uid(&uid)?;
     let mut agent = context.fleet.detail(uid).await?.ok_or_else(|| agent_not_found(uid))?;
+    agent_conditions::fill(&context, std::slice::from_mut(&mut agent.summary)).await?;
     let hashes = [
         agent.offered.as_mut().map(|it| &mut it.hash),
         agent.effective_config.as_mut().map(|it| &mut it.hash),

@@ -30,8 +30,9 @@ pub(super) async fn show(State(context): State<Context>, caller: Caller) -> Resu
         secure: _,
         ca_pem: _,
     } = context.info.clone();
-    let ((stats, failures), rollouts) =
-        tokio::try_join!(load_stats(&context, &caller), rollouts(&context, &caller))?;
+    let attention = async { Ok(crate::agent_conditions::count(&context, caller.scope().cloned()).await?) };
+    let ((stats, failures), rollouts, attention) =
+        tokio::try_join!(load_stats(&context, &caller), rollouts(&context, &caller), attention)?;
     let fleet_store::AgentCounts { connected, silent, disconnected, unhealthy, total, .. } = stats.agents;
     let count_of = |state| stats.configs.get(&state).copied().unwrap_or(0);
     let config = ConfigCounts {
@@ -55,6 +56,7 @@ pub(super) async fn show(State(context): State<Context>, caller: Caller) -> Resu
         rollouts,
         versions: stats.versions.into_iter().take(MAX_LISTED as usize).map(version_count).collect(),
         failures: failures.into_iter().map(failure).collect(),
+        attention,
     }))
 }
 

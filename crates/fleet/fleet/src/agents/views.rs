@@ -5,6 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use fleet_api::views::{NewView, View, ViewList, ViewQuery};
 use fleet_model::ConfigState;
+use fleet_model::condition::ConditionFilter;
 use fleet_store::{AgentSort, CreateViewOutcome, ViewRow};
 use model::name::check_visible;
 use model::{Role, Selector};
@@ -77,7 +78,17 @@ pub(super) async fn remove(
 
 /// Validates and serialises a query. Rejects invisible characters and anything that the agent list would reject.
 fn validate_query(query: &ViewQuery) -> Result<String, ApiError> {
-    let ViewQuery { selector, q, state, health: health_filter, config_state, config, sort, columns } = query;
+    let ViewQuery {
+        selector,
+        q,
+        state,
+        health: health_filter,
+        condition,
+        config_state,
+        config,
+        sort,
+        columns,
+    } = query;
     let field_error = |field: &str, detail: String| {
         ApiError::unprocessable(Some(format!("query.{field}")), format!("{field} {detail}"))
     };
@@ -111,6 +122,7 @@ fn validate_query(query: &ViewQuery) -> Result<String, ApiError> {
         |text| text.parse::<ConfigState>().is_ok(),
         &config_state_choices(),
     )?;
+    require("condition", condition, |text| ConditionFilter::parse(text).is_some(), ConditionFilter::CHOICES)?;
     require("sort", sort, |text| AgentSort::parse(text).is_some(), &sort_choices())?;
     let is_column =
         |name: &String| (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());

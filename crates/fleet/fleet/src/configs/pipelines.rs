@@ -4,9 +4,11 @@ use agent_config::collector::Area;
 use agent_config::graph::{self, ChangeKind, Component};
 use axum::Json;
 use axum::extract::State;
+use fleet_api::agents::FailingExporter;
 use fleet_api::telemetry::{Pipeline, PipelineGraph, PipelineHealth, PipelineNode};
 use fleet_core::configs::config_tracker::sanitize_text;
-use fleet_core::telemetry::Window;
+use fleet_core::telemetry::{Window, throughput};
+use fleet_model::ConnectionState;
 use opamp_proto::Part;
 use opamp_proto::wire::{ComponentHealth, EffectiveConfig, Message};
 use server_base::clock::rfc3339;
@@ -16,6 +18,7 @@ use server_base::http::request::{Parameters, PathParam};
 
 use super::drafts::run_blocking;
 use super::revisions::{find, load_revision};
+use crate::agent_conditions::failing_exporters;
 use crate::context::Context;
 
 /// Shows the pipelines of an agent's effective configuration, with component health and throughput.
@@ -29,7 +32,10 @@ pub(super) async fn agent_pipelines(
 ) -> Result<Json<PipelineGraph>, ApiError> {
     let uid = crate::context::instance_uid(&uid)?;
     let agent = context.store.get_agent(uid).await?;
-    let parts = agent.ok_or_else(|| ApiError::not_found(format!("agent {uid} not found")))?.parts;
+    let agent = agent.ok_or_else(|| ApiError::not_found(format!("agent {uid} not found")))?;
+    let (parts, is_connected) = (agent.parts, agent.summary.state == ConnectionState::Connected);
+    let states = context.store.agent_states(vec![uid]).await?;
+    let failing = states.get(&uid).map(failing_exporters).unwrap_or_default();
     let build_graph = move || {
         let config =
             parts.get(Part::EffectiveConfig).and_then(|bytes| EffectiveConfig::decode(bytes.clone()).ok());
@@ -37,9 +43,26 @@ pub(super) async fn agent_pipelines(
             graph::from_effective(&config.and_then(|config| config.config_map).unwrap_or_default());
         let health = parts.get(Part::Health).and_then(|bytes| ComponentHealth::decode(bytes.clone()).ok());
         let window = context.configs.telemetry.read(uid, Window::clone);
-        json(&pipelines, health.as_ref(), window.as_ref())
+        let mut graph = json(&pipelines, health.as_ref(), window.as_ref());
+        graph.pipelines.iter_mut().for_each(|pipeline| correct_health(pipeline, &failing, is_connected));
+        graph
     };
     Ok(Json(run_blocking(build_graph).await?))
+}
+
+/// A Collector reports an exporter as healthy while its backend is down, and an absent one reports nothing new.
+fn correct_health(pipeline: &mut Pipeline, failing: &[FailingExporter], is_connected: bool) {
+    for node in &mut pipeline.exporters {
+        if let Some(failure) = failing.iter().find(|it| it.is(&pipeline.name, &node.id)) {
+            let (status, error) = ("not delivering".to_owned(), Some(failure.message.clone()));
+            node.health = Some(PipelineHealth { healthy: false, status, error });
+            pipeline.health.clone_from(&node.health);
+        }
+    }
+    let nodes = pipeline.receivers.iter_mut().chain(&mut pipeline.processors).chain(&mut pipeline.exporters);
+    for health in nodes.map(|node| &mut node.health).chain([&mut pipeline.health]) {
+        health.take_if(|it| it.healthy && !is_connected);
+    }
 }
 
 /// Shows the pipelines of a revision, marked with what it changes.
@@ -87,7 +110,7 @@ fn json(
             health: child(health, area.as_str(), id).map(health_json),
             throughput: window
                 .filter(|_| *area != Area::Connector)
-                .and_then(|it| it.throughput(*area, id, signal)),
+                .and_then(|it| throughput(it, *area, id, signal)),
         };
         let [receivers, processors, exporters] =
             one.lists.each_ref().map(|list| list.iter().map(node).collect());

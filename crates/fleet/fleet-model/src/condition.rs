@@ -1,0 +1,363 @@
+//! The conditions of an agent. A condition that nothing can be known about by design is left out: `Healthy` for an
+//! agent without the capability, `Delivering` for one whose own metrics have never shown traffic, and `Configured` and
+//! `InSync` for one that has no assignment. A condition is unknown when evidence that was expected is missing.
+
+pub mod groups;
+pub mod monitor;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use model::alert::Rule;
+use model::alert::notify::sanitize_line;
+use model::condition::{Condition, Health, Status};
+use model::{Labels, UnixMillis};
+use opamp_proto::wire::AgentCapabilities as Bit;
+use opamp_proto::{AgentCapabilities, InstanceUid};
+
+use self::monitor::{DeliveryState, Findings};
+use crate::assignment::delivery::{Cause, Failure};
+use crate::trust::Approval;
+use crate::{ConfigPlacement, ConfigState, ConnectionState};
+
+/// An agent's types of condition.
+pub const RULES: [Rule; 6] = [
+    Rule::AgentsGone,
+    Rule::AgentsUnhealthy,
+    Rule::AgentsNotDelivering,
+    Rule::AgentsNotConfigured,
+    Rule::AgentsDrifted,
+    Rule::AgentsPending,
+];
+
+/// The health status of a Muster supervisor that has nothing to run.
+pub const IDLE_STATUS: &str = "no configuration";
+/// Starts the reason of an agent whose offer is held.
+pub const HELD: &str = "held: ";
+/// The reason of an agent that a rollout in progress has not reached.
+pub const AWAITS_BATCH: &str = "waiting for its batch";
+/// Starts the reason of an agent that lacks a variable. The key follows.
+pub const MISSING_VARIABLE: &str = "it has no value for the variable ";
+/// Starts the reason of an agent that lacks an attribute.
+pub const MISSING_ATTRIBUTE: &str = "it does not report the attribute ";
+/// Starts the reason of an agent whose secret is missing or unusable.
+pub const UNUSABLE_SECRET: &str = "secret ";
+
+/// Maximum number of exporters or layers in a message.
+const MAX_NAMED: usize = 3;
+
+/// Everything that an agent's conditions depend on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Agent {
+    pub uid: InstanceUid,
+    /// `service.name`; may be empty.
+    pub name: String,
+    /// `host.name`; may be empty.
+    pub host: String,
+    pub labels: Labels,
+    pub state: ConnectionState,
+    /// When it fell silent or disconnected.
+    pub absent_since: Option<UnixMillis>,
+    /// Whether it sent a disconnect message.
+    pub has_departed: bool,
+    pub is_replaced: bool,
+    /// Whether its enrolment token is for agents that come and go.
+    pub is_ephemeral: bool,
+    pub is_token_revoked: bool,
+    pub approval: Approval,
+    pub approval_since: Option<UnixMillis>,
+    pub capabilities: AgentCapabilities,
+    /// As last reported.
+    pub healthy: Option<bool>,
+    /// Whether its health status is [`IDLE_STATUS`].
+    pub is_idle: bool,
+    /// When its reported health last changed.
+    pub health_since: Option<UnixMillis>,
+    /// The error with which it became unhealthy.
+    pub health_error: String,
+    pub config: ConfigPlacement,
+    /// The layers that it cannot be given, each with the reason.
+    pub missing_layers: BTreeMap<String, String>,
+    pub findings: Findings,
+}
+
+/// Selects agents by a condition that is false or unknown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConditionFilter {
+    /// Any condition that needs attention.
+    Any,
+    /// One type, also while a change is in progress.
+    Type(Rule),
+}
+
+impl ConditionFilter {
+    /// The accepted values, for error messages.
+    pub const CHOICES: &str = "Connected, Healthy, Delivering, Configured, InSync, Approved or any";
+
+    /// Parses `any` or a condition's type, in any case.
+    pub fn parse(text: &str) -> Option<Self> {
+        let rule = RULES.into_iter().find(|rule| rule.condition_type().eq_ignore_ascii_case(text));
+        rule.map(Self::Type).or_else(|| text.eq_ignore_ascii_case("any").then_some(Self::Any))
+    }
+
+    pub fn matches(self, conditions: &[Condition]) -> bool {
+        conditions.iter().any(|it| match self {
+            Self::Any => it.health().needs_attention(),
+            Self::Type(rule) => it.rule == rule && it.health() > Health::Inactive,
+        })
+    }
+}
+
+impl ConfigPlacement {
+    /// Whether the agent has an offer that it has neither applied nor rejected, and that waits for no person.
+    pub fn is_unapplied(&self) -> bool {
+        matches!(self.state, ConfigState::Offered | ConfigState::Applying) && !self.is_held()
+    }
+
+    fn is_held(&self) -> bool {
+        self.state == ConfigState::Offered && self.reason.starts_with(HELD)
+    }
+}
+
+/// Returns an agent's conditions. Their details quote the agent, so mask known secrets before showing them.
+pub fn conditions(agent: &Agent) -> Vec<Condition> {
+    let name = &agent.display_name();
+    if let Some((reason, text)) = agent.retirement() {
+        let retired = Condition::unmet(Rule::AgentsGone, reason, format!("{name} {text}."));
+        return vec![retired.since(agent.absent_since).next_step(agent.command("agents forget")).expected()];
+    }
+    let connected = agent.connected(name);
+    if agent.approval == Approval::Pending {
+        let pending =
+            Condition::unmet(Rule::AgentsPending, "pending", format!("{name} is waiting for approval."));
+        let pending = pending.since(agent.approval_since).next_step(agent.command("certificates approve"));
+        return vec![connected, pending];
+    }
+    let (delivering, mut configured) = (agent.delivering(name), agent.configured(name));
+    let mut healthy = agent.healthy(name, configured.as_ref());
+    agent.inhibit(&mut configured, healthy.as_ref());
+    agent.inhibit(&mut healthy, delivering.as_ref());
+    let reported = [healthy, delivering, configured, agent.in_sync(name)].into_iter().flatten();
+    let reported = reported.filter_map(|it| match agent.state {
+        ConnectionState::Connected => Some(it),
+        // An absent agent's reports are stale, but its absence has not ended a fault either.
+        _ => it.health().needs_attention().then(|| {
+            let message = format!("When last seen: {}", it.message);
+            Condition::unknown(it.rule, "not_connected", message)
+                .since(agent.absent_since)
+                .next_step(agent.command("agents timeline"))
+        }),
+    });
+    [connected].into_iter().chain(reported).chain([Condition::met(Rule::AgentsPending)]).collect()
+}
+
+fn is_fault(condition: &Condition) -> bool {
+    condition.status == Status::False && !condition.is_expected
+}
+
+/// Joins the first few items.
+fn summarize(items: &[String], separator: &str) -> String {
+    let named = sanitize_line(&items[..items.len().min(MAX_NAMED)].join(separator));
+    if items.len() > MAX_NAMED { format!("{named} and others") } else { named }
+}
+
+impl Agent {
+    fn display_name(&self) -> String {
+        let name = if self.name.is_empty() { self.uid.to_string() } else { self.name.clone() };
+        sanitize_line(&if self.host.is_empty() { name } else { format!("{name} on {}", self.host) })
+    }
+
+    fn command(&self, verb: &str) -> String {
+        format!("muster {verb} {}", self.uid)
+    }
+
+    /// Keeps one fault from notifying twice.
+    fn inhibit(&self, effect: &mut Option<Condition>, cause: Option<&Condition>) {
+        if let (Some(effect), Some(cause)) = (effect, cause)
+            && is_fault(effect)
+            && is_fault(cause)
+        {
+            effect.cause = Some((cause.rule, groups::subject_name(&self.labels)));
+        }
+    }
+
+    /// Why nobody expects the agent to work.
+    fn retirement(&self) -> Option<(&'static str, &'static str)> {
+        match self.approval {
+            Approval::Rejected => Some(("rejected", "was rejected")),
+            Approval::Revoked => Some(("revoked", "has had its access revoked")),
+            _ if self.is_token_revoked => Some(("revoked", "has had its enrolment token revoked")),
+            _ if self.state == ConnectionState::Connected => None,
+            _ if self.is_replaced => Some(("replaced", "was replaced by another agent")),
+            _ if self.has_departed && self.state == ConnectionState::Disconnected => {
+                Some(("stopped", "has shut down"))
+            }
+            _ if self.is_ephemeral => Some(("ephemeral", "is gone, and its token is for short-lived agents")),
+            Approval::Pending => Some(("not_approved", "went away before it was approved")),
+            Approval::Approved => None,
+        }
+    }
+
+    fn connected(&self, name: &str) -> Condition {
+        let (reason, text) = match self.state {
+            ConnectionState::Connected => return Condition::met(Rule::AgentsGone),
+            ConnectionState::Silent => ("silent", "is silent: its heartbeats are overdue"),
+            ConnectionState::Disconnected => ("gone", "is gone: it sent no disconnect message"),
+        };
+        Condition::unmet(Rule::AgentsGone, reason, format!("{name} {text}."))
+            .since(self.absent_since)
+            .next_step(self.command("agents timeline"))
+    }
+
+    fn healthy(&self, name: &str, configured: Option<&Condition>) -> Option<Condition> {
+        let (rule, show) = (Rule::AgentsUnhealthy, || self.command("agents show"));
+        let not_running = |cause: &str| {
+            Condition::unmet(rule, "not_running", format!("{name} is not running, because {cause}."))
+        };
+        let blocked = configured.filter(|it| self.is_idle && (is_fault(it) || self.config.is_held()));
+        if let Some(blocked) = blocked {
+            let cause = blocked.message.strip_prefix(name).unwrap_or_default().trim_end_matches('.');
+            let (detail, next_step) = (blocked.detail.clone(), blocked.next_step.clone());
+            return Some(Condition { detail, next_step, ..not_running(&format!("it{cause}")) });
+        }
+        Some(match self.healthy {
+            Some(false) => Condition::unmet(rule, "unhealthy", format!("{name} is unhealthy."))
+                .detail(&self.health_error)
+                .since(self.health_since)
+                .next_step(show()),
+            Some(true) if !self.is_idle => Condition::met(rule),
+            Some(true) if matches!(self.config.state, ConfigState::InSync | ConfigState::Drifted) => {
+                not_running("its configuration has nothing to run").next_step(self.command("configs render"))
+            }
+            Some(true) if configured.is_some() => {
+                let message = format!("{name} is waiting for its first configuration.");
+                Condition::unknown(rule, "starting", message).next_step(show()).expected()
+            }
+            Some(true) => {
+                let message = format!("{name} runs nothing, because it has no configuration.");
+                Condition::unmet(rule, "no_configuration", message)
+                    .next_step("muster assignments list")
+                    .expected()
+            }
+            None if self.capabilities.has(Bit::ReportsHealth) => {
+                Condition::unknown(rule, "no_report", format!("{name} has not reported its health."))
+                    .next_step(self.command("agents messages"))
+            }
+            None => return None,
+        })
+    }
+
+    /// The exporters that do not deliver, as far as that is known now.
+    pub fn failing_exporters(&self) -> &[Failure] {
+        match &self.findings.delivery {
+            Some(DeliveryState::Failing(all))
+                if self.state == ConnectionState::Connected && !self.is_idle =>
+            {
+                all
+            }
+            _ => &[],
+        }
+    }
+
+    fn delivering(&self, name: &str) -> Option<Condition> {
+        let rule = Rule::AgentsNotDelivering;
+        let condition = match self.findings.delivery.as_ref().filter(|_| !self.is_idle)? {
+            DeliveryState::Delivering => return Some(Condition::met(rule)),
+            DeliveryState::Failing(all) => {
+                let is_dropping = all.iter().any(|it| it.cause == Cause::Rejected);
+                let causes = summarize(&Vec::from_iter(all.iter().map(Failure::to_string)), "; ");
+                let reason = if is_dropping { "dropping_data" } else { "not_delivering" };
+                Condition::unmet(rule, reason, format!("{name} is not delivering: {causes}."))
+                    .since(all.iter().map(|it| it.since).min())
+            }
+            DeliveryState::Stale(since) => {
+                let message = format!("{name} may not be delivering: its own metrics have stopped arriving.");
+                Condition::unknown(rule, "metrics_stopped", message).since(*since)
+            }
+        };
+        Some(condition.next_step(self.command("agents show")))
+    }
+
+    /// Every message continues the agent's name with a verb, so that `healthy` can quote it.
+    fn configured(&self, name: &str) -> Option<Condition> {
+        let (rule, config) = (Rule::AgentsNotConfigured, &self.config);
+        let unmet = |reason, text: &str| Condition::unmet(rule, reason, format!("{name} {text}."));
+        let waiting =
+            |reason, text: &str| Condition::unknown(rule, reason, format!("{name} {text}.")).expected();
+        let can_answer = self.capabilities.has(Bit::ReportsRemoteConfig);
+        let condition = match (config.state, self.findings.unapplied_since) {
+            // The hold raises the alert.
+            _ if config.is_held() || config.is_kept() => {
+                waiting("held", "has a configuration change on hold").next_step("muster holds list")
+            }
+            (ConfigState::Failed, _) => unmet("failed", "could not apply its configuration"),
+            (ConfigState::NotConfigurable, _) if !self.capabilities.has(Bit::AcceptsRemoteConfig) => {
+                unmet("not_accepted", "has an assignment, but accepts no remote configuration").next_step(
+                    config.assignment.map_or_else(
+                        || self.command("agents show"),
+                        |id| format!("muster assignments show {id}"),
+                    ),
+                )
+            }
+            (ConfigState::NotConfigurable, _) => {
+                return Some(self.refused(
+                    "withheld",
+                    format!("{name} lacks its configuration"),
+                    &config.reason,
+                ));
+            }
+            (ConfigState::Offered, Some(since)) if can_answer => {
+                unmet("unanswered", "has not started to apply its configuration").since(since)
+            }
+            (ConfigState::Applying, Some(since)) => {
+                unmet("stuck", "has not finished applying its configuration").since(since)
+            }
+            _ if config.is_unapplied() && can_answer => waiting("applying", "is applying a configuration"),
+            _ if config.reason == AWAITS_BATCH => waiting("waiting", "is waiting for its batch of a rollout"),
+            (state, _) => {
+                let is_applied = matches!(state, ConfigState::InSync | ConfigState::Drifted);
+                return self.missing_layer(name).or_else(|| is_applied.then(|| Condition::met(rule)));
+            }
+        };
+        let next_step = condition.next_step.clone().unwrap_or_else(|| self.command("agents show"));
+        Some(condition.detail(&config.reason).next_step(next_step))
+    }
+
+    fn missing_layer(&self, name: &str) -> Option<Condition> {
+        let cause = self.missing_layers.values().next()?;
+        let layers = summarize(&Vec::from_iter(self.missing_layers.keys().cloned()), ", ");
+        let noun = if self.missing_layers.len() == 1 { "layer" } else { "layers" };
+        Some(self.refused("missing_layer", format!("{name} lacks the {noun} {layers}"), cause))
+    }
+
+    /// The condition for something that the server does not offer. The message names only a missing value, because other
+    /// causes can quote a file.
+    fn refused(&self, reason: &'static str, text: String, cause: &str) -> Condition {
+        let summary = cause.split(';').next().unwrap_or_default();
+        let is_value =
+            [MISSING_VARIABLE, MISSING_ATTRIBUTE, UNUSABLE_SECRET].iter().any(|it| cause.starts_with(it));
+        let message =
+            if is_value { format!("{text}: {}.", sanitize_line(summary)) } else { format!("{text}.") };
+        let next_step = match summary.strip_prefix(MISSING_VARIABLE) {
+            Some(key) => format!("{} {key}=VALUE", self.command("agents label")),
+            None if cause.starts_with(UNUSABLE_SECRET) => "muster configs secrets list".to_owned(),
+            None => self.command("configs render"),
+        };
+        Condition::unmet(Rule::AgentsNotConfigured, reason, message).detail(cause).next_step(next_step)
+    }
+
+    fn in_sync(&self, name: &str) -> Option<Condition> {
+        let rule = Rule::AgentsDrifted;
+        match self.config.state {
+            _ if self.is_idle || !self.capabilities.has(Bit::ReportsEffectiveConfig) => None,
+            ConfigState::InSync => Some(Condition::met(rule)),
+            ConfigState::Drifted => {
+                let message =
+                    format!("{name} has drifted: its effective configuration is not the assigned one.");
+                Some(Condition::unmet(rule, "drifted", message).next_step(self.command("agents show")))
+            }
+            _ => None,
+        }
+    }
+}

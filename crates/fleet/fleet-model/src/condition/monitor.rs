@@ -1,0 +1,110 @@
+//! What a server finds out by watching a connected agent over time. Findings are stored, and change rarely: they hold
+//! no counters, and no time that advances.
+
+use std::time::Duration;
+
+use model::UnixMillis;
+use serde::{Deserialize, Serialize};
+
+use crate::assignment::delivery::{Delivery, Failure};
+use crate::assignment::rollout::APPLY_TIMEOUT;
+
+/// Own metrics are kept in memory, so a server needs this long to judge an agent that has just connected. It covers two
+/// reports, and a scrape, at intervals of a minute.
+const WARM_UP: Duration = Duration::from_mins(3);
+
+/// Whether an agent's exporters deliver. Stored as JSON.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeliveryState {
+    Delivering,
+    Failing(Vec<Failure>),
+    /// Its own metrics had stopped by this time.
+    Stale(UnixMillis),
+}
+
+/// The stored findings about one agent.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// `None` if its own metrics are not collected, or have shown no traffic.
+    pub delivery: Option<DeliveryState>,
+    /// Since when it has had an offer that it has not applied, once that is overdue.
+    pub unapplied_since: Option<UnixMillis>,
+}
+
+impl Findings {
+    /// Whether they can make a condition false or unknown.
+    pub fn is_adverse(&self) -> bool {
+        self.unapplied_since.is_some()
+            || self.delivery.as_ref().is_some_and(|it| *it != DeliveryState::Delivering)
+    }
+}
+
+/// One look at a connected agent.
+#[derive(Debug, Clone)]
+pub struct Reading {
+    pub connected_since: UnixMillis,
+    /// The judgement of its own metrics; `None` if this server has none.
+    pub delivery: Option<Delivery>,
+    /// Whether its own metrics should arrive.
+    pub expects_metrics: bool,
+    /// Whether it has an offer that it has neither applied nor rejected.
+    pub is_unapplied: bool,
+}
+
+/// Turns one agent's readings into findings.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Monitor {
+    /// What the database has.
+    pub stored: Findings,
+    /// Whether this server's metrics have shown the stored failure. Only then can they show its end at once.
+    has_seen_failure: bool,
+    unapplied_since: Option<UnixMillis>,
+}
+
+impl Monitor {
+    /// Continues from what the database has, which another server may have written.
+    pub fn resume(&mut self, stored: Findings) {
+        if self.stored != stored {
+            *self = Self { unapplied_since: stored.unapplied_since, has_seen_failure: false, stored };
+        }
+    }
+
+    /// Returns the findings to store, if they differ from the stored ones.
+    pub fn observe(&mut self, reading: Reading, now: UnixMillis) -> Option<Findings> {
+        self.unapplied_since = reading.is_unapplied.then(|| self.unapplied_since.unwrap_or(now));
+        let unapplied_since = self.unapplied_since.filter(|since| now.since(*since) >= APPLY_TIMEOUT);
+        let findings = Findings { delivery: self.delivery(reading, now), unapplied_since };
+        self.has_seen_failure &= matches!(findings.delivery, Some(DeliveryState::Failing(_)));
+        (findings != self.stored).then_some(findings)
+    }
+
+    fn delivery(&mut self, reading: Reading, now: UnixMillis) -> Option<DeliveryState> {
+        let stored = self.stored.delivery.as_ref();
+        let is_warming_up = now.since(reading.connected_since) < WARM_UP;
+        match (reading.delivery, stored) {
+            (Some(Delivery::Failing(mut failures)), _) => {
+                self.has_seen_failure = true;
+                if let Some(DeliveryState::Failing(known)) = stored {
+                    for new in &mut failures {
+                        let same =
+                            known.iter().find(|it| it.exporter == new.exporter && it.signal == new.signal);
+                        new.since = same.map_or(new.since, |it| it.since);
+                    }
+                }
+                Some(DeliveryState::Failing(failures))
+            }
+            (_, Some(DeliveryState::Failing(_))) if is_warming_up && !self.has_seen_failure => {
+                stored.cloned()
+            }
+            (Some(Delivery::Delivering), _) | (Some(Delivery::Idle), Some(DeliveryState::Delivering)) => {
+                Some(DeliveryState::Delivering)
+            }
+            (Some(Delivery::Idle), _) | (_, None) => None,
+            _ if is_warming_up => stored.cloned(),
+            _ if !reading.expects_metrics => None,
+            (_, Some(DeliveryState::Stale(_))) => stored.cloned(),
+            _ => Some(DeliveryState::Stale(now)),
+        }
+    }
+}
