@@ -62,7 +62,7 @@ impl Packer {
         }
         for context in build.local_contexts() {
             let root = origin.locate(project, context);
-            origin.check(&root).map_err(with_path(&root))?;
+            origin.check_fetched(&root).map_err(with_path(&root))?;
             let dockerfile_ignore = dockerfile
                 .iter()
                 .filter(|_| *context == build.context)
@@ -93,6 +93,10 @@ fn with_path(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
+fn or_ignore(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{error}; if the build does not need it, list it in .dockerignore"))
+}
+
 fn read_text(origin: &Origin, path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     origin
@@ -118,6 +122,10 @@ fn pack(
         Err(_) if ignore.excludes(directory) => return Ok(()),
         listed => listed.map_err(with_path(&root.join(directory)))?,
     };
+    // Rules such as `vendor/*` exclude the files of a submodule, but not its directory.
+    if entries.is_empty() && (!ignore.excludes(&directory.join("file")) || ignore.may_keep_below(directory)) {
+        origin.check_fetched(&root.join(directory)).map_err(or_ignore)?;
+    }
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         let (name, path) = (directory.join(entry.file_name()), entry.path());
@@ -149,8 +157,8 @@ fn pack(
                 chunks.finish_blob();
             }
             // A file that changes size meanwhile must not corrupt the archive.
-            let content =
-                fs::File::open(&path).map_err(with_path(&path))?.chain(io::repeat(0)).take(meta.len());
+            let file = origin.open_listed(&path).map_err(with_path(&path)).map_err(or_ignore)?;
+            let content = file.chain(io::repeat(0)).take(meta.len());
             header.set_size(meta.len());
             archive.append_data(&mut header, &name, content)?;
             if is_large {

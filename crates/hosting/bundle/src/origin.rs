@@ -1,12 +1,17 @@
-//! File access for the user's machine, or confined to a Git checkout.
+//! File access for the user's machine, or confined to a Git checkout. Both refuse what Git has not fetched: the pointer
+//! of a Git LFS file, and the empty directory of a submodule.
 
 use std::fs::{self, Metadata};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Component, Path, PathBuf};
 
 /// Maximum number of symbolic links per path, as in Linux.
 const MAX_LINKS: usize = 40;
+/// A Git LFS pointer is smaller than this.
+const LFS_POINTER_LIMIT: usize = 1024;
+const LFS_VERSIONS: [&str; 2] =
+    ["version https://git-lfs.github.com/spec/v1", "version https://hawser.github.com/spec/v1"];
 
 /// Where files come from.
 #[derive(Debug, Clone)]
@@ -20,7 +25,12 @@ pub enum Origin {
 impl Origin {
     /// Rejects a path that escapes a checkout through `..` or a link. Accesses no file outside the checkout.
     pub fn check(&self, path: &Path) -> io::Result<()> {
-        let Self::Checkout(root) = self else { return Ok(()) };
+        self.resolve(path).map(drop)
+    }
+
+    /// Follows the links of a path in a checkout.
+    fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        let Self::Checkout(root) = self else { return Ok(path.to_owned()) };
         let outside = || io::Error::other("the path leads out of the repository");
         let mut rest = path.strip_prefix(root).map_err(|_| outside())?.to_owned();
         let (mut current, mut links) = (root.clone(), 0);
@@ -28,7 +38,7 @@ impl Origin {
             let mut parts = rest.components();
             let mut target = PathBuf::new();
             match parts.next() {
-                None => return Ok(()),
+                None => return Ok(current),
                 Some(Component::CurDir) => {}
                 Some(Component::ParentDir) if current != *root => drop(current.pop()),
                 Some(Component::Normal(name)) => match fs::read_link(current.join(name)) {
@@ -43,19 +53,56 @@ impl Origin {
         }
     }
 
-    pub fn open(&self, path: &Path) -> io::Result<fs::File> {
-        self.check(path)?;
-        fs::File::open(path)
+    /// Like `check`, and rejects a path in a submodule that has no files here.
+    pub(crate) fn check_fetched(&self, path: &Path) -> io::Result<()> {
+        let path = self.resolve(path)?;
+        // An empty directory has no children, so only the last part that exists can be one.
+        let Some(directory) = path.ancestors().find(|it| it.exists()) else { return Ok(()) };
+        if !fs::read_dir(directory).is_ok_and(|mut it| it.next().is_none()) {
+            return Ok(());
+        }
+        let cause = match self {
+            // Git has no empty directories.
+            Self::Checkout(root) if directory != root => {
+                "that a source does not fetch; commit its files instead"
+            }
+            Self::Local(_) if is_listed_submodule(directory) => {
+                "that is not checked out; run git submodule update --init"
+            }
+            _ => return Ok(()),
+        };
+        Err(io::Error::other(format!("{} is a Git submodule {cause}", self.display_path(directory))))
     }
 
-    /// A path that `check` rejects counts as present, so that reading it reports the error.
+    pub fn open(&self, path: &Path) -> io::Result<fs::File> {
+        self.check_fetched(path)?;
+        self.open_listed(path)
+    }
+
+    /// Opens a file that was found by listing a checked directory.
+    pub(crate) fn open_listed(&self, path: &Path) -> io::Result<fs::File> {
+        let file = fs::File::open(path)?;
+        if !is_lfs_pointer(&file) {
+            return Ok(file);
+        }
+        Err(io::Error::other(match self {
+            Self::Checkout(_) => "it is a Git LFS file, which a source does not fetch; commit it without LFS",
+            Self::Local(_) => "it is only a Git LFS pointer; run git lfs pull",
+        }))
+    }
+
+    /// A path that a checkout rejects counts as present, so that reading it reports the error.
     pub(crate) fn exists(&self, path: &Path) -> bool {
-        self.check(path).is_err() || path.exists()
+        self.is_rejected(path) || path.exists()
+    }
+
+    fn is_rejected(&self, path: &Path) -> bool {
+        matches!(self, Self::Checkout(_)) && self.check_fetched(path).is_err()
     }
 
     /// Like `exists`, but false for a directory.
     pub(crate) fn has_file(&self, path: &Path) -> bool {
-        self.check(path).is_err() || (path.exists() && !path.is_dir())
+        self.is_rejected(path) || (path.exists() && !path.is_dir())
     }
 
     pub(crate) fn variable(&self, name: &str) -> Option<String> {
@@ -93,6 +140,25 @@ impl Origin {
             show(text);
         }
     }
+}
+
+/// Does not move the file's offset. A pipe has none, and is no pointer.
+fn is_lfs_pointer(file: &fs::File) -> bool {
+    let mut start = [0; LFS_POINTER_LIMIT];
+    let length = file.read_at(&mut start, 0).ok().filter(|it| *it < LFS_POINTER_LIMIT);
+    let mut lines = length.and_then(|it| str::from_utf8(&start[..it]).ok()).unwrap_or_default().lines();
+    lines.next().is_some_and(|it| LFS_VERSIONS.contains(&it)) && lines.any(|it| it.starts_with("oid sha256:"))
+}
+
+/// Whether the `.gitmodules` of an enclosing repository lists a directory.
+fn is_listed_submodule(directory: &Path) -> bool {
+    let Ok(directory) = directory.canonicalize() else { return false };
+    directory.ancestors().skip(1).any(|root| {
+        let text = fs::read_to_string(root.join(".gitmodules")).unwrap_or_default();
+        let mut settings = text.lines().filter_map(|it| it.split_once('='));
+        settings
+            .any(|(key, path)| key.trim() == "path" && root.join(path.trim().trim_matches('"')) == directory)
+    })
 }
 
 /// Any other error, such as a path that is too long to examine, could hide a link.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
-use std::io;
+use std::io::{self, Read as _};
 use std::path::Path;
 
 use host_proto::limits::{MAX_BLOB, MAX_UPLOAD};
@@ -66,7 +66,11 @@ pub(crate) fn pack(
             upload: Upload::default(),
             files: Vec::new(),
         };
-        if packer.is_excluded(source) || !directory.join(source).try_exists().map_err(failed)? {
+        if packer.is_excluded(source) {
+            continue;
+        }
+        origin.check_fetched(&directory.join(source)).map_err(failed)?;
+        if !directory.join(source).try_exists().map_err(failed)? {
             continue;
         }
         packer.add(source, "root").map_err(failed)?;
@@ -135,6 +139,9 @@ impl Packer<'_> {
                 io::empty(),
             )?;
             let mut children = children(&path).map_err(with_path)?;
+            if children.is_empty() {
+                self.origin.check_fetched(&path)?;
+            }
             if self.sources.contains(relative)
                 && children.iter().all(|it| PLACEHOLDERS.contains(&it.as_str()))
             {
@@ -152,7 +159,11 @@ impl Packer<'_> {
                 fs::read_link(&path).map_err(with_path)?,
             )?;
         } else if meta.is_file() {
-            let content = fs::read(&path).map_err(with_path)?;
+            let mut content = Vec::new();
+            self.origin
+                .open_listed(&path)
+                .and_then(|mut it| it.read_to_end(&mut content))
+                .map_err(with_path)?;
             self.upload.text_file = name == "root" && !content.is_empty() && !content.contains(&0);
             self.upload.size_bytes += content.len() as u64;
             self.archive.append_data(

@@ -16,6 +16,8 @@ use testkit::{HelloOptions, ImageBehavior, Machine, poll_until_some, within};
 use crate::fixture::TestServer;
 use crate::hosting::hosts::{Api, start_host_with};
 
+pub(crate) const LFS_POINTER: &str = "version https://git-lfs.github.com/spec/v1\n\
+    oid sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef\nsize 12345\n";
 const TIMEOUT: Duration = Duration::from_secs(90);
 pub(crate) const TOKEN: &str = "token-of-the-repository";
 
@@ -263,6 +265,33 @@ async fn configurations_are_validated_together_and_outlive_their_files() {
     let source = sync(&api, &repository.commit(&[("app/muster.yaml", "configs: {}")]), "synced", "").await;
     assert!(source["warnings"].to_string().contains("no longer in muster.yaml"), "{source}");
     assert_eq!(revisions().await, json!([2, 2]));
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_lfs_file_or_a_submodule_fails_a_commit_only_if_it_is_deployed() {
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = api.live_host("h1").await;
+    let mounting = |path: &str| compose("web:1", &format!("volumes: ['{path}:/site:ro']"));
+    let files = [
+        ("app/site/index.html", "hello"),
+        ("app/media/logo.png", LFS_POINTER),
+        ("app/compose.yaml", &mounting("./site")),
+    ];
+    let linked = format!("160000,{},app/theme", repository.commit(&files));
+    std::fs::create_dir(repository.path("app/theme")).unwrap();
+    repository.git(&["update-index", "--add", "--cacheinfo", &linked]);
+    let first = repository.commit(&[]);
+    set_source(&api, &repository, "project").await;
+    assert_outcome(&api, &first, "synced", "").await;
+    for (path, cause) in
+        [("./media", "logo.png: it is a Git LFS file"), ("./theme", "app/theme is a Git submodule")]
+    {
+        sync(&api, &repository.commit(&[("app/compose.yaml", &mounting(path))]), "failed", cause).await;
+    }
+    assert_eq!(deployments(&api).await.len(), 1);
     server.stop().await;
 }
 

@@ -1,10 +1,12 @@
-//! No path in a checkout's Compose files can escape the checkout.
+//! No path in a checkout's Compose files can escape the checkout, or stand for files that Git has not fetched.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use bundle::{Options, Origin, Project};
+
+use crate::git_sources::LFS_POINTER;
 
 #[test]
 fn paths_and_links_cannot_escape_checkout_and_modes_ignore_umask() {
@@ -60,4 +62,66 @@ fn paths_and_links_cannot_escape_checkout_and_modes_ignore_umask() {
     assert_eq!(inside().1, blobs);
     symlink("relative/file", app.join(".env")).unwrap();
     assert_rejected("image: a", "");
+}
+
+#[test]
+fn lfs_pointers_and_submodules_are_refused_where_they_are_used_and_nowhere_else() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().canonicalize().unwrap();
+    for directory in ["site", "media", "vendor/theme"] {
+        fs::create_dir_all(root.join(directory)).unwrap();
+    }
+    let guide = format!("A pointer looks like this:\n{LFS_POINTER}");
+    let modules = "[submodule \"theme\"]\n\tpath = vendor/theme\n";
+    for (name, text) in [
+        ("Dockerfile", "FROM a"),
+        ("site/lfs.md", &guide),
+        ("media/big", LFS_POINTER),
+        (".gitmodules", modules),
+    ] {
+        fs::write(root.join(name), text).unwrap();
+    }
+    symlink("vendor/theme", root.join("link")).unwrap();
+    let options = Options::default();
+    for origin in [Origin::Checkout(root.clone()), Origin::Local(|_| {})] {
+        let error = |service: &str, top: &str, ignored: &str| {
+            fs::write(
+                root.join("compose.yaml"),
+                format!("name: app\nservices: {{web: {{{service}}}}}\n{top}"),
+            )
+            .unwrap();
+            fs::write(root.join(".dockerignore"), ignored).unwrap();
+            let pack = || {
+                Project::open(&origin, &root, &options)?.read(BTreeMap::new())?.pack(&origin, &options, &[])
+            };
+            pack().err().map(|it| it.to_string()).unwrap_or_default()
+        };
+        for (service, top, ignored, cause) in [
+            ("image: a, volumes: ['./site:/a']", "", "", ""),
+            ("build: .", "", "media\nvendor", ""),
+            ("build: .", "", "media/*\nvendor/theme/**", ""),
+            ("build: .", "", "*\n!site", ""),
+            ("image: a, volumes: ['./media:/a']", "", "", "Git LFS"),
+            ("image: a, volumes: ['./media/big:/a']", "", "", "Git LFS"),
+            ("image: a, env_file: [media/big]", "", "", "Git LFS"),
+            ("image: a, secrets: [a]", "secrets: {a: {file: media/big}}", "", "Git LFS"),
+            ("image: a, configs: [a]", "configs: {a: {file: media/big}}", "", "Git LFS"),
+            ("image: a", "include: [media/big]", "", "Git LFS"),
+            ("build: {context: site, dockerfile: ../media/big}", "", "", "Git LFS"),
+            ("build: .", "", "vendor", "Git LFS"),
+            ("image: a, volumes: ['./vendor:/a']", "", "", "Git submodule"),
+            ("image: a, volumes: ['./vendor/theme/public:/a']", "", "", "Git submodule"),
+            ("image: a, volumes: ['./link:/a']", "", "", "Git submodule"),
+            ("image: a, env_file: [vendor/theme/a.env]", "", "", "Git submodule"),
+            ("build: vendor/theme", "", "", "Git submodule"),
+            ("build: .", "", "media", "Git submodule"),
+            ("build: .", "", "*\n!vendor/theme/dist", "Git submodule"),
+        ] {
+            let error = error(service, top, ignored);
+            assert!(
+                error.contains(cause) && error.is_empty() == cause.is_empty(),
+                "{origin:?} {service} {ignored:?}: {error}"
+            );
+        }
+    }
 }
