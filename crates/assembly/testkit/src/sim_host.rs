@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use host_proto::desired::{DesiredState, HealthCheck, Network, ReplicaSpec, Section};
+use host_proto::desired::{DesiredState, HealthCheck, MountSource, Network, ReplicaSpec, Section};
 use host_proto::id::{NetworkId, ReplicaId};
 use host_proto::join::{CONNECT_PATH, JOIN_PATH, JoinRequest, JoinResponse};
 use host_proto::message::{
@@ -317,6 +317,11 @@ impl SimHost {
                 false => removed.push(existing.replica_id.clone()),
             }
         }
+        let mounted = state.replicas.iter().flat_map(|it| &it.mounts).filter_map(|it| match &it.source {
+            MountSource::Volume { volume_id } => state.volume(volume_id),
+            _ => None,
+        });
+        host.inventory.volumes.extend(mounted.map(|it| it.name.clone()));
         host.inventory.takeovers = state.takeovers.iter().map(|it| (it.id.clone(), it.stop)).collect();
         for container in &mut host.inventory.containers {
             for takeover in &state.takeovers {
@@ -386,7 +391,8 @@ fn hello(machine: &Machine, options: HelloOptions) -> Hello {
             wg_public_key: machine.wg_public_key.clone(),
             session_secret_prev: session_secret,
         },
-        time_at: "2026-01-01T00:00:00Z".to_owned(),
+        // It has no clock, so the server measures no skew.
+        time_at: String::new(),
         facts: facts.unwrap_or_else(|| machine.facts()),
         epoch,
         generation,

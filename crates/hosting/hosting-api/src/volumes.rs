@@ -1,5 +1,6 @@
 //! Volumes, their backups and restores, backup schedules and backup targets.
 
+use api_base::status::Condition;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -46,6 +47,9 @@ pub struct HostVolume {
     /// When its most recent successful backup started, RFC 3339.
     #[schema(required)]
     pub last_success_at: Option<String>,
+    /// Whether it exists, has one writer and is backed up, the worst first.
+    #[serde(default)]
+    pub conditions: Vec<Condition>,
 }
 
 /// How a backup gets consistent data.
@@ -152,6 +156,9 @@ pub struct Backup {
     /// When it was verified or failed, RFC 3339.
     #[schema(required)]
     pub finished_at: Option<String>,
+    /// Why it may not restore although it succeeds.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// Which scheduled backups to keep. A backup is kept if any rule selects it.
@@ -201,6 +208,9 @@ pub struct BackupSchedule {
     /// When the next backup starts, RFC 3339.
     #[schema(required)]
     pub next_at: Option<String>,
+    /// Why its backups may not restore although they succeed.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// Body of `POST /restores`.

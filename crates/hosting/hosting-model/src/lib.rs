@@ -3,6 +3,7 @@
 #[macro_use]
 extern crate model;
 
+pub mod dump;
 pub mod hosting;
 pub mod schedule;
 pub mod service;

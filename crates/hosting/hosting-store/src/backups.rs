@@ -1,5 +1,7 @@
 //! Volume backups, restores, schedules and targets. Each is a JSON document, with columns for what is searched.
 
+use std::collections::BTreeSet;
+
 use model::UnixMillis;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -73,6 +75,18 @@ impl Store {
     pub async fn record<R: Record>(&self, id: &str) -> Result<Option<R>, StoreError> {
         let id = id.to_owned();
         self.read(move |reader| Ok(select(&reader.conn, "WHERE id = ?1", Some(&id))?.pop())).await
+    }
+
+    /// The names of a project's volumes that have a backup schedule.
+    pub async fn scheduled_volumes(&self, project: &str) -> Result<BTreeSet<String>, StoreError> {
+        let project = project.to_owned();
+        self.read(move |reader| {
+            let mut select =
+                reader.conn.prepare_cached("SELECT id FROM backup_schedule WHERE project = ?1")?;
+            let ids = json::rows(&mut select, [&project], |row| Ok(row.get::<_, String>(0)?))?;
+            Ok(ids.iter().filter_map(|id| Some(id.split_once('/')?.1.to_owned())).collect())
+        })
+        .await
     }
 
     /// Adds or replaces a document, with changes to its tasks. Durable.

@@ -2,12 +2,12 @@
 //! that to the target and reads it back. A restore fills new volumes and then switches services to them.
 //!
 //! Reading order: [`records`], [`backup`], [`transfer`], [`parts`], [`target`], [`restore`], [`schedule`], [`retention`],
-//! [`manifest`], [`scan`].
+//! [`manifest`], [`scan`], [`conditions`].
 
 #![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
 
-pub(crate) mod alerts;
 mod backup;
+mod conditions;
 mod manifest;
 mod parts;
 mod ranges;
@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
+pub(crate) use conditions::watch;
 use host_proto::id::{HostId, TaskId};
 use host_proto::task::{JOBS, Job, JobKind, Outcome};
 use hosting_model::hosting::{ProjectSnapshot, Task};

@@ -22,6 +22,8 @@ pub use routes::{route_of, routes_of};
 
 use crate::blocks::is_internal;
 use crate::host_view::IsolatedNetworks;
+use crate::mobility::uses;
+use crate::restore::REPLACED;
 
 /// DNS zone that only containers can resolve.
 pub const DOMAIN: &str = "internal";
@@ -222,7 +224,7 @@ fn volume(project: &ProjectSnapshot, placement: &VolumePlacement) -> Volume {
     Volume {
         id: placement.id.clone(),
         name: engine_volume_name(project, placement),
-        origin: placement.spec.engine_name.as_ref().map(|(origin, _)| *origin),
+        origin: volume_origin(project, placement),
         uploads: uploads::volume_uploads(project, placement),
         driver: placement.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
         options: placement.spec.options.clone(),
@@ -230,6 +232,19 @@ fn volume(project: &ProjectSnapshot, placement: &VolumePlacement) -> Volume {
         delete_confirmation: placement.pending_deletion.then(|| placement.id.to_string()),
         owner_service_id: None,
     }
+}
+
+/// A volume that has had data and that no container mounts is sent as external, so that the host does not hide its loss
+/// by creating an empty one.
+fn volume_origin(project: &ProjectSnapshot, placement: &VolumePlacement) -> Option<VolumeOrigin> {
+    let (spec, origin) = (&placement.spec, placement.spec.engine_name.as_ref().map(|(origin, _)| *origin));
+    let had_data = !spec.claims.is_empty() || spec.name.starts_with(REPLACED);
+    let mut local = project.containers().filter(|it| it.host_id == placement.host_id);
+    let is_kept = had_data
+        && !placement.pending_deletion
+        && origin != Some(VolumeOrigin::Anonymous)
+        && !local.any(|it| uses(project, it, &spec.name));
+    if is_kept { Some(VolumeOrigin::External) } else { origin }
 }
 
 /// The name that a volume has in the engine.

@@ -1,11 +1,16 @@
 //! Tracks which replicas write which data. A volume has one writer unless the desired releases share it, and a service
 //! is placed on the host that already has its volume. Hosts enforce the first rule using `sole_writer`.
 
+mod conditions;
+mod database;
 mod effects;
 pub mod review;
+mod schedules;
+mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use conditions::{BackupRun, ScheduledBackups, VolumeHost, conditions};
 pub use effects::{Effects, effects};
 use host_proto::desired::{VolumeKind, VolumeOrigin};
 use host_proto::id::{HostId, ServiceId};
@@ -13,6 +18,8 @@ use host_proto::inventory::Storage;
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
 use hosting_model::service::{Mount, MountSource, Order};
 pub use review::{Findings, Proposed, review};
+pub use schedules::{MountPoints, database_service, mount_points, primary_copy, review_schedules};
+pub use writers::service_condition;
 
 use crate::desired::engine_volume_name;
 use crate::host_view::HostView;
@@ -87,6 +94,11 @@ fn writable_mounts_on<'a>(
     let bound = bound
         .filter(|it| it.storage.volume.is_none() && matches!(it.mount.source, MountSource::Volume { .. }));
     writable_mounts(snapshot, release, Some(host)).into_iter().chain(bound).collect()
+}
+
+/// Whether a release writes data that outlives its containers.
+pub(crate) fn writes_data(snapshot: &ProjectSnapshot, release: &Release) -> bool {
+    !writable_mounts(snapshot, release, None).is_empty()
 }
 
 fn writes(snapshot: &ProjectSnapshot, release: Option<&Release>, storage: &Storage) -> bool {

@@ -6,9 +6,9 @@ mod transfers;
 use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::confirmation::confirm_changes;
 use cli_base::failure::Failure;
-use cli_base::output;
 use cli_base::output::{bytes, sanitize};
 use cli_base::runtime::runtime;
+use cli_base::{conditions, output};
 use hosting_api::Client;
 use hosting_api::client::plans::Change;
 use hosting_api::volumes::{
@@ -97,6 +97,7 @@ async fn list(client: &Client, project: Option<&str>, format: Format) -> Result<
             sanitize(&it.id),
             format!("{}{}", sanitize(&it.host), if it.host_online { "" } else { " (offline)" }),
             sanitize(&it.state).replace('_', " "),
+            sanitize(&conditions::cell(&it.conditions)),
             or_dash(it.schedule.as_ref().map(|it| it.cron.as_str())),
             format!(
                 "{}{}",
@@ -107,10 +108,13 @@ async fn list(client: &Client, project: Option<&str>, format: Format) -> Result<
     };
     let table = || match list.items.is_empty() {
         true => "No volumes. A deployment creates those that its Compose file names.".to_owned(),
-        false => output::table(
-            &["volume", "id", "host", "state", "schedule", "backed up"],
-            list.items.iter().map(row),
-        ),
+        false => {
+            let header = ["volume", "id", "host", "state", "health", "schedule", "backed up"];
+            let table = output::table(&header, list.items.iter().map(row));
+            let problems: Vec<_> =
+                list.items.iter().flat_map(|it| conditions::lines(&it.conditions)).collect();
+            if problems.is_empty() { table } else { format!("{table}\n\n{}", problems.join("\n")) }
+        }
     };
     output::value(format, &list, table, || list.items.iter().map(name).collect())
 }
@@ -165,6 +169,7 @@ async fn schedule(client: &Client, args: VolumesSchedule) -> Result<(), Failure>
         options: options(args.mode_args),
     };
     let schedule = client.set_backup_schedule(&set).await?;
+    schedule.warnings.iter().for_each(|it| output::warning(&sanitize(it)));
     output::line(&format!(
         "volume/{} scheduled: mode {}, target {}, next backup at {}",
         sanitize(&args.volume),

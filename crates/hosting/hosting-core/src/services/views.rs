@@ -7,6 +7,7 @@ use std::sync::Arc;
 use host_proto::id::{HostId, VolumeId};
 use host_proto::message::OrphanedVolume;
 use hosting_model::hosting::{Project, ProjectSnapshot};
+use scheduler::storage::VolumeHost;
 use scheduler::{HostSubnets, HostView};
 use store::StoreError;
 
@@ -90,6 +91,17 @@ impl Services {
             }
         });
         Ok(views.collect())
+    }
+
+    /// Loads what the conditions of volumes need of these hosts, or of all hosts.
+    pub async fn volume_hosts(&self, among: Option<Vec<HostId>>) -> Result<Vec<VolumeHost>, StoreError> {
+        let hosts = self.store.host_loads(among, false).await?.into_iter().map(|load| VolumeHost {
+            presence: self.live.presence(&load.host.id),
+            engine_down: self.live.is_without_engine(&load.host.id),
+            inventory: load.inventory,
+            host: load.host,
+        });
+        Ok(hosts.collect())
     }
 
     /// Returns the volumes that these hosts report and the server does not know. Reports of volumes that already belong

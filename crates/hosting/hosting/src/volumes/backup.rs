@@ -6,25 +6,29 @@ use host_proto::report::ReplicaState;
 use host_proto::task::backup::{Backup, BackupLocation, XATTRS};
 use host_proto::task::{JobKind, Outcome};
 use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
+use hosting_model::dump;
 use hosting_model::hosting::{ProjectSnapshot, Replica, Task, TaskKind, VolumePlacement};
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
+use model::alert::event::Event;
 use scheduler::Presence;
 use scheduler::restore::{RESTORING, base_name, users};
+use scheduler::storage::primary_copy;
 use serde_json::json;
 use server_base::blobs::location::BlobLocation;
 use server_base::blobs::s3::describe;
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, StoreError};
 
-use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
+use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord, warnings};
 use super::target::{TargetRecord, remote};
 use super::{invalid, notify_changed, scan, schedule, transfer};
 use crate::Context;
 
 const MAX_COMMAND_BYTES: usize = 8192;
+/// A dump of this size has content. An empty tar archive has 10 KiB.
+const MAX_EMPTY_DUMP_BYTES: u64 = 16 << 10;
 const RETRY: backoff::Exponential = backoff::Exponential::seconds(5, 15 * 60);
 
 /// Validates options and fills in their defaults, from the volume's schedule if it has one.
@@ -90,11 +94,9 @@ pub(super) fn find_volume<'a>(
         |it: &&VolumePlacement| !it.pending_deletion && (it.spec.name == name || it.id.as_str() == name);
     let volume = match snapshot.volumes.iter().filter(named).collect::<Vec<_>>()[..] {
         [one] if !one.spec.name.starts_with(RESTORING) => one,
-        [_, _, ..] => {
-            return Err(ApiError::conflict(format!(
-                "several hosts have a volume {name}; name one by its ID"
-            )));
-        }
+        [_, _, ..] => primary_copy(snapshot, name).ok_or_else(|| {
+            ApiError::conflict(format!("several hosts have a volume {name}; name one by its ID"))
+        })?,
         _ => {
             return Err(ApiError::not_found(format!(
                 "volume {name:?} not found in {}; see muster volumes list",
@@ -151,6 +153,7 @@ pub(super) async fn start(
     let mut backup = BackupRecord {
         project: snapshot.project.name.clone(),
         volume: name,
+        warnings: warnings(&snapshot, &volume.spec.name, request.options.mode.unwrap_or_default()),
         ..record(&request, &entry, scheduled)?
     };
     let location = target_location(context, &backup.target).await?;
@@ -161,7 +164,10 @@ pub(super) async fn start(
         Some(command) => {
             let replica = dump_replica(&snapshot, volume, request.options.service.as_deref())?;
             backup.service = snapshot.service_of(replica).map(|it| it.name.clone());
-            BackupLocation::Command { replica_id: replica.id.clone(), command: Secret::new(command.as_str()) }
+            BackupLocation::Command {
+                replica_id: replica.id.clone(),
+                command: Secret::new(dump::with_pipefail(command)),
+            }
         }
     };
     if backup.mode != BackupMode::Dump {
@@ -174,13 +180,16 @@ pub(super) async fn start(
     backup.key = key(&backup);
     backup.location = format!("{location}/{}", backup.key);
     let names = [backup.project.as_str(), "", &backup.volume];
-    let task = Task::new(
+    let mut task = Task::new(
         hosting_core::services::tasks::new_id()?,
         TaskKind::Backup,
         names,
         &backup.created_by,
         entry.at,
     );
+    if let (BackupMode::Stop, BackupLocation::Volume(name)) = (backup.mode, &source) {
+        task.details.stops_volume = Some(name.clone());
+    }
     backup.task = Some((task.id.clone(), volume.host_id.clone()));
     let work = JobKind::Backup(Backup {
         backup_id: backup.id.clone(),
@@ -266,6 +275,10 @@ pub(super) async fn await_host(context: &Context, backup: &BackupRecord) -> Resu
         None => return Ok(()),
     };
     let (digest, xattrs, failure) = (outcome.digest.clone(), outcome.xattrs, super::failure(outcome));
+    let failure = match failure {
+        None if backup.mode == BackupMode::Dump => reject_empty_dump(context, backup).await?,
+        failure => failure,
+    };
     let finish = move |it: &mut BackupRecord| {
         let was_running = it.state == BackupState::Running;
         let received = it.file.as_ref().is_some_and(|it| Some(&it.content_digest) == digest.as_ref());
@@ -292,13 +305,24 @@ pub(super) async fn await_host(context: &Context, backup: &BackupRecord) -> Resu
     Ok(())
 }
 
+/// Returns why a dump whose command succeeded is no backup. A compressor writes a header even without input.
+async fn reject_empty_dump(context: &Context, backup: &BackupRecord) -> Result<Option<String>, ApiError> {
+    let (path, identity) = (context.backups.directory.join(&backup.key), super::identity(context).await?);
+    let start =
+        tokio::task::spawn_blocking(move || transfer::read_start(&path, &identity, MAX_EMPTY_DUMP_BYTES));
+    Ok(match start.await.map_err(|error| ApiError::internal(&error))? {
+        Ok(start) if start.len() as u64 == MAX_EMPTY_DUMP_BYTES || !dump::is_empty(&start) => None,
+        Ok(_) => Some("the dump is empty; check the dump command with muster exec".to_owned()),
+        Err(error) => Some(format!("cannot read the dump that the host sent: {error}")),
+    })
+}
+
 pub(super) async fn report_failure(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
     let BackupRecord { project, volume, id, error, .. } = backup;
     let reason = error.as_deref().unwrap_or_default();
-    let text = format!("Backup of {project}/{volume} failed: {reason}");
-    tracing::warn!(backup = id, "{text}");
-    let data = json!({ "project": project, "volume": volume, "backup": id, "reason": reason });
-    context.store.raise_event(Event { kind: EventKind::BackupFailed, text, data }, clock::now()).await?;
+    let event = Event::backup_failed(id, project, volume, reason);
+    tracing::warn!(backup = id, "{}", event.text);
+    context.store.raise_event(event, clock::now()).await?;
     schedule::apply_retention(context, backup).await
 }
 

@@ -2,10 +2,12 @@
 
 use host_proto::id::{HostId, TaskId, VolumeId};
 use hosting_api::volumes::{Backup, BackupMode, BackupOptions, BackupRetention, BackupSchedule, Restore};
+use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::schedule::Schedule;
 pub(super) use hosting_model::states::{BackupState, RestoreState};
 use hosting_store::backups::{Record, Table};
 use model::UnixMillis;
+use scheduler::storage::{MountPoints, database_service};
 use serde::{Deserialize, Serialize};
 use server_base::clock;
 
@@ -40,6 +42,7 @@ pub(super) struct BackupRecord {
     pub(super) created_by: String,
     pub(super) created_at: i64,
     pub(super) finished_at: Option<i64>,
+    pub(super) warnings: Vec<String>,
 }
 
 /// Checksums and size of a stored backup.
@@ -97,6 +100,9 @@ pub(super) struct ScheduleRecord {
     /// When an operator set it.
     #[serde(default)]
     pub(super) set_at: i64,
+    /// Where services have written to the volume since then.
+    #[serde(default)]
+    pub(super) covered: MountPoints,
 }
 
 impl Record for BackupRecord {
@@ -147,6 +153,16 @@ fn time(at: i64) -> String {
     clock::rfc3339(UnixMillis(at))
 }
 
+/// Why a backup of a volume in this mode may not restore.
+pub(super) fn warnings(snapshot: &ProjectSnapshot, volume: &str, mode: BackupMode) -> Vec<String> {
+    let database = database_service(snapshot, volume).filter(|_| mode == BackupMode::Live);
+    Vec::from_iter(database.map(|service| {
+        format!(
+            "{service} is a database, and a live copy of its files may not restore; use --mode stop or --dump-command"
+        )
+    }))
+}
+
 impl BackupRecord {
     pub(super) fn is_restorable(&self) -> bool {
         matches!(self.state, BackupState::Uploading | BackupState::Succeeded)
@@ -171,6 +187,7 @@ impl BackupRecord {
             created_by: self.created_by.clone(),
             created_at: time(self.created_at),
             finished_at: self.finished_at.map(time),
+            warnings: self.warnings.clone(),
         }
     }
 }
@@ -202,13 +219,14 @@ impl ScheduleRecord {
         Schedule::parse(&self.cron, Some(&self.time_zone)).ok()
     }
 
-    pub(super) fn view(&self) -> BackupSchedule {
+    pub(super) fn view(&self, snapshot: &ProjectSnapshot) -> BackupSchedule {
         BackupSchedule {
             cron: self.cron.clone(),
             time_zone: self.time_zone.clone(),
             retention: self.retention,
             options: self.options.clone(),
             next_at: self.schedule().and_then(|it| it.next(clock::now())).map(clock::rfc3339),
+            warnings: warnings(snapshot, &self.volume, self.options.mode.unwrap_or_default()),
         }
     }
 }

@@ -420,7 +420,7 @@ fn await_services(snapshot: &ProjectSnapshot, restore: &RestoreRecord) -> Next {
     let load = |(item, (service, command)): (_, &(String, String))| {
         let into = BackupLocation::Command {
             replica_id: working_replica(service)?.id.clone(),
-            command: Secret::new(command.as_str()),
+            command: Secret::new(hosting_model::dump::with_pipefail(command)),
         };
         Some(job_item(item, Some(into)))
     };

@@ -3,6 +3,8 @@
 mod backups;
 mod targets;
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -10,7 +12,6 @@ use axum::response::{IntoResponse, Response};
 use hosting_api::services::Plan;
 use hosting_api::volumes::{Backup, BackupSchedule, HostVolume, Restore, VolumeList};
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
-use hosting_model::service::bind;
 use hosting_model::states::VolumeState;
 use hosting_store::ProjectWrite;
 use hosting_store::backups::{Filter, Record};
@@ -25,6 +26,7 @@ use store::{Expected, StoreError};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::conditions;
 use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use crate::Context;
 use crate::context::hide_task_output;
@@ -76,8 +78,8 @@ fn restore_view(caller: &Caller, restore: &RestoreRecord) -> Restore {
     view
 }
 
-fn schedule_view(caller: &Caller, schedule: &ScheduleRecord) -> BackupSchedule {
-    let mut view = schedule.view();
+fn schedule_view(caller: &Caller, snapshot: &ProjectSnapshot, schedule: &ScheduleRecord) -> BackupSchedule {
+    let mut view = schedule.view(snapshot);
     caller.mask_command(&mut view.options.dump_command);
     caller.mask_command(&mut view.options.restore_command);
     view
@@ -117,14 +119,21 @@ async fn list(
         Some(name) => vec![super::project(&context, name).await?],
         None => load_projects(&context).await?,
     };
-    let (hosts, mut items) = (service_json::hosts(&context).await?, Vec::new());
+    let host_ids: BTreeSet<_> =
+        projects.iter().flat_map(|it| &it.volumes).map(|it| it.host_id.clone()).collect();
+    let hosts = context.services.volume_hosts(Some(host_ids.into_iter().collect())).await?;
+    let mut items = Vec::new();
     for snapshot in
         projects.iter().filter(|it| !it.volumes.is_empty() && caller.can_access_project(&it.project.name))
     {
         let filter = Filter::Project(Some(snapshot.project.name.clone()));
         let backups: Vec<BackupRecord> = context.store.records(filter.clone()).await?;
         let schedules: Vec<ScheduleRecord> = context.store.records(filter).await?;
-        for volume in snapshot.volumes.iter().filter(|it| it.spec.name != bind::UPLOAD_VOLUME) {
+        for (id, subject) in conditions::of_project(snapshot, &hosts, &schedules, &backups) {
+            let Some(volume) = snapshot.volumes.iter().find(|it| Some(&it.id) == id.as_ref()) else {
+                continue;
+            };
+            let Some(host) = hosts.iter().find(|it| it.host.id == volume.host_id) else { continue };
             let name = &volume.spec.name;
             let mut volume_backups = backups
                 .iter()
@@ -135,16 +144,20 @@ async fn list(
                 project: snapshot.project.name.clone(),
                 name: base_name(name).to_owned(),
                 docker_name: scheduler::desired::engine_volume_name(snapshot, volume),
-                host: service_json::host_name(&hosts, &volume.host_id),
-                host_online: context.services.live.presence(&volume.host_id) == Presence::Online,
+                host: host.host.name.clone(),
+                host_online: host.presence == Presence::Online,
                 state: state(snapshot, volume).into(),
                 services: services_of(snapshot, name).into_iter().map(|(it, _)| it.name.clone()).collect(),
                 created_at: clock::rfc3339(volume.created_at),
-                schedule: schedules.iter().find(|it| it.volume == *name).map(|it| schedule_view(&caller, it)),
+                schedule: schedules
+                    .iter()
+                    .find(|it| it.volume == *name)
+                    .map(|it| schedule_view(&caller, snapshot, it)),
                 last_backup: volume_backups.peek().map(|it| backup_view(&caller, it)),
                 last_success_at: volume_backups
                     .find(|it| it.state == BackupState::Succeeded)
                     .map(|it| clock::rfc3339(UnixMillis(it.created_at))),
+                conditions: context.status.json(&subject.name, subject.conditions),
             });
         }
     }

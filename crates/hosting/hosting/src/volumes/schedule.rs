@@ -1,10 +1,11 @@
 //! Backup schedules. After downtime, one backup makes up for all that were missed.
 
-use hosting_api::volumes::{BackupRetention, NewBackup, SetBackupSchedule};
+use hosting_api::volumes::{BackupRetention, BackupSchedule, NewBackup, SetBackupSchedule};
 use hosting_model::schedule::{InvalidSchedule, Schedule};
 use hosting_store::backups::{Filter, Record};
 use model::UnixMillis;
 use scheduler::Presence;
+use scheduler::storage::mount_points;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -23,7 +24,7 @@ pub(super) async fn set(
     context: &Context,
     request: SetBackupSchedule,
     entry: AuditEntry,
-) -> Result<ScheduleRecord, ApiError> {
+) -> Result<BackupSchedule, ApiError> {
     let schedule = Schedule::parse(&request.cron, request.time_zone.as_deref()).map_err(|error| {
         invalid(
             if matches!(error, InvalidSchedule::Expression(_)) { "cron" } else { "time_zone" },
@@ -49,21 +50,22 @@ pub(super) async fn set(
         ));
     }
     let time_zone = request.time_zone.unwrap_or_else(|| "UTC".to_owned());
-    let (project, checked_at, set_at) = (snapshot.project.name, entry.at.0, entry.at.0);
     let record = ScheduleRecord {
-        project,
+        project: snapshot.project.name.clone(),
+        covered: mount_points(&snapshot, &volume),
         volume,
         cron: request.cron,
         time_zone,
         retention,
         options,
-        checked_at,
-        set_at,
+        checked_at: entry.at.0,
+        set_at: entry.at.0,
     };
-    let entry = entry.with(None, Some(serde_json::json!(record.view())));
+    let view = record.view(&snapshot);
+    let entry = entry.with(None, Some(serde_json::json!(view)));
     context.store.put_record(record.clone(), Vec::new(), Some(entry), clock::now()).await?;
     notify_changed(context, &record.project);
-    Ok(record)
+    Ok(view)
 }
 
 /// Starts the backups that are due. One that cannot start is recorded and reported as failed.
@@ -92,6 +94,7 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
         if copies.any(|it| context.services.live.presence(&it.host_id) == Presence::Awaited) {
             continue;
         }
+        let covered = mount_points(&snapshot, &record.volume);
         let (id, entry) = (record.id(), AuditEntry::system(now, "backup.start", object));
         let request = NewBackup { project: record.project, volume: record.volume, options: record.options };
         let started = async {
@@ -107,7 +110,11 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
             backup::report_failure(context, &failed).await?;
             notify_changed(context, &failed.project);
         }
-        context.store.change_record(&id, None, check).await?;
+        let finish = move |it: &mut ScheduleRecord| {
+            it.covered.extend(covered.iter().cloned());
+            check(it)
+        };
+        context.store.change_record(&id, None, finish).await?;
     }
     Ok(())
 }

@@ -194,6 +194,14 @@ pub(super) fn inspect(
     interrupted.map_or(Ok(read.map(|manifest| (file, manifest))), Err)
 }
 
+/// Decrypts and decompresses at most `limit` bytes of a file on the server's disk.
+pub(super) fn read_start(path: &Path, identity: &Identity, limit: u64) -> io::Result<Vec<u8>> {
+    let (_, stream) = manifest::split(decrypt(File::open(path)?, identity)?)?;
+    let mut start = Vec::new();
+    zstd::Decoder::new(stream)?.take(limit).read_to_end(&mut start)?;
+    Ok(start)
+}
+
 /// The encrypted file on the server's disk.
 pub(super) async fn read_local(context: &Context, backup: &BackupRecord) -> io::Result<Chunks> {
     let file = tokio::fs::File::open(context.backups.directory.join(&backup.key)).await?;

@@ -79,7 +79,7 @@ pub fn review(
 }
 
 /// The project after a deployment has succeeded.
-fn deployed(snapshot: &ProjectSnapshot, proposed: &[Proposed<'_>]) -> ProjectSnapshot {
+pub(super) fn deployed(snapshot: &ProjectSnapshot, proposed: &[Proposed<'_>]) -> ProjectSnapshot {
     let mut after = ProjectSnapshot { deployment: None, ..snapshot.clone() };
     for Proposed { service, release, .. } in proposed {
         after.services.retain(|it| it.id != service.id);

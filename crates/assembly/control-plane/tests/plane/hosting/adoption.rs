@@ -14,11 +14,11 @@ use crate::fixture::{TestServer, simulate};
 
 const NAMED: &str =
     "{services: {db: {image: 'db:1', volumes: ['data:/data']}}, volumes: {data: {name: shop_data}}}";
-const STACK: &str = "{services: {db: {image: 'db:1', volumes: ['data:/data']}, \
+pub(super) const STACK: &str = "{services: {db: {image: 'db:1', volumes: ['data:/data']}, \
     app: {image: 'app:1', depends_on: [db], volumes: ['./files:/files']}}, volumes: {data: {}}}";
 
 /// The inventory that `docker compose up` leaves for `STACK`.
-fn compose_project() -> Value {
+pub(super) fn compose_project() -> Value {
     let container = |service: &str, mounts: Value| {
         let compose = json!({"project": "shop", "service": service, "number": 1, "directory": "/srv/shop", "restart": "always"});
         json!({"id": service, "name": format!("shop-{service}-1"), "image": format!("{service}:1"), "running": true, "compose": compose, "mounts": mounts})
@@ -29,7 +29,7 @@ fn compose_project() -> Value {
 }
 
 /// A host that has reported this inventory.
-async fn host(
+pub(super) async fn host(
     server: &TestServer,
     api: &Api<'_>,
     name: &str,
@@ -49,23 +49,23 @@ async fn host(
     host
 }
 
-fn request(text: &str) -> Value {
+pub(super) fn request(text: &str) -> Value {
     json!({"files": [{"name": "compose.yaml", "text": text}]})
 }
 
-fn adopt(text: &str) -> Value {
+pub(super) fn adopt(text: &str) -> Value {
     let mut request = request(text);
     request["adopt"] = json!({"host": "h2", "project": "shop"});
     request
 }
 
-async fn plan(api: &Api<'_>, request: Value) -> Value {
+pub(super) async fn plan(api: &Api<'_>, request: Value) -> Value {
     let (status, plan) = api.call("POST", "/projects/shop/plan", Some(request)).await;
     assert_eq!(status, StatusCode::OK, "{plan}");
     plan
 }
 
-async fn deploy(api: &Api<'_>, request: Value) -> api::services::Deployment {
+pub(super) async fn deploy(api: &Api<'_>, request: Value) -> api::services::Deployment {
     let (status, body) = api.call("POST", "/projects/shop/deployments", Some(request)).await;
     assert_eq!(status, StatusCode::CREATED, "{body}");
     api.outcome(&body["id"]).await

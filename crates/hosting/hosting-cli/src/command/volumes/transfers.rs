@@ -63,6 +63,7 @@ pub(super) async fn backup(
     let started = client
         .start_backup(&NewBackup { project: project.to_owned(), volume: name.to_owned(), options })
         .await?;
+    started.warnings.iter().for_each(|it| output::warning(&sanitize(it)));
     let id = started.id.clone();
     let progress = |it: &Backup| match (it.state.as_str(), it.mode) {
         ("running", BackupMode::Stop) => {

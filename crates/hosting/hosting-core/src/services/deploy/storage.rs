@@ -8,7 +8,7 @@ use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::service::{Mount, MountSource, Order, SharedResources};
 use hosting_store::ProjectWrite;
 use scheduler::HostView;
-use scheduler::storage::{Proposed, desired_order, review};
+use scheduler::storage::{Proposed, desired_order, review, review_schedules};
 use server_base::clock;
 use store::StoreError;
 
@@ -81,6 +81,8 @@ impl Services {
             findings.refusals =
                 review(&self.before_stops(snapshot).await?, &proposed, hosts, &neighbours).refusals;
         }
+        let scheduled = self.store.scheduled_volumes(&snapshot.project.name).await?;
+        findings.destructive.extend(review_schedules(snapshot, &proposed, &scheduled));
         let releases = plan.planned.iter().flat_map(|it| &it.release);
         let forced =
             |it: &&hosting_model::hosting::Release| desired_order(snapshot, it) != it.spec.update.order;

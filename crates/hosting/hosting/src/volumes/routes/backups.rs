@@ -95,7 +95,7 @@ pub(super) async fn set_schedule(
     caller.require(Role::Operator)?;
     require_no_host_access(&context.store, &caller, &request.project).await?;
     let entry = caller.entry("backup-schedule.set", format!("volume/{}/{}", request.project, request.volume));
-    Ok(Json(schedule::set(&context, request, entry).await?.view()))
+    Ok(Json(schedule::set(&context, request, entry).await?))
 }
 
 /// Removes a volume's backup schedule. Its backups are kept. Requires the operator role.

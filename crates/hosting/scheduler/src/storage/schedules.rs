@@ -1,0 +1,165 @@
+//! Whether a backup schedule still covers the data in use. A schedule names a volume, and a deployment can leave that
+//! volume behind. Plans and the `BackedUp` condition ask the same function.
+
+use std::collections::BTreeSet;
+
+use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumePlacement};
+use hosting_model::service::MountSource;
+
+use super::database::holds_database;
+use super::effects::source;
+use super::review::{Proposed, deployed};
+use super::writable_mounts;
+use crate::restore::users;
+
+/// Places where services write: each is a service's name and a mount point.
+pub type MountPoints = BTreeSet<(String, String)>;
+
+/// A place where a service's current release writes data.
+pub(super) struct DataMount<'a> {
+    service: &'a str,
+    release: &'a Release,
+    target: &'a str,
+    /// The volume's name in the project; `None` for a host directory.
+    pub(super) volume: Option<&'a str>,
+    /// The source as a Compose file names it.
+    source: String,
+}
+
+/// Why a schedule does not cover the data in use.
+pub(super) enum Gap<'a> {
+    /// A service now writes to storage that has no schedule.
+    Moved(DataMount<'a>),
+    Unused,
+}
+
+impl Gap<'_> {
+    /// Continues "the backup schedule of volume V".
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::Moved(DataMount { service, target, source, .. }) => {
+                format!("does not cover `{source}`, which {service} mounts at {target} instead")
+            }
+            Self::Unused => "backs up a volume that no service uses".to_owned(),
+        }
+    }
+}
+
+fn current_releases(snapshot: &ProjectSnapshot) -> impl Iterator<Item = (&Service, &Release)> {
+    snapshot.services.iter().filter_map(|it| Some((it, snapshot.releases.get(it.current.as_ref()?)?)))
+}
+
+fn data_mounts(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
+    let mut mounts = Vec::new();
+    for (Service { name: service, .. }, release) in current_releases(snapshot) {
+        mounts.extend(writable_mounts(snapshot, release, None).into_iter().map(|it| DataMount {
+            service,
+            release,
+            target: &it.mount.target,
+            volume: if let MountSource::Volume { volume, .. } = &it.mount.source {
+                Some(volume)
+            } else {
+                None
+            },
+            source: source(it.mount),
+        }));
+        mounts.extend(snapshot.volumes.iter().filter(|it| !it.pending_deletion).filter_map(|it| {
+            let name = it.spec.name.as_str();
+            let (number, target) = name.strip_prefix(service.as_str())?.strip_prefix('-')?.split_once(':')?;
+            // A stopped service starts on its anonymous volumes again.
+            let count = snapshot.replica_count(release);
+            let is_inherited = (number.parse::<u32>().ok()? <= count || count == 0)
+                && release.spec.container.mounts.iter().all(|it| it.target != target);
+            is_inherited.then(|| DataMount {
+                service,
+                release,
+                target,
+                volume: Some(name),
+                source: name.to_owned(),
+            })
+        }));
+    }
+    mounts
+}
+
+/// Where services write to a volume.
+pub fn mount_points(snapshot: &ProjectSnapshot, volume: &str) -> MountPoints {
+    let mounts = data_mounts(snapshot).into_iter().filter(|it| it.volume == Some(volume));
+    mounts.map(|it| (it.service.to_owned(), it.target.to_owned())).collect()
+}
+
+/// The service that keeps a database in a volume.
+pub fn database_service<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<&'a str> {
+    let mut mounts = data_mounts(snapshot).into_iter().filter(|it| it.volume == Some(volume));
+    mounts
+        .find(|it| holds_database(&it.release.spec.container.image.to_string(), it.target))
+        .map(|it| it.service)
+}
+
+/// The copy that a volume's name stands for: the only one, or the only one in use, as after a move to another host.
+pub fn primary_copy<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<&'a VolumePlacement> {
+    let mut copies: Vec<_> =
+        snapshot.volumes.iter().filter(|it| it.spec.name == volume && !it.pending_deletion).collect();
+    if copies.len() > 1 {
+        copies.retain(|it| users(snapshot, it).any(Replica::is_active));
+    }
+    copies.pop().filter(|_| copies.is_empty())
+}
+
+/// What the schedule of `volume` misses. `covered` is where services wrote to the volume, and `scheduled` are the
+/// project's volumes that have a schedule.
+pub(super) fn gap<'a>(
+    snapshot: &'a ProjectSnapshot,
+    volume: &str,
+    covered: &MountPoints,
+    scheduled: &BTreeSet<String>,
+) -> Option<Gap<'a>> {
+    let mounts = data_mounts(snapshot);
+    let is_used = mounts.iter().any(|it| it.volume == Some(volume))
+        || current_releases(snapshot).any(|(_, it)| it.spec.shared.volume(volume).is_some());
+    let moved = mounts.into_iter().find(|it| {
+        covered.iter().any(|(service, target)| service == it.service && target == it.target)
+            && it.volume.is_none_or(|it| !scheduled.contains(it))
+    });
+    moved.map(Gap::Moved).or((!is_used).then_some(Gap::Unused))
+}
+
+/// The plan's destructive lines for a deployment after which a schedule would miss data.
+pub fn review_schedules(
+    snapshot: &ProjectSnapshot,
+    proposed: &[Proposed<'_>],
+    scheduled: &BTreeSet<String>,
+) -> Vec<String> {
+    if scheduled.is_empty() {
+        return Vec::new();
+    }
+    let after = deployed(snapshot, proposed);
+    let line = |volume: &String| {
+        let covered = mount_points(snapshot, volume);
+        let cause = match gap(&after, volume, &covered, scheduled) {
+            Some(found) => gap(snapshot, volume, &covered, scheduled).is_none().then(|| found.describe())?,
+            None if spreads(snapshot, proposed, volume) => {
+                "cannot cover its copies on several hosts".to_owned()
+            }
+            None => return None,
+        };
+        Some(format!("the backup schedule of `{volume}` {cause}; see muster volumes schedule --help"))
+    };
+    scheduled.iter().filter_map(line).collect()
+}
+
+/// Whether a deployment makes services use a volume on more than one host.
+fn spreads(snapshot: &ProjectSnapshot, proposed: &[Proposed<'_>], volume: &str) -> bool {
+    let Some(copy) = primary_copy(snapshot, volume) else { return false };
+    let mounts = |it: &&Proposed<'_>| it.release.is_some_and(|it| it.spec.shared.volume(volume).is_some());
+    let mut hosts: BTreeSet<_> =
+        proposed.iter().filter(mounts).flat_map(|it| &it.hosts).map(|it| &it.host.id).collect();
+    let is_replaced = |replica: &Replica| {
+        let current = snapshot.release_of(replica).map(|it| &it.container_hash);
+        proposed.iter().any(|it| {
+            it.service.id == replica.service_id && it.release.map(|it| &it.container_hash) != current
+        })
+    };
+    hosts.extend(users(snapshot, copy).filter(|it| it.is_active() && !is_replaced(it)).map(|it| &it.host_id));
+    hosts.len() > 1
+}
