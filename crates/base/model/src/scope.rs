@@ -236,7 +236,7 @@ fn parse_set<T: Ord + TryFrom<String, Error = InvalidScope>>(
 }
 
 /// The labels that a selector requires with `label:key=value`, and with `key=value` too if `or_attributes`.
-fn required_labels(selector: &Selector, or_attributes: bool) -> Labels {
+pub fn required_labels(selector: &Selector, or_attributes: bool) -> Labels {
     let label = |it: &Requirement| {
         let key = it.key().strip_prefix(LABEL_PREFIX).or(or_attributes.then(|| it.key()))?;
         let Predicate::Is(value) = it.predicate() else { return None };

@@ -3,6 +3,12 @@
 
 mod staged;
 
+use std::collections::BTreeMap;
+
+use api_base::status::Condition;
+use fleet_model::assignment::conditions::TOLERATED;
+use model::alert::Rule;
+use model::condition::Health;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -112,6 +118,22 @@ pub struct Assignment {
     /// In the response to a change, the effects of its plan.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<crate::impact::PlannedEffect>,
+    /// Whether its agents run the revision (`Succeeded`), and whether a rollout can go on (`Progressing`), the worst
+    /// first. `state` says only whether the rollout has ended.
+    #[serde(default)]
+    #[schema(required)]
+    pub conditions: Vec<Condition>,
+}
+
+impl Assignment {
+    /// The condition that makes a command or a Git source fail that waits for the rollout.
+    pub fn failure(&self) -> Option<&Condition> {
+        self.conditions.iter().find(|condition| {
+            condition.rule == Rule::RolloutFailed.as_str()
+                && Health::of(&condition.health) >= Some(Health::Warning)
+                && !TOLERATED.contains(&condition.reason.as_str())
+        })
+    }
 }
 
 /// Why a rollout is paused.
@@ -210,6 +232,25 @@ pub struct SetRevision {
     pub batch_percent: Option<u32>,
     /// For this rollout only.
     #[serde(default, skip_serializing_if = "RolloutStrategy::is_empty")]
+    pub strategy: RolloutStrategy,
+}
+
+/// Body of `POST /assignments/{id}/retry`: another rollout of the assignment's current revision.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Retry {
+    /// The revision that the assignment must be at; otherwise the response is 409.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u32>,
+    /// For `traces`, `metrics`, `logs` or `profiles`, the percentage by which this revision may send less, 0 to 100.
+    /// Omitted signals keep what an earlier retry of the revision accepted.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub accept_drop: BTreeMap<String, u32>,
+    /// 1 to 100. Default: the batch size or stages of the last rollout.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub batch_percent: Option<u32>,
+    /// For this rollout only.
+    #[serde(skip_serializing_if = "RolloutStrategy::is_empty")]
     pub strategy: RolloutStrategy,
 }
 

@@ -521,7 +521,7 @@ fn is_merged_layer(plan: &Plan, assignment: &Assignment) -> bool {
 /// Returns an assignment's representation in the audit log.
 pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
     let number = |id: Option<RevisionId>| id.and_then(|id| plan.revision(id)).map(|known| known.number);
-    json!({
+    let mut json = json!({
         "selector": assignment.selector.to_string(),
         "priority": assignment.priority,
         "state": assignment.state.as_str(),
@@ -535,7 +535,11 @@ pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
             "agent": fault.agent.map(|uid| uid.to_string()),
             "text": fault.text,
         })),
-    })
+    });
+    if let Some(drop) = assignment.rollout_strategy.accepted_drop {
+        json["accepted_drop"] = json!(drop.by_signal());
+    }
+    json
 }
 
 /// The agents affected by an assignment change.

@@ -391,6 +391,7 @@ impl Rollouts {
                 }
             }
         }
+        let asks_approval = step == Step::AskApproval;
         let change = match step {
             Step::Stop(fault) => Some(self.stop(plan, assignment, fault, now).await?),
             Step::AskApproval => {
@@ -406,7 +407,9 @@ impl Rollouts {
             Step::Finish => self.end(plan, (assignment, target), now).await?,
         };
         let Some(mut change) = change else { return Ok((None, false)) };
-        if change.assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoCanary) {
+        let lacks_canary =
+            change.assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoCanary);
+        if asks_approval || lacks_canary {
             change.event = steps::event(plan, &change.assignment);
         }
         if !change.grant.is_empty() {

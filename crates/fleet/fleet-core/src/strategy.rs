@@ -29,6 +29,7 @@ pub fn with_defaults(strategy: &Strategy, percent: u8) -> RolloutStrategy {
         failure_budget: Some(strategy.budget()),
         on_failure: Some(Default::default()),
         telemetry_gate: Some(true),
+        accepted_drop: None,
         record: None,
     }))
 }

@@ -13,6 +13,7 @@ use model::time::UnixMillis;
 use model::{AssignmentId, ConfigId, RevisionId};
 
 pub mod apply_status;
+pub mod conditions;
 pub mod damper;
 pub mod delivery;
 pub mod desired;
@@ -27,8 +28,8 @@ pub use damper::Damper;
 pub use desired::{Desired, DesiredSource, desired};
 pub use rollout::{Fault, FaultKind, Rollout, Step};
 pub use slot::Slot;
-use strategy::RolloutRecord;
 pub use strategy::Strategy;
+use strategy::{RolloutRecord, VolumeDrop};
 
 /// Default batch size, as a percentage of the agents.
 pub const DEFAULT_BATCH_PERCENT: u8 = 10;
@@ -134,6 +135,12 @@ impl Assignment {
         self.target.is_some()
             && self.settled == self.target
             && RolloutRecord::of(self).is_none_or(|record| !record.is_catch_up)
+    }
+
+    /// The drop in volume that has stopped its rollout, if one has.
+    pub fn observed_drop(&self) -> VolumeDrop {
+        let is_cause = self.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::Telemetry);
+        RolloutRecord::of(self).filter(|_| is_cause).unwrap_or_default().observed_drop
     }
 
     /// The record of its current rollout, created if needed.

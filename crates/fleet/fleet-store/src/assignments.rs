@@ -2,20 +2,22 @@
 
 mod baselines;
 mod grants;
+mod reasons;
 mod timeline;
 
 pub use baselines::AgentBaseline;
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind};
 use fleet_model::{Assignment, Grant, Slot};
+use model::alert::event::Event;
 use model::{AssignmentId, ConfigId, RevisionId, Selector, UnixMillis};
 use opamp_proto::InstanceUid;
+pub use reasons::ReasonGroup;
 use store::audit::AuditEntry;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Row};
 use store::value::{signed, unsigned};
-use store::webhooks::Event;
 use store::writer::Durability;
-use store::{audit, value, webhooks};
+use store::{audit, outbox, value};
 pub use timeline::RolloutSample;
 
 use crate::Store;
@@ -36,7 +38,7 @@ pub struct AssignmentChange {
     pub failed: Vec<(InstanceUid, FaultKind)>,
     /// Whether the grants of the target are rolled back.
     pub revert: bool,
-    /// Event to send to webhooks.
+    /// Event to send to channels and webhooks.
     pub event: Option<Event>,
 }
 
@@ -155,7 +157,7 @@ impl Store {
             audit::record(db, &entry)?;
             grants::write(db.conn, &change, &changed)?;
             if let Some(event) = &change.event {
-                webhooks::enqueue_event(db, event, changed.updated_at)?;
+                outbox::enqueue_event(db, event, changed.updated_at)?;
             }
             Ok(Some(changed))
         })

@@ -1,6 +1,7 @@
 //! Routes for configurations, their secrets, assignments, rollouts and overrides.
 
 mod assignments;
+mod conditions;
 pub(crate) mod config_json;
 mod config_secrets;
 mod drafts;
@@ -15,6 +16,7 @@ pub(super) mod strategy;
 mod targeting;
 
 pub(crate) use revisions::{config_name, import_files};
+pub use rollouts::watch_rollouts;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -38,6 +40,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(targeting::preview))
         .routes(routes!(assignments::show, assignments::change, assignments::remove))
         .routes(routes!(assignments::set_revision))
+        .routes(routes!(assignments::retry))
         .routes(routes!(impact::preview_clear))
         .routes(routes!(impact::preview_delete))
         .routes(routes!(impact::preview_pin))

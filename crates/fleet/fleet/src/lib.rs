@@ -1,5 +1,6 @@
 //! The fleet routes of `/api/v1`, one module for each feature. The logic is in `fleet-core`.
 
+mod agent_conditions;
 mod agents;
 mod cluster;
 mod configs;
@@ -16,7 +17,9 @@ mod targets;
 mod throughput;
 mod trust;
 
+pub use agent_conditions::watch_agents;
 pub use configs::strategy::{check_config_name, check_rollout};
+pub use configs::watch_rollouts;
 pub use context::Context;
 pub use fleet_core::runtime::{OPAMP_PATH, Runtime, Serving, Settings};
 use utoipa_axum::router::OpenApiRouter;

@@ -282,21 +282,26 @@ async fn roll_out(api: &LocalApi, step: &Step) -> Result<String, SyncError> {
     Ok(existing.id.clone())
 }
 
-/// Returns the state of a commit's rollouts.
+/// Returns the state of a commit's rollouts. Once they have succeeded, it warns of those that left agents out.
 pub(super) async fn outcome(
     api: &LocalApi,
     started: &[(String, u32)],
+    warnings: &mut Vec<String>,
 ) -> Result<(SourceState, Vec<String>), SyncError> {
     let (mut reasons, mut is_running, mut is_replaced) = (Vec::new(), false, false);
+    let mut caveats = Vec::new();
     for (id, revision) in started {
         let Some(current) = api.get::<Assignment>(&format!("/assignments/{id}")).await? else {
             is_replaced = true;
             continue;
         };
         let state = current.state.parse::<AssignmentState>().ok();
-        let is_done = current.settled_revision == Some(*revision) || state == Some(AssignmentState::Done);
-        if current.revision == *revision && is_done {
-            continue;
+        if current.revision == *revision && state == Some(AssignmentState::Done) {
+            reasons.extend(
+                current.failure().map(|it| format!("{} See muster assignments show {id}", it.message)),
+            );
+            let worst = current.conditions.first().filter(|it| !it.message.is_empty());
+            caveats.extend(worst.map(|it| format!("when its rollout ended: {}", it.message)));
         } else if has_ended(&current) || state == Some(AssignmentState::Paused) {
             reasons.push(format!(
                 "the rollout of {} is {}; see muster assignments show {id}",
@@ -314,5 +319,8 @@ pub(super) async fn outcome(
         (.., true) => SourceState::Superseded,
         _ => SourceState::Synced,
     };
+    if state == SourceState::Synced {
+        warnings.append(&mut caveats);
+    }
     Ok((state, reasons))
 }

@@ -189,6 +189,39 @@ fn rollback_defaults_to_the_settled_revision_and_retry_keeps_the_batch_size() {
 }
 
 #[test]
+fn waiting_fails_if_no_agent_can_take_the_change_but_not_if_none_matches() {
+    let sandbox = Sandbox::new();
+    let (server, _) = start_with_demo_agent(&sandbox);
+    write(&sandbox, "tool", "binary");
+    run_ok(&sandbox, &["packages", "upload", "tool", "1.0", "tool"]);
+    let rollout = ["packages", "rollout", "tool", "1.0", "--yes", "--wait"];
+    let (code, out, err) = run(&sandbox, &[&rollout[..], &["-l", "env=later"]].concat());
+    assert!(
+        code == 0 && out.contains("has ended (no agents)") && err.contains("arrive later"),
+        "{out} {err}"
+    );
+    let (code, out, err) = run(&sandbox, &[&rollout[..], &["--all"]].concat());
+    assert!(
+        code == 5 && out.contains("has ended (not supported)") && err.contains("--package-key"),
+        "{out} {err}"
+    );
+    for command in [&["assignments", "list"][..], &["assignments", "show", "2"]] {
+        let out = run_ok(&sandbox, command);
+        assert!(out.contains("warning (not supported)"), "{out}");
+    }
+
+    let retry = ["assignments", "retry", "1", "--accept-drop"];
+    let (code, _, err) = run(&sandbox, &[&retry[..], &["95%"]].concat());
+    assert!(code == 2 && err.contains("such as logs=95%"), "{err}");
+    let plan = run_ok(&sandbox, &[&retry[..], &["logs=95%", "--dry-run"]].concat());
+    assert!(plan.contains("will accept up to 95% less logs"), "{plan}");
+    assert!(!run_ok(&sandbox, &["assignments", "show", "1"]).contains("less logs"));
+    run_ok(&sandbox, &[&retry[..], &["logs=95%", "--yes", "--wait"]].concat());
+    assert!(run_ok(&sandbox, &["assignments", "show", "1"]).contains("up to 95% less logs"));
+    server.stop();
+}
+
+#[test]
 fn rollback_has_its_own_usage_and_the_help_of_clear_says_that_it_stops_collectors() {
     let sandbox = Sandbox::new();
     assert!(run(&sandbox, &["assignments", "rollback"]).2.contains("muster assignments rollback"));

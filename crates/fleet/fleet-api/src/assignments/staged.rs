@@ -1,5 +1,7 @@
 //! Staged rollouts: the strategy, and a rollout's stage, gate coverage and timeline.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -68,6 +70,12 @@ pub struct RolloutStage {
     pub not_reverted: u64,
     /// When the rollout started, RFC 3339.
     pub started_at: String,
+    /// The drop in volume that a retry accepted, as a percentage by signal.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub accepted_drop: BTreeMap<String, u32>,
+    /// The drop in volume that stopped the rollout. A retry can accept it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub observed_drop: BTreeMap<String, u32>,
 }
 
 /// The number of agents that each gate of a rollout covers. `null` means that the gate is disabled; 0, that it covers

@@ -7,7 +7,7 @@ use reqwest::Method;
 use super::Client;
 use crate::assignments::{
     AssignedPage, AssignedQuery, Assignment, AssignmentPage, AssignmentPatch, AssignmentQuery, NewAssignment,
-    NewOverride, Override, Preview, PreviewRequest, Reason, SetRevision,
+    NewOverride, Override, Preview, PreviewRequest, Reason, Retry, SetRevision,
 };
 use crate::impact::Impact;
 use crate::layers::RenderedConfig;
@@ -59,6 +59,11 @@ impl Client {
     ) -> Result<Assignment, ClientError> {
         let path = path(id) + "/revision";
         self.exchange((Method::POST, &path), if_match, Some(set)).await.map(|response| response.value)
+    }
+
+    /// `POST /assignments/{id}/retry`.
+    pub async fn retry_assignment(&self, id: &str, retry: &Retry) -> Result<Assignment, ClientError> {
+        self.send(Method::POST, &(path(id) + "/retry"), Some(retry)).await
     }
 
     /// `POST /assignments/{id}/pause`.

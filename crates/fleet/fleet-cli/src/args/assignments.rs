@@ -4,6 +4,7 @@ mod strategy;
 
 use clap::{Args, Subcommand};
 use cli_base::args::{ConfirmFlags, Connection, Output};
+use fleet_model::assignment::strategy::VolumeDrop;
 pub(crate) use strategy::StrategyArgs;
 
 use super::labels::SelectorArgs;
@@ -33,8 +34,8 @@ pub(crate) enum AssignmentsVerb {
     SetRevision(AssignmentsSetRevision),
     /// Roll an assignment back to an earlier revision, on all agents at once
     Rollback(AssignmentsRollback),
-    /// Offer the current revision again to agents that failed to apply it and rolled themselves back
-    Retry(RolloutArgs),
+    /// Roll the current revision out again: after a rollback, a pause or an abort, or to agents that failed
+    Retry(AssignmentsRetry),
     /// Change an assignment's selector, priority, batch size or strategy without starting a rollout
     Set(AssignmentsSet),
     /// Pause a rollout until it is resumed
@@ -158,7 +159,7 @@ pub(crate) struct AssignmentsPreview {
 /// Flags for waiting on a rollout.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RolloutWaitArgs {
-    /// Wait for the rollout to finish; exit code 5 if it stops, 6 on timeout
+    /// Wait for the rollout to finish; exit code 5 if it stops or its agents cannot take it, 6 on timeout
     #[arg(long)]
     pub(crate) wait: bool,
     /// Maximum time to wait (90s, 15m, 12h)
@@ -197,6 +198,16 @@ pub(crate) struct AssignmentsRollback {
     pub(crate) rollout: RolloutArgs,
     /// Target revision [default: the last fully rolled out revision, or else the previous one]
     pub(crate) revision: Option<u32>,
+}
+
+/// `muster assignments retry`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsRetry {
+    #[command(flatten)]
+    pub(crate) rollout: RolloutArgs,
+    /// Let this revision send up to this much less of a signal, such as logs=95%; repeatable
+    #[arg(long, value_name = "SIGNAL=PERCENT%", value_delimiter = ',', value_parser = VolumeDrop::parse_entry)]
+    pub(crate) accept_drop: Vec<(String, u32)>,
 }
 
 /// Flags shared by the commands that start a rollout of an existing assignment.

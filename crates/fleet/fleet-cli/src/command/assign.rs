@@ -1,6 +1,8 @@
 //! `muster assignments create|set-revision|rollback|retry|set`. Each previews the affected agents before it changes
 //! anything, and warns if there are none.
 
+use std::collections::BTreeMap;
+
 use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::confirmation::confirm_changes_as;
 use cli_base::failure::{Failure, Kind};
@@ -8,7 +10,7 @@ use cli_base::output;
 use cli_base::output::sanitize;
 use fleet_api::Client;
 use fleet_api::assignments::{
-    Assignment, AssignmentPatch, NewAssignment, Preview, PreviewRequest, RolloutStrategy, SetRevision,
+    Assignment, AssignmentPatch, NewAssignment, Preview, PreviewRequest, Retry, RolloutStrategy, SetRevision,
 };
 use fleet_api::configs::DiffQuery;
 use fleet_api::packages::PackageVersion;
@@ -104,18 +106,19 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
 }
 
 /// The revision that a rollout goes to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum TargetRevision {
     Number(u32),
     Previous,
-    Current,
+    /// A retry, with the drop in volume that it accepts.
+    Current(BTreeMap<String, u32>),
 }
 
 impl TargetRevision {
-    fn resolve(self, assignment: &Assignment) -> Result<u32, Failure> {
+    fn resolve(&self, assignment: &Assignment) -> Result<u32, Failure> {
         match self {
-            Self::Number(number) => Ok(number),
-            Self::Current => Ok(assignment.revision),
+            Self::Number(number) => Ok(*number),
+            Self::Current(_) => Ok(assignment.revision),
             Self::Previous if assignment.revision <= 1 => {
                 let text =
                     format!("assignment {} is at revision 1; there is no earlier revision", assignment.id);
@@ -152,12 +155,9 @@ pub(super) async fn set_revision(
     let strategy = args.strategy.request();
     let default = match target {
         _ if strategy.stages.is_some() => None,
-        TargetRevision::Current => {
-            let status = client.assignment_status(&assignment.id).await?;
-            status
-                .rollout_batch_percent
-                .filter(|_| status.rollout_strategy.stages.as_ref().is_none_or(Vec::is_empty))
-        }
+        TargetRevision::Current(_) => assignment
+            .rollout_batch_percent
+            .filter(|_| assignment.rollout_strategy.stages.as_ref().is_none_or(Vec::is_empty)),
         _ => is_rollback.then_some(100),
     };
     let batch_percent = args.batch_percent.or(default);
@@ -169,15 +169,13 @@ pub(super) async fn set_revision(
     };
     let preview = fetch_preview(&client, &preview_request).await?;
     let subject = format!("assignment {} ({})", assignment.id, sanitize(&assignment.config));
-    let heading = if !versions.is_empty() {
+    let heading = if let TargetRevision::Current(accept_drop) = &target {
+        retry_heading(&assignment, &format!("{} of {subject}", label(&versions, revision)), accept_drop)
+    } else if !versions.is_empty() {
         format!(
             "Roll out {} for {subject}, which is at {}.",
             label(&versions, revision),
             label(&versions, from)
-        )
-    } else if target == TargetRevision::Current {
-        format!(
-            "Retry {subject}: offer revision {revision} again to failed agents that rolled themselves back."
         )
     } else {
         let diff = client
@@ -189,11 +187,34 @@ pub(super) async fn set_revision(
     if !confirm_plan(args.confirmation, args.output.format, &preview, &(heading + "\n"))? {
         return Ok(());
     }
-    let set = SetRevision { revision, batch_percent, strategy: preview_request.strategy };
+    let strategy = preview_request.strategy;
     // No `If-Match`: a running rollout changes the version with each batch, and a rollback must not wait.
-    let changed = client.set_revision(&assignment.id, None, &set).await?;
+    let changed = match target {
+        // Older servers lack this route, and can retry without it.
+        TargetRevision::Current(accept_drop) if !accept_drop.is_empty() => {
+            let retry = Retry { revision: Some(revision), accept_drop, batch_percent, strategy };
+            client.retry_assignment(&assignment.id, &retry).await?
+        }
+        _ => {
+            client
+                .set_revision(&assignment.id, None, &SetRevision { revision, batch_percent, strategy })
+                .await?
+        }
+    };
     let status_text = format!("is {}", changed.state);
     finish(&client, args.output.format, &status_text, changed, limit).await
+}
+
+fn retry_heading(assignment: &Assignment, subject: &str, accept_drop: &BTreeMap<String, u32>) -> String {
+    let mut accepted = assignment.stage.accepted_drop.clone();
+    accepted.extend(accept_drop.clone());
+    accepted.retain(|_, percent| *percent > 0);
+    let heading = format!("Retry {subject}: offer it again to the agents that do not run it.");
+    if accepted.is_empty() {
+        return heading;
+    }
+    let drop = rollout::stages::volume_drop(&accepted);
+    format!("{heading}\nThe telemetry gate will accept {drop}, for this revision only.")
 }
 
 /// Builds a preview request from an assignment's current settings.

@@ -4,9 +4,9 @@
 use api_base::TaggedResponse;
 use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};
-use cli_base::output;
 use cli_base::output::{pluralize, sanitize};
 use cli_base::runtime::runtime;
+use cli_base::{conditions, output};
 use fleet_api::Client;
 use fleet_api::assignments::{
     AssignedAgent, AssignedPage, AssignedQuery, Assignment, AssignmentPage, AssignmentQuery, Preview,
@@ -45,7 +45,8 @@ pub fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), Failure
             runtime.block_on(assign::set_revision(args.rollout, target_revision, global))
         }
         AssignmentsVerb::Retry(args) => {
-            runtime.block_on(assign::set_revision(args, TargetRevision::Current, global))
+            let target = TargetRevision::Current(args.accept_drop.into_iter().collect());
+            runtime.block_on(assign::set_revision(args.rollout, target, global))
         }
         AssignmentsVerb::Set(args) => runtime.block_on(assign::set(args, global)),
         AssignmentsVerb::Pause(args) => runtime.block_on(rollout_control::pause(args, global)),
@@ -121,8 +122,10 @@ fn print(args: &AssignmentsList, page: &AssignmentPage) -> Result<(), Failure> {
             }
             .to_owned();
         }
-        let headers =
-            ["id", "config", "revision", "state", "applied", "failed", "offline", "priority", "selector"];
+        let headers = [
+            "id", "config", "revision", "state", "health", "applied", "failed", "offline", "priority",
+            "selector",
+        ];
         output::table(&headers, page.items.iter().map(row))
     };
     let names = || page.items.iter().map(|assignment| assignment.id.clone()).collect();
@@ -145,6 +148,7 @@ fn row(assignment: &Assignment) -> Vec<String> {
             .clone()
             .filter(|phase| phase == "awaiting approval")
             .unwrap_or_else(|| assignment.state.clone()),
+        conditions::cell(&assignment.conditions),
         format!("{applied}/{eligible}{}", rollout::count_suffix(assignment.unhealthy, "unhealthy")),
         failed.to_string(),
         offline.to_string(),
@@ -182,6 +186,7 @@ fn detail_text(assignment: &Assignment) -> String {
         ("selector", selector_text(&assignment.selector)),
         ("priority", assignment.priority.to_string()),
         ("state", assignment.state.clone()),
+        ("health", conditions::cell(&assignment.conditions)),
         ("revision", format!("{} (settled: {settled})", assignment.revision)),
         ("batches", batches),
         ("strategy", rollout::stages::strategy(&assignment.rollout_strategy)),
@@ -191,7 +196,7 @@ fn detail_text(assignment: &Assignment) -> String {
     ];
     if let Some(pause) = &assignment.pause {
         lines.insert(
-            5,
+            6,
             (
                 if assignment.state.ends_with(" back") { "reason" } else { "paused" },
                 rollout::pause_text(pause),
@@ -199,9 +204,13 @@ fn detail_text(assignment: &Assignment) -> String {
         );
     }
     if let Some(stage) = rollout::stages::stage(assignment) {
-        lines.insert(5, ("stage", stage));
+        lines.insert(6, ("stage", stage));
     }
-    lines.iter().map(|(name, value)| format!("{name:<10} {value}")).collect::<Vec<_>>().join("\n")
+    if !assignment.stage.accepted_drop.is_empty() {
+        lines.push(("accepted", rollout::stages::volume_drop(&assignment.stage.accepted_drop)));
+    }
+    let lines = lines.iter().map(|(name, value)| format!("{name:<10} {value}"));
+    lines.chain(conditions::lines(&assignment.conditions)).collect::<Vec<_>>().join("\n")
 }
 
 async fn agents(args: AssignmentsAgents, global: &Global) -> Result<(), Failure> {

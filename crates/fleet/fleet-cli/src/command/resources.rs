@@ -1,6 +1,7 @@
 //! Shared by `muster packages` and `muster connections`: starting and showing the rollouts of a resource.
 
 use cli_base::args::Global;
+use cli_base::conditions;
 use cli_base::failure::Failure;
 use fleet_api::Client;
 use fleet_api::assignments::{Assignment, AssignmentQuery};
@@ -69,17 +70,14 @@ pub(super) async fn roll_out(
 /// The progress of each of the resource's assignments.
 pub(super) async fn status(client: &Client, resource: &str) -> Result<String, Failure> {
     let line = |assignment: &Assignment| {
-        let pause = assignment
-            .pause
-            .as_ref()
-            .map(|pause| format!("\n  {}", rollout::pause_text(pause)))
-            .unwrap_or_default();
         let selector = selection::selector_text(&assignment.selector);
+        let (state, progress) = (rollout::state_text(assignment), rollout::progress(assignment));
+        let problems =
+            conditions::lines(&assignment.conditions).into_iter().map(|line| format!("\n  {line}"));
         format!(
-            "assignment/{} for {selector} is {}: {}{pause}",
+            "assignment/{} for {selector} {state}: {progress}{}",
             assignment.id,
-            assignment.state,
-            rollout::progress(assignment)
+            problems.collect::<String>()
         )
     };
     let lines: Vec<_> = assignments(client, resource).await?.iter().map(line).collect();

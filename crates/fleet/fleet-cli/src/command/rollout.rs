@@ -7,11 +7,12 @@ use std::time::Duration;
 use cli_base::args::Format;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::duration;
-use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::progress::ProgressDisplay;
+use cli_base::{conditions, output};
 use fleet_api::Client;
 use fleet_api::assignments::{Assignment, Pause, Progress};
+use model::alert::Rule;
 use tokio::time::Instant;
 
 use crate::args::assignments::RolloutWaitArgs;
@@ -71,7 +72,15 @@ pub(super) fn pause_text(pause: &Pause) -> String {
     }
 }
 
-/// Waits for a rollout if requested, then prints its state. The exit code is 5 if it stopped early and 6 on timeout.
+/// The state after the assignment's name. Only a rollout that succeeded is plainly done.
+pub(super) fn state_text(assignment: &Assignment) -> String {
+    match assignment.conditions.first().filter(|worst| assignment.state == "done" && worst.status != "true") {
+        Some(worst) => format!("has ended ({})", worst.reason.replace('_', " ")),
+        None => format!("is {}", assignment.state),
+    }
+}
+
+/// Waits for a rollout if requested, then prints its state. The exit code is 5 if it failed and 6 on timeout.
 pub(super) async fn finish(
     client: &Client,
     format: Format,
@@ -83,17 +92,15 @@ pub(super) async fn finish(
     let (assignment, label, result) = match limit {
         Some(limit) => {
             let (assignment, result) = wait_for_rollout(client, status, Instant::now() + limit).await?;
-            let label = format!("is {}", assignment.state);
+            let label = state_text(&assignment);
             (assignment, label, result)
         }
         None => (status, label.to_owned(), Ok(())),
     };
     let covered = assignment.gates.as_ref().filter(|_| limit.is_some());
     covered.filter(|_| assignment.state == "done").into_iter().for_each(stages::warn_of_uncovered_gates);
-    if assignment.state == "done" && assignment.settled_revision != Some(assignment.revision) {
-        output::note(
-            "Too few agents were connected to prove this revision. Agents that arrive get it in stages.",
-        );
+    if assignment.state == "done" && result.is_ok() {
+        conditions::lines(&assignment.conditions).iter().for_each(|line| output::note(line));
     }
     let gates = stages::gates(covered, "validated it first");
     let table = || format!("assignment/{} {label}: {}{gates}", assignment.id, progress(&assignment));
@@ -110,7 +117,14 @@ async fn wait_for_rollout(
     let mut display = ProgressDisplay::default();
     let line = |assignment: &Assignment| {
         let stage = stages::stage(assignment).map(|stage| format!("; {stage}")).unwrap_or_default();
-        format!("assignment/{} {}: {}{stage}", assignment.id, assignment.state, progress(assignment))
+        let state = state_text(assignment);
+        let cause = waiting_cause(assignment).map(|cause| format!(". {cause}")).unwrap_or_default();
+        format!(
+            "assignment/{} {}: {}{stage}{cause}",
+            assignment.id,
+            state.trim_start_matches("is "),
+            progress(assignment)
+        )
     };
     display.show(&line(&assignment));
     loop {
@@ -119,7 +133,8 @@ async fn wait_for_rollout(
         }
         if Instant::now() >= deadline {
             let text = format!("the rollout has not finished: {}", progress(&assignment));
-            let failure = Failure::new(Kind::TimedOut, text).hint("It continues in the background.");
+            let cause = waiting_cause(&assignment).map(|cause| cause + " ").unwrap_or_default();
+            let failure = Failure::new(Kind::TimedOut, text).hint(cause + "It continues in the background.");
             return Ok((assignment, Err(failure)));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -135,31 +150,38 @@ async fn wait_for_rollout(
     }
 }
 
+/// What keeps a rollout from going on, in a sentence.
+fn waiting_cause(assignment: &Assignment) -> Option<String> {
+    let progressing = assignment.conditions.iter().find(|it| it.rule == Rule::RolloutStalled.as_str())?;
+    (progressing.status != "true").then(|| sanitize(&progressing.message))
+}
+
 /// The command's result for a finished rollout; `None` while it is running.
 fn final_result(assignment: &Assignment) -> Option<Result<(), Failure>> {
-    match assignment.state.as_str() {
-        "done" => Some(Ok(())),
-        "paused" => {
-            let reason = assignment.pause.as_ref().map_or_else(String::new, pause_text);
-            let failure = Failure::new(Kind::Partial, format!("the rollout is paused: {reason}"));
-            let hint = format!(
-                "muster assignments agents {} --state failed, then retry, resume, abort or rollback",
-                assignment.id
-            );
-            Some(Err(failure.hint(hint)))
+    let reason = assignment.pause.as_ref().map_or_else(String::new, pause_text);
+    let (text, alternative) = match (assignment.state.as_str(), assignment.failure()) {
+        ("done", None) => return Some(Ok(())),
+        ("done", Some(failure)) => {
+            let detail = failure.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
+            (sanitize(&format!("{}{detail}", failure.message.trim_end_matches('.'))), String::new())
         }
-        "rolled back" => {
-            let reason = assignment.pause.as_ref().map_or_else(String::new, pause_text);
-            let failure = Failure::new(Kind::Partial, format!("the rollout was rolled back: {reason}"));
+        ("paused", _) => (
+            format!("the rollout is paused: {reason}"),
+            " (you can retry, resume, abort or rollback)".to_owned(),
+        ),
+        ("rolled back", _) => {
             let stage = stages::stage(assignment).unwrap_or_default();
-            Some(Err(failure.hint(format!(
-                "Roll out a fixed revision, or use muster assignments retry {} ({stage}).",
-                assignment.id
-            ))))
+            (
+                format!("the rollout was rolled back: {reason}"),
+                format!(", or roll out a fixed revision ({stage})"),
+            )
         }
-        "aborted" => Some(Err(Failure::new(Kind::Partial, "the rollout was aborted"))),
-        _ => None,
-    }
+        ("aborted", _) => ("the rollout was aborted".to_owned(), String::new()),
+        _ => return None,
+    };
+    let next_step = assignment.conditions.first().and_then(|worst| worst.next_step.as_deref());
+    let next_step = next_step.map_or_else(|| format!("muster assignments show {}", assignment.id), sanitize);
+    Some(Err(Failure::new(Kind::Partial, text).hint(format!("Run `{next_step}`{alternative}."))))
 }
 
 /// Waits until an assignment that is being cleared has been removed.

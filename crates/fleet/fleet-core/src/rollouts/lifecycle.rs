@@ -1,8 +1,9 @@
 //! Lifecycle of rollout state machines: created when a rollout or the server starts, and dropped when the rollout ends.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
-use fleet_model::assignment::{ApplyStatus, Desired, Rollout};
+use fleet_model::assignment::{ApplyStatus, Rollout};
 use fleet_model::{Assignment, AssignmentState, ConfigState, Grant};
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
@@ -13,6 +14,7 @@ use super::sequence::{is_superseded, neighbours};
 use super::{Rollouts, is_assumed};
 use crate::configs::live::immediate_grant;
 use crate::plan::Plan;
+use crate::preview::preview_query;
 
 impl Rollouts {
     /// Creates state machines for new rollouts and drops those of finished ones.
@@ -22,6 +24,7 @@ impl Rollouts {
         let configs = self.configs.clone();
         let _changing = configs.change_lock.lock().await;
         let (plan, synced) = (self.configs.plan(), configs.sync().await);
+        let is_new_plan = self.synced.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &plan));
         self.synced = synced.is_complete.then(|| plan.clone());
         if synced.members_changed {
             self.started = clock::now();
@@ -43,7 +46,7 @@ impl Rollouts {
         let mut result = Ok(());
         for assignment in plan.assignments() {
             if let (AssignmentState::Rolling, Some(target)) = (assignment.state, assignment.target) {
-                result = result.and(self.sync_machine(&plan, assignment.id, target).await);
+                result = result.and(self.sync_machine(&plan, assignment.id, target, is_new_plan).await);
             }
         }
         for (uid, slot, update) in synced.updates {
@@ -60,8 +63,10 @@ impl Rollouts {
         plan: &Plan,
         id: AssignmentId,
         target: RevisionId,
+        is_new_plan: bool,
     ) -> Result<(), StoreError> {
         let Some(assignment) = plan.assignment(id) else { return Ok(()) };
+        let left = self.former_agents(plan, (assignment, target), is_new_plan).await?;
         let exists = self.running.contains_key(&id);
         let mut rollout = match self.running.remove(&id) {
             Some((_, rollout)) => rollout,
@@ -82,7 +87,7 @@ impl Rollouts {
             let grant =
                 &Grant { forgiven: grant.forgiven || is_superseded(plan, &neighbours, uid, grant), ..*grant };
             match rollout.has(uid) {
-                false if self.is_reassigned(uid, assignment) => {}
+                _ if left.contains(&uid) => rollout.forget(uid),
                 false => fresh.push((uid, *grant)),
                 true if grant.forgiven => rollout.ignore_agent(uid),
                 true => {}
@@ -98,6 +103,10 @@ impl Rollouts {
         };
         for (uid, grant) in fresh {
             rollout.release(uid, &Grant { at: grant.at.max(self.started).min(clock::now()), ..grant });
+            if exists && grant.at < assignment.updated_at {
+                // It matches again, so it has only now been offered the revision.
+                rollout.record_progress(uid, clock::now());
+            }
             let placement = placements.get(&uid).filter(|placement| placement.revision == Some(target));
             if placement.is_some_and(|placement| {
                 matches!(placement.state, ConfigState::InSync | ConfigState::Drifted)
@@ -116,13 +125,37 @@ impl Rollouts {
         Ok(())
     }
 
-    /// Whether another assignment or an override has taken an agent since it was released, or it keeps what it runs.
-    fn is_reassigned(&self, uid: InstanceUid, assignment: &Assignment) -> bool {
-        let slot_status =
-            self.configs.observe(&self.server, assignment, uid, false).and_then(|one| one.slot_status);
-        slot_status.is_some_and(|one| {
-            one.placement.is_kept()
-                || (one.desired != Desired::Unmanaged && one.desired.assignment() != Some(assignment.id))
-        })
+    /// The released agents that no longer match, that another assignment or a pin has taken, or that keep what they
+    /// run. A disconnected agent reports nothing, so the machine's own agents are checked whenever the plan changes.
+    async fn former_agents(
+        &self,
+        plan: &Plan,
+        (assignment, target): (&Assignment, RevisionId),
+        is_new_plan: bool,
+    ) -> Result<HashSet<InstanceUid>, StoreError> {
+        let machine = self.running.get(&assignment.id).filter(|_| !is_new_plan);
+        let is_unchecked = |uid| machine.is_none_or(|(_, rollout)| !rollout.has(uid));
+        let (mut former, mut unseen) = (HashSet::new(), Vec::new());
+        for (uid, _) in
+            plan.grants(assignment.id).filter(|(uid, grant)| grant.is_for(target) && is_unchecked(*uid))
+        {
+            let Some(agent) =
+                self.configs.observe(&self.server, assignment, uid, false).filter(|it| it.is_described)
+            else {
+                unseen.push(uid);
+                continue;
+            };
+            let own = agent.slot_status.filter(|it| it.desired.assignment() == Some(assignment.id));
+            former.extend(own.is_none_or(|it| it.placement.is_kept()).then_some(uid));
+        }
+        if !unseen.is_empty() {
+            former.extend(
+                unseen.iter().filter(|uid| assignment.slot.is_config() && plan.pinned(**uid).is_some()),
+            );
+            let query = preview_query(plan, assignment.into(), target, 0);
+            let rivals = query.higher_priority.into_iter().map(|(_, selector)| selector).collect();
+            former.extend(self.store.unclaimed_agents(unseen, query.selector, rivals).await?);
+        }
+        Ok(former)
     }
 }

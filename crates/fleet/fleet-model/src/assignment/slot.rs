@@ -78,6 +78,15 @@ impl Slot {
         }
     }
 
+    /// Whether an agent with these capabilities reports what became of an offer for the slot.
+    pub const fn is_reported_by(self, agent: AgentCapabilities) -> bool {
+        agent.has(match self {
+            Self::Config | Self::Layer(_) => Bit::ReportsRemoteConfig,
+            Self::Opamp | Self::Telemetry | Self::Other => Bit::ReportsConnectionSettingsStatus,
+            Self::Package(_) => Bit::ReportsPackageStatuses,
+        })
+    }
+
     /// Returns the error message for an agent that lacks the capability.
     pub const fn unsupported_message(self) -> &'static str {
         match self {
@@ -85,7 +94,10 @@ impl Slot {
             Self::Opamp => "the agent does not accept OpAMP connection settings",
             Self::Telemetry => "the agent does not report these signals of its own telemetry",
             Self::Other => "the agent does not accept other connection settings",
-            Self::Package(_) => "the agent does not accept packages",
+            Self::Package(_) => {
+                "the agent does not accept packages; to allow upgrades under Muster's supervisor, run its install \
+                 command again with --force --package-key KEY"
+            }
         }
     }
 }

@@ -1,5 +1,7 @@
 //! How a rollout proceeds: stage sizes, soak times, approvals, the failure budget and what a failure causes.
 
+mod drop;
+
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -7,6 +9,7 @@ use std::time::Duration;
 pub use model::stages::{Approval, MAX_SOAK, MAX_STAGES};
 use serde::{Deserialize, Serialize};
 
+pub use self::drop::{InvalidDrop, VolumeDrop};
 use super::recovery::Answer;
 use super::rollout::{Coverage, batch_size};
 
@@ -33,6 +36,8 @@ pub struct Strategy {
     pub on_failure: Option<OnFailure>,
     /// Whether delivery is watched.
     pub telemetry_gate: Option<bool>,
+    /// The drop in volume that the telemetry gate tolerates. Only a retry sets it, and only for its own revision.
+    pub accepted_drop: Option<VolumeDrop>,
     /// State stored by the rollout that uses this strategy. Not set by operators.
     pub record: Option<RolloutRecord>,
 }
@@ -56,6 +61,8 @@ pub struct RolloutRecord {
     pub answer: Option<(model::UnixMillis, Answer)>,
     /// The start of a freeze during which a person let it go on.
     pub unfrozen: Option<model::UnixMillis>,
+    /// The drop in volume that stopped it. Accepting this drop lets a retry pass.
+    pub observed_drop: VolumeDrop,
 }
 
 impl RolloutRecord {
@@ -136,6 +143,7 @@ impl Strategy {
             failure_budget: self.failure_budget.or(base.failure_budget),
             on_failure: self.on_failure.or(base.on_failure),
             telemetry_gate: self.telemetry_gate.or(base.telemetry_gate),
+            accepted_drop: self.accepted_drop.or(base.accepted_drop),
             record: base.record,
         }
     }

@@ -2,10 +2,10 @@
 
 use fleet_model::Slot;
 use model::{AssignmentId, Selector, UnixMillis};
-use opamp_proto::AgentCapabilities;
+use opamp_proto::{AgentCapabilities, InstanceUid};
 use store::cluster::LiveEpochs;
 use store::error::StoreError;
-use store::sql::Connection;
+use store::sql::{Connection, OptionalExtension};
 use store::value::unsigned;
 
 use super::preview::UNAPPROVED;
@@ -21,6 +21,8 @@ pub struct MatchCounts {
     pub offline: u64,
     /// Lack the required capability, or are not approved.
     pub incapable: u64,
+    /// Of those, the ones that are approved and connected.
+    pub refusing: u64,
     /// Claimed by a higher-priority assignment; not included in the other counts.
     pub outranked: u64,
 }
@@ -31,7 +33,7 @@ enum ClaimState {
     /// Not counted: no such agent, or it is replaced or pinned.
     Excluded,
     /// Not yet matched by any assignment.
-    Free { capable: bool, connected: bool },
+    Free { capable: bool, connected: bool, approved: bool },
     /// Claimed by an assignment.
     Taken,
 }
@@ -64,6 +66,31 @@ impl Store {
         })
         .await
     }
+
+    /// Of `uids`, the known agents that `selector` does not match, or that one of `rivals` claims first.
+    pub async fn unclaimed_agents(
+        &self,
+        uids: Vec<InstanceUid>,
+        selector: Selector,
+        rivals: Vec<Selector>,
+    ) -> Result<Vec<InstanceUid>, StoreError> {
+        self.read_snapshot(move |reader| {
+            let own = Selected::of(&reader.conn, &selector)?;
+            let rivals = rivals.iter().map(|rival| Selected::of(&reader.conn, rival));
+            let rivals = rivals.collect::<Result<Vec<_>, _>>()?;
+            let mut select = reader.conn.prepare_cached("SELECT id FROM agent WHERE uid = ?1")?;
+            select.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
+            let mut found = Vec::new();
+            for uid in uids {
+                let id = select.query_row([uid.as_bytes()], |row| row.get::<_, i64>(0)).optional()?;
+                if id.is_some_and(|id| !own.contains(id) || rivals.iter().any(|rival| rival.contains(id))) {
+                    found.push(uid);
+                }
+            }
+            Ok(found)
+        })
+        .await
+    }
 }
 
 /// Returns the initial claim state of every ID up to the highest.
@@ -74,8 +101,8 @@ fn claim_states(
 ) -> Result<Vec<ClaimState>, StoreError> {
     let live = LiveEpochs::load(conn)?;
     let mut statement = conn.prepare_cached(&format!(
-        "SELECT id, CASE WHEN {UNAPPROVED} THEN 0 ELSE capabilities END,
-             owner_epoch IN {live} AND disconnected_at IS NULL, disconnected_at, departed
+        "SELECT id, capabilities, owner_epoch IN {live} AND disconnected_at IS NULL, disconnected_at, departed,
+             {UNAPPROVED}
          FROM agent a WHERE replaced_by IS NULL AND (?1 OR uid NOT IN (SELECT uid FROM agent_override))"
     ))?;
     let mut found = statement.query([!slot.is_config()])?;
@@ -91,8 +118,9 @@ fn claim_states(
         if states.len() <= index {
             states.resize(index + 1, ClaimState::Excluded);
         }
-        let capable = slot.accepted_by(AgentCapabilities::from_bits(unsigned(row.get(1)?)));
-        states[index] = ClaimState::Free { capable, connected: row.get(2)? };
+        let approved = !row.get::<_, bool>(5)?;
+        let capable = approved && slot.accepted_by(AgentCapabilities::from_bits(unsigned(row.get(1)?)));
+        states[index] = ClaimState::Free { capable, connected: row.get(2)?, approved };
     }
     Ok(states)
 }
@@ -102,7 +130,8 @@ fn claim(selected: &Selected, states: &mut [ClaimState]) -> MatchCounts {
     let mut count = MatchCounts::default();
     let mut take = |state: &mut ClaimState| match *state {
         ClaimState::Excluded => {}
-        ClaimState::Free { capable, connected } => {
+        ClaimState::Free { capable, connected, approved } => {
+            count.refusing += u64::from(!capable && connected && approved);
             match (capable, connected) {
                 (false, _) => count.incapable += 1,
                 (true, true) => count.connected += 1,

@@ -7,15 +7,15 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use fleet_api::assignments::{
     Assignment as AssignmentJson, AssignmentPage, AssignmentPatch, AssignmentQuery, DeleteAssignment,
-    NewAssignment, SetRevision,
+    NewAssignment, Retry, SetRevision,
 };
 use fleet_api::impact::PlannedEffect;
 use fleet_core::assignments::NewRollout;
 use fleet_core::plan::Plan;
 use fleet_core::preview::Proposal;
 use fleet_core::preview::change::Change;
-use fleet_model::assignment::DEFAULT_BATCH_PERCENT;
 use fleet_model::assignment::slot::LAYER_PREFIX;
+use fleet_model::assignment::{DEFAULT_BATCH_PERCENT, Strategy};
 use fleet_model::{Assignment, AssignmentState, Slot};
 use fleet_store::RevisionRow;
 use model::{AssignmentId, Role, Selector};
@@ -176,17 +176,62 @@ pub(super) async fn set_revision(
     caller.require(Role::Operator)?;
     let plan = context.configs.plan();
     let found = find(&plan, &id)?;
+    let requested = (percent(batch_percent)?, strategy::parse(requested)?);
+    roll_out(&context, &caller, (found, version), revision, requested).await
+}
+
+/// Rolls the current revision out again, after a rollback, pause or abort, or to agents that failed. Requires the
+/// operator role.
+#[utoipa::path(post, path = "/assignments/{id}/retry", operation_id = "retry_assignment",
+    tag = "assignments", params(("id" = String, Path, description = "The assignment's id.")),
+    request_body = Retry,
+    responses((status = OK, description = "The rollout has started.", body = AssignmentJson)))]
+pub(super) async fn retry(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(id): PathParam,
+    version: IfMatch,
+    Body(retry): Body<Retry>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let plan = context.configs.plan();
+    let found = find(&plan, &id)?;
+    let revision = found.goal().and_then(|id| plan.revision(id)).map_or(0, |goal| goal.number);
+    if let Some(expected) = retry.revision.filter(|expected| *expected != revision) {
+        return Err(ApiError::conflict(format!(
+            "the assignment is at revision {revision}, not {expected}; see `muster assignments show {id}`"
+        )));
+    }
+    let (last, mut requested) = (&found.rollout_strategy, strategy::parse(retry.strategy)?);
+    requested.accepted_drop = last.accepted_drop;
+    for (signal, percent) in retry.accept_drop {
+        let invalid =
+            |error| ApiError::unprocessable(Some("accept_drop".to_owned()), format!("accept_drop: {error}"));
+        let drop = requested.accepted_drop.unwrap_or_default().with(&signal, percent);
+        requested.accepted_drop = Some(drop.map_err(invalid)?);
+    }
+    let has_batches = requested.stages.is_none() && last.stages().is_empty();
+    let batch_percent = percent(retry.batch_percent)?.or(has_batches.then_some(found.rollout_percent));
+    roll_out(&context, &caller, (found, version), revision, (batch_percent, requested)).await
+}
+
+/// Plans and starts a rollout of an existing assignment, with a batch size and strategy that override its own.
+async fn roll_out(
+    context: &Context,
+    caller: &Caller,
+    (found, version): (&Assignment, IfMatch),
+    revision: u32,
+    (batch_percent, requested): (Option<u8>, Strategy),
+) -> Result<Response, ApiError> {
     let row = context.store.revision(found.config, revision).await?.map(|(row, _)| row);
     let row =
         row.ok_or_else(|| ApiError::not_found(format!("the configuration has no revision {revision}")))?;
-    let (id, batch) = (
-        found.id,
-        strategy::inherit(&plan, (found, &row), percent(batch_percent)?, strategy::parse(requested)?),
-    );
+    let (id, batch) =
+        (found.id, strategy::inherit(&context.configs.plan(), (found, &row), batch_percent, requested));
     let entry = caller.entry("assignment.set-revision", format!("assignment/{id}"));
-    let planned = context.plan(&caller, Change::Rollout(found.into(), &row, &[])).await?;
+    let planned = context.plan(caller, Change::Rollout(found.into(), &row, &[])).await?;
     let changed = context.configs.set_revision(&context.server, id, version.0, row.id, batch, entry).await?;
-    respond_with(&context, changed, context.confirm(&caller, planned, Some((id, row.id))).await?).await
+    respond_with(context, changed, context.confirm(caller, planned, Some((id, row.id))).await?).await
 }
 
 /// Deletes an assignment. Its agents keep their configuration, or with `clear` get an empty one first.

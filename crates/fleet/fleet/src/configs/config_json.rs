@@ -16,11 +16,14 @@ use fleet_model::assignment::rollout::Status;
 use fleet_model::{Assignment, AssignmentState, ConfigState};
 use fleet_store::{AgentName, AssignmentCount, ConfigRow, HistoryRow, MatchCounts, RevisionRow, StoredFile};
 use model::AssignmentId;
+use model::condition::Condition;
 use opamp_proto::InstanceUid;
 use redact::redact_message;
 use server_base::clock::rfc3339;
 use server_base::http::problem::ApiError;
+use store::StoreError;
 
+use super::conditions::{Evidence, subject_name};
 use super::strategy;
 use crate::context::Context;
 
@@ -120,6 +123,8 @@ pub(crate) struct AssignmentStats {
     matches: HashMap<AssignmentId, MatchCounts>,
     agents: HashMap<InstanceUid, AgentName>,
     statuses: HashMap<AssignmentId, Status>,
+    evidence: Evidence,
+    base: server_base::Context,
 }
 
 impl AssignmentStats {
@@ -128,21 +133,31 @@ impl AssignmentStats {
         context: &Context,
         plan: &Arc<Plan>,
         assignments: impl IntoIterator<Item = &'a Assignment>,
-    ) -> Result<Self, ApiError> {
+    ) -> Result<Self, StoreError> {
         let stopped_by = assignments.into_iter().filter_map(|one| one.pause.as_ref()?.agent).collect();
+        let counts = context.store.assignment_counts().await?;
+        let statuses = server_base::lock(&context.configs.statuses).clone();
         Ok(Self {
             plan: plan.clone(),
             matches: context.configs.match_counts(plan).await?,
-            counts: context.store.assignment_counts().await?,
             agents: context.store.agent_names(stopped_by).await?,
-            statuses: server_base::lock(&context.configs.statuses).clone(),
+            evidence: Evidence::load(context, plan, &counts, &statuses).await?,
+            base: context.base.clone(),
+            counts,
+            statuses,
         })
+    }
+
+    pub(super) fn conditions(&self, one: &Assignment) -> Vec<Condition> {
+        let matches = self.matches.get(&one.id).copied().unwrap_or_default();
+        let reach = self.evidence.reach(&self.plan, one, (progress(one, &self.counts, matches), matches));
+        self.evidence.conditions(&self.plan, one, &reach, self.statuses.get(&one.id))
     }
 }
 
 /// Renders an assignment with its progress.
 pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> AssignmentJson {
-    let AssignmentStats { plan, counts, matches, agents, statuses } = stats;
+    let AssignmentStats { plan, counts, matches, agents, statuses, base, .. } = stats;
     let stopped_by = one.pause.as_ref().and_then(|fault| agents.get(&fault.agent?));
     let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
     let number =
@@ -182,6 +197,7 @@ pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> Assignmen
         stage: strategy::stage(plan, one, statuses.get(&one.id)),
         gates: strategy::recorded_coverage(one, statuses.get(&one.id)),
         effects: Vec::new(),
+        conditions: base.status.json(&subject_name(one), stats.conditions(one)),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Routes to pause, resume, approve and abort a rollout, and to show its timeline.
+//! Routes to pause, resume, approve and abort a rollout, and to show its timeline; the source of its alerts.
 
 use axum::Json;
 use axum::extract::State;
@@ -6,17 +6,47 @@ use axum::response::Response;
 use fleet_api::assignments::{Assignment as AssignmentJson, Reason, RolloutPoint, RolloutTimeline};
 use fleet_store::assignments::RolloutSample;
 use model::Role;
+use model::alert::{Owner, Rule};
+use model::condition::Subject;
+use model::scope::required_labels;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam};
 use server_base::http::version::IfMatch;
+use store::StoreError;
 
 use super::assignments::{assignment_id, find, respond};
+use super::conditions::subject_name;
+use super::config_json::AssignmentStats;
 use crate::context::Context;
 
 /// Maximum length of a reason, in characters.
 const MAX_REASON: usize = 500;
+
+/// Registers the conditions of assignments. Call it on the leader.
+pub fn watch_rollouts(context: &Context) {
+    let owned = context.clone();
+    server_base::status::watch(context, &[Rule::RolloutFailed, Rule::RolloutStalled], move || {
+        subjects(owned.clone())
+    });
+}
+
+async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
+    let plan = context.configs.plan();
+    if plan.assignments().is_empty() {
+        return Ok(Vec::new());
+    }
+    let stats = AssignmentStats::load(&context, &plan, []).await?;
+    let subject = |assignment: &fleet_model::Assignment| {
+        let config = assignment.goal().and_then(|id| plan.revision(id)).map(|goal| goal.config.clone());
+        let owner =
+            Owner::Assignment(config.unwrap_or_default(), required_labels(&assignment.selector, false));
+        let path = format!("/assignments/{}", assignment.id);
+        Subject::new(subject_name(assignment), owner, path, stats.conditions(assignment))
+    };
+    Ok(plan.assignments().iter().map(subject).collect())
+}
 
 /// Pauses a rollout. Requires the operator role.
 #[utoipa::path(post, path = "/assignments/{id}/pause", operation_id = "pause_assignment", tag = "assignments",

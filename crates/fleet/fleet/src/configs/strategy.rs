@@ -55,6 +55,7 @@ pub(super) fn parse(requested: RolloutStrategy) -> Result<Strategy, ApiError> {
         failure_budget: budget.transpose()?,
         on_failure: parse_enum("on_failure", requested.on_failure, "use pause or rollback")?,
         telemetry_gate,
+        accepted_drop: None,
         record: None,
     })
 }
@@ -88,6 +89,8 @@ pub(super) fn stage(plan: &Plan, assignment: &Assignment, status: Option<&Status
     let mut stage = RolloutStage {
         number: assignment.batches,
         started_at: rfc3339(assignment.rollout_started),
+        accepted_drop: assignment.rollout_strategy.accepted_drop.unwrap_or_default().by_signal(),
+        observed_drop: assignment.observed_drop().by_signal(),
         ..Default::default()
     };
     let mut released = 0;

@@ -30,6 +30,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("GET", "/assignments/{id}/delete-preview", InScope(Assignment)),
     ("POST", "/assignments/{id}/pause", InScope(Assignment)),
     ("POST", "/assignments/{id}/resume", InScope(Assignment)),
+    ("POST", "/assignments/{id}/retry", InScope(Assignment)),
     ("POST", "/assignments/{id}/revision", InScope(Assignment)),
     ("GET", "/assignments/{id}/timeline", InScope(Assignment)),
     ("GET", "/audit", Filtered),

@@ -1,5 +1,7 @@
 //! A rollout's strategy and stage as text.
 
+use std::collections::BTreeMap;
+
 use cli_base::output;
 use cli_base::output::{pluralize, sanitize};
 use fleet_api::assignments::{Assignment, GateCoverage, RolloutStrategy};
@@ -29,6 +31,13 @@ pub(crate) fn strategy(strategy: &RolloutStrategy) -> String {
         ("telemetry gate", strategy.telemetry_gate.map(|is_on| if is_on { "on" } else { "off" }.to_owned())),
     ];
     let parts = parts.into_iter().filter_map(|(name, value)| Some(format!("{name} {}", value?)));
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+/// A drop in volume, such as `up to 95% less logs`.
+pub(crate) fn volume_drop(percents: &BTreeMap<String, u32>) -> String {
+    let parts =
+        percents.iter().map(|(signal, percent)| format!("up to {percent}% less {}", sanitize(signal)));
     parts.collect::<Vec<_>>().join(", ")
 }
 
