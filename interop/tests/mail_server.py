@@ -36,8 +36,23 @@ class MailServer:
     def mails(self) -> list[dict[str, Any]]:
         return list(self.child.of("mail"))
 
+    def refuse(self, replies: dict[str, str]) -> None:
+        """From now on, answers RCPT for each of these addresses with its reply."""
+        draft = self.ca.with_suffix(".draft")
+        draft.write_text(json.dumps(replies))
+        draft.replace(self.ca.with_suffix(".json"))
+
 
 class Printer:
+    def __init__(self, refusals: pathlib.Path) -> None:
+        self.refusals = refusals
+
+    async def handle_RCPT(self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any) -> str:  # noqa: N802
+        refusals: dict[str, str] = json.loads(self.refusals.read_text()) if self.refusals.exists() else {}
+        if address not in refusals:
+            envelope.rcpt_tos.append(address)
+        return refusals.get(address, "250 OK")
+
     async def handle_DATA(self, _server: Any, _session: Any, envelope: Any) -> str:  # noqa: N802
         mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
         headers = {name.lower(): str(value) for name, value in mail.items()}
@@ -61,7 +76,7 @@ async def serve(mode: str, address: str, certificate: str, key: str) -> None:
         "plain": {},
     }
     server = await asyncio.get_running_loop().create_server(
-        lambda: smtp.SMTP(Printer(), hostname="smtp", **options[mode]), address, 0, ssl=tls if mode == "tls" else None,
+        lambda: smtp.SMTP(Printer(pathlib.Path(certificate).with_suffix(".json")), hostname="smtp", **options[mode]), address, 0, ssl=tls if mode == "tls" else None,
     )
     print(json.dumps({"event": "listening", "port": server.sockets[0].getsockname()[1]}), flush=True)
     await server.serve_forever()

@@ -40,3 +40,35 @@ def test_mail_needs_a_trusted_certificate_and_the_right_password(world):
     listed = server.api("GET", "/api/v1/alert-channels")
     equal(listed["items"][0]["last_delivery"]["error"], got, "the listed error")
     check(PASSWORD not in f"{listed}{server.api('GET', '/api/v1/audit')}{server.child.tail(1000)}", "the password is shown")
+
+
+def test_mail_reaches_each_recipient_that_works_exactly_once(world):
+    server, smtp = Muster(world), MailServer(world, "plain")
+    works, busy, unknown, corrected = (f"{name}@example.com" for name in ("works", "busy", "unknown", "corrected"))
+    smtp.refuse({busy: "452 4.2.2 Mailbox full", unknown: "550 5.1.1 No such user"})
+    mail = {"url": f"smtp+insecure://{smtp.address}", "from": "muster@example.com"}
+    server.api("POST", "/api/v1/alert-channels", {"name": "ops", "kind": "mail", "destination": mail | {"to": [unknown, works, busy]}})
+    server.api("PATCH", "/api/v1/alert-rules/channel_failing", {"delay_seconds": 0, "resolve_after_seconds": 0})
+
+    def channel():
+        return server.api("GET", "/api/v1/alert-channels")["items"][0]
+
+    def subjects(address):
+        return [it["headers"]["subject"] for it in smtp.mails() if address in it["to"]]
+
+    # A webhook that points at a mail server fails, which is an alert.
+    expected = []
+    for name in ("first", "second"):
+        server.api("POST", "/api/v1/webhooks", {"name": name, "url": f"http://{smtp.address}/"})
+        server.api("POST", f"/api/v1/webhooks/{name}/test")
+        expected.append(f"[WARNING] channel_failing: webhook/{name}")
+        wait_for(f"the {name} mail", lambda: subjects(works) == expected)
+    (condition,) = channel()["conditions"]
+    check(condition["status"] == "false" and unknown in condition["detail"] and "No such user" in condition["detail"], condition)
+    check("Next: muster webhooks test first" in smtp.mails()[0]["text"], smtp.mails())
+
+    smtp.refuse({unknown: "550 5.1.1 No such user"})
+    wait_for("the retry after 452", lambda: sorted(subjects(busy)) == expected)
+    server.api("PATCH", "/api/v1/alert-channels/ops", {"destination": mail | {"to": [corrected, works, busy]}})
+    wait_for("the recovery", lambda: channel()["conditions"][0]["status"] == "true" and len(subjects(corrected)) > 1)
+    equal([sorted(subjects(it)) for it in (works, busy, corrected, unknown)], [expected] * 3 + [[]], "the mails of each recipient")

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::scopes::Scope;
 use crate::states;
+use crate::status::Condition;
 use crate::webhooks::WebhookDelivery;
 
 /// A pending, firing or resolved alert.
@@ -50,6 +51,14 @@ pub struct Alert {
     /// ID of the host alert that inhibits it and is sent instead.
     #[schema(required)]
     pub inhibited_by: Option<i64>,
+    /// A command that fixes the problem or shows how to.
+    #[serde(default)]
+    #[schema(required)]
+    pub next_step: Option<String>,
+    /// The path of the subject's page in the console.
+    #[serde(default)]
+    #[schema(required)]
+    pub path: Option<String>,
 }
 
 /// A list of alerts.
@@ -149,7 +158,7 @@ pub struct NewSilence {
     pub comment: String,
 }
 
-/// A notification channel for alerts. Its credentials are never shown.
+/// A notification channel for alerts and events. Its credentials are never shown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertChannel {
     /// Channel name.
@@ -162,9 +171,15 @@ pub struct AlertChannel {
     /// The lowest severity that it receives.
     #[schema(value_type = states::AlertSeverity)]
     pub min_severity: String,
-    /// It receives only alerts in this scope; `null`: all.
+    /// It receives only alerts and events in this scope; `null`: all.
     #[schema(required)]
     pub scope: Option<Scope>,
+    /// The event types that it receives.
+    #[serde(default)]
+    pub events: Vec<String>,
+    /// Whether `events` are the defaults, because its route names none.
+    #[serde(default)]
+    pub has_default_events: bool,
     /// User who created the channel.
     pub created_by: String,
     /// Creation time.
@@ -174,6 +189,9 @@ pub struct AlertChannel {
     /// The delivery that was attempted last, with its error.
     #[schema(required)]
     pub last_delivery: Option<WebhookDelivery>,
+    /// Whether it accepts messages.
+    #[serde(default)]
+    pub conditions: Vec<Condition>,
 }
 
 /// A list of channels.
@@ -181,6 +199,9 @@ pub struct AlertChannel {
 pub struct AlertChannelList {
     /// Sorted by name.
     pub items: Vec<AlertChannel>,
+    /// The event types that a channel can choose.
+    #[serde(default)]
+    pub event_types: Vec<String>,
 }
 
 /// The address and credentials of a channel.
@@ -224,15 +245,19 @@ pub struct NewAlertChannel {
     pub route: AlertRoute,
 }
 
-/// Which alerts a channel receives.
+/// Which alerts and events a channel receives.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AlertRoute {
     /// The lowest severity; omitted: `warning`.
     #[schema(value_type = Option<states::AlertSeverity>)]
     pub min_severity: Option<String>,
-    /// Only alerts in this scope; omitted: all.
+    /// Only alerts and events in this scope; omitted: all.
     pub scope: Option<Scope>,
+    /// The event types to send, whatever `min_severity` is; empty: none. If omitted, a channel for warnings gets
+    /// rollbacks, paused rollouts, approval requests and failed backups. PagerDuty gets no events.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub events: Option<Vec<String>>,
 }
 
 /// Body of `PATCH /alert-channels/{name}`. Each field that is given is replaced as a whole.

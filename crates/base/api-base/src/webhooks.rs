@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::states;
+use crate::status::Condition;
 
 /// A webhook. Its URL may hold a credential, so only the origin is shown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -21,6 +22,9 @@ pub struct Webhook {
     /// The latest delivery.
     #[schema(required)]
     pub last_delivery: Option<WebhookDelivery>,
+    /// Whether it accepts deliveries.
+    #[serde(default)]
+    pub conditions: Vec<Condition>,
 }
 
 /// A list of webhooks.
@@ -88,10 +92,10 @@ pub struct WebhookDelivery {
     /// The next attempt (RFC 3339).
     #[schema(required)]
     pub next_attempt_at: Option<String>,
-    /// The HTTP status of the last attempt.
+    /// The HTTP status or SMTP reply code of the last attempt.
     #[schema(required)]
     pub status: Option<u16>,
-    /// Why the last attempt failed.
+    /// Why the last attempt failed, with the receiver's reason.
     #[schema(required)]
     pub error: Option<String>,
 }

@@ -1,36 +1,24 @@
-//! Alerts. A source reports the [`Condition`]s of its [`Rule`]s, [`machine`] turns them into pending, firing and resolved
-//! [`Alert`]s, and [`notify`] decides which messages each channel gets.
+//! Alerts. A condition that is not true is a [`Problem`] of its [`Rule`], [`machine`] turns those into pending, firing
+//! and resolved [`Alert`]s, and [`notify`] decides which messages each [`channel`] gets. An [`event`] goes to the same
+//! channels, and [`retry`] decides what follows a failed delivery.
 
+pub mod channel;
+pub mod event;
 pub mod machine;
 pub mod notify;
+pub mod retry;
+mod rule;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::rule::Rule;
 use crate::scope::Scope;
 use crate::{Labels, UnixMillis};
 
 stored_states! {
-    /// The condition that an alert detects.
-    pub enum Rule {
-        ServiceDown = "service_down",
-        ServiceDegraded = "service_degraded",
-        JobFailed = "job_failed",
-        BackupOverdue = "backup_overdue",
-        CertificateExpiring = "certificate_expiring",
-        GitSyncFailed = "git_sync_failed",
-        ImageOutdated = "image_outdated",
-        ImageCheckFailed = "image_check_failed",
-        HostOffline = "host_offline",
-        DiskFilling = "disk_filling",
-        AgentsUnhealthy = "agents_unhealthy",
-        AgentsGone = "agents_gone",
-        AgentsNotDelivering = "agents_not_delivering",
-        ChangeHeld = "change_held",
-    }
-
     /// How urgent an alert is, in ascending order.
     pub enum Severity {
         Warning = "warning",
@@ -49,6 +37,13 @@ stored_states! {
     }
 }
 
+impl ChannelKind {
+    /// Whether a message opens an incident, which only a later message resolves.
+    pub const fn tracks_incidents(self) -> bool {
+        matches!(self, Self::PagerDuty)
+    }
+}
+
 states! {
     /// The state of an alert.
     pub enum State {
@@ -56,39 +51,6 @@ states! {
         Pending = "pending",
         Firing = "firing",
         Resolved = "resolved",
-    }
-}
-
-impl Rule {
-    /// The severity, the default delay and resolve time in minutes, and the description.
-    const fn definition(self) -> (Severity, u64, u64, &'static str) {
-        use Severity::{Critical, Warning};
-        match self {
-            Self::ServiceDown => (Critical, 1, 5, "Every replica of a service is down or crash-looping"),
-            Self::ServiceDegraded => (Warning, 5, 5, "Some replicas of a service are down or crash-looping"),
-            Self::JobFailed => (Warning, 0, 1, "The latest run of a cron job failed"),
-            Self::BackupOverdue => (Warning, 60, 1, "A scheduled backup has not succeeded"),
-            Self::CertificateExpiring => (Warning, 60, 1, "A domain's certificate expires soon"),
-            Self::GitSyncFailed => (Warning, 5, 1, "A project cannot be deployed from its Git repository"),
-            Self::ImageOutdated => (Warning, 0, 1, "A service's image tag has moved"),
-            Self::ImageCheckFailed => (Warning, 60, 1, "A service's image tag cannot be checked"),
-            Self::HostOffline => (Critical, 2, 1, "A host is offline, or its Docker engine is down"),
-            Self::DiskFilling => (Warning, 5, 5, "A host's disk is nearly full"),
-            Self::AgentsUnhealthy => (Warning, 5, 2, "Agents report that they are unhealthy"),
-            Self::AgentsGone => (Warning, 10, 2, "Agents went away without a disconnect message"),
-            Self::AgentsNotDelivering => (Critical, 5, 2, "Collectors cannot export their telemetry"),
-            Self::ChangeHeld => (Warning, 1, 1, "A change is held until a person releases or discards it"),
-        }
-    }
-
-    /// The severity of its alerts.
-    pub const fn severity(self) -> Severity {
-        self.definition().0
-    }
-
-    /// What it detects.
-    pub const fn description(self) -> &'static str {
-        self.definition().3
     }
 }
 
@@ -117,13 +79,13 @@ impl Rules {
     /// How old a condition must be for its alert to fire.
     pub fn delay(&self, rule: Rule) -> Duration {
         let configured = self.0.get(&rule).and_then(|it| it.delay_seconds);
-        Duration::from_secs(configured.unwrap_or(rule.definition().1 * 60))
+        Duration::from_secs(configured.unwrap_or(rule.definition().delay_minutes * 60))
     }
 
     /// How long a condition must be absent for its alert to end. Shorter gaps, as in a crash loop, do not count.
     pub fn resolve_after(&self, rule: Rule) -> Duration {
         let configured = self.0.get(&rule).and_then(|it| it.resolve_after_seconds);
-        Duration::from_secs(configured.unwrap_or(rule.definition().2 * 60))
+        Duration::from_secs(configured.unwrap_or(rule.definition().resolve_minutes * 60))
     }
 }
 
@@ -137,6 +99,8 @@ pub enum Owner {
     Host(String, Labels),
     /// Agents that have these operator labels.
     Agents(Labels),
+    /// An assignment, by the name of its configuration, with the labels that its selector requires.
+    Assignment(String, Labels),
     /// The server itself, which no scope includes.
     Server,
 }
@@ -158,6 +122,7 @@ impl Owner {
             Self::Project(name) => scope.allows_project(name),
             Self::Host(_, labels) => scope.allows_host(labels),
             Self::Agents(labels) => scope.allows_agent(labels),
+            Self::Assignment(config, labels) => scope.allows_config(config) && scope.allows_agent(labels),
             Self::Server => false,
         })
     }
@@ -165,7 +130,7 @@ impl Owner {
 
 /// A problem that currently exists. Its text is sent to external channels, so it must contain no secrets or log output.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Condition {
+pub struct Problem {
     pub rule: Rule,
     /// What is affected, such as `shop/web`. With the rule, it identifies the alert.
     pub subject: String,
@@ -179,17 +144,34 @@ pub struct Condition {
     pub since: Option<UnixMillis>,
     /// The rule and subject of an alert that explains this one and inhibits its notifications.
     pub cause: Option<(Rule, String)>,
+    /// The command that fixes it or shows how to.
+    #[serde(default)]
+    pub next_step: Option<String>,
+    /// The path of the subject's page in the console.
+    #[serde(default)]
+    pub path: Option<String>,
     /// Whether the source cannot determine if the condition holds. Such a condition neither raises nor resolves an
     /// alert.
     #[serde(skip)]
     pub is_unknown: bool,
 }
 
-impl Condition {
+impl Problem {
     /// Creates a condition with a count of one.
     pub fn new(rule: Rule, subject: impl Into<String>, owner: Owner, summary: impl Into<String>) -> Self {
         let (subject, summary) = (subject.into(), summary.into());
-        Self { rule, subject, owner, summary, count: 1, since: None, cause: None, is_unknown: false }
+        Self {
+            rule,
+            subject,
+            owner,
+            summary,
+            count: 1,
+            since: None,
+            cause: None,
+            next_step: None,
+            path: None,
+            is_unknown: false,
+        }
     }
 
     /// Creates a condition for a subject whose state is currently unknown.
@@ -213,7 +195,7 @@ pub struct Alert {
     #[serde(skip)]
     pub id: i64,
     /// The condition as it was last seen.
-    pub condition: Condition,
+    pub condition: Problem,
     /// When the condition began.
     pub started_at: UnixMillis,
     /// When it fired.
@@ -258,7 +240,7 @@ pub struct Silence {
 
 impl Silence {
     /// Whether it applies to a condition now.
-    pub fn matches(&self, condition: &Condition, now: UnixMillis) -> bool {
+    pub fn matches(&self, condition: &Problem, now: UnixMillis) -> bool {
         now < self.until
             && self.created_at <= now.horizon()
             && self.rule.is_none_or(|it| it == condition.rule)
@@ -268,18 +250,21 @@ impl Silence {
     }
 }
 
-/// Which alerts a channel receives.
+/// Which alerts and events a channel receives.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Route {
     /// The lowest severity.
     pub min_severity: Severity,
-    /// Only alerts in this scope.
+    /// Only alerts and events in this scope.
     pub scope: Option<Scope>,
+    /// The types of events; `None` for the defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub events: Option<BTreeSet<event::EventKind>>,
 }
 
 impl Route {
     /// Whether it includes a condition.
-    pub fn matches(&self, condition: &Condition) -> bool {
+    pub fn matches(&self, condition: &Problem) -> bool {
         condition.rule.severity() >= self.min_severity && condition.owner.is_in(self.scope.as_ref())
     }
 }

@@ -1,21 +1,21 @@
-//! Alert evaluation on the leader. A feature passes `watch` a function that lists the current conditions; `notifier`
-//! queues the messages in the webhook outbox. All state is in the database, and `model::alert` makes the decisions.
+//! Alert evaluation on the leader. `watch` applies the rules to the conditions of `crate::status`; `notifier`
+//! queues the messages in the outbox. All state is in the database, and `model::alert` makes the decisions.
 
-mod channels;
 pub(crate) mod notifier;
-mod routes;
+pub(crate) mod routes;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::UnixMillis;
 use model::alert::machine::{self, Changes, Evaluation};
-use model::alert::{Condition, Rule, Rules};
+use model::alert::{Problem, Rule, Rules};
+use model::condition::Subject;
 use store::StoreError;
 use tokio::time::Instant;
-use utoipa_axum::router::OpenApiRouter;
 
 use crate::http::context::Context;
+use crate::status::Source;
 use crate::{clock, error_chain};
 
 /// Minimum interval between evaluations of a source, and the polling interval for rule settings.
@@ -24,27 +24,12 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// A source pauses this many seconds for each second of evaluation time beyond the first, which bounds its load.
 const COOLDOWN_FACTOR: u32 = 20;
 
-pub(crate) fn router() -> OpenApiRouter<Context> {
-    routes::router().merge(channels::router())
-}
-
-/// Evaluates a source until the server stops. Call it on the leader, once for each set of rules.
-///
-/// `evaluate` returns every current condition of `source_rules`, and `Condition::unknown` for a subject whose state it
-/// cannot determine. An alert whose condition is absent resolves; after an error, none does.
-pub fn watch<F, E>(
-    context: &Context,
-    source_rules: &'static [Rule],
-    evaluate: impl Fn() -> F + Send + Sync + 'static,
-) where
-    F: Future<Output = Result<Vec<Condition>, E>> + Send + 'static,
-    E: Into<Box<dyn std::error::Error + Send + Sync>> + 'static,
-{
-    let name = format!(
-        "alert rules {}",
-        source_rules.iter().map(|rule| rule.as_str()).collect::<Vec<_>>().join(", ")
-    );
-    context.supervise(name, &(context.clone(), Arc::new(evaluate)), move |(context, evaluate)| async move {
+/// Raises and resolves the alerts of a source until the server stops. An alert whose condition is true or absent
+/// resolves; after an error, none does.
+pub(crate) fn watch(context: &Context, source: Arc<Source>) {
+    let name = format!("alert rules {}", source.name());
+    context.supervise(name, &(context.clone(), source), move |(context, source)| async move {
+        let source_rules = source.rules;
         let mut watched_since = None;
         let mut last_run = (Instant::now(), Duration::ZERO);
         loop {
@@ -61,8 +46,8 @@ pub fn watch<F, E>(
             }
             let started_at = Instant::now();
             let is_enabled = source_rules.iter().any(|rule| rules.is_enabled(*rule));
-            let conditions = if is_enabled {
-                evaluate().await.map_err(|error| error_chain(&*error.into()))
+            let conditions: Result<Vec<_>, _> = if is_enabled {
+                source.subjects().await.map(|subjects| subjects.iter().flat_map(Subject::problems).collect())
             } else {
                 Ok(Vec::new())
             };
@@ -77,8 +62,7 @@ pub fn watch<F, E>(
             };
             if let Err(error) = applied {
                 watched_since = None;
-                let names: Vec<_> = source_rules.iter().map(|rule| rule.as_str()).collect();
-                tracing::warn!(error, "cannot evaluate {}; their alerts stay as they are", names.join(", "));
+                tracing::warn!(error, "cannot evaluate {}; their alerts stay as they are", source.name());
             }
         }
     });
@@ -96,7 +80,7 @@ fn evaluation_interval(rules: &Rules, source_rules: &[Rule]) -> Duration {
 async fn apply(
     context: &Context,
     source_rules: &[Rule],
-    (conditions, rules): (&[Condition], &Rules),
+    (conditions, rules): (&[Problem], &Rules),
     watched_since: UnixMillis,
 ) -> Result<(), StoreError> {
     let mut open = context.store.current_alerts().await?;

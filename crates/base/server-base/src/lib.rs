@@ -1,11 +1,12 @@
 //! Server code shared by the fleet and hosting products: authentication, the audit log, the CA, sealed secrets, events,
-//! webhooks, the blob store and HTTP middleware. Each feature keeps its logic, routes and background task together.
+//! channels, the blob store and HTTP middleware. Each feature keeps its logic, routes and background task together.
 
 pub mod alerts;
 mod audit;
 pub mod auth;
 pub mod blobs;
 pub mod ca;
+mod channels;
 pub mod charts;
 pub mod clock;
 pub mod cluster;
@@ -16,8 +17,8 @@ pub mod random;
 pub mod retention;
 pub mod secrets;
 pub mod simulation;
+pub mod status;
 pub mod tasks;
-mod webhooks;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -35,9 +36,10 @@ pub fn api() -> OpenApiRouter<Context> {
         .routes(routes!(blobs::missing))
         .routes(routes!(blobs::put))
         .routes(routes!(events::routes::follow))
-        .merge(alerts::router())
+        .routes(routes!(status::show))
+        .merge(alerts::routes::router())
         .merge(auth::routes::router())
-        .merge(webhooks::routes::router())
+        .merge(channels::router())
 }
 
 /// Starts the background tasks of every server. They end when the server stops.
@@ -55,7 +57,7 @@ pub fn start_leader_tasks(context: &Context) {
     context.supervise("single sign-on checks", context, auth::sign_in::recheck::run);
     context.supervise("blob expiry", context, blobs::expire);
     context.supervise("alert notifications", &context.store, alerts::notifier::run);
-    context.supervise("webhooks", context, webhooks::run);
+    channels::start(context);
 }
 
 /// Locks a mutex, ignoring poisoning.

@@ -1,7 +1,5 @@
 //! Alerts, the settings of their rules, and silences.
 
-mod channels;
-
 use std::time::Duration;
 
 use model::UnixMillis;
@@ -10,7 +8,6 @@ use model::alert::{Alert, Rule, RuleSettings, Rules, Silence};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use self::channels::{Channel, ChannelSettings, ChannelStatus};
 use crate::accounts::owners::{self, Kind};
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
@@ -149,10 +146,10 @@ fn json_rows<T: DeserializeOwned>(
     rows.collect::<Result<Vec<_>, _>>()?.into_iter().map(|(id, body)| Ok((id, decode(&body)?))).collect()
 }
 
-fn encode(value: &impl Serialize) -> Result<String, StoreError> {
+pub(crate) fn encode(value: &impl Serialize) -> Result<String, StoreError> {
     serde_json::to_string(value).map_err(|_| StoreError::Corrupt("alert data"))
 }
 
-fn decode<T: DeserializeOwned>(text: &str) -> Result<T, StoreError> {
+pub(crate) fn decode<T: DeserializeOwned>(text: &str) -> Result<T, StoreError> {
     serde_json::from_str(text).map_err(|_| StoreError::Corrupt("alert data"))
 }

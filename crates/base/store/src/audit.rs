@@ -1,15 +1,16 @@
 //! The append-only audit log. Each entry is written in the same transaction as the change that it describes.
 
+use model::alert::event::Event;
 pub use model::states::ActorKind;
 use model::{Scope, UnixMillis};
 use rusqlite::types::Value as Sql;
 use serde_json::Value;
 
 use crate::error::StoreError;
+use crate::outbox;
 use crate::sql::{Connection, Row, params_from_iter};
 use crate::store::Store;
 use crate::value;
-use crate::webhooks::{self, Event};
 use crate::writer::Db;
 
 /// The name under which the server itself acts.
@@ -38,7 +39,7 @@ pub struct AuditEntry {
     pub before: Option<Value>,
     /// Relevant state after the change.
     pub after: Option<Value>,
-    /// Event to send to webhooks.
+    /// Event to send to channels and webhooks.
     pub event: Option<Box<Event>>,
 }
 
@@ -130,7 +131,7 @@ pub fn record(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> {
     let kind = actor.kind.as_str();
     statement.submit((at.0, kind, &actor.name, address, action, object, json(before), json(after)))?;
     crate::accounts::owners::track(db, entry)?;
-    event.iter().try_for_each(|event| webhooks::enqueue_event(db, event, *at))
+    event.iter().try_for_each(|event| outbox::enqueue_event(db, event, *at))
 }
 
 impl Store {

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use agent_config::yaml;
 use fleet_store::{Store, StoredFile};
 use model::RevisionId;
+use model::alert::event::{Event, EventKind};
 use model::document::tree::Node;
 use serde::Serialize;
 use serde_json::{Value, json};
-use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, StoreError};
 
 /// Top-level keys whose entries are separate destinations.
@@ -52,21 +52,18 @@ impl Finder {
     }
 }
 
-/// Adds the destinations to a revocation's audit entry, and attaches an event with `data` whose text starts with
-/// `summary`.
+/// Adds the destinations to a revocation's audit entry, and attaches an event with `title` and `data`.
 pub fn announce(
     mut entry: AuditEntry,
-    (kind, summary, mut data): (EventKind, String, Value),
+    (kind, title, mut data): (EventKind, String, Value),
     destinations: &BTreeSet<Destination>,
 ) -> AuditEntry {
     let display_name =
         |it: &Destination| it.host.clone().unwrap_or_else(|| format!("{} of {}", it.name, it.resource));
     let names = Vec::from_iter(destinations.iter().map(display_name).collect::<BTreeSet<_>>()).join(", ");
-    let text =
-        if names.is_empty() { summary } else { format!("{summary} Rotate the credentials for {names}.") };
     data["destinations"] = json!(destinations);
     entry.after.get_or_insert_default()["destinations"] = json!(destinations);
-    AuditEntry { event: Some(Box::new(Event { kind, text, data })), ..entry }
+    AuditEntry { event: Some(Box::new(Event::revoked(kind, title, &names, data))), ..entry }
 }
 
 fn destinations_in(resource: &str, files: &[StoredFile]) -> Vec<Destination> {

@@ -10,6 +10,7 @@ use fleet_api::tokens::{CreatedToken, NewToken, Token, TokenList};
 use fleet_core::peers::Notice;
 use fleet_core::revocation::{Finder, announce};
 use fleet_store::NewCredential;
+use model::alert::event::EventKind;
 use model::credential::AgentDefaults;
 use model::{Credential, CredentialId, EnrolmentToken, LabelChange, Labels, Role};
 use serde_json::json;
@@ -18,7 +19,6 @@ use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathParam, label};
-use store::webhooks::EventKind;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -120,7 +120,7 @@ pub(super) async fn revoke(
     let id = CredentialId(number);
     let destinations =
         Finder::default().find(&context.store, context.store.revisions_held_by_token(id).await?).await?;
-    let (text, data) = (format!("Enrolment token {id} was revoked."), json!({ "token": id.to_string() }));
+    let (text, data) = (format!("Enrolment token {id} was revoked"), json!({ "token": id.to_string() }));
     let entry =
         announce(caller.entry("token.revoke", "token"), (EventKind::TokenRevoked, text, data), &destinations);
     let revoked = context.store.revoke_credential(id, entry).await?;

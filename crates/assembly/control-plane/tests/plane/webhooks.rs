@@ -1,6 +1,6 @@
 //! Webhooks against a loopback receiver: signatures, retries across a restart, subscriptions and the hosting events.
 
-mod alerts;
+pub(crate) mod alerts;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU16;
@@ -26,10 +26,10 @@ use crate::hosting::hosts::Api;
 const PATH: &str = "/services/credential-in-path";
 
 #[derive(Debug, Clone)]
-struct Request {
+pub(crate) struct Request {
     target: String,
     headers: BTreeMap<String, String>,
-    body: String,
+    pub(crate) body: String,
 }
 
 impl Request {
@@ -48,7 +48,7 @@ impl Request {
         Some(Self { target, headers, body: String::from_utf8(body).ok()? })
     }
 
-    fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap()
     }
 
@@ -64,26 +64,45 @@ impl Request {
     }
 }
 
-struct Receiver {
-    url: String,
-    status: AtomicU16,
+/// The headers and the body that go with a receiver's status.
+#[derive(Clone, Default)]
+pub(crate) struct Reply {
+    /// Requests whose body lacks this text get 200 instead.
+    pub(crate) only_for: &'static str,
+    pub(crate) headers: &'static str,
+    pub(crate) body: &'static str,
+}
+
+pub(crate) struct Receiver {
+    pub(crate) url: String,
+    pub(crate) status: AtomicU16,
+    pub(crate) reply: Mutex<Reply>,
     requests: Mutex<Vec<Request>>,
 }
 
 impl Receiver {
-    async fn start(status: u16) -> Arc<Self> {
+    pub(crate) async fn start(status: u16) -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}{PATH}", listener.local_addr().unwrap());
-        let receiver = Arc::new(Self { url, status: status.into(), requests: Mutex::default() });
+        let receiver = Arc::new(Self {
+            url,
+            status: status.into(),
+            reply: Mutex::default(),
+            requests: Mutex::default(),
+        });
         let this = receiver.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let mut stream = BufReader::new(stream);
                 let request = Request::read(&mut stream).await;
-                let status = this.status.load(SeqCst);
+                let Reply { only_for, headers, body } = this.reply.lock().unwrap().clone();
+                let is_exempt = request.as_ref().is_some_and(|it| !it.body.contains(only_for));
+                let status = if is_exempt { 200 } else { this.status.load(SeqCst) };
                 this.requests.lock().unwrap().extend(request);
-                let response =
-                    format!("HTTP/1.1 {status} X\r\nlocation: /moved\r\ncontent-length: 0\r\n\r\n");
+                let response = format!(
+                    "HTTP/1.1 {status} X\r\nlocation: /moved\r\n{headers}content-length: {}\r\n\r\n{body}",
+                    body.len()
+                );
                 drop(stream.write_all(response.as_bytes()).await);
             }
         });
@@ -98,7 +117,7 @@ impl Receiver {
         body["secret"].as_str().unwrap().to_owned()
     }
 
-    fn received(&self) -> Vec<Request> {
+    pub(crate) fn received(&self) -> Vec<Request> {
         self.requests.lock().unwrap().clone()
     }
 

@@ -19,6 +19,7 @@ mod idempotency;
 mod labels;
 mod lists;
 mod odd_text;
+mod outbox;
 mod postgres;
 mod releases;
 mod replacement;

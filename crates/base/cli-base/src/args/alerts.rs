@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use model::alert::event::EventKind;
 
 use super::{Connection, Output};
 
@@ -134,7 +135,7 @@ pub(crate) enum ChannelsVerb {
         #[command(flatten)]
         common: CommonFlags,
     },
-    /// Replace the severity and scope of the alerts that a channel receives
+    /// Replace the severity, scope and events that a channel receives
     SetRoute {
         /// Channel name
         name: String,
@@ -186,7 +187,7 @@ pub(crate) struct Destination {
     pub(crate) smtp_ca_file: Option<PathBuf>,
 }
 
-/// Which alerts a channel receives.
+/// Which alerts and events a channel receives.
 #[derive(Debug, Args)]
 pub(crate) struct Route {
     /// Lowest severity to send
@@ -201,6 +202,16 @@ pub(crate) struct Route {
     /// Limit it to agents with these labels, or * for all; repeatable
     #[arg(long = "selector", value_name = "LABELS")]
     pub(crate) agents: Vec<String>,
+    /// With --selector: send the rollouts of a configuration, or of a prefix such as shop-*; repeatable
+    #[arg(long = "config", value_name = "NAME")]
+    pub(crate) configs: Vec<String>,
+    /// Event to send; repeatable [default: rollbacks, paused rollouts, approval requests and failed backups, unless the
+    /// lowest severity is critical]
+    #[arg(long = "event", value_name = "TYPE", value_delimiter = ',', value_parser = EventKind::ALL.map(EventKind::as_str))]
+    pub(crate) events: Vec<String>,
+    /// Send only alerts
+    #[arg(long, conflicts_with = "events")]
+    pub(crate) no_events: bool,
 }
 
 fn parse_seconds(text: &str) -> Result<u64, &'static str> {

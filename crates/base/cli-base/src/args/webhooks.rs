@@ -29,7 +29,8 @@ pub(crate) enum WebhooksVerb {
         #[arg(value_name = "URL")]
         target: String,
         /// Event to send; repeatable [default: all]: rollout.paused, rollout.rolled_back, host.offline,
-        /// deployment.failed, backup.failed, certificate.failed, agent.revoked, token.revoked
+        /// deployment.failed, backup.failed, certificate.failed, agent.revoked, token.revoked,
+        /// rollout.awaiting_approval, deployment.awaiting_approval
         #[arg(long = "event", value_name = "TYPE", value_delimiter = ',')]
         events: Vec<String>,
         #[command(flatten)]

@@ -10,6 +10,7 @@ use crate::args::Global;
 use crate::args::alerts::{
     AlertsArgs, AlertsVerb, ChannelsVerb, CommonFlags, Destination, Route, RuleArgs, SilenceArgs,
 };
+use crate::conditions;
 use crate::confirmation::confirm;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
@@ -88,8 +89,24 @@ async fn channels(verb: ChannelsVerb, global: &Global) -> Result<(), Failure> {
     match verb {
         ChannelsVerb::List(CommonFlags { output, connection }) => {
             let list = client(&connection, global)?.alert_channels().await?;
-            let header = ["name", "kind", "destination", "severity", "scope", "waiting", "last delivery"];
-            let table = || output::table(&header, list.items.iter().map(channel_row));
+            let header = [
+                "name",
+                "kind",
+                "destination",
+                "severity",
+                "scope",
+                "events",
+                "waiting",
+                "health",
+                "last delivery",
+            ];
+            let problems = list.items.iter().map(|it| &it.conditions[..]);
+            let table = || {
+                super::webhooks::with_problems(
+                    output::table(&header, list.items.iter().map(channel_row)),
+                    problems,
+                )
+            };
             output::value(output.format, &list, table, || {
                 list.items.iter().map(|it| it.name.clone()).collect()
             })
@@ -163,15 +180,15 @@ fn read_destination(
     Ok(destination)
 }
 
-fn alert_route(Route { min_severity, projects, hosts, agents }: Route) -> AlertRoute {
-    let (mut route, mut scope) = (AlertRoute::default(), Scope::default());
-    scope.projects = projects;
-    scope.hosts = hosts;
-    scope.agents = agents;
-    route.min_severity = Some(min_severity);
-    route.scope = Some(scope).filter(|it| *it != Scope::default());
-
-    route
+fn alert_route(
+    Route { min_severity, projects, hosts, agents, configs, events, no_events }: Route,
+) -> AlertRoute {
+    let scope = Scope { projects, hosts, agents, configs, ..Scope::default() };
+    AlertRoute {
+        min_severity: Some(min_severity),
+        scope: Some(scope).filter(|it| *it != Scope::default()),
+        events: (no_events || !events.is_empty()).then_some(events),
+    }
 }
 
 fn print_saved_channel(common: &CommonFlags, saved: &SavedAlertChannel) -> Result<(), Failure> {
@@ -195,7 +212,7 @@ fn show(common: &CommonFlags, list: &AlertList) -> Result<(), Failure> {
     let table = || match list.items.is_empty() {
         true => "No alerts.".to_owned(),
         false => output::table(
-            &["state", "severity", "rule", "subject", "since", "summary"],
+            &["state", "severity", "rule", "subject", "since", "summary", "next step"],
             list.items.iter().map(row),
         ),
     };
@@ -208,11 +225,12 @@ fn row(alert: &Alert) -> Vec<String> {
     let state = match &alert.resolved_at {
         Some(at) => format!("resolved {at}"),
         None if alert.silenced_until.is_some() => format!("{} (silenced)", alert.state),
-        None if alert.inhibited_by.is_some() => format!("{} (by its host)", alert.state),
+        None if alert.inhibited_by.is_some() => format!("{} (inhibited)", alert.state),
         None if alert.clear_since.is_some() => format!("{} (recovering)", alert.state),
         None => alert.state.clone(),
     };
-    [&state, &alert.severity, &alert.rule, &alert.subject, &alert.started_at, &alert.summary]
+    let next_step = alert.next_step.clone().filter(|_| alert.resolved_at.is_none()).unwrap_or_default();
+    [&state, &alert.severity, &alert.rule, &alert.subject, &alert.started_at, &alert.summary, &next_step]
         .map(|alert| sanitize(alert))
         .to_vec()
 }
@@ -247,6 +265,11 @@ fn rule_row(rule: &AlertRule) -> Vec<String> {
 
 fn channel_row(channel: &AlertChannel) -> Vec<String> {
     let scope = channel.scope.as_ref().map_or_else(|| "all".to_owned(), Scope::to_string);
+    let events = match &channel.events[..] {
+        [] => "none".to_owned(),
+        _ if channel.has_default_events => "default".to_owned(),
+        chosen => chosen.join(","),
+    };
     let last =
         channel.last_delivery.as_ref().map_or_else(|| "none".to_owned(), super::webhooks::delivery_state);
     [
@@ -255,7 +278,9 @@ fn channel_row(channel: &AlertChannel) -> Vec<String> {
         &channel.destination,
         &channel.min_severity,
         &scope,
+        &events,
         &channel.pending.to_string(),
+        &conditions::cell(&channel.conditions),
         &last,
     ]
     .map(|channel| sanitize(channel))

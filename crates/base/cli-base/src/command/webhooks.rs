@@ -1,9 +1,11 @@
 //! `muster webhooks`.
 
+use api_base::status::Condition;
 use api_base::webhooks::{NewWebhook, Webhook, WebhookDelivery};
 
 use crate::args::Global;
 use crate::args::webhooks::{NamedWebhook, WebhooksArgs, WebhooksVerb};
+use crate::conditions;
 use crate::confirmation::confirm;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
@@ -19,8 +21,9 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
     match verb {
         WebhooksVerb::List { output, connection } => {
             let list = client(&connection, global)?.webhooks().await?;
-            let table =
-                || output::table(&["name", "origin", "events", "last delivery"], list.items.iter().map(row));
+            let header = ["name", "origin", "events", "health", "last delivery"];
+            let problems = list.items.iter().map(|it| &it.conditions[..]);
+            let table = || with_problems(output::table(&header, list.items.iter().map(row)), problems);
             output::value(output.format, &list, table, || {
                 list.items.iter().map(|it| it.name.clone()).collect()
             })
@@ -66,7 +69,19 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
 fn row(webhook: &Webhook) -> Vec<String> {
     let events = if webhook.events.is_empty() { "all".to_owned() } else { webhook.events.join(",") };
     let last = webhook.last_delivery.as_ref().map_or_else(|| "none".to_owned(), delivery_state);
-    vec![sanitize(&webhook.name), sanitize(&webhook.origin), sanitize(&events), last]
+    vec![
+        sanitize(&webhook.name),
+        sanitize(&webhook.origin),
+        sanitize(&events),
+        conditions::cell(&webhook.conditions),
+        last,
+    ]
+}
+
+/// Appends the conditions that are not true, because channels have no `show` command.
+pub(super) fn with_problems<'a>(table: String, channels: impl Iterator<Item = &'a [Condition]>) -> String {
+    let lines: Vec<_> = channels.flat_map(conditions::lines).collect();
+    if lines.is_empty() { table } else { format!("{table}\n\n{}", lines.join("\n")) }
 }
 
 fn delivery_row(delivery: &WebhookDelivery) -> Vec<String> {

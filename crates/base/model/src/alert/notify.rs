@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Alert, Route, Rule, Rules, Silence, State};
+use super::event::{Event, EventKind};
+use super::{Alert, Problem, Route, Rule, Rules, Silence, State};
 use crate::{Scope, UnixMillis};
 
 /// Maximum time that a message waits for more alerts of its rule.
 const GROUP_WAIT: Duration = Duration::from_secs(15);
+/// Maximum time that a firing alert waits for a cause that is still pending.
+const CAUSE_WAIT: Duration = Duration::from_mins(15);
 /// An alert is sent again when its count has grown by this factor, so that one lost agent does not hide an outage.
 const RESEND_FACTOR: u64 = 10;
 /// Maximum number of alerts listed in a message.
@@ -18,19 +21,19 @@ const MAX_LINES: usize = 20;
 /// Maximum line length, in characters.
 const MAX_LINE: usize = 300;
 
-/// Record of the notification sent to a channel for a firing alert.
+/// Record of the notification queued for a channel about a firing alert. The outbox keeps it until it is accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentNotification {
     /// Thread ID of the first message about the alert.
     pub thread: String,
-    /// The alert's count in the latest message.
+    /// The alert's count in the latest message, or 0 if that went to an earlier destination.
     pub count: u64,
 }
 
 /// A notification, before it is formatted for a kind of channel. Every text is one line.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// The rule of its alerts; `None` in a test message.
+    /// The rule of its alerts; `None` in an event or a test message.
     pub rule: Option<Rule>,
     /// Whether the alerts resolved.
     pub resolved: bool,
@@ -42,6 +45,28 @@ pub struct Message {
     pub lines: Vec<String>,
     /// The IDs of its alerts.
     pub alerts: Vec<i64>,
+    /// The type of its event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event: Option<EventKind>,
+    /// A command to run next.
+    #[serde(default)]
+    pub next_step: Option<String>,
+    /// The path of the console page to open; `None` for the list of alerts.
+    #[serde(default)]
+    pub path: Option<String>,
+}
+
+impl Message {
+    pub fn of_event(Event { kind, notice, .. }: &Event) -> Self {
+        Self {
+            title: sanitize_line(&notice.title),
+            lines: vec![sanitize_line(&notice.line)],
+            event: Some(*kind),
+            next_step: intact(&notice.next_step),
+            path: intact(&notice.path),
+            ..Self::default()
+        }
+    }
 }
 
 /// The state that all channels share.
@@ -57,12 +82,21 @@ pub struct AlertSnapshot<'a> {
 /// A channel's route and notification state.
 #[derive(Debug, Clone, Copy)]
 pub struct Receiver<'a> {
+    /// Its own name as the subject of an alert.
+    pub subject: &'a str,
     /// Which alerts it receives.
     pub route: &'a Route,
     /// The notifications sent to it, by alert ID.
     pub sent: &'a BTreeMap<i64, SentNotification>,
     /// Whether it tracks a thread as one incident, which may be resolved only with the last of its alerts.
     pub tracks_incidents: bool,
+}
+
+impl Receiver<'_> {
+    /// Telling a channel that it fails would only add to the messages that it fails to take.
+    fn wants(&self, problem: &Problem) -> bool {
+        self.route.matches(problem) && problem.key() != (Rule::ChannelFailing, self.subject)
+    }
 }
 
 /// Returns the messages that are due, each with the new `SentNotification` of its firing alerts.
@@ -72,28 +106,25 @@ pub fn due_messages(
 ) -> Vec<(Message, BTreeMap<i64, SentNotification>)> {
     let open = || snapshot.alerts.iter().filter(|it| it.resolved_at.is_none());
     // A channel that does not receive a host's alert must still be notified about the host's services.
-    let causes: BTreeMap<_, _> = open()
-        .filter(|it| receiver.route.matches(&it.condition))
-        .map(|it| (it.condition.key(), it))
-        .collect();
-    let silences_of = |alert: &Alert| -> Vec<&Silence> {
+    let causes: BTreeMap<_, _> =
+        open().filter(|it| receiver.wants(&it.condition)).map(|it| (it.condition.key(), it)).collect();
+    let is_silenced = |alert: &Alert| {
         let applies =
-            |it: &&Silence| it.matches(&alert.condition, snapshot.now) && reaches(it, alert, receiver.route);
-        snapshot.silences.iter().filter(applies).collect()
+            |it: &Silence| it.matches(&alert.condition, snapshot.now) && reaches(it, alert, receiver.route);
+        snapshot.silences.iter().any(applies)
     };
-    // A silenced cause is never sent, so it can stand in only for the alerts in the scope of a silence.
+    // A cause stands in for its effects only if the channel has been told of it, or soon will be.
     let inhibits = |cause: &Alert, effect: &Alert| {
-        let silences = silences_of(cause);
-        silences.is_empty()
-            || receiver.sent.contains_key(&cause.id)
-            || silences.iter().any(|it| effect.condition.owner.is_in(it.scope.as_ref()))
+        let is_expected = cause.fired_at.is_some()
+            || effect.fired_at.is_some_and(|fired_at| snapshot.now.since(fired_at) < CAUSE_WAIT);
+        receiver.sent.get(&cause.id).is_some_and(|it| it.count > 0) || (is_expected && !is_silenced(cause))
     };
     let is_new = |alert: &Alert| {
         let condition = &alert.condition;
         let is_inhibited = condition.cause_key().is_some_and(|cause| {
             causes.get(&cause).is_some_and(|it| inhibits(it, alert)) || alert.clear_since.is_some()
         });
-        receiver.route.matches(condition) && !is_inhibited && silences_of(alert).is_empty()
+        receiver.wants(condition) && !is_inhibited && !is_silenced(alert)
     };
     let is_ongoing =
         |thread: &str| open().any(|it| receiver.sent.get(&it.id).is_some_and(|it| it.thread == thread));
@@ -147,7 +178,7 @@ fn message(
     let thread = receiver.sent.get(&first.id).map_or_else(new_thread, |it| it.thread.clone());
     let is_effect = |it: &&Alert| {
         it.resolved_at.is_none()
-            && receiver.route.matches(&it.condition)
+            && receiver.wants(&it.condition)
             && group.iter().any(|cause| it.condition.cause_key() == Some(cause.condition.key()))
     };
     let effects = snapshot.alerts.iter().filter(|_| !resolved).filter(is_effect);
@@ -167,7 +198,17 @@ fn message(
         .map(|it| (it.id, SentNotification { thread: thread.clone(), count: it.condition.count }))
         .collect();
     let alerts = group.iter().map(|it| it.id).collect();
-    Some((Message { rule: Some(rule), resolved, thread, title, lines, alerts }, sent))
+    let next_step = first.condition.next_step.as_deref().filter(|_| !resolved).and_then(intact);
+    let is_shared = |path: &&str| group.iter().all(|it| it.condition.path.as_deref() == Some(*path));
+    let path = first.condition.path.as_deref().filter(is_shared).and_then(intact);
+    let message =
+        Message { rule: Some(rule), resolved, thread, title, lines, alerts, event: None, next_step, path };
+    Some((message, sent))
+}
+
+/// A command or a path, if it fits into a line. A part of one would mislead.
+fn intact(text: &str) -> Option<String> {
+    Some(sanitize_line(text)).filter(|line| line == text)
 }
 
 /// Truncates text and replaces characters that could start another line or header.

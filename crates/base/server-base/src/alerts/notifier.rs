@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::alert::ChannelKind;
+use model::alert::channel::Namespace;
 use model::alert::notify::{self, AlertSnapshot, Receiver};
 use store::{Store, StoreError};
 
@@ -22,7 +22,8 @@ pub(crate) async fn run(store: Store) {
 }
 
 async fn queue_due(store: &Store) -> Result<(), StoreError> {
-    let channels = store.channels().await?;
+    let mut channels = store.channels().await?;
+    channels.retain(|channel| channel.namespace == Namespace::Channel);
     let alerts = if channels.is_empty() { Vec::new() } else { store.current_alerts().await? };
     if alerts.is_empty() {
         return Ok(());
@@ -31,12 +32,17 @@ async fn queue_due(store: &Store) -> Result<(), StoreError> {
     let (silences, rules) = (store.silences(now).await?, store.alert_rules().await?);
     let snapshot = AlertSnapshot { alerts: &alerts, silences: &silences, rules: &rules, now };
     for channel in &channels {
-        let (settings, sent) = (&channel.settings, store.sent_alerts(channel).await?);
-        let tracks_incidents = settings.kind == ChannelKind::PagerDuty;
-        for message in
-            notify::due_messages(snapshot, Receiver { route: &settings.route, sent: &sent, tracks_incidents })
-        {
-            store.queue_message(channel, message, now).await?;
+        let (subject, sent) = (channel.subject_name(), store.sent_alerts(channel.key()).await?);
+        let receiver = Receiver {
+            subject: &subject,
+            route: &channel.settings.route,
+            sent: &sent,
+            tracks_incidents: channel.settings.kind.tracks_incidents(),
+        };
+        for message in notify::due_messages(snapshot, receiver) {
+            if !store.queue_message(channel.key(), message, now).await? {
+                break;
+            }
         }
     }
     Ok(())

@@ -26,7 +26,7 @@ const MAX_SILENCES: usize = 1_000;
 /// Number of resolved alerts read per query.
 const PAGE_SIZE: u32 = 500;
 
-pub(super) fn router() -> OpenApiRouter<Context> {
+pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(list))
         .routes(routes!(history))
@@ -206,7 +206,7 @@ fn is_within_scope(caller: &Caller, silence: &Silence) -> bool {
     })
 }
 
-pub(super) fn invalid(field: &str, detail: impl Into<String>) -> ApiError {
+fn invalid(field: &str, detail: impl Into<String>) -> ApiError {
     ApiError::unprocessable(Some(field.to_owned()), detail)
 }
 
@@ -229,7 +229,8 @@ fn alert_json(alert: &Alert) -> json::Alert {
     item.summary = condition.summary.clone();
     item.project = condition.owner.project().map(str::to_owned);
     item.host = condition.owner.host().map(str::to_owned);
-
+    item.next_step = condition.next_step.clone();
+    item.path = condition.path.clone();
     item.started_at = rfc3339(alert.started_at);
     item.fired_at = alert.fired_at.map(rfc3339);
     item.clear_since = alert.clear_since.map(rfc3339);

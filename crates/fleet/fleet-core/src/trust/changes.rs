@@ -8,13 +8,13 @@ use std::time::Duration;
 use fleet_api::trust::TrustOutcome;
 use fleet_model::trust::{Action, Approval, Policy, Presented, TrustRecord};
 use model::UnixMillis;
+use model::alert::event::EventKind;
 use opamp_proto::InstanceUid;
 use opamp_proto::hash::sha256;
 use opamp_server::{Server, Transport};
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
-use store::webhooks::EventKind;
 use store::{AuditEntry, StoreError};
 
 use super::issuer::IssueError;
@@ -61,7 +61,7 @@ impl Decision {
         let uid = record.uid;
         let mut entry = self.entry.with_object(format!("agent/{uid}")).with(Some(before), Some(after));
         if let Some(destinations) = held.get(&uid) {
-            let (text, data) = (format!("Agent {uid} was revoked."), json!({ "agent": uid.to_string() }));
+            let (text, data) = (format!("Agent {uid} was revoked"), json!({ "agent": uid.to_string() }));
             entry = revocation::announce(entry, (EventKind::AgentRevoked, text, data), destinations);
         }
         (effect, vec![entry])

@@ -9,17 +9,18 @@ use hosting_model::hosting::ingress::{Certificate, Order};
 use hosting_store::Store;
 use hosting_store::ingress::{IngressRows, IngressWrite};
 use model::UnixMillis;
+use model::alert::Owner;
+use model::alert::event::Event;
 use scheduler::certificates::{Decision, failed};
 use serde_json::json;
 use server_base::secrets::Sealer;
 use server_base::{clock, error_chain};
-use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, SealedSecret, StoreError};
 
 use super::Changes;
 
 const ACCOUNT_KEY: &str = "acme-account-key";
-/// Number of failed DNS checks at which webhooks are notified. Earlier failures are expected while a record propagates.
+/// Number of failed DNS checks at which an event is raised. Earlier failures are expected while a record propagates.
 const NOTIFY_AT_CHECK_FAILURES: u32 = 5;
 
 /// The ACME account. Its key lives on the server, so it outlives any primary.
@@ -76,7 +77,7 @@ pub(super) fn to_write(decision: Decision) -> IngressWrite {
     }
 }
 
-/// Raises a webhook event for each failed attempt in `writes`.
+/// Raises an event for each failed attempt in `writes`.
 pub(super) async fn raise_failures(
     store: &Store,
     rows: &IngressRows,
@@ -89,9 +90,10 @@ pub(super) async fn raise_failures(
                 || (new.check_failures == NOTIFY_AT_CHECK_FAILURES
                     && old.check_failures < NOTIFY_AT_CHECK_FAILURES))
         {
-            let text = format!("Cannot obtain a certificate for {name}: {reason}");
-            let data = json!({"domain": name, "reason": reason});
-            store.raise_event(Event { kind: EventKind::CertificateFailed, text, data }, clock::now()).await?;
+            let claims = rows.domains.claims();
+            let claim = claims.iter().find(|it| it.domain.name == *name);
+            let owner = claim.map_or(Owner::Server, |it| Owner::Project(it.project.project.name.clone()));
+            store.raise_event(Event::certificate_failed(name, owner, reason), clock::now()).await?;
         }
     }
     Ok(())

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hosting_core::services::Services;
+use model::alert::event::Event;
 use scheduler::failover::{Monitor, Stage};
-use serde_json::json;
 use server_base::tasks::every;
 use server_base::{charts, clock, error_chain, lock};
-use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, StoreError};
 
 use crate::Context;
@@ -50,9 +49,7 @@ async fn apply(services: &Services, before: &Monitor, after: &Monitor) -> Result
             && !is_offline(before)
             && let Some(host) = services.store.host(id.as_str()).await?
         {
-            let text = format!("Host {} is offline.", host.name);
-            let data = json!({"host": host.name, "host_id": id.as_str()});
-            let event = Event { kind: EventKind::HostOffline, text, data };
+            let event = Event::host_offline(id.as_str(), &host.name, host.labels);
             services.store.raise_event(event, clock::now()).await?;
         }
         let failed_over = after.is_failed_over(id);
@@ -80,8 +77,8 @@ pub(crate) async fn sample_usage(services: Arc<Services>) {
     let mut ticks = every(charts::INTERVAL);
     loop {
         ticks.tick().await;
-        let Ok(known) = services.store.service_counts().await else { continue };
-        let known: BTreeSet<_> = known.keys().map(|id| id.as_str()).collect();
+        let Ok(known) = services.store.service_ids().await else { continue };
+        let known: BTreeSet<_> = known.iter().map(|id| id.as_str()).collect();
         let usage = lock(&services.live.usage).sample(clock::now(), |id| known.contains(id));
         services.live.chart.sample(&services.store, usage).await;
     }

@@ -5,26 +5,29 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use control_plane::RawConfig;
-use opamp_proto::wire::{AgentCapabilities as Bit, AgentToServer};
+use opamp_proto::wire::AgentToServer;
 use serde_json::{Value, json};
 use testkit::raw::Connection;
 use testkit::{Operator, until_some};
 
 use super::{Receiver, Request};
-use crate::fixture::{TestServer, bearer, full_report, settings, simulate, uid};
+use crate::fixture::{TestServer, bearer, full_report, settings, uid};
 use crate::fleet::first_admin;
-use crate::fleet::offers::{Poller, assign};
-use crate::fleet::telemetry_gate::{counter_export, own_metrics};
 use crate::hosting::hosts::{Api, deploy_ok, start_host};
 
-async fn disable_delays(operator: &Operator, rules: &[&str]) {
+pub(crate) async fn disable_delays(operator: &Operator, rules: &[&str]) {
     for rule in rules {
         let times = json!({"delay_seconds": 0, "resolve_after_seconds": 0});
         operator.call_ok("PATCH", &format!("/alert-rules/{rule}"), times).await;
     }
 }
 
-async fn create_channel(operator: &Operator, name: &str, kind: &str, route: Value) -> Arc<Receiver> {
+pub(crate) async fn create_channel(
+    operator: &Operator,
+    name: &str,
+    kind: &str,
+    route: Value,
+) -> Arc<Receiver> {
     let receiver = Receiver::start(200).await;
     let secret = matches!(kind, "pagerduty" | "ntfy").then_some("hidden-key");
     let new = json!({"name": name, "kind": kind, "route": route, "destination": {"url": receiver.url, "secret": secret}});
@@ -32,11 +35,11 @@ async fn create_channel(operator: &Operator, name: &str, kind: &str, route: Valu
     receiver
 }
 
-async fn requests(receiver: &Receiver, count: usize) -> Vec<Request> {
+pub(crate) async fn requests(receiver: &Receiver, count: usize) -> Vec<Request> {
     until_some("the messages", async || Some(receiver.received()).filter(|it| it.len() >= count)).await
 }
 
-async fn titles(receiver: &Receiver, count: usize) -> Vec<Value> {
+pub(crate) async fn titles(receiver: &Receiver, count: usize) -> Vec<Value> {
     requests(receiver, count).await.iter().map(|it| it.json()["text"].clone()).collect()
 }
 
@@ -167,33 +170,6 @@ async fn agents_gone_counts_only_unexpected_disconnects_and_scopes_limit_alerts_
         "unlabelled"
     );
     assert_eq!(scoped.alert_history(9).await.unwrap().items, []);
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn an_exporter_that_keeps_failing_is_an_alert() {
-    simulate();
-    let dir = tempfile::tempdir().unwrap();
-    let server = TestServer::start(dir.path()).await;
-    let operator = first_admin(&server).await;
-    disable_delays(&operator, &["agents_not_delivering"]).await;
-    operator.call_ok("PUT", "/connections/metrics", json!({"own_metrics": {"this_server": true}})).await;
-    assign(&operator, "connection/metrics", 1, 100).await;
-    for (number, counter) in [(1, "sent"), (2, "send_failed")] {
-        let mut agent = Poller::new(&server, number, "amd64", &[Bit::ReportsOwnMetrics]);
-        let credential = own_metrics(&mut agent).await.headers.unwrap().headers.remove(0).value;
-        let headers = [("authorization", &*credential), ("content-type", "application/x-protobuf")];
-        for interval in 1..=3 {
-            let export = counter_export(&format!("otelcol_exporter_{counter}_log_records"), interval);
-            let post = async || {
-                Connection::to(server.opamp).await.request("POST /v1/opamp/metrics", &headers, &export).await
-            };
-            assert_eq!(post().await.status, 200);
-            // The server ignores reports that follow each other too closely.
-            tokio::time::sleep(std::time::Duration::from_millis(if interval < 3 { 150 } else { 0 })).await;
-        }
-    }
-    wait_for_firing(&operator, &["agents_not_delivering unlabelled 1"]).await;
     server.stop().await;
 }
 

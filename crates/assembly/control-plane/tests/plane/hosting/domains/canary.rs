@@ -63,3 +63,35 @@ async fn canary_needs_current_ingress_and_advances_on_traffic_or_approval() {
     assert_eq!(api.outcome(&back["id"]).await.state, "done", "a rollback has no canary");
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_stage_that_awaits_approval_raises_one_event() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let receiver = crate::webhooks::Receiver::start(200).await;
+    api.call("POST", "/webhooks", Some(json!({ "name": "ops", "url": receiver.url }))).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
+    let file =
+        |version| web(version, &format!("{NAME}, canary: {{stages: [10], soak: 1s, approval: every}}"));
+    let report = |canaries| {
+        let status = IngressStatus { canaries: Some(canaries), ..IngressStatus::default() };
+        host.outbox.send(ToServer::IngressStatus(status)).unwrap();
+    };
+    report([].into());
+    deploy_ok(&api, &file(1)).await;
+    let id = api.deploy(&file(2)).await.1["id"].take();
+    let split = host.state(|it| it.ingress?.routes.pop()?.canary).await;
+    let mut traffic = Comparison::default();
+    traffic.baseline.latency[0] = 800;
+    traffic.canary.latency[0] = 120;
+    report([(split.id, traffic)].into());
+    until_response_contains(&api, "/webhooks/ops/deliveries", "deployment.awaiting_approval").await;
+
+    api.call("POST", &format!("/deployments/{}/approve", id.as_str().unwrap()), None).await;
+    assert_eq!(api.outcome(&id).await.state, "done");
+    let (_, deliveries) = api.call("GET", "/webhooks/ops/deliveries", None).await;
+    assert_eq!(deliveries["items"].as_array().unwrap().len(), 1, "{deliveries}");
+    server.stop().await;
+}

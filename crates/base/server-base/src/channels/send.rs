@@ -5,13 +5,15 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use model::alert::ChannelKind;
 use model::alert::notify::Message;
-use reqwest::{RequestBuilder, StatusCode};
+use model::alert::retry::Fault;
+use reqwest::RequestBuilder;
 use serde_json::{Value, json};
-use store::webhooks::Delivery;
+use store::outbox::Delivery;
 
 use super::endpoint::Endpoint;
 use super::mail::Mailer;
 use super::payloads;
+use super::response::{self, Rejection};
 use crate::clock;
 use crate::http::context::Context;
 use crate::http::outgoing::{client, describe};
@@ -22,40 +24,38 @@ pub(super) fn message_id(delivery: &Delivery) -> String {
 }
 
 /// Sends a delivery once and returns it with the result. Schedules no retry.
-pub(super) async fn attempt(context: &Context, delivery: Delivery) -> Delivery {
-    let attempted_at = Some(clock::now());
-    let (status, error) = match send(context, &delivery).await {
-        Ok(status) if status.is_success() => (Some(status), None),
-        Ok(status) if status.is_redirection() => {
-            (Some(status), Some(format!("HTTP {status}; redirects are not followed")))
-        }
-        Ok(status) => (Some(status), Some(format!("HTTP {status}"))),
-        Err(error) => (None, Some(error)),
+pub(super) async fn attempt(context: &Context, mut delivery: Delivery) -> (Delivery, Option<Fault>) {
+    delivery.attempts += 1;
+    delivery.attempted_at = Some(clock::now());
+    let result = match Endpoint::open(context, &delivery.channel).await {
+        Ok(endpoint) => send(context, &endpoint, &mut delivery)
+            .await
+            .map_err(|rejection| Rejection { reason: endpoint.mask(&rejection.reason), ..rejection }),
+        Err(error) => Err(error.into()),
     };
-    let (status, attempts) = (status.map(|it| it.as_u16()), delivery.attempts + 1);
-    Delivery { due_at: None, attempts, attempted_at, status, error, ..delivery }
+    let (status, error, fault) = match result {
+        Ok(status) => (Some(status), None, None),
+        Err(Rejection { status, fault, reason }) => (status, Some(reason), Some(fault)),
+    };
+    (Delivery { due_at: None, status, error, ..delivery }, fault)
 }
 
-async fn send(context: &Context, delivery: &Delivery) -> Result<StatusCode, String> {
+async fn send(context: &Context, endpoint: &Endpoint, delivery: &mut Delivery) -> Result<u16, Rejection> {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    let endpoint = Endpoint::open(context, &delivery.webhook).await?;
-    let (url, link) = (endpoint.url.as_str(), format!("{}/alerts", context.info.public_url));
+    let url = endpoint.url.as_str();
     let Some((kind, destination)) = &endpoint.channel else {
-        return send_request(signed_request(context, &endpoint, delivery)?).await;
+        return send_request(signed_request(context, endpoint, delivery)?, delivery).await;
     };
     let message: Message =
         serde_json::from_value(delivery.data.clone()).map_err(|_| "the message is corrupt")?;
+    let link = format!("{}{}", context.info.public_url, message.path.as_deref().unwrap_or("/alerts"));
     let json = |url: &str, body: Value| post(context, url).map(|it| it.body(body.to_string()));
     let request = match kind {
         ChannelKind::Mail => {
-            // SMTP reports success with 2xx as well.
-            let code = Mailer::new(destination)
-                .map_err(|(_, detail)| detail)?
-                .send(delivery, &message, &link)
-                .await?;
-            return StatusCode::from_u16(code).map_err(|error| error.to_string());
+            let mailer = Mailer::new(destination).map_err(|(_, detail)| detail)?;
+            return mailer.send(delivery, &message, &link).await;
         }
-        ChannelKind::Webhook => signed_request(context, &endpoint, delivery)?,
+        ChannelKind::Webhook => signed_request(context, endpoint, delivery)?,
         ChannelKind::Slack => json(url, payloads::slack(&message, &link))?,
         ChannelKind::Teams => json(url, payloads::teams(&message, &link))?,
         ChannelKind::Discord => {
@@ -78,7 +78,7 @@ async fn send(context: &Context, delivery: &Delivery) -> Result<StatusCode, Stri
             payloads::pagerduty(&message, &link, destination.secret.as_deref().unwrap_or_default()),
         )?,
     };
-    send_request(request).await
+    send_request(request, delivery).await
 }
 
 fn post(context: &Context, url: &str) -> Result<RequestBuilder, String> {
@@ -102,8 +102,8 @@ fn signed_request(
         .body(body))
 }
 
-async fn send_request(request: RequestBuilder) -> Result<StatusCode, String> {
-    Ok(request.send().await.map_err(describe)?.status())
+async fn send_request(request: RequestBuilder, delivery: &Delivery) -> Result<u16, Rejection> {
+    response::read(request.send().await.map_err(describe)?, delivery.attempts).await
 }
 
 fn payload(delivery: &Delivery, server: &str) -> String {

@@ -1,23 +1,32 @@
-//! Alerts as plain-text mail over SMTP. TLS is required unless the URL says otherwise, and a password always needs it.
+//! Messages as plain-text mail over SMTP. TLS is required unless the URL says otherwise, and a password always needs it.
+//! Each recipient is accepted or refused separately, and a retry goes only to those who lack the mail.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use api_base::alerts::ChannelDestination;
+use lettre::Address;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
+use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, CertificateStore, TlsParameters};
-use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter, MailParameter};
 use model::alert::notify::Message;
+use model::alert::retry::Fault;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use store::webhooks::Delivery;
+use store::outbox::Delivery;
 use url::Url;
+
+use super::payloads;
+use super::response::Rejection;
 
 /// Timeout for the whole exchange. Mail servers may delay on purpose.
 const TIMEOUT: Duration = Duration::from_secs(45);
 const MAX_RECIPIENTS: usize = 50;
+const REPLY_OK: u16 = 250;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Security {
@@ -85,18 +94,36 @@ impl Mailer {
         Ok(Self { port: url.port().unwrap_or(port), url, security, credentials, ca, from, to })
     }
 
-    /// Returns the server's reply code.
+    /// Sends to the recipients that are not in `delivery.accepted`, and adds those who get the mail. Returns the server's
+    /// reply code if all of them have it.
     pub(super) async fn send(
         &self,
-        delivery: &Delivery,
+        delivery: &mut Delivery,
         message: &Message,
         link: &str,
-    ) -> Result<u16, String> {
-        let mail = self.compose(delivery, message, link).map_err(|error| error.to_string())?;
-        let sent = tokio::time::timeout(TIMEOUT, self.submit(&mail)).await;
-        sent.map_err(|_| {
+    ) -> Result<u16, Rejection> {
+        if self.missing(&delivery.accepted).is_empty() {
+            return Ok(REPLY_OK);
+        }
+        let mail = self.compose(delivery, message, link).map_err(|error| error.to_string())?.formatted();
+        let exchange = async {
+            let mut connection = self.connect().await?;
+            let result = self.submit(&mut connection, &mail, &mut delivery.accepted).await;
+            // The mail may be accepted, so a slow QUIT must not cause a retry.
+            tokio::spawn(async move { drop(tokio::time::timeout(TIMEOUT, connection.quit()).await) });
+            result
+        };
+        tokio::time::timeout(TIMEOUT, exchange).await.map_err(|_| {
             format!("no response within {} s; check the port and the URL's scheme", TIMEOUT.as_secs())
         })?
+    }
+
+    fn missing(&self, accepted: &[String]) -> Vec<&Address> {
+        self.to
+            .iter()
+            .map(|it| &it.email)
+            .filter(|address| !accepted.contains(&address.to_string()))
+            .collect()
     }
 
     fn compose(
@@ -117,12 +144,11 @@ impl Mailer {
             ))
             .header(ContentType::TEXT_PLAIN);
         let builder = self.to.iter().cloned().fold(builder, lettre::message::MessageBuilder::to);
-        builder.body(format!("{}\n\n{link}\n", message.lines.join("\n")))
+        builder.body(format!("{}\n\n{link}\n", payloads::body(message, usize::MAX, str::to_owned).join("\n")))
     }
 
-    async fn submit(&self, mail: &lettre::Message) -> Result<u16, String> {
-        let step_error =
-            |step: &'static str| move |error: lettre::transport::smtp::Error| format!("{step}: {error}");
+    async fn connect(&self) -> Result<AsyncSmtpConnection, String> {
+        let step_error = |step: &'static str| move |error: SmtpError| format!("{step}: {error}");
         let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let tls = || {
             let builder = TlsParameters::builder(host.to_owned());
@@ -149,12 +175,58 @@ impl Mailer {
             let mechanisms = [Mechanism::Plain, Mechanism::Login];
             connection.auth(&mechanisms, credentials).await.map_err(step_error("authentication failed"))?;
         }
-        let reply = connection.send(mail.envelope(), &mail.formatted()).await;
-        let code = reply.map_err(step_error("the mail server refused the message"))?.code().into();
-        // The mail is accepted, so a slow QUIT must not cause a retry.
-        tokio::spawn(async move { drop(tokio::time::timeout(TIMEOUT, connection.quit()).await) });
-        Ok(code)
+        Ok(connection)
     }
+
+    /// lettre's own `send` gives up at the first recipient that is refused.
+    async fn submit(
+        &self,
+        connection: &mut AsyncSmtpConnection,
+        mail: &[u8],
+        accepted: &mut Vec<String>,
+    ) -> Result<u16, Rejection> {
+        let extensions = [
+            (Extension::SmtpUtfEight, MailParameter::SmtpUtfEight),
+            (Extension::EightBitMime, MailParameter::Body(MailBodyParameter::EightBitMime)),
+        ];
+        let parameters = extensions
+            .into_iter()
+            .filter(|(extension, _)| {
+                !mail.is_ascii() && connection.server_info().supports_feature(*extension)
+            })
+            .map(|(_, parameter)| parameter)
+            .collect();
+        let sender = connection.command(Mail::new(Some(self.from.email.clone()), parameters)).await;
+        sender.map_err(|error| refusal("the sender", &error, Fault::Unavailable(None)))?;
+
+        let (mut taken, mut refused) = (Vec::new(), Vec::new());
+        for address in self.missing(accepted) {
+            match connection.command(Rcpt::new(address.clone(), Vec::new())).await {
+                Ok(_) => taken.push(address.to_string()),
+                Err(error) if error.status().is_some() => refused.push((address.to_string(), error)),
+                Err(error) => return Err(format!("the connection to the mail server failed: {error}").into()),
+            }
+        }
+        let mut code = REPLY_OK;
+        if !taken.is_empty() {
+            let refused_message = |error: SmtpError| {
+                let fault = if error.is_permanent() { Fault::Refused } else { Fault::Unavailable(None) };
+                refusal("the message", &error, fault)
+            };
+            connection.command(Data).await.map_err(refused_message)?;
+            code = connection.message(mail).await.map_err(refused_message)?.code().into();
+            accepted.append(&mut taken);
+        }
+        let Some((first, error)) = refused.first() else { return Ok(code) };
+        let is_bounced = !accepted.is_empty() && refused.iter().all(|(_, error)| error.is_permanent());
+        let whom = format!("{} of {} recipients, {first}", refused.len(), self.to.len());
+        Err(refusal(&whom, error, if is_bounced { Fault::Bounced } else { Fault::Refused }))
+    }
+}
+
+fn refusal(what: &str, error: &SmtpError, fault: Fault) -> Rejection {
+    let reason = format!("the mail server refused {what}: {error}");
+    Rejection { status: error.status().map(u16::from), fault, reason }
 }
 
 /// Whether there is at least one certificate, and TLS can use them all. lettre would find out when it sends.

@@ -1,4 +1,4 @@
-//! Alert messages in the formats of chat and paging services. Summaries can quote an agent, so each format uses the
+//! Messages in the formats of chat and paging services. Summaries can quote an agent, so each format uses the
 //! service's plain-text element and stays within its length limit.
 
 use model::alert::Severity;
@@ -18,8 +18,8 @@ pub(super) fn slack(message: &Message, link: &str) -> Value {
     let section =
         |text: &str| json!({"type": "section", "text": {"type": "plain_text", "text": text, "emoji": false}});
     let title = slack_escape(&message.title);
-    let lines = fit_lines(message.lines.iter().map(|it| slack_escape(it)), 3_000).join("\n");
-    let footer = json!({"type": "context", "elements": [{"type": "mrkdwn", "text": format!("<{}|Alerts in Muster>", slack_escape(link))}]});
+    let lines = body(message, 3_000, slack_escape).join("\n");
+    let footer = json!({"type": "context", "elements": [{"type": "mrkdwn", "text": format!("<{}|Open in Muster>", slack_escape(link))}]});
     json!({"text": title, "mrkdwn": false, "blocks": [section(&title), section(&lines), footer]})
 }
 
@@ -31,11 +31,11 @@ pub(super) fn teams(message: &Message, link: &str) -> Value {
             json!({"type": "TextRun", "text": text.replace('{', "(").replace('}', ")"), "weight": weight});
         json!({"type": "RichTextBlock", "inlines": [run]})
     };
-    let mut body = vec![block(&message.title, "Bolder")];
-    body.extend(fit_lines(message.lines.iter().cloned(), 6_000).iter().map(|it| block(it, "Default")));
+    let mut blocks = vec![block(&message.title, "Bolder")];
+    blocks.extend(body(message, 6_000, str::to_owned).iter().map(|it| block(it, "Default")));
     let card = json!({
         "$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "type": "AdaptiveCard", "version": "1.2",
-        "body": body, "actions": [{"type": "Action.OpenUrl", "title": "Alerts in Muster", "url": link}],
+        "body": blocks, "actions": [{"type": "Action.OpenUrl", "title": "Open in Muster", "url": link}],
     });
     let attachment = json!({"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card});
     json!({"type": "message", "attachments": [attachment]})
@@ -43,9 +43,10 @@ pub(super) fn teams(message: &Message, link: &str) -> Value {
 
 /// A webhook message of at most 2,000 characters, in a code block that its text cannot close.
 pub(super) fn discord(message: &Message, link: &str) -> Value {
-    let lines = [&message.title].into_iter().chain(&message.lines).map(|it| it.replace('`', "'"));
-    let text = fit_lines(lines, 1_980_usize.saturating_sub(link.len())).join("\n");
-    json!({"content": format!("```\n{text}\n```\n<{link}>"), "allowed_mentions": {"parse": []}})
+    let escape = |text: &str| text.replace('`', "'");
+    let title = escape(truncate(&message.title, 300));
+    let text = body(message, 1_980_usize.saturating_sub(title.len() + link.len()), escape).join("\n");
+    json!({"content": format!("```\n{title}\n{text}\n```\n<{link}>"), "allowed_mentions": {"parse": []}})
 }
 
 /// Splits a topic's URL into the server's URL, to which JSON is published, and the topic.
@@ -66,8 +67,7 @@ pub(super) fn ntfy(message: &Message, link: &str, topic: &str) -> Value {
         Some(Severity::Warning) => (4, "warning"),
         None => (3, "bell"),
     };
-    let (title, text) =
-        (truncate(&message.title, 250), fit_lines(message.lines.iter().cloned(), 3_000).join("\n"));
+    let (title, text) = (truncate(&message.title, 250), body(message, 3_000, str::to_owned).join("\n"));
     json!({"topic": topic, "title": title, "message": text, "priority": priority, "tags": [tag], "click": link})
 }
 
@@ -80,7 +80,7 @@ pub(super) fn pagerduty(message: &Message, link: &str, key: &str) -> Value {
     let payload = json!({
         "summary": truncate(&message.title, 1_024), "source": source.as_deref().unwrap_or("muster"),
         "severity": severity(message).map_or("info", Severity::as_str),
-        "class": message.rule.map_or("test", |it| it.as_str()), "custom_details": {"alerts": message.lines},
+        "class": message.rule.map_or("test", |it| it.as_str()), "custom_details": {"alerts": message.lines, "next_step": message.next_step},
     });
     json!({
         "routing_key": key, "event_action": "trigger", "dedup_key": message.thread, "payload": payload,
@@ -89,17 +89,19 @@ pub(super) fn pagerduty(message: &Message, link: &str, key: &str) -> Value {
 }
 
 fn severity(message: &Message) -> Option<Severity> {
-    message.rule.map(|it| it.severity())
+    message.rule.map(|it| it.severity()).or(message.event.map(|_| Severity::Warning))
 }
 
 fn truncate(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 
-/// The first lines that fit into this many bytes with their line breaks, and a note if there are more.
-fn fit_lines(lines: impl Iterator<Item = String>, bytes: usize) -> Vec<String> {
-    let (mut remaining, mut fitting) = (bytes.saturating_sub(TRUNCATION_NOTE.len()), Vec::new());
-    for line in lines {
+/// The first lines that fit into this many bytes with their line breaks, a note if there are more, and the next step.
+pub(super) fn body(message: &Message, bytes: usize, escape: impl Fn(&str) -> String) -> Vec<String> {
+    let next_step = message.next_step.as_ref().map(|command| escape(&format!("Next: {command}")));
+    let reserved = TRUNCATION_NOTE.len() + next_step.as_ref().map_or(0, |line| line.len() + 1);
+    let (mut remaining, mut fitting) = (bytes.saturating_sub(reserved), Vec::new());
+    for line in message.lines.iter().map(|line| escape(line)) {
         let Some(rest) = remaining.checked_sub(line.len() + 1) else {
             fitting.push(TRUNCATION_NOTE.to_owned());
             break;
@@ -107,5 +109,6 @@ fn fit_lines(lines: impl Iterator<Item = String>, bytes: usize) -> Vec<String> {
         remaining = rest;
         fitting.push(line);
     }
+    fitting.extend(next_step);
     fitting
 }
