@@ -73,7 +73,7 @@ impl Rollouts {
             None => Rollout::new(assignment.batch_size, self.absence_timeout),
         };
         if !exists {
-            rollout.set_hold(super::coverage::hold(plan, assignment));
+            rollout.set_expectations(super::coverage::expectations(plan, assignment));
         }
         rollout.configure(assignment);
         let mut fresh = Vec::new();

@@ -168,7 +168,9 @@ impl Facts<'_> {
             }
             (_, Some(Doubt::Outage)) => {
                 let message = waits("the end of a backend outage, which could hide a fault of the revision");
-                let condition = Condition::unmet(PROGRESSING, "backend_outage", message);
+                let way_out =
+                    format!("To go on without the gate: {} --telemetry-gate off", self.command("set"));
+                let condition = Condition::unmet(PROGRESSING, "backend_outage", message).detail(way_out);
                 explained_by(condition, Rule::AgentsNotDelivering, self.released_subject)
                     .next_step("muster status")
             }
