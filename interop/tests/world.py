@@ -68,12 +68,12 @@ def wait_for(what, probe, seconds=60.0, pause=0.05):
         time.sleep(max(pause, min((time.monotonic() - started) / 8, 5 * pause, 0.25)))
 
 
-def stays(what, probe, seconds):
+def stays(what, probe, seconds, pause=0.05):
     """Fails unless `probe` holds the whole time: for what must not happen."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline and not stopping.is_set():
         check(probe(), f"no longer: {what}")
-        time.sleep(0.05)
+        time.sleep(pause)
 
 
 def parents():
