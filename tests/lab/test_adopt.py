@@ -5,7 +5,7 @@ import shutil
 
 import debian_images
 from cluster import Cluster
-from grounds import ENGINES
+from grounds import ENGINES, OneHost
 from muster import binary
 from witness import Poller
 from world import check, equal, starts_first, wait_for
@@ -132,3 +132,24 @@ def test_a_compose_stack_is_adopted_renamed_updated_and_rolled_back_under_a_cons
     # Compose, the failed adoption, the original again, the adoption, the rename, the update and the rollback.
     wait_for("the events of seven databases", lambda: databases().count("start") >= 7)
     check("start start" not in " ".join(databases()), f"two databases ran at once: {events.lines}")
+
+
+def test_removing_an_adopted_project_whose_only_data_is_a_directory_ends(world):
+    ground = OneHost(world, ENGINES[-1])
+    plane, host = ground.plane, ground.host
+    stack = "services: {app: {image: 'lab/web:v1', restart: always, stop_grace_period: 1s, volumes: [./data:/data]}}"
+    host.run(str(binary()), "agent", "host-access", "allow")
+    host.path(f"{DIRECTORY}/data").mkdir(parents=True)
+    host.path(f"{DIRECTORY}/data/notes").write_text("kept")
+    host.path(f"{DIRECTORY}/compose.yaml").write_text(stack)
+    host.run("env", "-C", DIRECTORY, shutil.which("docker-compose"), "up", "--detach", env={"DOCKER_API_VERSION": "1.41"})
+    adopt = ("adopt", host.name, "wiki", "-f", plane.files("wiki", stack, None))
+    wait_for("host access and the inventory", lambda: plane.tool(*adopt, "--dry-run")[0] == 0, 90, pause=1)
+    plane.must(*adopt, "--yes")
+
+    said = plane.must("projects", "rm", "wiki", "--yes", "--timeout", "30s")
+    check("directories kept: ./data" in said, said)
+    equal(ground.ours("wiki", running=False), [], "containers")
+    said = plane.must("projects", "rm", "wiki", "--volumes", "--yes", "--timeout", "30s")
+    check("project/wiki removed" in said, said)
+    equal(host.path(f"{DIRECTORY}/data/notes").read_text(), "kept", "the data")

@@ -18,6 +18,8 @@ use crate::args::services::ServicesShow;
 use crate::client;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a draining host may be offline before the wait ends. It can be reconnecting.
+const OFFLINE_GRACE: Duration = Duration::from_secs(30);
 
 pub(super) async fn drain(args: &HostsDrain, global: &Global) -> Result<(), Failure> {
     let timeout = cli_base::input::duration("timeout", &args.timeout)?;
@@ -48,6 +50,7 @@ pub(super) async fn drain(args: &HostsDrain, global: &Global) -> Result<(), Fail
 
 async fn wait_for_drain(client: &Client, mut status: Drain, deadline: Instant) -> Result<Drain, Failure> {
     let (name, mut shown) = (sanitize(&status.host), String::new());
+    let mut online_at = Instant::now();
     while !status.drained {
         if !matches!(status.mode.as_str(), "draining" | "maintenance") {
             return Err(Failure::new(Kind::Conflict, format!("the drain of {name} was cancelled")));
@@ -56,6 +59,20 @@ async fn wait_for_drain(client: &Client, mut status: Drain, deadline: Instant) -
             output::note(replica_table(&status).trim_start());
             let hint = format!("The drain continues. Cancel it with muster hosts undrain {name}.");
             return Err(Failure::new(Kind::TimedOut, format!("timed out draining {name}")).hint(hint));
+        }
+        let host = client.host(&status.host).await?.value;
+        if host.state == "online" {
+            online_at = Instant::now();
+        }
+        if host.adopting || online_at.elapsed() >= OFFLINE_GRACE {
+            let (cause, hint) = match host.adopting {
+                true => ("its removals are on hold", "See muster holds.".to_owned()),
+                false => {
+                    ("it is offline", format!("If it is permanently down: muster hosts rm {name} --force"))
+                }
+            };
+            let text = format!("the drain of {name} continues, but cannot finish while {cause}");
+            return Err(Failure::new(Kind::TimedOut, text).hint(hint));
         }
         let moving: Vec<_> = status.items.iter().filter(|it| it.action != "stay").map(label).collect();
         let progress =

@@ -11,7 +11,9 @@ use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
 use hosting_api::Client;
+use hosting_api::adoption::Adoption;
 use hosting_api::client::plans::Change;
+use hosting_api::hosts::Host;
 use hosting_api::services::{Deployment, Project, Service};
 use tokio::time::Instant;
 
@@ -45,7 +47,7 @@ async fn list(args: &ProjectsList, global: &Global) -> Result<(), Failure> {
             if list.items.is_empty() {
                 return "No projects yet. Deploy one: muster deploy --file compose.yaml".to_owned();
             }
-            let head = ["name", "services", "replicas", "deployment", "volumes", "created"];
+            let head = ["name", "health", "services", "replicas", "deployment", "volumes", "created"];
             output::table(&head, list.items.iter().map(row))
         };
         output::value(args.output.format, &list, table, || {
@@ -62,6 +64,11 @@ fn row(project: &Project) -> Vec<String> {
     let deployment = project.deployment.as_ref();
     vec![
         sanitize(&project.name),
+        if project.services.is_empty() {
+            "-".to_owned()
+        } else {
+            cli_base::conditions::cell(&project.conditions)
+        },
         project.services.len().to_string(),
         format!("{}/{}", sum(|service| service.ready), sum(|service| service.wanted)),
         deployment.map_or_else(|| "-".to_owned(), |one| format!("{} {}", one.id, one.state)),
@@ -90,7 +97,7 @@ fn details(project: &Project) -> String {
     });
     let volumes: String = volumes.collect();
     let volumes = if volumes.is_empty() { volumes } else { format!("\n\nvolumes{volumes}") };
-    format!("{head}\n\n{services}{volumes}")
+    format!("{head}\n\n{services}{}{volumes}", super::services::condition_lines(&project.conditions))
 }
 
 async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
@@ -109,30 +116,75 @@ async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
                 "deployment/{} is stopping the services of {name}; run this again when it finishes",
                 one.id
             ),
-            None => format!("project/{name} removed; its hosts may still be cleaning up"),
+            None => match removal_progress(&client, &project.name, args.volumes).await? {
+                Removal::Kept(data) => kept_message(&name, &data),
+                Removal::Gone | Removal::Pending(_) => {
+                    format!("project/{name} removed; its hosts may still be cleaning up")
+                }
+            },
         };
         return output::line(&text);
     };
-    let remaining = wait_for_removal(&client, &project.name, args.volumes, Instant::now() + limit).await?;
-    match remaining.as_slice() {
-        [] => output::line(&format!("project/{name} removed")),
-        volumes => output::line(&format!(
-            "services of project/{name} removed; volumes kept: {}. See them with muster volumes list",
-            volumes.join(", ")
-        )),
-    }
+    output::line(&wait_for_removal(&client, &project.name, args.volumes, Instant::now() + limit).await?)
 }
 
-/// Waits until the project is removed. Returns the names of the volumes that are kept.
+/// What is left of a project whose services have been removed.
+enum Removal {
+    Gone,
+    /// The project stays on record because of this data, so that deploying it again finds the data.
+    Kept(String),
+    /// Hosts have yet to remove its containers or volumes, or to restore its Compose containers.
+    Pending(BTreeSet<String>),
+}
+
+fn kept_message(project: &str, data: &str) -> String {
+    format!("services of project/{project} removed; {data}")
+}
+
+async fn removal_progress(client: &Client, name: &str, deletes_volumes: bool) -> Result<Removal, Failure> {
+    let project = match client.project(name).await {
+        Err(error) if error.status() == Some(404) => return Ok(Removal::Gone),
+        found => found?,
+    };
+    let adoption = match client.adoption(name).await {
+        // The project has just been removed, or the server predates adoption.
+        Err(error) if error.status() == Some(404) => Adoption::default(),
+        adoption => adoption?,
+    };
+    let replicas = || project.services.iter().flat_map(|it| &it.replicas);
+    if !deletes_volumes && !project.volumes.is_empty() {
+        let volumes: Vec<_> = project.volumes.iter().map(|it| sanitize(&it.name)).collect();
+        return Ok(Removal::Kept(format!(
+            "volumes kept: {}. See them with muster volumes list",
+            volumes.join(", ")
+        )));
+    }
+    if !deletes_volumes && !adoption.paths.is_empty() && replicas().next().is_none() {
+        let paths = sanitize(&adoption.paths.join(", "));
+        let forget = format!("muster projects rm {} --volumes", sanitize(name));
+        return Ok(Removal::Kept(format!(
+            "directories kept: {paths}. To forget the project and leave them in place: {forget}"
+        )));
+    }
+    let hosts = replicas().map(|it| &it.host).chain(project.volumes.iter().map(|it| &it.host));
+    let mut hosts: BTreeSet<String> = hosts.cloned().collect();
+    if hosts.is_empty() {
+        hosts.extend(adoption.host);
+    }
+    Ok(Removal::Pending(hosts))
+}
+
+/// Waits until the project is removed, or only its data is left. Returns the line to print.
 async fn wait_for_removal(
     client: &Client,
     name: &str,
     volumes: bool,
     deadline: Instant,
-) -> Result<Vec<String>, Failure> {
+) -> Result<String, Failure> {
+    let removed = format!("project/{} removed", sanitize(name));
     loop {
         match client.apply::<Option<Deployment>>(&Change::remove_project(name, volumes)).await {
-            Err(error) if error.status() == Some(404) => return Ok(Vec::new()),
+            Err(error) if error.status() == Some(404) => return Ok(removed),
             Err(error) => return Err(error.into()),
             Ok(Some(deployment)) => {
                 let (_, result) = wait_for_deployment(client, deployment, deadline).await?;
@@ -142,16 +194,15 @@ async fn wait_for_removal(
                     |failure| if Instant::now() >= deadline { failure.hint(next) } else { failure },
                 )?;
             }
-            Ok(None) => match client.project(name).await {
-                Err(error) if error.status() == Some(404) => return Ok(Vec::new()),
-                Err(error) => return Err(error.into()),
-                Ok(remaining) if !volumes && !remaining.volumes.is_empty() => {
-                    return Ok(remaining.volumes.iter().map(|volume| sanitize(&volume.name)).collect());
+            Ok(None) => match removal_progress(client, name, volumes).await? {
+                Removal::Gone => return Ok(removed),
+                Removal::Kept(data) => return Ok(kept_message(&sanitize(name), &data)),
+                Removal::Pending(hosts) => {
+                    match blocked_failure(name, &hosts, &client.hosts().await?.items) {
+                        Some(failure) => return Err(failure),
+                        None => tokio::time::sleep(POLL_INTERVAL).await,
+                    }
                 }
-                Ok(remaining) => match offline_failure(client, &remaining).await? {
-                    Some(failure) => return Err(failure),
-                    None => tokio::time::sleep(POLL_INTERVAL).await,
-                },
             },
         }
         if Instant::now() >= deadline {
@@ -161,25 +212,28 @@ async fn wait_for_removal(
     }
 }
 
-/// Returns an error if everything that remains is on offline hosts, so waiting is pointless.
-async fn offline_failure(client: &Client, remaining: &Project) -> Result<Option<Failure>, Failure> {
-    let replicas = remaining.services.iter().flat_map(|it| &it.replicas).map(|it| it.host.as_str());
-    let host_names: BTreeSet<&str> =
-        replicas.chain(remaining.volumes.iter().map(|it| it.host.as_str())).collect();
-    let hosts = client.hosts().await?.items;
-    let is_offline = |name: &&str| hosts.iter().any(|host| host.name == **name && host.state == "offline");
-    if host_names.is_empty() || !host_names.iter().all(is_offline) {
-        return Ok(None);
+/// Returns an error if none of the `remaining` hosts removes anything until a person acts, so waiting is pointless.
+fn blocked_failure(project: &str, remaining: &BTreeSet<String>, hosts: &[Host]) -> Option<Failure> {
+    let hosts: Vec<&Host> = hosts.iter().filter(|it| remaining.contains(&it.name)).collect();
+    let is_offline = |host: &&Host| host.state == "offline";
+    if hosts.is_empty() || !hosts.iter().all(|it| is_offline(it) || it.adopting) {
+        return None;
     }
-    let names = host_names.into_iter().map(sanitize).collect::<Vec<_>>();
+    let names: Vec<_> = hosts.iter().map(|it| sanitize(&it.name)).collect();
+    let (kind, hint) = if hosts.iter().all(is_offline) {
+        let commands: Vec<_> = names.iter().map(|name| format!("muster hosts rm {name}")).collect();
+        let hint = format!(
+            "Cleanup resumes when they reconnect. If they are permanently down: {}; then run this again.",
+            commands.join(", ")
+        );
+        ("offline hosts", hint)
+    } else {
+        ("hosts whose removals are on hold", "See muster holds; then run this again.".to_owned())
+    };
     let text = format!(
-        "project {} is marked for removal, but still has resources on offline hosts: {}",
-        sanitize(&remaining.name),
+        "project {} is marked for removal, but still has resources on {kind}: {}",
+        sanitize(project),
         names.join(", ")
     );
-    let remove_commands: Vec<_> = names.iter().map(|name| format!("muster hosts rm {name}")).collect();
-    Ok(Some(Failure::new(Kind::TimedOut, text).hint(format!(
-        "Cleanup resumes when they reconnect. If they are permanently down: {}; then run this again.",
-        remove_commands.join(", ")
-    ))))
+    Some(Failure::new(Kind::TimedOut, text).hint(hint))
 }
