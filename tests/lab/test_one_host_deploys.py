@@ -113,6 +113,37 @@ def test_r68_a_release_that_exits_is_taken_back_with_its_last_words(world):
     refused(ground, poller, projects.page("exits"), "cannot open the database")
 
 
+def unchecked(version, script):
+    """The page without a health check. `script` runs beside the web server, and the container ends with it."""
+    return f"""\
+name: page
+services:
+  web:
+    image: lab/web:{version}
+    command: [sh, -c, "httpd -p 80 -h /www; {script}"]
+    ports: ["{PORT}:80"]
+    healthcheck: {{disable: true}}
+    stop_grace_period: 1s
+"""
+
+
+def test_a_release_without_a_health_check_that_exits_after_six_seconds_is_rolled_back(world):
+    ground, poller = serving(world)
+    refused(ground, poller, unchecked("v2", "sleep 6; exit 3"), "exited with code 3")
+
+
+def test_a_release_that_crash_loops_after_its_deployment_is_done_is_rolled_back(world):
+    ground, _ = serving(world)
+    script = "while ! test -e /crash; do sleep 0.2; done; echo out of workers; exit 3"
+    said = ground.plane.deployed("page", unchecked("v2", script) + "    deploy: {update_config: {monitor: 0s}}\n")
+    check("watched for crashes" in said, said)
+    ground.inside("page", "web", "touch", "/crash", check_code=False)
+    wait_for("the rollback", lambda: ground.plane.api("GET", "/api/v1/deployments/2")["state"] == "rolled back", 60)
+    equal(ground.page(PORT), "v1", "the page")
+    code, _, said = ground.plane.tool("deployments", "show", "2", "--wait")
+    check(code == 1 and "after it was deployed, it exited with code 3" in said and "out of workers" in said, said)
+
+
 def test_state_10_a_port_that_is_taken_is_refused_by_its_number(world):
     ground, poller = serving(world)
     world.start("squatter", ground.host.command("busybox", "httpd", "-f", "-p", "8090", "-h", "/etc/docker"))

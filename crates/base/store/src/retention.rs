@@ -64,7 +64,7 @@ const PRUNE_DEPLOYMENTS: &str =
     AND id NOT IN (
         SELECT max(id) FROM deployment GROUP BY project_id
         UNION SELECT max(d.id) FROM deployment d JOIN project_source s ON s.deployment_id = d.id
-            WHERE d.state = 'done' GROUP BY d.project_id
+            WHERE d.state IN ('done', 'failed') GROUP BY d.project_id
         UNION SELECT min(d.id) FROM deployment d JOIN deployment_item i ON i.deployment_id = d.id
             JOIN service_release l ON l.id = i.to_release WHERE d.state = 'done' GROUP BY l.id)
     LIMIT 500)";

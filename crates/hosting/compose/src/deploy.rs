@@ -185,8 +185,20 @@ fn update_config(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>
                 }
                 None => {}
             },
+            "monitor" => draft.update.monitor_ms = value.duration_ms(problems),
+            "failure_action" => match value.text(problems).as_deref() {
+                Some("rollback") | None => {}
+                Some("pause" | "continue") => {
+                    draft.update.keeps_failed = true;
+                    problems.warn(&value, "a deployment that fails before it is done always rolls back");
+                }
+                Some(other) => {
+                    let text = format!("invalid action {}; use rollback, pause or continue", quoted(other));
+                    problems.error(&value, text);
+                }
+            },
             "parallelism" if value.node.text() == Some("1") => {}
-            _ => unsupported(&value, &key, keys::UPDATE, &["order"], problems),
+            _ => unsupported(&value, &key, keys::UPDATE, &["order", "monitor", "failure_action"], problems),
         }
     }
 }

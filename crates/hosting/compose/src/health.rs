@@ -47,7 +47,7 @@ pub(super) fn read(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'
         draft.container.engine.config.insert("Healthcheck".to_owned(), fields);
         if check.is_none() {
             // The image's own timing is unknown, so short intervals here must not shorten the deadline.
-            draft.deadline_ms.get_or_insert(
+            draft.update.deadline_ms.get_or_insert(
                 timing.startup_timeout_ms().max(Health::new(Check::None).startup_timeout_ms()),
             );
         }

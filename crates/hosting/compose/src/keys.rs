@@ -48,9 +48,7 @@ pub(super) const DEPLOY: Table = &[
 /// Keys of `deploy.update_config:`.
 pub(super) const UPDATE: Table = &[
     ("delay", Warn("each replica is updated as soon as the previous one is ready")),
-    ("failure_action", Warn("a failed update always stops and keeps the old replicas")),
     ("max_failure_ratio", Warn("the update stops at the first failed replica")),
-    ("monitor", Warn("a replica is monitored until it is ready; set the timeout with x-muster.deadline")),
     ("parallelism", Warn("replicas are updated one at a time")),
 ];
 

@@ -68,7 +68,7 @@ pub(super) fn service(cursor: &Cursor, draft: &mut Draft, problems: &mut Problem
             },
             "deadline" => match value.duration_ms(problems) {
                 Some(0) => problems.error(&value, "must be longer than 0s"),
-                deadline => draft.deadline_ms = deadline,
+                deadline => draft.update.deadline_ms = deadline,
             },
             "health" => {
                 draft.agent_health = health::read_agent_check(&value, problems).map(|health| (health, value))

@@ -145,10 +145,10 @@ pub struct Deployment {
     pub id: String,
     /// The project name.
     pub project: String,
-    /// `running`, `rolling back`, `done`, `rolled back`, `superseded`.
+    /// `running`, `rolling back`, `done`, `failed`, `rolled back`, `superseded`. `done` can change while it is watched.
     #[schema(value_type = states::DeploymentState)]
     pub state: String,
-    /// Why it was rolled back.
+    /// Why it failed or was rolled back.
     #[schema(required)]
     pub reason: Option<String>,
     /// The services in the deployment.
@@ -162,6 +162,9 @@ pub struct Deployment {
     /// RFC 3339.
     #[schema(required)]
     pub finished_at: Option<String>,
+    /// While the new releases of a done deployment are watched for failures: until when, RFC 3339.
+    #[serde(default)]
+    pub watched_until: Option<String>,
 }
 
 /// A service of a deployment.
@@ -211,6 +214,9 @@ pub struct Project {
     pub name: String,
     /// Its services.
     pub services: Vec<Service>,
+    /// The conditions of its services, the worst first. A type that is true for all of them is listed once.
+    #[serde(default)]
+    pub conditions: Vec<api_base::status::Condition>,
     /// The deployment in progress.
     #[schema(required)]
     pub deployment: Option<Deployment>,
@@ -252,6 +258,9 @@ pub struct Service {
     /// `stopped`.
     #[schema(value_type = states::ServiceState)]
     pub state: String,
+    /// Whether it works, the worst first.
+    #[serde(default)]
+    pub conditions: Vec<api_base::status::Condition>,
     /// The image.
     pub image: String,
     /// The number of the release that it runs; `null`: none yet.

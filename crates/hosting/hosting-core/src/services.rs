@@ -9,6 +9,7 @@ pub mod controller;
 pub mod deploy;
 pub mod files;
 mod holds;
+pub mod image_updates;
 mod job_runs;
 pub mod logs;
 mod reports;
@@ -16,6 +17,7 @@ pub mod state;
 pub mod tasks;
 mod topology;
 pub mod views;
+mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -97,8 +99,11 @@ impl DeploymentOutcomes {
         let counter = match state {
             DeploymentState::Done => &self.done,
             DeploymentState::RolledBack => &self.rolled_back,
-            // A superseded deployment did not finish.
-            DeploymentState::Running | DeploymentState::RollingBack | DeploymentState::Superseded => return,
+            // A superseded deployment did not finish, and a failed one was counted when it was done.
+            DeploymentState::Running
+            | DeploymentState::RollingBack
+            | DeploymentState::Superseded
+            | DeploymentState::Failed => return,
         };
         counter.fetch_add(1, Ordering::Relaxed);
     }

@@ -14,7 +14,9 @@ mod replica;
 mod task;
 
 pub use adoption::Adoption;
-pub use deployment::{Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome};
+pub use deployment::{
+    Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, WATCH_PERIOD, Watch,
+};
 pub use effect::Effect;
 pub use host::{Host, HostMode, JoinToken, JoinTokenId, JoinTokenState};
 pub use mesh::{MeshHost, MeshSettings, Segment};
@@ -24,5 +26,5 @@ pub use project::{
 };
 pub use project_snapshot::{DesiredReplicas, ProjectSnapshot};
 pub use registry_grant::RegistryGrant;
-pub use replica::{Address, Phase, Replica};
+pub use replica::{Address, Phase, Replica, ReplicaHistory};
 pub use task::{JobContainer, Task, TaskDetails, TaskKind};

@@ -162,6 +162,7 @@ fn begin(
         message: new.message.clone(),
         created_at: new.created_at,
         finished_at: None,
+        watch: Default::default(),
     })
 }
 

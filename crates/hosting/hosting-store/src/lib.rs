@@ -27,9 +27,10 @@ pub mod sealed;
 pub mod sent;
 pub mod steps;
 pub mod tasks;
+mod transitions;
 pub mod upgrades;
 
-pub use counts::{HostSummary, ServiceCounts};
+pub use counts::HostSummary;
 pub use deploy::NewDeployment;
 pub use files::NewFile;
 pub use host_logs::LogBudget;

@@ -58,12 +58,12 @@ pub struct Variable {
 /// Selects the current source: those that took effect first, then the newest.
 const CURRENT: &str =
     "FROM project_source s LEFT JOIN deployment d ON d.id = s.deployment_id WHERE s.project_id = ?1
-    ORDER BY CASE WHEN d.id IS NULL OR d.state IN ('running', 'done') THEN 0 ELSE 1 END, s.id DESC LIMIT 1";
+    ORDER BY CASE WHEN d.id IS NULL OR d.state IN ('running', 'done', 'failed') THEN 0 ELSE 1 END, s.id DESC LIMIT 1";
 /// Selects a deployment's source. A deployment without one, such as a scale operation, uses that of the last successful
 /// deployment before it.
 const OF_DEPLOYMENT: &str =
     "FROM project_source s JOIN deployment d ON d.id = s.deployment_id WHERE s.project_id = ?1
-    AND (d.id = ?2 OR (d.id < ?2 AND d.state = 'done')) ORDER BY s.id DESC LIMIT 1";
+    AND (d.id = ?2 OR (d.id < ?2 AND d.state IN ('done', 'failed'))) ORDER BY s.id DESC LIMIT 1";
 
 impl Store {
     /// Returns the source of a deployment, or the project's current source if `deployment` is `None`.

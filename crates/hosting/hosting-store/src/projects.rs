@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId};
 use hosting_model::hosting::{
     Deployment, DeploymentId, DeploymentItem, DeploymentState, FileKind, ItemOutcome, JobContainer,
-    NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service, VolumePlacement,
+    NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service, VolumePlacement, Watch,
 };
 use hosting_model::service::{NetworkSpec, ServiceSpec, SharedResources};
+use model::UnixMillis;
 use store::error::StoreError;
 use store::sql::{Connection, Row};
 use store::value::{millis, optional_millis, unsigned};
@@ -140,6 +141,34 @@ impl Store {
         .await
     }
 
+    /// Returns a project's finished deployments whose watch ends after `after`, newest first, and their releases.
+    pub async fn watched_deployments(
+        &self,
+        project: ProjectId,
+        after: UnixMillis,
+    ) -> Result<(Vec<Deployment>, Vec<Release>), StoreError> {
+        let vault = self.vault();
+        self.read_snapshot(move |reader| {
+            let conn = &reader.conn;
+            let sql =
+                format!("SELECT {DEPLOYMENT} FROM deployment WHERE project_id = ?1 AND watch_until > ?2");
+            let mut found =
+                json::rows(&mut conn.prepare_cached(&sql)?, (project.as_str(), after.0), deployment)?;
+            found.sort_by_key(|it| std::cmp::Reverse(it.id));
+            let found = found.into_iter().map(|it| with_items(conn, it)).collect::<Result<Vec<_>, _>>()?;
+            let items = found.iter().flat_map(|it| &it.items);
+            let ids: BTreeSet<_> = items.flat_map(|it| it.from.iter().chain(&it.to)).collect();
+            let sql = format!("SELECT {RELEASE} FROM service_release WHERE id = ?1");
+            let mut releases = Vec::new();
+            for id in ids {
+                let mut select = conn.prepare_cached(&sql)?;
+                releases.extend(json::first(&mut select, [id.as_str()], |row| release(row, Some(&vault)))?);
+            }
+            Ok((found, releases))
+        })
+        .await
+    }
+
     pub async fn deployment(&self, id: DeploymentId) -> Result<Option<Deployment>, StoreError> {
         self.read_snapshot(move |reader| {
             let sql = format!("SELECT {DEPLOYMENT} FROM deployment WHERE id = ?1");
@@ -152,10 +181,11 @@ impl Store {
 
 const RELEASE: &str =
     "id, service_id, number, spec, files, container_hash, author, message, created_at, key_id, ciphertext";
-const DEPLOYMENT: &str = "id, project_id, state, reason, created_by, message, created_at, finished_at";
+const DEPLOYMENT: &str =
+    "id, project_id, state, reason, created_by, message, created_at, finished_at, watch_until, excused";
 const REPLICA: &str =
     "id, service_id, release_id, host_id, number, phase, phase_since, addresses, created_at, report,
-    reported_since";
+    reported_since, history";
 
 pub(super) fn on_host(
     conn: &Connection,
@@ -194,7 +224,7 @@ fn load_snapshot(
     let services = json::rows(&mut conn.prepare_cached(sql)?, [id], service)?;
     let sql = format!("SELECT {REPLICA}, job FROM replica WHERE project_id = ?1 ORDER BY id");
     let (mut replicas, mut jobs) = (Vec::new(), Vec::new());
-    let row = |row: &Row<'_>| Ok((replica(row)?, json::read_optional(row, 11, "job")?));
+    let row = |row: &Row<'_>| Ok((replica(row)?, json::read_optional(row, 12, "job")?));
     for (replica, job) in json::rows(&mut conn.prepare_cached(&sql)?, [id], row)? {
         match job {
             Some((task_id, command)) => jobs.push(JobContainer { task_id, command, replica }),
@@ -342,6 +372,7 @@ fn replica(row: &Row<'_>) -> Result<Replica, StoreError> {
         created_at: millis(row, 8)?,
         report: json::read_optional(row, 9, "replica report")?,
         reported_since: optional_millis(row, 10)?,
+        history: json::read_optional(row, 11, "replica history")?.unwrap_or_default(),
     })
 }
 
@@ -378,6 +409,10 @@ fn deployment(row: &Row<'_>) -> Result<Deployment, StoreError> {
         message: row.get(5)?,
         created_at: millis(row, 6)?,
         finished_at: optional_millis(row, 7)?,
+        watch: Watch {
+            until: optional_millis(row, 8)?,
+            excused: json::read_optional(row, 9, "deployment watch")?.unwrap_or_default(),
+        },
     })
 }
 

@@ -6,14 +6,13 @@ use std::net::Ipv4Addr;
 use host_proto::id::{HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use host_proto::report::ReplicaReport;
 use hosting_model::hosting::{
-    DeploymentId, DeploymentState, Effect, ItemOutcome, NetworkPlacement, Phase, Replica, VolumePlacement,
+    DeploymentId, DeploymentState, Effect, ItemOutcome, NetworkPlacement, Phase, Replica, ReplicaHistory,
+    VolumePlacement, Watch,
 };
 use model::UnixMillis;
 use store::audit::{AuditEntry, record};
 use store::error::StoreError;
 use store::version::Expected;
-use store::webhooks;
-use store::webhooks::{Event, EventKind};
 use store::writer::{Db, Durability};
 
 use super::json;
@@ -48,6 +47,8 @@ pub enum ProjectWrite {
     Canary(DeploymentId, ServiceId, Vec<hosting_model::service::canary::Stage>),
     /// Sets a deployment's state and reason.
     Deployment(DeploymentId, DeploymentState, Option<String>),
+    /// Sets a deployment's watch.
+    Watch(DeploymentId, Watch),
     /// Marks a volume and its data for deletion. `Store::confirm_volumes_deleted` removes the record afterwards.
     MarkVolumeForDeletion(VolumeId),
     /// Drops the record of a volume on a dead host. Its data is not deleted.
@@ -113,15 +114,30 @@ impl Store {
         reports: Vec<TimedReport>,
     ) -> Result<BTreeSet<ProjectId>, StoreError> {
         self.write(Durability::WriteBehind, reports.len(), move |db| {
-            let mut update = db.conn.prepare_cached(
-                "UPDATE replica SET report = ?3, reported_since = ?4 WHERE id = ?1 AND host_id = ?2
-                 RETURNING project_id",
+            let mut select = db.conn.prepare_cached(
+                "SELECT project_id, report, history FROM replica WHERE id = ?1 AND host_id = ?2",
             )?;
+            let mut update = db.conn.prepare_cached(
+                "UPDATE replica SET report = ?2, reported_since = ?3, history = ?4 WHERE id = ?1",
+            )?;
+            let stored = |row: &store::sql::Row<'_>| {
+                let project: ProjectId = json::parsed(row, 0, "project id")?;
+                let report: Option<ReplicaReport> = json::read_optional(row, 1, "replica report")?;
+                let history: Option<ReplicaHistory> = json::read_optional(row, 2, "replica history")?;
+                Ok((project, report, history.unwrap_or_default()))
+            };
             let mut projects = BTreeSet::new();
             for TimedReport { report, since } in &reports {
-                let text = json::encode(report, "replica report")?;
-                let row = (report.replica_id.as_str(), host.as_str(), text, since.0);
-                projects.extend(json::first(&mut update, row, |row| json::parsed(row, 0, "project id"))?);
+                let id = report.replica_id.as_str();
+                let Some((project, previous, mut history)) =
+                    json::first(&mut select, (id, host.as_str()), stored)?
+                else {
+                    continue;
+                };
+                history.record(previous.as_ref(), report, *since);
+                let history = json::encode(&history, "replica history")?;
+                update.execute((id, json::encode(report, "replica report")?, since.0, history))?;
+                projects.insert(project);
             }
             Ok(projects)
         })
@@ -239,10 +255,18 @@ pub(super) fn apply(
             db.conn.prepare_cached(sql)?.execute((deployment.0, service.as_str(), status, reason))?;
         }
         ProjectWrite::Canary(deployment, service, stages) => {
+            super::transitions::raise_approval_request(db, *deployment, service, stages, now)?;
             let sql = "UPDATE deployment_item SET canary = ?3 WHERE deployment_id = ?1 AND service_id = ?2";
             db.conn.execute(sql, (deployment.0, service.as_str(), json::encode(stages, "canary")?))?;
         }
-        ProjectWrite::Deployment(id, state, reason) => advance(db, *id, *state, reason.as_deref(), now)?,
+        ProjectWrite::Deployment(id, state, reason) => {
+            super::transitions::advance(db, *id, *state, reason.as_deref(), now)?
+        }
+        ProjectWrite::Watch(id, watch) => {
+            let sql = "UPDATE deployment SET watch_until = ?2, excused = ?3 WHERE id = ?1";
+            let excused = json::encode(&watch.excused, "deployment watch")?;
+            db.conn.execute(sql, (id.0, watch.until.map(|it| it.0), excused))?;
+        }
         ProjectWrite::AbandonVolume(id) => {
             db.conn.execute("DELETE FROM volume_place WHERE id = $1", [id.as_str()])?;
         }
@@ -254,55 +278,6 @@ pub(super) fn apply(
         }
     }
     Ok(())
-}
-
-fn advance(
-    db: &Db<'_>,
-    id: DeploymentId,
-    state: DeploymentState,
-    reason: Option<&str>,
-    now: UnixMillis,
-) -> Result<(), StoreError> {
-    if state == DeploymentState::RollingBack {
-        raise_failure(db, id, reason.unwrap_or_default(), now)?;
-    }
-    let finished = state.is_finished().then_some(now.0);
-    let sql =
-        "UPDATE deployment SET state = ?2, reason = coalesce(?3, reason), finished_at = ?4 WHERE id = ?1";
-    db.conn.prepare_cached(sql)?.execute((id.0, state.as_str(), reason, finished))?;
-    if state == DeploymentState::Done {
-        db.conn
-            .prepare_cached(
-                "UPDATE service SET current = (SELECT to_release FROM deployment_item
-                 WHERE deployment_id = ?1 AND service_id = service.id)
-                 WHERE id IN (SELECT service_id FROM deployment_item WHERE deployment_id = ?1)",
-            )?
-            .execute([id.0])?;
-    }
-    if state.is_finished() {
-        // Delete removed services that have no replicas left; their releases cascade.
-        db.conn
-            .prepare_cached(
-                "DELETE FROM service WHERE current IS NULL
-                 AND id IN (SELECT service_id FROM deployment_item WHERE deployment_id = ?1)
-                 AND NOT EXISTS (SELECT 1 FROM replica WHERE service_id = service.id)
-                 AND ?2 = 'done'",
-            )?
-            .execute((id.0, state.as_str()))?;
-    }
-    Ok(())
-}
-
-/// Sends only the first line of the reason: the rest quotes container logs.
-fn raise_failure(db: &Db<'_>, id: DeploymentId, reason: &str, now: UnixMillis) -> Result<(), StoreError> {
-    let sql = "SELECT p.name FROM deployment d JOIN project p ON p.id = d.project_id
-               WHERE d.id = $1 AND d.state = 'running'";
-    let project = json::first(&mut db.conn.prepare_cached(sql)?, [id.0], |row| Ok(row.get::<_, String>(0)?))?;
-    let Some(project) = project else { return Ok(()) };
-    let (id, reason) = (id.0.to_string(), reason.lines().next().unwrap_or_default());
-    let text = format!("Deployment {id} of {project} failed and is rolling back: {reason}");
-    let data = serde_json::json!({"deployment": id, "project": project, "reason": reason});
-    webhooks::enqueue_event(db, &Event { kind: EventKind::DeploymentFailed, text, data }, now)
 }
 
 fn insert_network(db: &Db<'_>, placement: &NetworkPlacement) -> Result<(), StoreError> {

@@ -29,6 +29,8 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
     if before.update.deadline_ms != after.update.deadline_ms {
         lines.push("update deadline".to_owned());
     }
+    let [old, new] = [before, after].map(|it| (it.update.monitor_ms, it.update.keeps_failed));
+    lines.extend((old != new).then(|| "update_config".to_owned()));
     if before.update.order != after.update.order {
         lines.push(format!("update {} → {}", before.update.order.as_str(), after.update.order.as_str()));
     }

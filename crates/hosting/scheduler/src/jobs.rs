@@ -322,7 +322,7 @@ fn create(
         timeout_ms: job.timeout_ms,
         command: job.command.clone(),
         release_id: release.cloned(),
-        repository: None,
+        ..TaskDetails::default()
     };
     JobChange::Create { kind, service: service.name.clone(), name: name.to_owned(), details, outcome }
 }
@@ -342,7 +342,7 @@ fn for_job(release: &Release) -> Release {
 }
 
 /// The services that a service depends on, directly or not.
-fn dependencies<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> BTreeSet<&'a str> {
+pub(crate) fn dependencies<'a>(snapshot: &'a ProjectSnapshot, name: &str) -> BTreeSet<&'a str> {
     let direct = |name: &str| {
         let release = snapshot.service(name).and_then(|it| snapshot.desired(it).release);
         release.into_iter().flat_map(|it| &it.spec.depends_on).map(|it| it.service.as_str())

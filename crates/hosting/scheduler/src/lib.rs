@@ -2,8 +2,9 @@
 //! stores and sends these decisions. They depend only on stored state and on the hosts' latest reports.
 //!
 //! Reading order: `host_view` (inputs), `place` (host selection), `leftover` (existing data for new volumes), `spread`
-//! (spreading replicas), `readiness` (replica readiness), `step` (a project's next changes), `address` (address
-//! allocation), `blocks` (subnet conflicts), `desired` (a host's desired state), `hash`.
+//! (spreading replicas), `readiness` (replica readiness), `step` (a project's next changes), `watch` (failures of
+//! ready replicas), `address` (address allocation), `blocks` (subnet conflicts), `desired` (a host's desired state),
+//! `hash`.
 
 pub mod access;
 pub mod address;
@@ -13,6 +14,7 @@ pub mod blocks;
 pub mod canary;
 pub mod capacity;
 pub mod certificates;
+pub mod conditions;
 pub mod describe;
 pub mod desired;
 pub mod failover;
@@ -35,6 +37,7 @@ pub mod stable;
 pub mod step;
 pub mod storage;
 pub mod telemetry;
+pub mod watch;
 
 pub use blocks::{HostSubnets, OccupiedSubnet};
 pub use desired::{FileContent, HostInputs, desired_state};

@@ -54,10 +54,10 @@ pub fn deadline_ms(release: &Release) -> u64 {
 
 /// Evaluates a replica that is starting.
 pub fn evaluate(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
-    evaluate_with_uptime(replica, release, SETTLE_MS, now)
+    evaluate_with_uptime(replica, release, if replica.has_health_check() { 0 } else { SETTLE_MS }, now)
 }
 
-/// Like [`evaluate`], but a replica without a health check must have been running for `uptime_ms`.
+/// Like [`evaluate`], but the replica must have been ready for `uptime_ms`.
 pub fn evaluate_with_uptime(
     replica: &Replica,
     release: &Release,
@@ -88,14 +88,13 @@ pub fn evaluate_with_uptime(
             pending_until(deadline, now, || "it did not complete in time; raise x-muster.deadline".to_owned())
         }
         ReplicaState::Running => match report.health {
-            HealthState::Healthy => Verdict::Ready,
-            HealthState::None => {
-                let settled = add_ms(since, uptime_ms);
-                if now >= settled {
+            HealthState::Healthy | HealthState::None => {
+                let settled = add_ms(replica.state_since(), uptime_ms);
+                if uptime_ms == 0 || now >= settled {
                     Verdict::Ready
                 } else if report.restarts > MAX_STARTUP_RESTARTS {
                     // Docker restarts a container so quickly that the host may only ever see it running.
-                    Verdict::Failed(with_log_lines(exit_reason(report), report))
+                    Verdict::Failed(failure_reason(report))
                 } else {
                     Verdict::Pending { recheck_at: settled }
                 }
@@ -104,22 +103,19 @@ pub fn evaluate_with_uptime(
                 pending_until(deadline, now, || timeout_reason(report))
             }
         },
-        ReplicaState::Unhealthy => {
-            let reason = last_error_or(report, "its health check is failing");
-            Verdict::Failed(with_log_lines(format!("it is unhealthy: {reason}"), report))
-        }
+        ReplicaState::Unhealthy => Verdict::Failed(failure_reason(report)),
         ReplicaState::Failed => {
             let give_up_at = add_ms(since, ERROR_GRACE_MS);
             let reason = || with_log_lines(last_error_or(report, "it failed to start"), report);
             pending_until(give_up_at.min(deadline), now, reason)
         }
         ReplicaState::Exited | ReplicaState::Restarting if report.restarts >= MAX_STARTUP_RESTARTS => {
-            Verdict::Failed(with_log_lines(exit_reason(report), report))
+            Verdict::Failed(failure_reason(report))
         }
         ReplicaState::Exited => {
             // The engine restarts it unless its restart policy says otherwise, in which case no further report arrives.
             let give_up_at = add_ms(since, ERROR_GRACE_MS);
-            pending_until(give_up_at.min(deadline), now, || with_log_lines(exit_reason(report), report))
+            pending_until(give_up_at.min(deadline), now, || failure_reason(report))
         }
         ReplicaState::Held => pending_until(deadline, now, || {
             let held = report.held_reason.as_deref().unwrap_or("unknown reason");
@@ -170,6 +166,17 @@ fn last_error_or(report: &ReplicaReport, fallback: &str) -> String {
         Some(error) => error.clone(),
         None => fallback.to_owned(),
     }
+}
+
+/// Describes a replica that is unhealthy or has exited, with its last log lines.
+pub(crate) fn failure_reason(report: &ReplicaReport) -> String {
+    let text = match report.state {
+        ReplicaState::Unhealthy => {
+            format!("it is unhealthy: {}", last_error_or(report, "its health check is failing"))
+        }
+        _ => exit_reason(report),
+    };
+    with_log_lines(text, report)
 }
 
 fn exit_reason(report: &ReplicaReport) -> String {

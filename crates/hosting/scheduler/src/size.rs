@@ -30,6 +30,7 @@ pub fn replica_bytes(project: &ProjectSnapshot, service: &Service, release: &Rel
         created_at: UnixMillis(0),
         report: None,
         reported_since: None,
+        history: Default::default(),
     };
     serialized_size(project, service, release, &replica, host) + OVERHEAD_BYTES
 }

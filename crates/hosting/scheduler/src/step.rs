@@ -87,8 +87,10 @@ pub enum Change {
         /// All its stages.
         stages: Vec<hosting_model::service::canary::Stage>,
     },
+    /// Updates the deployment's watch.
+    Watch(hosting_model::hosting::Watch),
     /// Moves the deployment to another state. With `DeploymentState::Done`, its target releases become the current
-    /// ones.
+    /// ones. A deployment that rolls back after that makes the previous ones current again.
     Deployment {
         state: DeploymentState,
         /// The cause of a rollback.

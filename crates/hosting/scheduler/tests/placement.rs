@@ -39,6 +39,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         adopting: false,
         generation: 0,
         epoch: None,
+        maintenance_since: None,
         joined_at: UnixMillis(0),
         last_seen: None,
         version: 1,
@@ -122,6 +123,7 @@ impl Fleet {
             created_at: UnixMillis(0),
             report: None,
             reported_since: None,
+            history: Default::default(),
         });
     }
 
@@ -149,7 +151,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         container: ContainerSpec::new(image),
         scale: Scale::Replicas { count },
         placement: Placement { spread, ..Placement::default() },
-        update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
+        update: Update::new(Order::StartFirst),
         ports: Vec::new(),
         depends_on: Vec::new(),
         shared: SharedResources {

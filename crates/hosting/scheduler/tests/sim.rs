@@ -9,6 +9,7 @@ mod deadlines;
 mod edits;
 mod failover;
 mod networks;
+mod watch;
 mod world;
 
 use hosting_model::hosting::{DeploymentState, Phase};

@@ -32,6 +32,8 @@ struct SourceTask {
     control: Arc<SyncControl>,
     api: LocalApi,
     credentials: Credentials,
+    /// Whether the commit's deployment is known to have reached its last state.
+    is_settled: bool,
 }
 
 /// Follows one version of a source. It starts from the stored status, also after a panic.
@@ -54,7 +56,7 @@ pub(super) async fn run(sources: Sources, api: Router, key: (String, i64)) {
         return;
     };
     let control = sources.sync_control(&source);
-    let mut task = SourceTask { sources, source, control, api, credentials };
+    let mut task = SourceTask { sources, source, control, api, credentials, is_settled: false };
     loop {
         let requested = {
             let mut activity = lock(&task.control.activity);
@@ -124,6 +126,7 @@ impl SourceTask {
         };
         status.state = Some(state);
         status.reasons = reasons;
+        self.is_settled = false;
         self.save(status).await;
     }
 
@@ -211,6 +214,20 @@ impl SourceTask {
         let status = &self.source.status;
         status.state == Some(SourceState::Deploying)
             || (status.state == Some(SourceState::Failed) && !status.assignments.is_empty())
+            || self.unsettled_deployment().is_some()
+    }
+
+    /// The finished deployment of the commit, while it may still fail or recover.
+    fn unsettled_deployment(&self) -> Option<&String> {
+        let status = &self.source.status;
+        match status.state {
+            _ if self.is_settled || status.retry => None,
+            Some(SourceState::Synced) => {
+                status.deployment.as_ref().or_else(|| status.services.as_ref()?.deployment.as_ref())
+            }
+            Some(SourceState::Failed) => status.deployment.as_ref(),
+            _ => None,
+        }
     }
 
     async fn observe(&mut self) {
@@ -218,9 +235,24 @@ impl SourceTask {
             return;
         }
         let mut status = self.source.status.clone();
-        let outcome = match &status.deployment {
-            Some(id) => project::outcome(&self.api, id).await,
-            None => configs::outcome(&self.api, &status.assignments).await,
+        let mut is_settled = false;
+        let outcome = match self.unsettled_deployment().or(status.deployment.as_ref()).cloned() {
+            Some(id) => {
+                let Ok(deployment) = project::deployment(&self.api, Some(&id)).await else { return };
+                is_settled = !deployment.as_ref().is_some_and(project::can_change);
+                let outcome = project::outcome(deployment.as_ref());
+                // Removing a project deletes its deployments, which does not change a commit's outcome.
+                if deployment.is_none() && status.state != Some(SourceState::Deploying) {
+                    self.is_settled = true;
+                    return;
+                }
+                if outcome.0 != SourceState::Synced {
+                    status.deployment = Some(id);
+                    status.synced_commit.take_if(|_| status.state == Some(SourceState::Synced));
+                }
+                Ok(outcome)
+            }
+            None => configs::outcome(&self.api, &status.assignments, &mut status.warnings).await,
         };
         let Ok((state, reasons)) = outcome else { return };
         status.state = Some(state);
@@ -229,6 +261,8 @@ impl SourceTask {
             status.synced_commit.clone_from(&status.commit);
         }
         self.save(status).await;
+        // If the state could not be stored, it is observed again.
+        self.is_settled = is_settled && self.source.status.state == Some(state);
     }
 
     /// Stores the status if it changed, with an audit entry when a commit reaches an outcome. If that fails, the step

@@ -62,7 +62,7 @@ pub(super) async fn describe_applied(
     AppliedServices::default().after(&sources.sealer, (project, &packed.request), releases, started.as_ref())
 }
 
-async fn deployment(api: &LocalApi, id: Option<&str>) -> Result<Option<Deployment>, SyncError> {
+pub(super) async fn deployment(api: &LocalApi, id: Option<&str>) -> Result<Option<Deployment>, SyncError> {
     match id {
         Some(id) => api.get(&format!("/deployments/{id}")).await,
         None => Ok(None),
@@ -106,7 +106,7 @@ pub(super) async fn prepare(
 /// Makes the request keep the services that an operator has changed and the commit has not. Returns whether anything is
 /// left to deploy.
 async fn keep_overrides(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool, SyncError> {
-    use DeploymentState::{RolledBack, RollingBack, Running};
+    use DeploymentState::{Failed, RolledBack, RollingBack, Running};
     let (source, is_repeated) = (attempt.source, attempt.is_repeated);
     let (project, name) = (project_name(source), &source.row.name);
     let Some(applied) = &mut attempt.status.services else { return Ok(true) };
@@ -125,7 +125,10 @@ async fn keep_overrides(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Resul
     let running = running_releases(&attempt.api, project).await?;
     let comparison =
         applied.compare(&attempt.sources.sealer, (project, &packed.request), &packed.variables, &running);
-    if comparison.is_same && !is_repeated && matches!(state, Some(Running | RollingBack | RolledBack)) {
+    if comparison.is_same
+        && !is_repeated
+        && matches!(state, Some(Running | RollingBack | RolledBack | Failed))
+    {
         attempt.status.deployment.clone_from(&applied.deployment);
         return Ok(false);
     }
@@ -230,8 +233,11 @@ pub(super) async fn deploy(
     let releases = running_releases(api, project).await?;
     let started: Option<Deployment> = api.post(&format!("/projects/{project}/deployments"), &request).await?;
     let before = attempt.status.services.take().unwrap_or_default();
-    attempt.status.services =
-        Some(before.after(&attempt.sources.sealer, (project, &request), releases, started.as_ref())?);
+    // A commit that changes no service shares the fate of the deployment before it.
+    let previous = deployment(api, before.deployment.as_deref().filter(|_| started.is_none())).await?;
+    let mut after = before.after(&attempt.sources.sealer, (project, &request), releases, started.as_ref())?;
+    after.deployment = after.deployment.or(previous.filter(can_change).map(|it| it.id));
+    attempt.status.services = Some(after);
     attempt.status.deployment = started.map(|it| it.id);
     attempt.status.uploads =
         request.uploads.into_iter().filter(|(_, it)| it.files > 0).map(|(path, _)| path).collect();
@@ -255,15 +261,24 @@ async fn wait_for_build(api: &LocalApi, mut build: Task) -> Result<(), SyncError
     }
 }
 
-/// Returns the state of a commit's deployment.
-pub(super) async fn outcome(api: &LocalApi, id: &str) -> Result<(SourceState, Vec<String>), SyncError> {
-    Ok(match deployment(api, Some(id)).await?.and_then(|it| DeploymentState::of(&it.state)) {
+/// Whether a deployment can still change its state: a done one can fail, and a failed one can recover.
+pub(super) fn can_change(deployment: &Deployment) -> bool {
+    deployment.watched_until.is_some()
+        || DeploymentState::of(&deployment.state)
+            .is_some_and(|it| it == DeploymentState::Failed || !it.is_finished())
+}
+
+/// Returns the state of a commit, given its deployment.
+pub(super) fn outcome(deployment: Option<&Deployment>) -> (SourceState, Vec<String>) {
+    let Some(Deployment { id, state, .. }) = deployment else { return (SourceState::Superseded, Vec::new()) };
+    let failed = |outcome| {
+        (SourceState::Failed, vec![format!("the deployment {outcome}; see muster deployments show {id}")])
+    };
+    match DeploymentState::of(state) {
         Some(DeploymentState::Running | DeploymentState::RollingBack) => (SourceState::Deploying, Vec::new()),
         Some(DeploymentState::Done) => (SourceState::Synced, Vec::new()),
-        Some(DeploymentState::RolledBack) => (
-            SourceState::Failed,
-            vec![format!("the deployment was rolled back; see muster deployments show {id}")],
-        ),
+        Some(DeploymentState::RolledBack) => failed("was rolled back"),
+        Some(DeploymentState::Failed) => failed("failed"),
         Some(DeploymentState::Superseded) | None => (SourceState::Superseded, Vec::new()),
-    })
+    }
 }

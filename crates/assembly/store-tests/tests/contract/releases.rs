@@ -38,7 +38,7 @@ fn old_release(service: &Service, number: u8) -> Release {
             container,
             scale: Scale::Replicas { count: 1 },
             placement: Placement::default(),
-            update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
+            update: Update::new(Order::StartFirst),
             ports: Vec::new(),
             depends_on: Vec::new(),
             shared: SharedResources::default(),

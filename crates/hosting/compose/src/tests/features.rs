@@ -30,7 +30,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         container,
         scale: Scale::Replicas { count: 1 },
         placement: Placement::default(),
-        update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
+        update: Update::new(Order::StartFirst),
         ports: Vec::new(),
         depends_on: Vec::new(),
         domains: Vec::new(),
@@ -348,7 +348,7 @@ fn singletons_and_volumes_stop_first_without_a_warning() {
     let explicit = "volumes: [\"data:/d\"]\nx-muster: {update_order: start_first, deadline: 2m}";
     assert_eq!(
         service(explicit).spec.update,
-        Update { order: Order::StartFirst, deadline_ms: Some(120_000), replaces_running: false }
+        Update { deadline_ms: Some(120_000), ..Update::new(Order::StartFirst) }
     );
     assert_eq!(warnings(explicit), Vec::<String>::new());
     assert!(errors("x-muster: {singleton: true, update_order: start_first}")[0].contains("two would run"));

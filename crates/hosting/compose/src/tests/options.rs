@@ -134,3 +134,17 @@ fn serious_warnings_come_first_however_many_others_there_are() {
     assert!(messages[1].contains("SELinux") && messages[101].contains("U0 is not set"), "{messages:?}");
     assert_eq!(messages[201..], ["40 more problems are not shown"]);
 }
+
+#[test]
+fn update_config_sets_the_minimum_uptime_and_the_failure_action() {
+    let rollback = "deploy: {update_config: {monitor: 30s, failure_action: rollback}}";
+    let expected = Update { monitor_ms: Some(30_000), ..Update::new(Order::StartFirst) };
+    assert_eq!(service(rollback).spec.update, expected);
+    assert_eq!(warnings(rollback), Vec::<String>::new());
+    let pause = "deploy: {update_config: {failure_action: pause}}";
+    assert!(service(pause).spec.update.keeps_failed);
+    assert!(warnings(pause)[0].contains("before it is done"));
+    assert!(
+        errors("deploy: {update_config: {failure_action: undo}}")[0].contains("rollback, pause or continue")
+    );
+}

@@ -93,6 +93,7 @@ fn details(deployment: &Deployment) -> String {
         ("begun", deployment.created_at.clone()),
         ("finished", or_dash(deployment.finished_at.as_deref())),
     ];
+    lines.extend(deployment.watched_until.as_deref().map(|until| ("watched until", sanitize(until))));
     let reason = deployment.reason.as_deref().map(sanitize_lines);
     lines.extend(reason.map(|reason| ("reason", reason)));
     let services =
@@ -141,7 +142,7 @@ async fn decide(args: &DeploymentsAbort, action: &str, global: &Global) -> Resul
 }
 
 /// Finishes a command that may have started a deployment: waits for it if requested, then prints its state. The exit
-/// code is 1 on rollback, 5 if it was superseded and 6 on timeout.
+/// code is 1 on failure or rollback, 5 if it was superseded and 6 on timeout.
 pub(super) async fn finish(
     client: &Client,
     format: Format,
@@ -157,6 +158,10 @@ pub(super) async fn finish(
         None => (deployment, Ok(())),
     };
     output::value(format, &deployment, || status_line(&deployment), || vec![deployment.id.clone()])?;
+    if let Some(until) = deployment.watched_until.as_deref().filter(|_| format == Format::Table) {
+        let (until, id) = (sanitize(until), &deployment.id);
+        output::note(&format!("It is watched for crashes until {until}: muster deployments show {id}"));
+    }
     result
 }
 
@@ -213,10 +218,11 @@ fn final_result(deployment: &Deployment) -> Option<Result<(), Failure>> {
     let failed = |kind, text: String| Some(Err(Failure::new(kind, text)));
     match deployment.state.as_str() {
         "done" => Some(Ok(())),
-        "rolled back" => {
+        state @ ("rolled back" | "failed") => {
+            let outcome = if state == "failed" { state } else { "was rolled back" };
             let detail =
                 deployment.reason.as_deref().map_or_else(|| "unknown reason".to_owned(), sanitize_lines);
-            failed(Kind::Failed, format!("deployment {} was rolled back: {detail}", deployment.id))
+            failed(Kind::Failed, format!("deployment {} {outcome}: {detail}", deployment.id))
         }
         "superseded" => failed(
             Kind::Partial,
@@ -297,6 +303,7 @@ mod tests {
             message: String::new(),
             created_at: String::new(),
             finished_at: None,
+            watched_until: None,
         }
     }
 
@@ -307,6 +314,8 @@ mod tests {
         assert_eq!(final_result(&deployment("done")), Some(Ok(())));
         let text = "deployment 7 was rolled back: web: it exited with code 1\n  no \u{fffd}database";
         assert_eq!(final_result(&deployment("rolled back")), Some(Err(Failure::new(Kind::Failed, text))));
+        let text = "deployment 7 failed: web: it exited with code 1\n  no \u{fffd}database";
+        assert_eq!(final_result(&deployment("failed")), Some(Err(Failure::new(Kind::Failed, text))));
         let text = "deployment 7 was superseded by another deployment";
         assert_eq!(final_result(&deployment("superseded")), Some(Err(Failure::new(Kind::Partial, text))));
     }

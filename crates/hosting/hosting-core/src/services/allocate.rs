@@ -7,7 +7,8 @@ use std::net::Ipv4Addr;
 use host_proto::desired::SERVICE_ADDRESSES;
 use host_proto::id::{HostId, NetworkId, ReplicaId, ServiceId, VolumeId};
 use hosting_model::hosting::{
-    Address, Adoption, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, VolumePlacement,
+    Address, Adoption, DeploymentId, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica,
+    VolumePlacement,
 };
 use hosting_model::service::{JoinedNetwork, NetworkSpec};
 use hosting_store::ProjectWrite;
@@ -84,6 +85,7 @@ impl Services {
                         created_at: now,
                         report: None,
                         reported_since: None,
+                        history: Default::default(),
                     }))
                 }
                 Change::Phase { replica_id, phase } => ProjectWrite::Phase(replica_id, phase),
@@ -105,16 +107,15 @@ impl Services {
                     self.live.record_refused_subnet(&placement.host_id, placement.subnet);
                     ProjectWrite::RemoveNetwork(network_id)
                 }
-                Change::Item { service_id, outcome } if let Some(id) = deployment => {
-                    ProjectWrite::Item(id, service_id, outcome)
+                Change::Item { .. }
+                | Change::Canary { .. }
+                | Change::Deployment { .. }
+                | Change::Watch(_) => {
+                    let Some(write) = deployment.and_then(|id| deployment_write(id, change)) else {
+                        continue;
+                    };
+                    write
                 }
-                Change::Canary { service_id, stages } if let Some(id) = deployment => {
-                    ProjectWrite::Canary(id, service_id, stages)
-                }
-                Change::Deployment { state, reason } if let Some(id) = deployment => {
-                    ProjectWrite::Deployment(id, state, reason)
-                }
-                Change::Item { .. } | Change::Canary { .. } | Change::Deployment { .. } => continue,
             };
             allocations.writes.push(write);
         }
@@ -314,6 +315,17 @@ impl Services {
         allocations.networks.push(placement.clone());
         allocations.writes.push(ProjectWrite::PutNetwork(placement.clone()));
         Ok(Some(placement))
+    }
+}
+
+/// Returns the write for a change of a deployment's own records.
+fn deployment_write(id: DeploymentId, change: Change) -> Option<ProjectWrite> {
+    match change {
+        Change::Item { service_id, outcome } => Some(ProjectWrite::Item(id, service_id, outcome)),
+        Change::Canary { service_id, stages } => Some(ProjectWrite::Canary(id, service_id, stages)),
+        Change::Deployment { state, reason } => Some(ProjectWrite::Deployment(id, state, reason)),
+        Change::Watch(watch) => Some(ProjectWrite::Watch(id, watch)),
+        _ => None,
     }
 }
 

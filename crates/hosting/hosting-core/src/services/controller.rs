@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use host_proto::id::{HostId, ProjectId};
 use hosting_model::hosting::{DeploymentState, ProjectSnapshot};
+use hosting_store::ProjectWrite;
 use model::UnixMillis;
 use scheduler::Change;
 use serde_json::json;
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 
 use super::Services;
 use super::views::{HostViewQuery, has_ports};
+use super::watch::WatchStep;
 
 /// Maximum number of consecutive steps per project, since one step can enable another.
 const MAX_STEPS: usize = 16;
@@ -138,6 +140,13 @@ impl Services {
         let host_query = HostViewQuery::project_hosts(&snapshot, has_ports(&snapshot));
         let mut hosts = self.host_views(&host_query).await?;
         let mut now = clock::now();
+        let recheck_at = match self.step_watches(&snapshot, &hosts, now).await? {
+            WatchStep::Wait(at) => at,
+            WatchStep::Change(watched, changes, mut writes) => {
+                writes.extend(self.allocate(&watched, &hosts, changes.clone(), now).await?);
+                return self.commit(&watched, &changes, writes, now).await;
+            }
+        };
         let mut step = scheduler::jobs::gated_step(&snapshot, &hosts, &jobs, now);
         if step.needs_all_hosts {
             hosts = self.host_views(&host_query.all_hosts()).await?;
@@ -146,6 +155,7 @@ impl Services {
         }
         self.ingress.advance_canaries(&mut step, &snapshot, now).await?;
         self.ingress.hold_stops(&mut step, &snapshot, now).await?;
+        self.name_jobs(&snapshot, &mut step.changes).await?;
         let mut writes = self.allocate(&snapshot, &hosts, step.changes.clone(), now).await?;
         if writes.is_empty() && !step.changes.is_empty() {
             // No address was free for the new replicas, and one becomes free only when something else is removed.
@@ -161,25 +171,43 @@ impl Services {
                 .into_iter()
                 .flatten()
                 .min();
+            self.name_jobs(&snapshot, &mut step.changes).await?;
             writes = self.allocate(&snapshot, &hosts, step.changes.clone(), now).await?;
         }
         let readdressed = self.with_stable_addresses(&snapshot, &writes, now).await?;
-        writes.extend(readdressed.iter().cloned().map(hosting_store::ProjectWrite::PutNetwork));
+        writes.extend(readdressed.into_iter().map(ProjectWrite::PutNetwork));
         let services: Vec<_> = snapshot.services.iter().map(|service| service.id.clone()).collect();
         self.set_pending_reasons(&services, step.pending_reasons);
         self.set_unplaced(id, step.unplaced, changes);
         if writes.is_empty() {
-            let until = step.requeue_at.map(|at| until(now, at));
+            let until = step.requeue_at.into_iter().chain(recheck_at).min().map(|at| until(now, at));
             // No event reports that a host has gone offline, so poll during a deployment.
             let poll_interval = snapshot.deployment.is_some().then_some(DEPLOYMENT_POLL_INTERVAL);
             return Ok(StepResult::Wait(until.into_iter().chain(poll_interval).min()));
         }
-        log_changes(&snapshot, &step.changes);
-        let entries = audit_entries(&snapshot, &step.changes, now);
-        let mut affected_hosts = hosts_affected_by(&snapshot, &step.changes);
-        affected_hosts.extend(readdressed.into_iter().map(|it| it.host_id));
-        let state = step.changes.iter().find_map(|change| match change {
-            Change::Deployment { state, .. } => Some(*state),
+        self.commit(&snapshot, &step.changes, writes, now).await
+    }
+
+    /// Stores the writes for `changes` and notifies the hosts that they affect.
+    async fn commit(
+        &self,
+        snapshot: &ProjectSnapshot,
+        changes: &[Change],
+        writes: Vec<ProjectWrite>,
+        now: UnixMillis,
+    ) -> Result<StepResult, StoreError> {
+        let id = &snapshot.project.id;
+        log_changes(snapshot, changes);
+        let entries = audit_entries(snapshot, changes, now);
+        let mut affected_hosts = hosts_affected_by(snapshot, changes);
+        affected_hosts.extend(writes.iter().filter_map(|write| match write {
+            ProjectWrite::PutNetwork(placement) => Some(placement.host_id.clone()),
+            _ => None,
+        }));
+        // A deployment that recovers was counted when it was first done.
+        let was_finished = snapshot.deployment.as_ref().is_some_and(|it| it.state.is_finished());
+        let state = changes.iter().find_map(|change| match change {
+            Change::Deployment { state, .. } if !was_finished => Some(*state),
             _ => None,
         });
         let expected = Expected::OneOf(vec![snapshot.project.version]);
@@ -230,7 +258,7 @@ fn hosts_affected_by(snapshot: &ProjectSnapshot, changes: &[Change]) -> BTreeSet
                 hosts.extend(placement.map(|placement| placement.host_id.clone()));
             }
             // Open ports are derived from the desired releases.
-            Change::Item { .. } | Change::Canary { .. } => {}
+            Change::Item { .. } | Change::Canary { .. } | Change::Watch(_) => {}
             Change::PinImage { .. } | Change::Deployment { .. } | Change::EndAdoption { .. } => {
                 hosts.extend(snapshot.hosts().into_iter().cloned())
             }
@@ -246,7 +274,7 @@ fn audit_entries(snapshot: &ProjectSnapshot, changes: &[Change], now: UnixMillis
         let Change::Deployment { state, reason } = change else { return None };
         let action = match state {
             DeploymentState::Done => "deployment.done",
-            DeploymentState::RollingBack => "deployment.fail",
+            DeploymentState::RollingBack | DeploymentState::Failed => "deployment.fail",
             DeploymentState::RolledBack => "deployment.rolled-back",
             DeploymentState::Running | DeploymentState::Superseded => return None,
         };
@@ -276,14 +304,11 @@ fn log_changes(snapshot: &ProjectSnapshot, changes: &[Change]) {
         if let Change::Deployment { state, reason } = change {
             let number = snapshot.deployment.as_ref().map_or(0, |it| it.id.0);
             match state {
-                DeploymentState::RollingBack => {
+                DeploymentState::RollingBack | DeploymentState::Failed => {
+                    let state = state.as_str();
                     // Log only the first line, so that a container cannot forge log lines.
                     let reason = reason.as_deref().map(first_line).unwrap_or_default();
-                    tracing::warn!(
-                        project,
-                        number,
-                        "deployment {number} of {project} is rolling back: {reason}"
-                    );
+                    tracing::warn!(project, number, "deployment {number} of {project} is {state}: {reason}");
                 }
                 state => {
                     let state = state.as_str();

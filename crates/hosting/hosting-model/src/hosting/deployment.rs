@@ -1,8 +1,15 @@
-//! A deployment moves a project's services to new releases. It either completes or rolls back with a reason.
+//! A deployment moves a project's services to new releases. It either completes or rolls back with a reason. A completed
+//! one is watched for a while, and can still fail.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use host_proto::id::{ProjectId, ReleaseId, ServiceId};
 use model::time::UnixMillis;
 use serde::{Deserialize, Serialize};
+
+/// How long the new releases of a done deployment are watched for failures.
+pub const WATCH_PERIOD: Duration = Duration::from_mins(5);
 
 /// Deployment ID, unique across projects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -14,7 +21,7 @@ pub struct Deployment {
     pub id: DeploymentId,
     pub project_id: ProjectId,
     pub state: DeploymentState,
-    /// Reason for the rollback.
+    /// Reason for the failure or rollback.
     pub reason: Option<String>,
     /// The release change of each service.
     pub items: Vec<DeploymentItem>,
@@ -22,6 +29,24 @@ pub struct Deployment {
     pub message: String,
     pub created_at: UnixMillis,
     pub finished_at: Option<UnixMillis>,
+    #[serde(default)]
+    pub watch: Watch,
+}
+
+impl Deployment {
+    /// The end of the watch period, if the deployment is done and still watched.
+    pub fn watched_until(&self, now: UnixMillis) -> Option<UnixMillis> {
+        self.watch.until.filter(|until| self.state == DeploymentState::Done && now < *until)
+    }
+}
+
+/// The state of watching a deployment's ready replicas for failures.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Watch {
+    /// Set once the deployment is done. A failed one is watched without a time limit, because it can recover.
+    pub until: Option<UnixMillis>,
+    /// Until when each service's failures are blamed on a host, a backup or a dependency.
+    pub excused: BTreeMap<ServiceId, UnixMillis>,
 }
 
 /// One service's release change.
@@ -51,12 +76,14 @@ stored_states! {
         RolledBack = "rolled back",
         /// Replaced by a later deployment.
         Superseded = "superseded",
+        /// A new release failed after the deployment was done, and was not rolled back.
+        Failed = "failed",
     }
 }
 
 impl DeploymentState {
     pub const fn is_finished(self) -> bool {
-        matches!(self, Self::Done | Self::RolledBack | Self::Superseded)
+        matches!(self, Self::Done | Self::RolledBack | Self::Superseded | Self::Failed)
     }
 }
 

@@ -1,11 +1,18 @@
 //! A replica's desired state and its host's last report.
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use model::time::UnixMillis;
 use serde::{Deserialize, Serialize};
+
+/// This many restarts within [`CRASH_LOOP_WINDOW`] are a crash loop.
+const CRASH_LOOP_RESTARTS: usize = 3;
+const CRASH_LOOP_WINDOW: Duration = Duration::from_mins(10);
+/// Minimum uptime that ends a crash loop.
+const STEADY_AFTER: Duration = Duration::from_secs(10);
 
 /// One container that should exist on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +33,38 @@ pub struct Replica {
     pub report: Option<ReplicaReport>,
     /// When any field of the report last changed, or its host last connected.
     pub reported_since: Option<UnixMillis>,
+    #[serde(default)]
+    pub history: ReplicaHistory,
+}
+
+/// What the server remembers of a replica's earlier reports, by its own clock.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicaHistory {
+    state_since: Option<UnixMillis>,
+    down_since: Option<UnixMillis>,
+    /// The latest restarts by the engine, oldest first.
+    restarted_at: Vec<UnixMillis>,
+}
+
+impl ReplicaHistory {
+    /// Records a report that follows `previous`.
+    pub fn record(&mut self, previous: Option<&ReplicaReport>, report: &ReplicaReport, now: UnixMillis) {
+        let is_same_run = previous.is_some_and(|it| {
+            (it.state, it.health, it.restarts) == (report.state, report.health, report.restarts)
+                && it.started_at == report.started_at
+        });
+        self.state_since = self.state_since.filter(|_| is_same_run).or(Some(now));
+        self.down_since = self.down_since.or(Some(now)).filter(|_| !is_ready(report));
+        // The engine resets its count at a manual start, as after a backup.
+        let restarts = report.restarts.saturating_sub(previous.map_or(0, |it| it.restarts));
+        self.restarted_at.extend((0..restarts).take(CRASH_LOOP_RESTARTS).map(|_| now));
+        self.restarted_at.drain(..self.restarted_at.len().saturating_sub(CRASH_LOOP_RESTARTS));
+    }
+}
+
+fn is_ready(report: &ReplicaReport) -> bool {
+    report.state == ReplicaState::Running && matches!(report.health, HealthState::None | HealthState::Healthy)
 }
 
 /// An address of a replica.
@@ -66,10 +105,31 @@ impl Replica {
 
     /// Whether it was last reported running and, if it has a health check, healthy.
     pub fn is_ready(&self) -> bool {
-        self.report.as_ref().is_some_and(|report| {
-            report.state == ReplicaState::Running
-                && matches!(report.health, HealthState::None | HealthState::Healthy)
-        })
+        self.report.as_ref().is_some_and(is_ready)
+    }
+
+    /// When its state or health last changed, or its container last started.
+    pub fn state_since(&self) -> UnixMillis {
+        self.history.state_since.or(self.reported_since).unwrap_or(self.phase_since)
+    }
+
+    /// Since when it has not been ready; `None` if it is ready or has not been reported.
+    pub fn down_since(&self) -> Option<UnixMillis> {
+        self.history.down_since.or(self.reported_since).filter(|_| !self.is_ready())
+    }
+
+    /// When the engine last restarted it.
+    pub fn last_restart(&self) -> Option<UnixMillis> {
+        self.history.restarted_at.last().copied()
+    }
+
+    /// If it is crash-looping, the first of the restarts that show it. The loop ends once the replica has stayed up for
+    /// as long as those restarts took, so a slow loop has no gaps and a quick one clears quickly.
+    pub fn crash_loop_since(&self, now: UnixMillis) -> Option<UnixMillis> {
+        let [first, .., last] = *self.history.restarted_at.last_chunk::<CRASH_LOOP_RESTARTS>()?;
+        let span = last.since(first);
+        let continues = self.state() == ReplicaState::Restarting || now < last.after(span.max(STEADY_AFTER));
+        (span <= CRASH_LOOP_WINDOW && continues).then_some(first)
     }
 
     /// Whether it has exited with 0 and its release counts that as success.

@@ -112,6 +112,20 @@ pub struct Update {
     /// Whether it replaces replicas that kept running. Exiting with 0 at startup is then a failure, not completion.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replaces_running: bool,
+    /// How long a new replica must stay up before the deployment goes on. `None` applies a default to updates without
+    /// a health check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub monitor_ms: Option<u64>,
+    /// Whether a release that fails after its deployment is done stays in place.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_failed: bool,
+}
+
+impl Update {
+    /// The default settings with this order.
+    pub const fn new(order: Order) -> Self {
+        Self { order, deadline_ms: None, replaces_running: false, monitor_ms: None, keeps_failed: false }
+    }
 }
 
 /// Update order.

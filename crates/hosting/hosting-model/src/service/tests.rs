@@ -12,7 +12,7 @@ fn minimal_spec() -> ServiceSpec {
         container: ContainerSpec::new(image("nginx")),
         scale: Scale::Replicas { count: 2 },
         placement: Placement::default(),
-        update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
+        update: Update::new(Order::StartFirst),
         ports: Vec::new(),
         depends_on: Vec::new(),
         domains: Vec::new(),

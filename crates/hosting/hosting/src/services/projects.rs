@@ -363,13 +363,11 @@ async fn project_json(
         )),
         None => None,
     };
+    let services = service_json::services(context, &snapshot, hosts).await?;
     Ok(ProjectJson {
         name: snapshot.project.name.clone(),
-        services: snapshot
-            .services
-            .iter()
-            .map(|it| service_json::service(context, &snapshot, it, hosts))
-            .collect(),
+        conditions: service_json::project_conditions(&services),
+        services,
         deployment,
         volumes: volumes.collect(),
         created_at: rfc3339(snapshot.project.created_at),
@@ -448,5 +446,6 @@ async fn deployment_json(
         message: deployment.message.clone(),
         created_at: rfc3339(deployment.created_at),
         finished_at: deployment.finished_at.map(rfc3339),
+        watched_until: deployment.watched_until(server_base::clock::now()).map(rfc3339),
     })
 }

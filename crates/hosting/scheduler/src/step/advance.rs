@@ -21,7 +21,7 @@ impl ServiceContext<'_> {
         for replica in &replicas {
             self.advance_replica(step, failed, replica);
         }
-        if let Verdict::Failed(reason) = min_ready::verdict(self.snapshot, &self.service.id, self.now) {
+        if let Some(reason) = min_ready::failure(self.snapshot, &self.service.id, self.now) {
             failed.entry(self.service.id.clone()).or_insert(reason);
         }
         match self.desired.release {
@@ -123,13 +123,8 @@ impl ServiceContext<'_> {
             }
             return;
         }
-        let verdict = match evaluate(replica, release, self.now) {
-            Verdict::Ready if self.replaces(replica) => {
-                min_ready::verdict(self.snapshot, &self.service.id, self.now)
-            }
-            verdict => verdict,
-        };
-        match verdict {
+        match evaluate(replica, release, self.now) {
+            Verdict::Ready if self.replaces(replica) && self.awaits_min_ready(step) => {}
             Verdict::Ready if Canary::of(self.snapshot, &self.service.id).is_some() => {
                 step.requeue_by(self.now.after(canary::INTERVAL));
             }
@@ -152,6 +147,16 @@ impl ServiceContext<'_> {
                 failed.entry(self.service.id.clone()).or_insert(reason);
             }
         }
+    }
+
+    /// Whether the old replicas must stay, because no new one has been up for long enough.
+    fn awaits_min_ready(&self, step: &mut Step) -> bool {
+        let Some((until, description)) = min_ready::pending(self.snapshot, &self.service.id, self.now) else {
+            return false;
+        };
+        step.requeue_by(until);
+        step.wait(self.service, description);
+        true
     }
 
     /// The predecessor keeps running until this replica's container is created, and stops before it starts. An
@@ -189,7 +194,7 @@ impl ServiceContext<'_> {
                 {
                     step.requeue_by(until);
                     step.wait(self.service, "its ports to be open".to_owned());
-                } else {
+                } else if !self.awaits_min_ready(step) {
                     serving.into_iter().for_each(|it| self.retire(step, it));
                 }
             }

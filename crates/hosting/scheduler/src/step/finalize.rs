@@ -64,7 +64,10 @@ pub(super) fn advance_deployment(
     match deployment.state {
         DeploymentState::Running => advance_running(snapshot, hosts, failed, now, step),
         DeploymentState::RollingBack => advance_rollback(snapshot, deployment, hosts, failed, now, step),
-        DeploymentState::Done | DeploymentState::RolledBack | DeploymentState::Superseded => {}
+        DeploymentState::Done
+        | DeploymentState::Failed
+        | DeploymentState::RolledBack
+        | DeploymentState::Superseded => {}
     }
 }
 
@@ -168,7 +171,8 @@ fn advance_running(
             is_done &= deployment.items.iter().all(|it| is_converged(snapshot, hosts, it, it.to.as_ref()));
         }
         let pending_wait = || {
-            let labelled = |until: Option<UnixMillis>, description| until.map(|until| (until, description));
+            let labelled =
+                |until: Option<UnixMillis>, description: &str| Some((until?, description.to_owned()));
             labelled(ports_open_deadline(snapshot, hosts, &item.service_id, now), "its ports to be open")
                 .or_else(|| {
                     labelled(
@@ -180,12 +184,7 @@ fn advance_running(
                     labelled(isolation_deadline(snapshot, hosts, item, now), "its networks to be isolated")
                 })
                 .or_else(|| labelled(stop_deadline(snapshot, hosts, item, now), "its old replicas to stop"))
-                .or_else(|| {
-                    labelled(
-                        min_ready::ends_at(snapshot, &item.service_id, now),
-                        "its new release to stay up",
-                    )
-                })
+                .or_else(|| min_ready::pending(snapshot, &item.service_id, now))
         };
         if is_done && let Some((until, description)) = pending_wait() {
             is_done = false;

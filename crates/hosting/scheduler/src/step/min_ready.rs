@@ -1,5 +1,6 @@
-//! Minimum ready time of an update without a health check. Uptime is the only evidence that such a release works, so one of its
-//! replicas must stay up for [`MIN_READY_MS`] before an old replica is replaced start-first, and before the update is done.
+//! Minimum ready time: one new replica must stay up this long before another old one is given up, and before the
+//! deployment is done. `update_config.monitor` sets it. The default is [`MIN_READY_MS`] for an update without a health
+//! check, because uptime is the only evidence that such a release works.
 
 use host_proto::id::ServiceId;
 use hosting_model::hosting::{DeploymentState, Phase, ProjectSnapshot, Replica};
@@ -7,41 +8,50 @@ use model::UnixMillis;
 
 use crate::readiness::{MIN_READY_MS, Verdict, evaluate_with_uptime};
 
-/// `Ready` unless the running deployment updates this service and no new replica has passed yet.
-pub(super) fn verdict(snapshot: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Verdict {
-    let pending = || {
-        let deployment = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
-        let item = deployment.items.iter().find(|it| it.service_id == *service)?;
-        let (from, to) =
-            (snapshot.releases.get(item.from.as_ref()?)?, snapshot.releases.get(item.to.as_ref()?)?);
-        if from.container_hash == to.container_hash || to.spec.one_shot {
-            return None;
-        }
-        let is_new =
-            |it: &&Replica| it.release_id == to.id && matches!(it.phase, Phase::Starting | Phase::Serving);
-        let started = snapshot
-            .replicas_of(service)
-            .filter(is_new)
-            .filter(|it| it.has_container() && !it.has_health_check());
-        started.map(|it| evaluate_with_uptime(it, to, MIN_READY_MS, now)).min_by_key(
-            |verdict| match verdict {
-                Verdict::Ready => (0, now),
-                Verdict::Pending { recheck_at } => (1, *recheck_at),
-                Verdict::Failed(_) => (2, now),
-            },
-        )
-    };
-    pending().unwrap_or(Verdict::Ready)
+/// Returns the required uptime in milliseconds, and the verdict on the new replica that is furthest along.
+fn evaluate(snapshot: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Option<(u64, Verdict)> {
+    let deployment = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
+    let item = deployment.items.iter().find(|it| it.service_id == *service)?;
+    let from = item.from.as_ref().and_then(|id| snapshot.releases.get(id));
+    let to = snapshot.releases.get(item.to.as_ref()?)?;
+    if from.is_some_and(|it| it.container_hash == to.container_hash) || to.spec.one_shot {
+        return None;
+    }
+    let monitor_ms = to.spec.update.monitor_ms;
+    let uptime_ms = monitor_ms.or(from.map(|_| MIN_READY_MS))?;
+    let is_new =
+        |it: &&Replica| it.release_id == to.id && matches!(it.phase, Phase::Starting | Phase::Serving);
+    let verdict = snapshot
+        .replicas_of(service)
+        .filter(is_new)
+        .filter(|it| it.has_container() && (monitor_ms.is_some() || !it.has_health_check()))
+        .map(|it| evaluate_with_uptime(it, to, uptime_ms, now))
+        .min_by_key(|verdict| match verdict {
+            Verdict::Ready => (0, now),
+            Verdict::Pending { recheck_at } => (1, *recheck_at),
+            Verdict::Failed(_) => (2, now),
+        })?;
+    Some((uptime_ms, verdict))
 }
 
-/// The end of the minimum ready time, if it has not passed.
-pub(super) fn ends_at(
+/// Returns the reason if no new replica can stay up.
+pub(super) fn failure(snapshot: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Option<String> {
+    match evaluate(snapshot, service, now)? {
+        (_, Verdict::Failed(reason)) => Some(reason),
+        (_, Verdict::Ready | Verdict::Pending { .. }) => None,
+    }
+}
+
+/// Returns the end of the minimum ready time and a description of the wait, if it has not passed.
+pub(super) fn pending(
     snapshot: &ProjectSnapshot,
     service: &ServiceId,
     now: UnixMillis,
-) -> Option<UnixMillis> {
-    match verdict(snapshot, service, now) {
-        Verdict::Pending { recheck_at } => Some(recheck_at),
-        Verdict::Ready | Verdict::Failed(_) => None,
+) -> Option<(UnixMillis, String)> {
+    match evaluate(snapshot, service, now)? {
+        (uptime_ms, Verdict::Pending { recheck_at }) => {
+            Some((recheck_at, format!("its new release to stay up for {} s", uptime_ms.div_ceil(1000))))
+        }
+        (_, Verdict::Ready | Verdict::Failed(_)) => None,
     }
 }

@@ -244,6 +244,7 @@ impl Cluster {
             created_at: now,
             report: None,
             reported_since: None,
+            history: Default::default(),
         });
     }
 

@@ -325,6 +325,7 @@ impl Editor {
             created_at,
             report,
             reported_since,
+            history: Default::default(),
         });
     }
 

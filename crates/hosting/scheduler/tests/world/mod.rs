@@ -7,6 +7,7 @@ pub(crate) mod editor;
 mod engine;
 mod spec_builder;
 mod stable;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -43,11 +44,63 @@ pub(crate) enum Behavior {
     CrashesLate {
         restarted: bool,
     },
+    /// Works for this many milliseconds, then has a fault.
+    FailsAfter(i64, Fault),
+}
+
+/// How a container that has worked fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// It is restarted at once, and works for the same time again.
+    Restarts,
+    Exits(i64),
+    Unhealthy,
 }
 
 impl Behavior {
     pub(crate) fn from_index(number: u8) -> Option<Self> {
         [Self::NoImage, Self::NeverHealthy, Self::Unhealthy, Self::Exits].get(usize::from(number)).copied()
+    }
+}
+
+/// The state, health and restart count of a container that starts normally. `fault` has occurred that many times.
+fn working_state(
+    age: i64,
+    has_health_check: bool,
+    fault: Option<(Fault, i64)>,
+) -> (ReplicaState, HealthState, u64) {
+    let health = if has_health_check { HealthState::Healthy } else { HealthState::None };
+    match fault {
+        Some((Fault::Restarts, count)) => (ReplicaState::Running, health, u64::try_from(count).unwrap()),
+        Some((Fault::Exits(_), _)) => (ReplicaState::Exited, HealthState::None, 0),
+        Some((Fault::Unhealthy, _)) => (ReplicaState::Unhealthy, HealthState::Unhealthy, 0),
+        None if age < 500 => (ReplicaState::Creating, HealthState::None, 0),
+        None if has_health_check && age < 2000 => (ReplicaState::Running, HealthState::Starting, 0),
+        None => (ReplicaState::Running, health, 0),
+    }
+}
+
+fn host(id: &HostId) -> Host {
+    let facts = Facts { docker: Some(DockerFacts::default()), memory_bytes: 1 << 33, ..Facts::default() };
+    Host {
+        id: id.clone(),
+        name: "h1".to_owned(),
+        machine_id: String::new(),
+        instance_id: String::new(),
+        wg_public_key: String::new(),
+        mesh_ip: Ipv4Addr::LOCALHOST,
+        labels: BTreeMap::new(),
+        facts,
+        agent_version: String::new(),
+        mode: HostMode::Normal,
+        allowed_paths: Vec::new(),
+        adopting: false,
+        epoch: None,
+        generation: 0,
+        maintenance_since: None,
+        joined_at: UnixMillis(0),
+        last_seen: None,
+        version: 1,
     }
 }
 
@@ -64,31 +117,14 @@ pub(crate) struct Sim {
     acknowledges: bool,
     engine: Engine,
     pub(crate) traffic: canary::Traffic,
+    /// Whether a backup is running.
+    pub(crate) is_transferring: bool,
 }
 
 impl Sim {
     pub(crate) fn new() -> Self {
         let id = HostId::generate(1, [1; 10]);
-        let facts = Facts { docker: Some(DockerFacts::default()), memory_bytes: 1 << 33, ..Facts::default() };
-        let host = Host {
-            id: id.clone(),
-            name: "h1".to_owned(),
-            machine_id: String::new(),
-            instance_id: String::new(),
-            wg_public_key: String::new(),
-            mesh_ip: Ipv4Addr::LOCALHOST,
-            labels: BTreeMap::new(),
-            facts,
-            agent_version: String::new(),
-            mode: HostMode::Normal,
-            allowed_paths: Vec::new(),
-            adopting: false,
-            epoch: None,
-            generation: 0,
-            joined_at: UnixMillis(0),
-            last_seen: None,
-            version: 1,
-        };
+        let host = host(&id);
         let project_id = ProjectId::generate(1, [1; 10]);
         let network = network(false);
         let snapshot = ProjectSnapshot {
@@ -144,6 +180,7 @@ impl Sim {
             acknowledges: true,
             engine: Engine::default(),
             traffic: canary::Traffic::default(),
+            is_transferring: false,
         }
     }
 
@@ -284,6 +321,7 @@ impl Sim {
             message: String::new(),
             created_at: UnixMillis(self.now),
             finished_at: None,
+            watch: Default::default(),
         });
     }
 
@@ -320,6 +358,7 @@ impl Sim {
     /// Runs one controller pass and advances the host by 250 ms.
     fn tick(&mut self) {
         for _ in 0..16 {
+            self.step_watch();
             self.host.subnets.managed = self.snapshot.networks.iter().map(|it| it.subnet).collect();
             let mut decision = self.decide();
             scheduler::canary::advance(&mut decision, &self.snapshot, UnixMillis(self.now), |id| {
@@ -363,6 +402,7 @@ impl Sim {
                     created_at: now,
                     report: None,
                     reported_since: None,
+                    history: Default::default(),
                 });
             }
             Change::Phase { replica_id, phase } => {
@@ -395,21 +435,8 @@ impl Sim {
                 let deployment = self.snapshot.deployment.as_mut().unwrap();
                 deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().canary = stages;
             }
-            Change::Deployment { state, reason } => {
-                let deployment = self.snapshot.deployment.as_mut().unwrap();
-                deployment.state = state;
-                deployment.reason = reason.or(deployment.reason.take());
-                if state == DeploymentState::Done {
-                    for item in &deployment.items {
-                        let service =
-                            self.snapshot.services.iter_mut().find(|it| it.id == item.service_id).unwrap();
-                        service.current.clone_from(&item.to);
-                    }
-                }
-                if state.is_finished() {
-                    self.last_deployment = self.snapshot.deployment.take();
-                }
-            }
+            Change::Watch(watch) => self.snapshot.deployment.as_mut().unwrap().watch = watch,
+            Change::Deployment { state, reason } => self.transition(state, reason),
         }
     }
 
@@ -436,6 +463,10 @@ impl Sim {
             let age = now - replica.created_at.0;
             let (behavior, age) =
                 if behavior == Some(Behavior::SlowPull) { (None, age - 300_000) } else { (behavior, age) };
+            let fault = match behavior {
+                Some(Behavior::FailsAfter(ms, fault)) => Some((fault, age / ms)).filter(|it| it.1 > 0),
+                _ => None,
+            };
             let has_health_check = release.spec.container.health.is_some();
             let has_networks = networks.has_all(&replica.addresses);
             let behavior =
@@ -461,10 +492,7 @@ impl Sim {
                     (ReplicaState::Unhealthy, HealthState::Unhealthy, 0)
                 }
                 (_, Some(Behavior::Unhealthy)) => (ReplicaState::Running, HealthState::Starting, 0),
-                (_, None) if age < 500 => (ReplicaState::Creating, HealthState::None, 0),
-                (_, None) if !has_health_check => (ReplicaState::Running, HealthState::None, 0),
-                (_, None) if age < 2000 => (ReplicaState::Running, HealthState::Starting, 0),
-                (_, None) => (ReplicaState::Running, HealthState::Healthy, 0),
+                (_, None | Some(Behavior::FailsAfter(..))) => working_state(age, has_health_check, fault),
             };
             let created = replica.has_container() || (behavior != Some(Behavior::NoImage) && age >= 500);
             let ids = (replica.id.clone(), replica.service_id.clone(), replica.release_id.clone());
@@ -473,13 +501,14 @@ impl Sim {
                 health: state.1,
                 restarts: state.2,
                 exit_code: match behavior {
-                    Some(Behavior::Job(code)) => Some(code),
-                    Some(Behavior::CrashesLate { .. }) => Some(3),
+                    Some(Behavior::Job(code) | Behavior::FailsAfter(_, Fault::Exits(code))) => Some(code),
+                    Some(Behavior::CrashesLate { .. } | Behavior::FailsAfter(..)) => Some(3),
                     _ => None,
                 },
                 ..ReplicaReport::new(ids, "", state.0)
             };
             if replica.report.as_ref() != Some(&report) {
+                replica.history.record(replica.report.as_ref(), &report, UnixMillis(now));
                 replica.report = Some(report);
                 replica.reported_since = Some(UnixMillis(now));
             }

@@ -11,7 +11,7 @@ pub(crate) fn spec(image: &str) -> SpecBuilder {
         container: ContainerSpec::new(image.parse().unwrap()),
         scale: Scale::Replicas { count: 1 },
         placement: Placement::default(),
-        update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
+        update: Update::new(Order::StartFirst),
         ports: Vec::new(),
         depends_on: Vec::new(),
         shared: SharedResources { networks: vec![network(false)], volumes: Vec::new() },
@@ -85,6 +85,12 @@ impl SpecBuilder {
     /// Mounts a volume without declaring it.
     pub(crate) fn unknown_volume(mut self, name: &str) -> Self {
         self.0.container.mounts.push(mount(name));
+        self
+    }
+
+    /// Changes anything else.
+    pub(crate) fn with(mut self, change: impl FnOnce(&mut ServiceSpec)) -> Self {
+        change(&mut self.0);
         self
     }
 

@@ -62,8 +62,10 @@ impl Services {
             let releases = self.store.releases(service.id.clone(), 1000).await?;
             let replaced = self.store.replaced_releases(service.id.clone()).await?;
             let ran = |it: &&Release| it.spec.scale.count() > 0 && successful.contains(&it.id);
-            // After a rollback, the release that was stopped is not the newest.
-            let stopped = releases.iter().filter(ran).find(|it| replaced.get(&current.id) == Some(&it.id));
+            // The release that was stopped is not the newest after a rollback, and its deployment may have failed.
+            let stopped = releases
+                .iter()
+                .find(|it| it.spec.scale.count() > 0 && replaced.get(&current.id) == Some(&it.id));
             let last = stopped.or_else(|| releases.iter().find(ran));
             scale = last.map_or(Scale::Replicas { count: 1 }, |it| it.spec.scale);
         }

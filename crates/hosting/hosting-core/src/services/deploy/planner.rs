@@ -116,6 +116,7 @@ impl DeploymentPlan {
             message: String::new(),
             created_at: clock::now(),
             finished_at: None,
+            watch: Default::default(),
         }
     }
 

@@ -10,7 +10,7 @@ use hosting_model::service::{MAX_REPLICAS, NetworkSpec, Scale};
 use hosting_store::ProjectWrite;
 use scheduler::storage::rollback_conflict;
 use server_base::clock;
-use store::{AuditEntry, Expected};
+use store::{AuditEntry, Expected, StoreError};
 
 use super::planner::compare_releases;
 use super::{Change, DeployError, DeploymentPlan, ServicePlan, Services, new_release};
@@ -79,7 +79,16 @@ impl Services {
     }
 
     /// Plans the return of a running deployment's services to the releases that they had before it.
-    pub async fn plan_abort(&self, mut snapshot: ProjectSnapshot) -> Result<DeploymentPlan, DeployError> {
+    pub async fn plan_abort(&self, snapshot: ProjectSnapshot) -> Result<DeploymentPlan, DeployError> {
+        // An abort is never refused.
+        Ok(DeploymentPlan { refusals: Vec::new(), ..self.plan_revert(snapshot).await? })
+    }
+
+    /// Plans the return of the services in the snapshot's deployment to their previous releases.
+    pub(crate) async fn plan_revert(
+        &self,
+        mut snapshot: ProjectSnapshot,
+    ) -> Result<DeploymentPlan, StoreError> {
         let mut planned = Vec::new();
         for item in snapshot.deployment.take().map(|it| it.items).unwrap_or_default() {
             let has_started = |id: &ReleaseId| {
@@ -101,8 +110,7 @@ impl Services {
             };
             planned.push(service_plan(&snapshot, &service, previous.cloned(), false, change));
         }
-        // An abort is never refused.
-        Ok(DeploymentPlan { refusals: Vec::new(), ..self.plan_for_services(snapshot, planned).await? })
+        self.place_plan(DeploymentPlan::new(snapshot.project.clone(), planned), &snapshot).await
     }
 
     /// Plans a change of the replica count.

@@ -1,0 +1,253 @@
+//! Releases that fail after their deployment is done, and the jobs that a rollback cannot undo.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host_proto::join::JoinResponse;
+use host_proto::message::ReplicaStatus;
+use host_proto::report::{ReplicaReport, ReplicaState};
+use host_proto::task::{JOBS, Outcome, TaskResult};
+use host_proto::{ToAgent, ToServer};
+use serde_json::Value;
+use server_base::simulation::Simulation;
+use testkit::sim_host::SimHostState;
+use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, poll_until_some, until, until_async, within};
+use tokio::sync::mpsc;
+
+use super::hosts::{Api, deploy_ok};
+use crate::fixture::{TestServer, simulate};
+use crate::git_sources::{Repository, assert_outcome, deployments, set_source, sync};
+use crate::webhooks::Receiver;
+
+const MIGRATE: &str = "x-muster: {jobs: {migrate: {command: migrate, pre_deploy: true}}}";
+
+/// A host that reports what the test tells it to. A job fails if its image is `broken`.
+struct CrashingHost {
+    state: Arc<Mutex<SimHostState>>,
+    messages: mpsc::UnboundedSender<ToServer>,
+}
+
+impl CrashingHost {
+    async fn join(server: &TestServer, api: &Api<'_>) -> (Self, JoinResponse) {
+        let joined = api.join(&Machine::named("h1")).await;
+        (Self::connect(server, &joined, HelloOptions::default()).await, joined)
+    }
+
+    async fn connect(server: &TestServer, joined: &JoinResponse, hello: HelloOptions) -> Self {
+        let hello = HelloOptions { features: vec![JOBS.to_owned()], ..hello };
+        let mut host =
+            SimHost::connect(server.console, joined.host_token.expose(), &Machine::named("h1"), hello).await;
+        let (messages, mut outbox) = mpsc::unbounded_channel();
+        let this = Self { state: host.state.clone(), messages };
+        tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    Some(message) = outbox.recv() => host.send(message).await,
+                    frame = host.next() => {
+                        let Ok(frame) = frame else { return };
+                        match frame.body {
+                            ToAgent::Job(job) => {
+                                let is_broken = images(&host.state).iter().any(|it| it.contains("broken"));
+                                let outcome = if is_broken { Outcome::failed("exit code 1") } else { Outcome::default() };
+                                host.send(ToServer::JobResult(TaskResult { id: job.id, log_size: 0, outcome })).await;
+                            }
+                            _ => host.handle(frame).await,
+                        }
+                    }
+                }
+            }
+        });
+        until("a state", || !this.state.lock().unwrap().states.is_empty()).await;
+        this
+    }
+
+    /// Reports three restarts of the replica that runs an image.
+    fn crash(&self, image: &str) {
+        let state = self.state.lock().unwrap();
+        let spec = state.last().replicas.iter().find(|it| it.image.reference.ends_with(image)).unwrap();
+        let report = ReplicaReport {
+            state: ReplicaState::Restarting,
+            restarts: 3,
+            exit_code: Some(3),
+            ..state.replicas[spec.replica_id.as_str()].clone()
+        };
+        self.messages.send(ToServer::ReplicaStatus(ReplicaStatus { replicas: vec![report] })).unwrap();
+    }
+}
+
+fn images(state: &Mutex<SimHostState>) -> Vec<String> {
+    let state = state.lock().unwrap();
+    let references = state.last().replicas.iter().map(|it| &it.image.reference);
+    references.map(|it| it.rsplit('/').next().unwrap().to_owned()).collect()
+}
+
+fn web(image: &str, keys: &str) -> String {
+    format!("services:\n  web: {{image: '{image}', healthcheck: {{test: 'true'}}, {keys}}}\n")
+}
+
+async fn until_state(api: &Api<'_>, id: u32, state: &str, limit: Duration) -> Value {
+    let reached = poll_until_some(async || {
+        let (_, deployment) = api.call("GET", &format!("/deployments/{id}"), None).await;
+        if deployment["state"] != state && Simulation::current().is_some() {
+            // Simulated time is free, but each request costs CPU time.
+            tokio::time::sleep(limit / 30).await;
+        }
+        Some(deployment).filter(|it| it["state"] == state)
+    });
+    within(limit, state, reached).await
+}
+
+/// Waits for a deployment's state and checks its reason.
+async fn assert_ends(api: &Api<'_>, id: u32, state: &str, reason: &str) {
+    let deployment = until_state(api, id, state, Duration::from_secs(60)).await;
+    let first_line = deployment["reason"].as_str().and_then(|it| it.lines().next()).unwrap_or_default();
+    assert_eq!(first_line.matches(reason).count(), 1, "{deployment}");
+    assert!(deployment["watched_until"].is_null(), "{deployment}");
+}
+
+#[tokio::test]
+async fn a_release_that_crash_loops_after_done_is_rolled_back_across_a_server_restart() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (host, joined) = CrashingHost::join(&server, &api).await;
+    deploy_ok(&api, &web("web:1", "")).await;
+    deploy_ok(&api, &(web("web:2", "") + "  cache: {image: 'cache:1'}")).await;
+    let (_, done) = api.call("GET", "/deployments/2", None).await;
+    assert!(done["watched_until"].as_str() > done["finished_at"].as_str(), "{done}");
+
+    let password = server.first_start.admin_password.clone();
+    server.stop().await;
+    let mut server = TestServer::start(dir.path()).await;
+    server.first_start.admin_password = password;
+    let api = Api::admin(&server).await;
+    let last = host.state.lock().unwrap().last().clone();
+    let hello = HelloOptions { applied: Some((last.epoch, last.generation)), ..HelloOptions::default() };
+    let host = CrashingHost::connect(&server, &joined, hello).await;
+    until_async("the host's reports", async || api.host("h1").await.in_sync).await;
+    host.crash("web:2");
+
+    assert_ends(&api, 2, "rolled back", "after it was deployed, it exited with code 3 after 3 restarts")
+        .await;
+    assert_eq!(images(&host.state), ["web:1"]);
+    assert_eq!(api.service("web").await.release, Some(1));
+    assert_eq!(api.call("GET", "/holds", None).await.1["items"], serde_json::json!([]));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_late_failure_is_only_recorded_where_a_rollback_is_unsafe() {
+    simulate();
+    let volume = "volumes: {data: {}}";
+    let cases = [
+        (
+            vec![web("web:1", ""), web("web:2", MIGRATE)],
+            "the pre-deploy job web/migrate has run, and its changes remain",
+        ),
+        (
+            vec![web("web:1", ""), web("web:2", ""), web("web:2", "") + "  cache: {image: 'cache:1'}"],
+            "the project has a later deployment",
+        ),
+        (
+            vec![
+                web("web:2", "volumes: ['data:/a']") + volume,
+                web("web:2", "volumes: ['data:/b']") + volume,
+            ],
+            "a person must approve this: web mounts `data` at /a instead of /b",
+        ),
+    ];
+    for (files, blocker) in cases {
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let (host, _) = CrashingHost::join(&server, &api).await;
+        for file in &files {
+            deploy_ok(&api, file).await;
+        }
+        host.crash("web:2");
+        assert_ends(&api, 2, "failed", &format!("; not rolled back, because {blocker}")).await;
+        assert_eq!(api.service("web").await.release, Some(2));
+        server.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_failed_first_deployment_is_done_again_once_it_stays_up() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (host, _) = CrashingHost::join(&server, &api).await;
+    deploy_ok(&api, &web("web:1", "ports: ['8080:80']")).await;
+    host.crash("web:1");
+    assert_ends(&api, 1, "failed", "not rolled back, because no release ran before it").await;
+    // Without a simulated clock, the recovery takes five minutes.
+    if Simulation::current().is_some() {
+        let replicas = host.state.lock().unwrap().replicas.values().cloned().collect();
+        host.messages.send(ToServer::ReplicaStatus(ReplicaStatus { replicas })).unwrap();
+        let done = until_state(&api, 1, "done", Duration::from_mins(7)).await;
+        assert!(done["reason"].is_null() && done["services"][0]["state"] == "done", "{done}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_names_the_pre_deploy_job_whose_changes_remain() {
+    let receiver = Receiver::start(200).await;
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (host, _) = CrashingHost::join(&server, &api).await;
+    let behaviors = [("web:2", ImageBehavior::Unhealthy), ("web:3", ImageBehavior::Slow)];
+    let behaviors = behaviors.map(|(image, behavior)| (format!("docker.io/library/{image}"), behavior));
+    host.state.lock().unwrap().image_behaviors.extend(behaviors);
+    deploy_ok(&api, &web("web:1", "")).await;
+    let succeeded = "; the pre-deploy job web/migrate has run, and its changes remain";
+
+    receiver.subscribe(&api, "ops", &["deployment.failed"]).await;
+    api.deploy(&web("web:2", MIGRATE)).await;
+    assert_ends(&api, 2, "rolled back", succeeded).await;
+    let event = receiver.event("deployment.failed").await.json();
+    assert!(event["text"].as_str().unwrap().ends_with(succeeded), "{event}");
+
+    api.deploy(&web("web:broken", MIGRATE)).await;
+    let halfway = "; the pre-deploy job web/migrate was started, and any changes that it made remain";
+    assert_ends(&api, 3, "rolled back", halfway).await;
+
+    api.deploy(&web("web:3", MIGRATE)).await;
+    until_async("the new replica", async || api.service("web").await.replicas.len() == 2).await;
+    api.call("POST", "/deployments/4/abort", None).await;
+    assert_ends(&api, 4, "rolled back", &format!("aborted by admin{succeeded}")).await;
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_git_source_fails_with_a_late_rollback_and_does_not_deploy_that_release_again() {
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (host, _) = CrashingHost::join(&server, &api).await;
+    let first = repository.commit(&[("app/compose.yaml", &web("web:1", ""))]);
+    set_source(&api, &repository, "project").await;
+    assert_outcome(&api, &first, "synced", "").await;
+    sync(&api, &repository.commit(&[("app/compose.yaml", &web("web:2", ""))]), "synced", "").await;
+    sync(&api, &repository.commit(&[("README", "1")]), "synced", "").await;
+
+    let receiver = Receiver::start(200).await;
+    receiver.subscribe(&api, "ops", &["deployment.failed"]).await;
+    host.crash("web:2");
+    assert_ends(&api, 2, "rolled back", "it exited with code 3").await;
+    assert_eq!(receiver.event("deployment.failed").await.json()["data"]["deployment"], "2");
+    until_async("the failure", async || api.call("GET", "/sources/shop", None).await.1["state"] == "failed")
+        .await;
+    sync(
+        &api,
+        &repository.commit(&[("README", "2")]),
+        "failed",
+        "rolled back; see muster deployments show 2",
+    )
+    .await;
+    assert_eq!(deployments(&api).await.len(), 2);
+    server.stop().await;
+}

@@ -1,0 +1,203 @@
+//! Releases that become ready and then fail: before their deployment is done, and while it is watched.
+
+use hosting_model::hosting::DeploymentState::{Done, Failed, RolledBack};
+use hosting_model::hosting::Phase;
+use hosting_model::service::canary::CanarySpec;
+use hosting_model::service::{Condition, Order, Restart, Scale};
+use proptest::prelude::*;
+use scheduler::Presence;
+
+use crate::world::{Behavior, Fault, Sim, SpecBuilder, spec};
+
+type Specs<'a> = &'a [(&'a str, SpecBuilder)];
+
+/// Deploys `before`, and starts to deploy `after`, in which `web:2` has a fault after this many seconds.
+fn update(before: Specs<'_>, after: Specs<'_>, seconds: i64, fault: Fault) -> Sim {
+    let mut sim = Sim::new();
+    sim.deploy(before);
+    sim.finish();
+    sim.set_behavior("web:2", Behavior::FailsAfter(seconds * 1000, fault));
+    sim.deploy(after);
+    sim
+}
+
+fn until_not_done(sim: &mut Sim) {
+    sim.end();
+    sim.run_until(|sim| !sim.is_deploying() && sim.state() != Done);
+}
+
+#[test]
+fn no_further_old_replica_is_given_up_before_a_new_one_has_stayed_up() {
+    let variants: [fn(SpecBuilder) -> SpecBuilder; 3] = [
+        |it| it.replicas(2),
+        |it| it.replicas(2).order(Order::StopFirst),
+        |it| it.with(|spec| spec.scale = Scale::Global),
+    ];
+    for (index, variant) in variants.into_iter().enumerate() {
+        for fault in [Fault::Restarts, Fault::Exits(3), Fault::Exits(0)] {
+            let web = |image| [("web", variant(spec(image).port(8080, 80)))];
+            let mut sim = update(&web("web:1"), &web("web:2"), 6, fault);
+            sim.watch(|sim| assert!(sim.images_in("web", Phase::Serving).contains(&"web:1".to_owned())));
+            sim.end();
+            assert_eq!(sim.state(), RolledBack, "{index} {fault:?}");
+            assert!(sim.reason().starts_with("web: it exited with code"), "{}", sim.reason());
+        }
+    }
+}
+
+#[test]
+fn monitor_sets_the_minimum_uptime_and_the_progress_states_it() {
+    for (monitor_ms, has_health_check, seconds) in
+        [(None, false, 10), (Some(5_000), false, 5), (Some(40_000), true, 40)]
+    {
+        let web = if has_health_check { spec("web:3").with_health_check() } else { spec("web:3") };
+        let web = web.with(|it| it.update.monitor_ms = monitor_ms);
+        let mut sim = update(&[("web", spec("web:1"))], &[("web", web)], 1, Fault::Restarts);
+        let started_at = sim.now();
+        sim.run_for(4);
+        assert_eq!(sim.waits_for("web").unwrap(), format!("its new release to stay up for {seconds} s"));
+        sim.end();
+        let elapsed = (sim.now() - started_at) / 1000;
+        assert!(sim.state() == Done && (seconds..seconds + 7).contains(&elapsed), "{elapsed} s");
+    }
+}
+
+#[test]
+fn a_first_deployment_that_crashes_fails_afterwards_or_within_its_monitor_time() {
+    for (monitor_ms, state) in [(None, Failed), (Some(10_000), RolledBack)] {
+        let web = spec("web:2").with(|it| it.update.monitor_ms = monitor_ms);
+        let mut sim = update(&[], &[("web", web)], 6, Fault::Restarts);
+        until_not_done(&mut sim);
+        assert_eq!(sim.state(), state, "{}", sim.reason());
+    }
+}
+
+#[test]
+fn a_crash_loop_fails_a_deployment_whose_canary_waits_for_traffic() {
+    let specs = |version| {
+        let front = spec(&format!("front:{version}"));
+        let front = if version == 2 { front.canary(CanarySpec::default()) } else { front };
+        [("front", front), ("web", spec(&format!("web:{version}")).with_health_check())]
+    };
+    let mut sim = update(&specs(1), &specs(2), 30, Fault::Restarts);
+    let started_at = sim.now();
+    sim.finish();
+    assert_eq!(sim.state(), RolledBack);
+    assert!(sim.reason().starts_with("web: it exited with code 3 after 3 restarts"), "{}", sim.reason());
+    assert!(sim.now() - started_at < 120_000);
+    assert_eq!([sim.images("front"), sim.images("web")], [["front:1"], ["web:1"]]);
+}
+
+#[test]
+fn an_unsafe_or_unwanted_rollback_is_left_to_a_person() {
+    let (old, new) = (("web", spec("web:1")), ("web", spec("web:2")));
+    let db = |image| ("db", spec(image).volume("data"));
+    let migrate = ("migrate", spec("migrate:1").one_shot());
+    let cases: [(Specs<'_>, Specs<'_>, &str); 5] = [
+        (
+            &[old.clone()],
+            &[("web", spec("web:2").with(|it| it.update.keeps_failed = true))],
+            "failure_action",
+        ),
+        (&[old.clone(), db("db:1")], &[new.clone(), db("db:2")], "a new image of db has written data"),
+        (&[old.clone(), ("cache", spec("cache:1"))], &[new.clone()], "the deployment removed cache"),
+        (&[old], &[new.clone(), migrate], "the one-shot service migrate has run, and its changes remain"),
+        (&[("web", spec("web:1").replicas(0))], &[new], "no release ran before it"),
+    ];
+    for (before, after, blocker) in cases {
+        let mut sim = update(before, after, 120, Fault::Exits(3));
+        sim.set_behavior("migrate:1", Behavior::Job(0));
+        until_not_done(&mut sim);
+        assert_eq!((sim.state(), sim.images("web")), (Failed, vec!["web:2".to_owned()]), "{blocker}");
+        assert!(
+            sim.reason().contains("; not rolled back, because") && sim.reason().contains(blocker),
+            "{}",
+            sim.reason()
+        );
+    }
+}
+
+#[test]
+fn a_failed_deployment_is_done_again_after_working_for_five_minutes() {
+    let mut sim = update(&[], &[("web", spec("web:2").with_health_check())], 20, Fault::Unhealthy);
+    until_not_done(&mut sim);
+    sim.clear_behaviors();
+    sim.run_for(290);
+    assert_eq!(sim.state(), Failed);
+    sim.run_for(20);
+    assert_eq!(sim.state(), Done);
+}
+
+#[test]
+fn completion_an_external_stop_and_a_failure_after_the_watch_leave_the_deployment_done() {
+    for (seconds, code) in [(30, 0), (30, 143), (330, 3)] {
+        let web = spec("web:2").with(|it| it.container.restart = Restart::Never);
+        let mut sim = update(&[("web", spec("web:1"))], &[("web", web)], seconds, Fault::Exits(code));
+        sim.run_for(360);
+        assert_eq!((sim.state(), sim.images("web")), (Done, vec!["web:2".to_owned()]), "code {code}");
+    }
+}
+
+#[test]
+fn a_server_that_exits_with_0_after_done_is_rolled_back() {
+    let web = spec("web:2").with(|it| {
+        it.container.restart = Restart::UnlessCompleted;
+        it.update.replaces_running = true;
+    });
+    let mut sim = update(&[("web", spec("web:1"))], &[("web", web)], 30, Fault::Exits(0));
+    until_not_done(&mut sim);
+    assert_eq!(sim.state(), RolledBack, "{}", sim.reason());
+}
+
+fn fault() -> impl Strategy<Value = Fault> {
+    prop_oneof![Just(Fault::Restarts), Just(Fault::Exits(3)), Just(Fault::Unhealthy)]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(10))]
+
+    #[test]
+    fn every_release_that_fails_while_it_is_watched_is_rolled_back(
+        fault in fault(), seconds in 4..70i64, count in 1..4u32, stop_first: bool, has_health_check: bool,
+    ) {
+        let web = |image| {
+            let web = spec(image).replicas(count).order(if stop_first { Order::StopFirst } else { Order::StartFirst });
+            [("web", if has_health_check { web.with_health_check() } else { web })]
+        };
+        let mut sim = update(&web("web:1"), &web("web:2"), seconds, fault);
+        until_not_done(&mut sim);
+        sim.finish();
+        prop_assert_eq!(sim.state(), RolledBack, "{}", sim.reason());
+        prop_assert_eq!(sim.images("web"), vec!["web:1"; count as usize]);
+    }
+
+    #[test]
+    fn no_release_is_blamed_for_a_host_a_backup_or_a_dependency(
+        fault in fault(), cause in 0..4u8, after in 0..20u32, length in 40..80u32,
+    ) {
+        let specs = |image| match cause {
+            2 => [("db", spec("db:1")), ("web", spec(image).depends_on("db", Condition::Started))],
+            _ => [("db", spec("db:1").volume("data")), ("web", spec(image))],
+        };
+        let mut sim = update(&specs("web:1"), &specs("web:3"), 1, fault);
+        sim.end();
+        sim.run_for(after);
+        sim.set_behavior("web:3", Behavior::FailsAfter(2000, fault));
+        match cause {
+            0 => {
+                // The host's last report shows a replica that is down.
+                sim.set_behavior("web:3", Behavior::FailsAfter(2000, Fault::Exits(3)));
+                sim.steps(1);
+                sim.presence(Presence::Offline);
+            }
+            1 => sim.is_transferring = true,
+            _ => sim.set_behavior("db:1", Behavior::FailsAfter(1, Fault::Exits(1))),
+        }
+        sim.run_for(length);
+        sim.presence(Presence::Online);
+        sim.is_transferring = false;
+        sim.clear_behaviors();
+        sim.run_for(70);
+        prop_assert_eq!((sim.state(), sim.images("web")), (Done, vec!["web:3".to_owned()]), "{}", sim.reason());
+    }
+}
