@@ -16,6 +16,7 @@ pub mod graph;
 pub mod layers;
 mod merge;
 pub mod outline;
+pub mod own_metrics;
 pub mod restore;
 pub mod scrub;
 pub mod secret;

@@ -1,27 +1,23 @@
-//! The Collectors' own metrics: a short window of delivery counts per agent, in memory, for the telemetry gate and
-//! the pipeline graph. `otlp` reads a report and `window` turns cumulative counters into samples. The OTLP/HTTP
-//! endpoint is `configs::own_metrics`, because an assignment decides who may use it.
-
-pub(crate) mod otlp;
-mod window;
+//! The Collectors' own metrics: a window per agent, in memory, for the telemetry gate, the agents' conditions and the
+//! pipeline graph. The OTLP/HTTP endpoint is `configs::own_metrics`, because an assignment decides who may use it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use agent_config::collector::Area;
 use agent_config::effects::Backlog;
-use fleet_model::assignment::delivery::{Baseline, Sample};
+use fleet_api::telemetry::Throughput;
+pub use fleet_model::assignment::delivery::Window;
+use fleet_model::assignment::delivery::{Baseline, Delivery, Reading, Report, Role, Signal};
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use server_base::charts::Chart;
 use server_base::lock;
 use tokio::sync::Notify;
-pub use window::Window;
 
-/// How long samples are kept.
+/// How long the window of a silent agent is kept.
 const RETENTION: Duration = Duration::from_secs(600);
-/// Consecutive failing samples that count as a stall. One slow export does not.
-const STALLED_SAMPLES: usize = 3;
 
 /// The window of each agent that reported within the retention time.
 #[derive(Debug)]
@@ -47,8 +43,21 @@ pub(crate) fn total(rates: impl Iterator<Item = Rates>) -> Option<Rates> {
     rates.reduce(|sum, next| std::array::from_fn(|index| sum[index] + next[index]))
 }
 
+/// A component's rates in the latest report.
+pub fn throughput(window: &Window, area: Area, id: &str, signal: &str) -> Option<Throughput> {
+    let (counts, seconds) = window.reading()?.increase(Role::of(area.as_str())?, id, Signal::of(signal)?)?;
+    let [accepted, refused, sent, failed] =
+        [counts.accepted, counts.refused, counts.sent, counts.failed].map(|count| count as f64 / seconds);
+    Some(Throughput { accepted, refused, sent, failed, queued: counts.queued.unwrap_or(0) })
+}
+
+fn backlogs(window: &Window, now: UnixMillis) -> Option<Vec<Backlog>> {
+    let backlog = |(exporter, is_stuck): (&str, bool)| Backlog { exporter: exporter.to_owned(), is_stuck };
+    Some(window.backlogs(now)?.into_iter().map(backlog).collect())
+}
+
 impl Telemetry {
-    pub(crate) fn record(&self, uid: InstanceUid, report: otlp::Report, now: UnixMillis) {
+    pub(crate) fn record(&self, uid: InstanceUid, report: Report, now: UnixMillis) {
         let (is_first, window) = {
             let mut all = lock(&self.windows);
             (all.is_empty(), all.entry(uid).or_default().clone())
@@ -59,48 +68,47 @@ impl Telemetry {
         }
     }
 
-    /// The sum over this server's agents that are reporting.
-    pub(crate) fn rates(&self, now: UnixMillis) -> Option<Rates> {
-        let windows: Vec<_> = lock(&self.windows).values().cloned().collect();
-        total(windows.iter().filter_map(|window| lock(window).rates(now)))
-    }
-
     pub fn read<R>(&self, uid: InstanceUid, read: impl FnOnce(&Window) -> R) -> Option<R> {
         let window = lock(&self.windows).get(&uid).cloned()?;
         Some(read(&lock(&window)))
     }
 
+    /// Reads every window, without blocking the reports of other agents meanwhile.
+    fn read_all<R>(&self, read: impl Fn(&Window) -> Option<R>) -> Vec<(InstanceUid, R)> {
+        let all: Vec<_> = lock(&self.windows).iter().map(|(uid, window)| (*uid, window.clone())).collect();
+        all.iter().filter_map(|(uid, window)| Some((*uid, read(&lock(window))?))).collect()
+    }
+
+    /// The sum over this server's agents that are reporting.
+    pub(crate) fn rates(&self, now: UnixMillis) -> Option<Rates> {
+        total(self.read_all(|window| window.rates(now)).into_iter().map(|(_, rates)| rates))
+    }
+
     pub(crate) fn baseline(&self, uid: InstanceUid, now: UnixMillis) -> Option<Baseline> {
-        self.read(uid, |window| Baseline::of(window.samples(), now))?
+        self.read(uid, |window| Baseline::of(window, now))?
     }
 
-    /// The latest sample of every agent.
-    pub(crate) fn latest(&self) -> Vec<(InstanceUid, Sample)> {
-        let all = lock(&self.windows);
-        all.iter().filter_map(|(uid, window)| Some((*uid, *lock(window).samples().last()?))).collect()
+    pub(crate) fn reading(&self, uid: InstanceUid) -> Option<Reading> {
+        self.read(uid, |window| window.reading().cloned())?
     }
 
-    /// The agents with an exporter that, in each of its latest samples, sent nothing from its queue or dropped more than
-    /// it sent.
-    pub(crate) fn stalled(&self, limit: usize) -> Vec<InstanceUid> {
-        let is_stalled = |window: &Window| {
-            let failing = |it: &Sample| it.exporters.stalled | it.exporters.losing;
-            let latest = window.samples().last_chunk::<STALLED_SAMPLES>();
-            latest.is_some_and(|samples| samples.iter().fold(u64::MAX, |all, it| all & failing(it)) != 0)
-        };
-        lock(&self.windows)
-            .iter()
-            .filter(|(_, window)| is_stalled(&lock(window)))
-            .map(|(uid, _)| *uid)
-            .take(limit)
-            .collect()
+    pub(crate) fn readings(&self) -> Vec<(InstanceUid, Reading)> {
+        self.read_all(|window| window.reading().cloned())
+    }
+
+    /// Whether an agent delivers; `None` if this server has no metrics of it.
+    pub fn delivery(&self, uid: InstanceUid, now: UnixMillis) -> Option<Delivery> {
+        Some(self.reading(uid)?.delivery(now))
+    }
+
+    /// An agent's queues that do not drain; `None` if that is unknown.
+    pub(crate) fn backlogs_of(&self, uid: InstanceUid, now: UnixMillis) -> Option<Vec<Backlog>> {
+        self.read(uid, |window| backlogs(window, now))?
     }
 
     /// The agents with queues that do not drain.
     pub(crate) fn backlogs(&self, now: UnixMillis) -> Vec<(InstanceUid, Vec<Backlog>)> {
-        let all = lock(&self.windows);
-        let found = all.iter().filter_map(|(uid, window)| Some((*uid, lock(window).backlogs(now)?)));
-        found.filter(|(_, backlogs)| !backlogs.is_empty()).collect()
+        self.read_all(|window| backlogs(window, now).filter(|found| !found.is_empty()))
     }
 
     /// Forgets agents that have stopped reporting.

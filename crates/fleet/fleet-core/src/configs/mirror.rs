@@ -211,13 +211,11 @@ impl Configs {
                 if desired.and_then(|it| it.assignment()) != Some(id) && plan.grant(id, uid).is_none() {
                     return;
                 }
-                observed.collects = observed.collects.filter(|_| {
+                observed.is_collected = observed.is_collected.filter(|_| {
                     desired.and_then(|it| it.revision()) == assignment.target || plan.grant(id, uid).is_some()
                 });
-                observed.latest =
-                    self.telemetry.read(uid, |window| window.samples().last().copied()).flatten();
                 if before.remove(&(id, uid)).as_ref() != Some(&observed) || is_full {
-                    changed.push((id, Uid(uid), Some(self.with_samples(uid, observed.clone()))));
+                    changed.push((id, Uid(uid), Some(observed.clone())));
                 }
                 sent.agents.insert((id, uid), observed);
             });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fleet_model::assignment::ApplyStatus;
-use fleet_model::assignment::delivery::Sample;
+use fleet_model::assignment::delivery::Reading;
 use fleet_model::assignment::rollout::Incarnation;
 use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::{Assignment, Slot};
@@ -29,11 +29,13 @@ pub(crate) struct Observed {
     /// Start of the session. If an agent has two sessions, the later one wins.
     pub(crate) since: UnixMillis,
     session: u64,
+    /// Whether it has described itself in this session. Until then, it has no assignments.
+    #[serde(default)]
+    pub(crate) is_described: bool,
     /// Whether its own metrics are collected. `None` if not requested, or if it has not described itself yet.
-    pub(crate) collects: Option<bool>,
-    pub(crate) samples: Vec<Sample>,
-    /// Its latest sample; set only in a mirror.
-    pub(crate) latest: Option<Sample>,
+    pub(crate) is_collected: Option<bool>,
+    /// Its latest own metrics, if requested.
+    pub(crate) reading: Option<Reading>,
 }
 
 impl Observed {
@@ -48,12 +50,11 @@ impl Observed {
 }
 
 impl Configs {
-    /// Observes a local agent, without its samples. `measured` is whether a telemetry gate checks it.
+    /// Observes a local agent. `measured` is whether a telemetry gate checks it.
     pub(super) fn observe_local(&self, agent: &LiveAgent, slot: Slot, measured: bool) -> Observed {
         let data = agent.data();
         let gap = data.cadence().gap.estimate();
-        // Until a reconnected agent has described itself, it has no assignments.
-        let measured = measured && agent.read(|session| session.part(Part::Description).is_some());
+        let is_described = agent.read(|session| session.part(Part::Description).is_some());
         Observed {
             slot_status: self.slot_status(agent, slot),
             healthy: data.health(),
@@ -63,19 +64,10 @@ impl Configs {
             started: data.started(),
             since: data.since(),
             session: data.session(),
-            collects: measured.then(|| self.collects_metrics_of(agent)),
-            samples: Vec::new(),
-            latest: None,
+            is_described,
+            is_collected: (measured && is_described).then(|| self.collects_metrics_of(agent)),
+            reading: measured.then(|| self.telemetry.reading(agent.instance_uid())).flatten(),
         }
-    }
-
-    /// Adds the samples of an agent on this server, if they are collected.
-    pub(super) fn with_samples(&self, uid: InstanceUid, mut observed: Observed) -> Observed {
-        if observed.collects == Some(true) {
-            observed.samples =
-                self.telemetry.read(uid, |window| window.samples().to_vec()).unwrap_or_default();
-        }
-        observed
     }
 
     /// An agent on any server; `None` if it is not connected.
@@ -86,10 +78,8 @@ impl Configs {
         uid: InstanceUid,
         measured: bool,
     ) -> Option<Observed> {
-        let local = server
-            .agents()
-            .get(uid)
-            .map(|agent| self.with_samples(uid, self.observe_local(&agent, assignment.slot, measured)));
+        let local =
+            server.agents().get(uid).map(|agent| self.observe_local(&agent, assignment.slot, measured));
         local.into_iter().chain(self.mirror.get(assignment.id, uid)).max_by_key(|observed| observed.since)
     }
 

@@ -17,7 +17,6 @@ use super::{Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{SHORT_TIMEOUT, Uid, route};
 use crate::runtime::OPAMP_PATH;
-use crate::telemetry::otlp::Report;
 
 /// Below the OpAMP path, so that a proxy that forwards one forwards both.
 const PATH: &str = "/metrics";
@@ -59,7 +58,7 @@ pub(super) fn destination(
 
 impl Configs {
     /// Whether an agent's metrics reach this server, directly or relayed.
-    pub(super) fn collects_metrics_of(&self, agent: &LiveAgent) -> bool {
+    pub(crate) fn collects_metrics_of(&self, agent: &LiveAgent) -> bool {
         agent.data().relays_metrics.load(Ordering::Relaxed) || self.offers_endpoint_to(agent)
     }
 
@@ -120,7 +119,8 @@ fn record(configs: &Configs, uid: InstanceUid, body: &[u8]) -> Result<(), Upload
     {
         return Ok(());
     }
-    let report = Report::decode(body).ok_or((StatusCode::BAD_REQUEST, "invalid OTLP metrics export"))?;
+    let report = agent_config::own_metrics::decode(body)
+        .ok_or((StatusCode::BAD_REQUEST, "invalid OTLP metrics export"))?;
     telemetry.record(uid, report, now);
     Ok(())
 }

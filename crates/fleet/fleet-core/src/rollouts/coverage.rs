@@ -1,10 +1,11 @@
 //! Gate coverage: how a revision affects a Collector's own metrics, and how many agents each gate would cover.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_config::{ConfigFiles, document, yaml};
-use fleet_model::assignment::delivery::Baseline;
+use fleet_model::assignment::delivery::{Baseline, Expectations};
 use fleet_model::assignment::rollout::Coverage;
 use fleet_model::{Assignment, Slot};
 use model::document::tree::Node;
@@ -21,7 +22,7 @@ use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::route;
 use crate::plan::{Plan, to_config_files};
 
-/// Maximum buffering time. Together with the time that a symptom must last, it must fit in the samples kept in memory.
+/// The longest buffering time or scrape interval that the gate waits for.
 const MAX_HOLD: Duration = Duration::from_secs(480);
 
 /// Settings that make components buffer data, by section and component ID prefix.
@@ -39,6 +40,9 @@ const BUFFER_SETTINGS: [(&str, &str, &[&str]); 6] = [
 pub(super) struct Effects {
     /// How long it may buffer data by design.
     hold: Duration,
+    /// Its longest scrape interval.
+    #[serde(default)]
+    scrape: Duration,
     /// Under any supervisor but Muster's, its readers replace the one that reports to the server.
     has_readers: bool,
     disables_metrics: bool,
@@ -46,9 +50,7 @@ pub(super) struct Effects {
 
 impl Effects {
     fn of(files: Option<&ConfigFiles>) -> Self {
-        let trees = files.into_iter().flat_map(ConfigFiles::in_merge_order);
-        let trees = trees.filter_map(|file| yaml::parse(file.body.as_bytes()).ok()?);
-        let Some(root) = document::merge(trees) else { return Self::default() };
+        let Some(root) = merged(files) else { return Self::default() };
         let longest = |(section, kind, path): (&str, &str, &[&str])| {
             let components = root.at(&[section])?.entries().iter().filter(|one| one.key.starts_with(kind));
             components
@@ -58,6 +60,7 @@ impl Effects {
         let metrics = |key| root.at(&["service", "telemetry", "metrics", key]);
         Self {
             hold: BUFFER_SETTINGS.into_iter().filter_map(longest).sum(),
+            scrape: root.at(&["receivers"]).and_then(longest_scrape).unwrap_or_default().min(MAX_HOLD),
             has_readers: metrics("readers").is_some(),
             disables_metrics: metrics("level")
                 .and_then(Node::text)
@@ -71,11 +74,41 @@ impl Effects {
     }
 }
 
-/// Returns how long an assignment's agents may buffer data, under its revision and any that they run alongside it.
-pub(super) fn hold(plan: &Plan, assignment: &Assignment) -> Duration {
+fn merged(files: Option<&ConfigFiles>) -> Option<Arc<Node>> {
+    let files = files.into_iter().flat_map(ConfigFiles::in_merge_order);
+    document::merge(files.filter_map(|file| yaml::parse(file.body.as_bytes()).ok()?))
+}
+
+/// Whether an assignment's goal has the same exporters as its settled revision, and the same extensions, which
+/// authenticate them.
+fn keeps_exporters(plan: &Plan, assignment: &Assignment) -> bool {
+    let roots = [assignment.settled, assignment.goal()].map(|id| merged(plan.revision(id?)?.files.as_ref()));
+    let [Some(old), Some(new)] = roots else { return false };
+    assignment.settled != assignment.goal()
+        && ["exporters", "extensions"].into_iter().all(|section| match (old.get(section), new.get(section)) {
+            (Some(old), Some(new)) => old.is_equivalent(new),
+            (old, new) => old.is_none() && new.is_none(),
+        })
+}
+
+/// The longest scrape interval that is set anywhere in a node. Prometheus sets it per job.
+fn longest_scrape(node: &Node) -> Option<Duration> {
+    let set =
+        ["collection_interval", "scrape_interval"].map(|key| model::duration::parse(node.get(key)?.text()?));
+    let children = node.entries().iter().map(|entry| &entry.value).chain(node.items());
+    children.map(|child| longest_scrape(child)).chain(set).max().flatten()
+}
+
+/// What the gate expects of an assignment's revision. Those that its agents run alongside it may buffer data too.
+pub(super) fn expectations(plan: &Plan, assignment: &Assignment) -> Expectations {
     let others = plan.assignments().iter().filter(|one| one.slot != assignment.slot);
     let others = others.map(|one| Effects::of_goal(plan, one).hold).max().unwrap_or_default();
-    (Effects::of_goal(plan, assignment).hold + others).min(MAX_HOLD)
+    let own = Effects::of_goal(plan, assignment);
+    Expectations {
+        hold: (own.hold + others).min(MAX_HOLD),
+        scrape: own.scrape,
+        keeps_exporters: keeps_exporters(plan, assignment),
+    }
 }
 
 /// Request for a server's gate coverage over the connected agents that a rollout would reach.
@@ -91,9 +124,11 @@ pub(crate) struct CoverageRequest {
 impl Configs {
     /// Returns an agent's delivery baseline, if its metrics will still arrive after the update.
     pub(super) fn delivery(&self, agent: &LiveAgent, effects: Effects) -> Option<Baseline> {
-        let is_replaced = effects.has_readers && !agent.data().relays_metrics.load(Ordering::Relaxed);
+        let (is_relayed, now) = (agent.data().relays_metrics.load(Ordering::Relaxed), clock::now());
+        let is_replaced = effects.has_readers && !is_relayed;
         self.telemetry
-            .baseline(agent.instance_uid(), clock::now())
+            .baseline(agent.instance_uid(), now)
+            .or_else(|| is_relayed.then(|| Baseline::blank(now)))
             .filter(|_| !is_replaced && !effects.disables_metrics)
     }
 
@@ -145,6 +180,7 @@ impl Configs {
                         health: (data.health() == Some(true)).into(),
                         components: (is_healthy && data.unhealthy_components().is_some()).into(),
                         telemetry: (is_healthy && configs.delivery(agent, survey.effects).is_some()).into(),
+                        unjudged: 0,
                         validation: data.validates.load(Ordering::Relaxed).into(),
                     });
                 }

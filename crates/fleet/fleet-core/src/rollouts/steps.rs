@@ -1,17 +1,19 @@
 //! The changes made by rollout steps, and their audit entries and log messages.
 
-use fleet_model::assignment::delivery::{SIGNALS, Scope, Verdict, bit};
+use fleet_model::assignment::delivery::bit;
 use fleet_model::assignment::rollout::{APPLY_TIMEOUT, RESTART_LOOP};
 use fleet_model::assignment::strategy::OnFailure;
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind};
 use fleet_model::health::unhealthy_components;
 use fleet_model::{Assignment, AssignmentState};
 use fleet_store::AssignmentChange;
+use model::alert::Owner;
+use model::alert::event::{Event, Rollout};
+use model::scope::required_labels;
 use model::{AssignmentId, RevisionId, UnixMillis};
 use opamp_proto::wire::{ComponentHealth, Message as _};
 use opamp_proto::{InstanceUid, Part};
 use serde_json::json;
-use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, StoreError};
 
 use super::Rollouts;
@@ -52,12 +54,8 @@ impl Rollouts {
             FaultKind::RestartLoop => format!("it restarted {RESTART_LOOP} times after the update"),
             FaultKind::Disconnected => "it disconnected after the update and has not come back".to_owned(),
             FaultKind::Telemetry => {
-                match rollout.zip(fault.agent).and_then(|(rollout, uid)| rollout.verdict(uid)) {
-                    Some(Verdict::Failing(symptom, scope)) => {
-                        symptom.describe().to_owned() + &self.scope_name(fault.agent, scope)
-                    }
-                    _ => "it stopped delivering".to_owned(),
-                }
+                let reason = rollout.zip(fault.agent).and_then(|(rollout, uid)| rollout.delivery_fault(uid));
+                sanitize_text(reason.as_deref().unwrap_or("it stopped delivering"))
             }
             _ => self.describe_timeout(assignment.id, fault.agent),
         });
@@ -71,8 +69,10 @@ impl Rollouts {
         let revert = assignment.rollout_strategy.on_failure == Some(OnFailure::Rollback)
             && assignment.settled != assignment.target;
         let state = if revert { AssignmentState::RollingBack } else { AssignmentState::Paused };
-        let updated =
+        let measured = rollout.filter(|_| fault.kind == FaultKind::Telemetry);
+        let mut updated =
             Assignment { state, pause: Some(Fault { text, ..fault }), updated_at: now, ..assignment.clone() };
+        updated.record_mut().observed_drop = measured.map(|it| it.observed_drop()).unwrap_or_default();
         Ok(AssignmentChange { revert, event: event(plan, &updated), ..AssignmentChange::of(updated) })
     }
 
@@ -92,20 +92,6 @@ impl Rollouts {
         let mut paths = health.iter().filter(|root| root.healthy).flat_map(unhealthy_components);
         let path = paths.find(|path| bit(&[path]) & before == 0);
         Ok(path.map(|path| sanitize_text(&format!("its component {path} became unhealthy"))))
-    }
-
-    /// The signal or exporter in parentheses. Only the server that holds an agent knows its exporters.
-    fn scope_name(&self, agent: Option<InstanceUid>, scope: Scope) -> String {
-        let name = match scope {
-            Scope::Agent => None,
-            Scope::Signal(index) => Some(SIGNALS[index].to_owned()),
-            Scope::Exporter(bit) => agent.and_then(|uid| {
-                self.configs
-                    .telemetry
-                    .read(uid, |it| it.exporter(bit).map(|(id, signal)| format!("{signal} to {id}")))?
-            }),
-        };
-        name.map(|name| format!(" ({})", sanitize_text(&name))).unwrap_or_default()
     }
 
     /// Describes the agents that disconnected, by name.
@@ -150,20 +136,19 @@ impl Rollouts {
     }
 }
 
-/// Builds the webhook event for a stopped rollout.
+/// Builds the event for a rollout that has stopped, or else asks for approval.
 pub(super) fn event(plan: &Plan, assignment: &Assignment) -> Option<Event> {
-    let (loaded, fault) = (plan.revision(assignment.target?)?, assignment.pause.as_ref()?);
-    let (kind, summary) = match assignment.state {
-        AssignmentState::RollingBack => (EventKind::RolloutRolledBack, "rolled back"),
-        _ => (EventKind::RolloutPaused, "paused"),
-    };
-    let (name, revision) = (&loaded.config, loaded.number);
-    let reason = format!("{}: {}", fault.kind.as_str(), plan.secrets.mask(&fault.text));
-    Some(Event {
-        kind,
-        text: format!("Rollout of {name} revision {revision} {summary}: {reason}"),
-        data: json!({ "assignment": assignment.id.to_string(), "name": name, "revision": revision, "reason": reason }),
-    })
+    let loaded = plan.revision(assignment.target?)?;
+    let owner = Owner::Assignment(loaded.config.clone(), required_labels(&assignment.selector, false));
+    let rollout = Rollout { assignment: assignment.id, name: &loaded.config, revision: loaded.number, owner };
+    let Some(fault) = &assignment.pause else { return Some(Event::rollout_awaiting_approval(rollout)) };
+    let is_rolled_back = assignment.state == AssignmentState::RollingBack;
+    Some(Event::rollout_stopped(
+        rollout,
+        is_rolled_back,
+        fault.kind.as_str(),
+        &plan.secrets.mask(&fault.text),
+    ))
 }
 
 pub(super) fn finish(assignment: &Assignment, target: RevisionId, now: UnixMillis) -> AssignmentChange {

@@ -22,7 +22,7 @@ impl Rollouts {
         let statuses: HashMap<_, _> =
             self.running.iter().map(|(id, (_, rollout))| (*id, rollout.status(now))).collect();
         let before = std::mem::replace(&mut *lock(&self.configs.statuses), statuses.clone());
-        let phase = |status: &Status| status.phase.map(Phase::as_str);
+        let phase = |status: &Status| (status.phase.map(Phase::as_str), status.doubt);
         let changed = statuses.iter().filter(|(id, status)| before.get(id).map(phase) != Some(phase(status)));
         let changed: Vec<AssignmentId> = changed.map(|(id, _)| *id).collect();
         if !changed.is_empty() {

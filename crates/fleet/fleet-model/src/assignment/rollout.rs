@@ -94,11 +94,21 @@ impl Phase {
     }
 }
 
+/// Why the telemetry gate holds a stage after its soak time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Doubt {
+    /// A shared outage could hide a fault of the revision.
+    Outage,
+    /// A scrape or batch is awaited.
+    Traffic,
+}
+
 /// Progress of a rollout.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Status {
     /// `None` once the stage has passed.
     pub phase: Option<Phase>,
+    pub doubt: Option<Doubt>,
     /// Agents that were released.
     pub released: u64,
     /// Those that run the revision and have passed every gate so far.
@@ -125,6 +135,8 @@ pub struct Coverage {
     pub components: u64,
     /// Agents whose telemetry delivery is checked.
     pub telemetry: u64,
+    /// Agents that the telemetry gate watches, but could not judge. `telemetry` does not count them.
+    pub unjudged: u64,
     /// In a plan, those that can validate the revision first. Later, those that did.
     pub validation: u64,
 }
@@ -138,6 +150,7 @@ impl Coverage {
             health: self.health + other.health,
             components: self.components + other.components,
             telemetry: self.telemetry + other.telemetry,
+            unjudged: self.unjudged + other.unjudged,
             validation: self.validation + other.validation,
         }
     }

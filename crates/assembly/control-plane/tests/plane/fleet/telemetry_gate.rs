@@ -1,5 +1,7 @@
-//! The server as the destination of agents' own metrics: the offer, authorization, and the pipeline graph. The gate
-//! itself is tested on a virtual clock in `fleet-model`, and with real Collectors in interop/tests/test_rollouts.py.
+//! The server as the destination of agents' own metrics: the offer, authorization, the pipeline graph and the telemetry
+//! gate. `fleet-model` tests the gate with default timers, and interop/tests/test_gates.py with real Collectors.
+
+mod rollouts;
 
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};

@@ -1,241 +1,295 @@
-//! The telemetry gate on a virtual clock. Agents report every 10 s and are updated after the fifth report.
+//! The telemetry gate, in whole rollouts over model Collectors on a virtual clock.
 
-use proptest::prelude::*;
+mod collector;
+mod fleet;
+mod seeded;
+mod window;
+
+use std::ops::Range;
+
+use collector::{Flaw, Outage, Pipeline, Traffic, at};
+use fleet::{End, Outcome, Scenario};
+use proptest::prelude::{any, prop, prop_assert, proptest};
 
 use super::*;
+use crate::assignment::rollout::Doubt;
+use crate::assignment::strategy::VolumeDrop;
 
-/// Accepted, sent, lost, stalled.
-type Counts = (u32, u32, u32, bool);
+const LOGS: Pipeline = Pipeline::new(Signal::Logs, "filelog", "otlp", Traffic::Steady);
+const SHOP: Pipeline = Pipeline::new(Signal::Logs, "filelog/shop", "otlp/shop", Traffic::Steady);
+const IDLE: Pipeline = Pipeline::new(Signal::Traces, "otlp", "otlp", Traffic::Idle);
+const FOR_EVER: i64 = i64::MAX;
 
-const HEALTHY: Counts = (100, 100, 0, false);
-const QUIET: Counts = (0, 0, 0, false);
-const DEAD_ENDPOINT: Counts = (100, 0, 0, true);
-const LOGS: Scope = Scope::Signal(2);
-const EXPORTER: Scope = Scope::Exporter(1);
-const UPDATED: UnixMillis = UnixMillis(50_000);
+const fn scraped(interval: i64) -> Pipeline {
+    Pipeline::new(Signal::Metrics, "hostmetrics", "otlp/metrics", Traffic::Scraped(interval))
+}
 
-fn samples(counts: impl IntoIterator<Item = Counts>) -> Vec<Sample> {
-    let sample = |((accepted, sent, lost, stalled), number): (Counts, i64)| Sample {
-        from: UnixMillis(number * 10_000),
-        to: UnixMillis(number * 10_000 + 10_000),
-        signals: [Flow::default(), Flow::default(), Flow { accepted, sent, lost }, Flow::default()],
-        exporters: Exporters { stalled: stalled.into(), ..Exporters::default() },
+fn outage(seconds: Range<i64>) -> Outage {
+    Outage { seconds, is_permanent: false }
+}
+
+#[track_caller]
+fn assert_ends(scenario: &Scenario, end: &End) -> Outcome {
+    let outcome = scenario.run();
+    assert_eq!(outcome.end, *end, "{outcome:?} of {scenario:?}");
+    outcome
+}
+
+/// Checks that the first stage is rolled back, for a reason that ends like this.
+#[track_caller]
+fn assert_rolled_back(scenario: &Scenario, reason: &str) -> Outcome {
+    let outcome = scenario.run();
+    let is_named = matches!(&outcome.end, End::RolledBack(text) if text.ends_with(reason));
+    assert!(is_named && outcome.released == 1, "{outcome:?} of {scenario:?}");
+    outcome
+}
+
+#[test]
+fn a_wrong_key_is_rolled_back_under_any_traffic_beside_a_steady_pipeline() {
+    for (traffic, within) in [
+        (Traffic::Steady, 70),
+        (Traffic::Scraped(30), 100),
+        (Traffic::Scraped(60), 160),
+        (Traffic::Bursty(60), 900),
+    ] {
+        for (agents, history) in [(1, 600), (2, 600), (2, 15), (2, 0)] {
+            let pipeline = Pipeline { traffic, ..scraped(0) };
+            let scenario = Scenario::new(&[LOGS, pipeline], &[LOGS, pipeline.with(Flaw::WrongKey)]);
+            let scenario = Scenario { agents, history, ..scenario };
+            let outcome = assert_rolled_back(&scenario, "requests fail (metrics to otlp/metrics)");
+            assert!(outcome.second <= within, "{outcome:?} of {scenario:?}");
+        }
+    }
+}
+
+#[test]
+fn retries_do_not_hide_a_dead_endpoint() {
+    for pipeline in
+        [LOGS, scraped(60), Pipeline { has_queue: false, ..LOGS }, Pipeline { batch: 120, ..LOGS }]
+    {
+        let scenario = Scenario::new(&[SHOP, pipeline], &[SHOP, pipeline.with(Flaw::DeadEndpoint)]);
+        let outcome = assert_rolled_back(
+            &scenario,
+            &format!("sends none ({} to {})", pipeline.signal.as_str(), pipeline.exporter),
+        );
+        assert!(outcome.second <= 180 + 2 * pipeline.batch, "{outcome:?} of {scenario:?}");
+    }
+}
+
+#[test]
+fn a_new_or_renamed_exporter_must_deliver() {
+    let renamed = Pipeline { exporter: "otlp/new", ..scraped(60) };
+    for before in [&[LOGS, scraped(60)][..], &[LOGS]] {
+        assert_ends(&Scenario::new(before, &[LOGS, renamed]), &End::Done);
+        assert_rolled_back(
+            &Scenario::new(before, &[LOGS, renamed.with(Flaw::WrongKey)]),
+            "(metrics to otlp/new)",
+        );
+    }
+    assert_ends(&Scenario::new(&[LOGS], &[LOGS, renamed.with(Flaw::NoInput)]), &End::NotJudged);
+}
+
+#[test]
+fn a_lost_pipeline_is_rolled_back() {
+    let no_input = scraped(60).with(Flaw::NoInput);
+    for (lost, after, reason) in [
+        (scraped(60), &[LOGS][..], "a pipeline is gone (metrics to otlp/metrics)"),
+        (scraped(60), &[LOGS, no_input], "a receiver no longer gets data (metrics from hostmetrics)"),
+        (SHOP, &[LOGS], "a receiver no longer gets data (logs from filelog/shop)"),
+        (SHOP, &[LOGS, SHOP.with(Flaw::DropsAll)], "an exporter no longer gets data (logs to otlp/shop)"),
+        (scraped(60), &[LOGS, Pipeline { exporter: "debug", ..scraped(60) }], "(metrics to otlp/metrics)"),
+    ] {
+        let outcome = assert_rolled_back(&Scenario::new(&[LOGS, lost], after), reason);
+        assert!(outcome.second <= 160 && outcome.observed_drop.0[lost.signal as usize] == 100, "{outcome:?}");
+    }
+    let young = Scenario { history: 15, ..Scenario::new(&[LOGS, scraped(60)], &[LOGS]) };
+    assert_eq!(assert_rolled_back(&young, "a pipeline is gone (metrics to otlp/metrics)").second, 80);
+    let young = Scenario { history: 45, ..Scenario::new(&[LOGS, SHOP], &[LOGS]) };
+    assert_eq!(assert_rolled_back(&young, "(logs from filelog/shop)").second, WAIT_LIMIT.as_secs() as i64);
+}
+
+#[test]
+fn ordinary_changes_pass_without_delay() {
+    let before = [LOGS, scraped(30), IDLE];
+    for changed in [
+        scraped(30),
+        scraped(300),
+        Pipeline { kept: 20, ..scraped(30) },
+        Pipeline { receiver: "host_metrics", ..scraped(30) },
+        Pipeline { exporter: "otlp_http", has_queue: false, ..scraped(30) },
+    ] {
+        let outcome = assert_ends(&Scenario::new(&before, &[LOGS, changed, IDLE]), &End::Done);
+        assert!(outcome.second <= 90, "{outcome:?} with {changed:?}");
+    }
+    assert_ends(&Scenario::new(&[LOGS, SHOP], &[LOGS, Pipeline { exporter: "debug", ..SHOP }]), &End::Done);
+}
+
+#[test]
+fn long_batches_are_waited_for() {
+    let outcome = assert_ends(&Scenario::new(&[LOGS], &[Pipeline { batch: 120, ..LOGS }]), &End::Done);
+    assert_eq!(outcome.second, 240);
+}
+
+#[test]
+fn an_accepted_drop_is_a_bound_for_one_signal() {
+    let sampled = Scenario::new(&[LOGS, scraped(30)], &[Pipeline { kept: 4, ..LOGS }, scraped(30)]);
+    let drop = assert_rolled_back(&sampled, "of the expected volume (logs)").observed_drop;
+    assert_eq!(drop, VolumeDrop([0, 0, 96, 0]));
+    let retry = |after: &[Pipeline], drop| Scenario {
+        accepted_drop: Some(drop),
+        after: after.to_vec(),
+        ..sampled.clone()
     };
-    counts.into_iter().zip(0..).map(sample).collect()
-}
-
-fn verdict_at(before: [Counts; 5], after: &[Counts], other: Counts, delay: u64) -> Verdict {
-    let all = samples(before.into_iter().chain(after.iter().copied()));
-    let now = all.last().unwrap().to.after(Duration::from_secs(delay));
-    let mut others = ControlGroup::default();
-    others.add(&Sample { from: now.before(Duration::from_secs(10)), to: now, ..samples([other])[0] }, now);
-    Baseline::of(&all[..5], UPDATED).unwrap().evaluate(&all, update(0), &others, now)
-}
-
-fn update(hold: u64) -> Update {
-    let (confirm, hold) = (Duration::from_secs(30), Duration::from_secs(hold));
-    Update { released: UPDATED, applied: UPDATED, pending_since: UPDATED, confirm, hold }
-}
-
-/// The verdict after each report. `shape` gets every sample with its number; the first after the update is 0.
-fn verdicts(reports: usize, hold: u64, shape: impl Fn(&mut Sample, i64)) -> Vec<Verdict> {
-    let mut all = samples(vec![HEALTHY; 5 + reports]);
-    all.iter_mut().zip(-5..).for_each(|(sample, number)| shape(sample, number));
-    let baseline = Baseline::of(&all[..5], UPDATED).unwrap();
-    let evaluate =
-        |last: usize| baseline.evaluate(&all[..=last], update(hold), &ControlGroup::default(), all[last].to);
-    (5..all.len()).map(evaluate).collect()
-}
-
-fn verdict(before: Counts, after: &[Counts]) -> Verdict {
-    verdict_at([before; 5], after, HEALTHY, 0)
+    assert_ends(&retry(&sampled.after, drop), &End::Done);
+    assert_rolled_back(&retry(&[LOGS.with(Flaw::DropsAll), scraped(30)], drop), ")");
+    let all_logs = VolumeDrop([0, 0, 100, 0]);
+    assert_ends(&retry(&[scraped(30)], all_logs), &End::Done);
+    assert_rolled_back(&retry(&[], all_logs), "(metrics to otlp/metrics)");
+    let outcome =
+        assert_rolled_back(&retry(&[LOGS.with(Flaw::WrongKey), scraped(30)], all_logs), "(logs to otlp)");
+    assert_eq!(outcome.observed_drop, VolumeDrop::default());
 }
 
 #[test]
-fn each_symptom_fails_once_confirmed() {
-    for (after, symptom, scope) in [
-        (DEAD_ENDPOINT, Symptom::Stalled, EXPORTER),
-        ((100, 100, 0, true), Symptom::Stalled, EXPORTER),
-        ((100, 0, 100, false), Symptom::Loss, LOGS),
-        ((70, 70, 30, false), Symptom::Loss, LOGS),
-        ((100, 5, 0, false), Symptom::Undelivered, LOGS),
-        (QUIET, Symptom::Idle, LOGS),
-    ] {
-        assert_eq!(verdict(HEALTHY, &[after; 2]), Verdict::Pending, "{symptom:?}");
-        assert_eq!(verdict(HEALTHY, &[after; 3]), Verdict::Failing(symptom, scope));
-        assert_eq!(
-            verdict(HEALTHY, &[HEALTHY, HEALTHY, after, after, after]),
-            Verdict::Failing(symptom, scope),
-            "late"
-        );
-        assert_eq!(
-            verdict(HEALTHY, &[after, after, HEALTHY]),
-            Verdict::Delivering,
-            "a slow start: {symptom:?}"
-        );
-    }
-}
-
-#[test]
-fn filtering_and_less_traffic_are_not_failures() {
-    assert_eq!(verdict(HEALTHY, &[(100, 20, 0, false); 6]), Verdict::Delivering);
-    assert_eq!(verdict(HEALTHY, &[(1, 1, 0, false); 6]), Verdict::Delivering);
-    assert_eq!(verdict(QUIET, &[QUIET]), Verdict::Delivering);
-}
-
-#[test]
-fn preexisting_failures_are_ignored() {
-    for broken in [DEAD_ENDPOINT, (100, 50, 50, false), (100, 0, 0, false)] {
-        assert_eq!(verdict(broken, &[broken; 6]), Verdict::Delivering, "{broken:?}");
-    }
-}
-
-#[test]
-fn sporadic_traffic_is_waited_for_and_gaps_do_not_hide_a_failure() {
-    let (before, dropped) = ([HEALTHY, QUIET, QUIET, HEALTHY, QUIET], (100, 0, 100, false));
-    assert_eq!(verdict_at(before, &[QUIET; 2], HEALTHY, 0), Verdict::Pending);
-    assert_eq!(verdict_at(before, &[QUIET; 3], HEALTHY, 0), Verdict::Delivering);
-    assert_eq!(
-        verdict_at(before, &[dropped, QUIET, dropped], HEALTHY, 0),
-        Verdict::Failing(Symptom::Loss, LOGS)
+fn an_agent_without_traffic_is_not_judged() {
+    assert_ends(&Scenario::new(&[IDLE], &[IDLE.with(Flaw::WrongKey)]), &End::NotJudged);
+    let idle_canary = Scenario { canary_before: Some(vec![IDLE]), ..Scenario::new(&[LOGS], &[IDLE]) };
+    assert_ends(
+        &Scenario { outage: outage(-50..FOR_EVER), ..idle_canary },
+        &End::Waiting(Some(Doubt::Outage)),
     );
+    let rare = Pipeline { traffic: Traffic::Scraped(9999), ..SHOP };
+    let after = [LOGS, Pipeline { traffic: Traffic::Idle, ..SHOP }];
+    let silent = Scenario { history: 60, agents: 1, ..Scenario::new(&[LOGS, rare], &after) };
+    assert_eq!(assert_ends(&silent, &End::NotJudged).second, WAIT_LIMIT.as_secs() as i64);
 }
 
 #[test]
-fn shared_outage_holds_the_rollout_and_shared_idleness_does_not() {
-    assert_eq!(verdict_at([HEALTHY; 5], &[DEAD_ENDPOINT; 20], (100, 0, 100, false), 0), Verdict::Pending);
-    assert_eq!(verdict_at([HEALTHY; 5], &[QUIET; 20], QUIET, 0), Verdict::Delivering);
-    assert_eq!(
-        verdict_at([HEALTHY; 5], &[DEAD_ENDPOINT; 3], QUIET, 0),
-        Verdict::Failing(Symptom::Stalled, EXPORTER)
-    );
-}
-
-#[test]
-fn reports_from_before_the_update_prove_nothing_and_silence_fails() {
-    assert_eq!(verdict_at([HEALTHY; 5], &[], HEALTHY, 45), Verdict::Pending);
-    assert_eq!(verdict_at([HEALTHY; 5], &[], HEALTHY, 46), Verdict::Failing(Symptom::Silent, Scope::Agent));
-    assert_eq!(Baseline::of(&samples([HEALTHY]), UnixMillis(56_000)), None);
-    assert_eq!(Baseline::of(&[], UPDATED), None);
-}
-
-#[test]
-fn a_signal_that_is_dropped_fails_while_the_others_flow() {
-    let results = verdicts(3, 0, |sample, number| {
-        sample.signals[0] = Flow { accepted: 23, sent: 23, lost: 0 };
-        sample.signals[2] = Flow { accepted: 77, sent: if number < 0 { 77 } else { 0 }, lost: 0 };
-    });
-    assert_eq!(results, [Verdict::Pending, Verdict::Pending, Verdict::Failing(Symptom::Undelivered, LOGS)]);
-}
-
-#[test]
-fn an_exporter_fails_beside_one_that_works_and_one_that_was_broken() {
-    let before = Exporters { sending: 1 | 2, stalled: 4, losing: 8, starved: 16 };
-    for (after, symptom) in [
-        (Exporters { stalled: 4 | 1, ..before }, Symptom::Stalled),
-        (Exporters { losing: 8 | 1, ..before }, Symptom::Loss),
-        (Exporters { starved: 16 | 1, ..before }, Symptom::Starved),
-    ] {
-        let after = Exporters { sending: 2, ..after };
-        let results =
-            verdicts(3, 0, |sample, number| sample.exporters = if number < 0 { before } else { after });
-        assert_eq!(results[2], Verdict::Failing(symptom, EXPORTER));
-    }
-    assert_eq!(verdicts(6, 0, |sample, _| sample.exporters = before), [Verdict::Delivering; 6]);
-}
-
-#[test]
-fn exporters_are_evaluated_at_any_bit_position() {
-    assert_eq!(bits(1 << 63 | 4).collect::<Vec<_>>(), [4, 1 << 63]);
-    let (sending, bit) = (u64::MAX, 1 << 40);
-    let others = Exporters { sending: !bit, ..Exporters::default() };
-    for (after, symptom) in [
-        (Exporters { stalled: bit, ..others }, Symptom::Stalled),
-        (Exporters { losing: bit, ..others }, Symptom::Loss),
-        (Exporters { starved: bit, ..others }, Symptom::Starved),
-    ] {
-        let before = Exporters { sending, ..Exporters::default() };
-        let results =
-            verdicts(3, 0, |sample, number| sample.exporters = if number < 0 { before } else { after });
-        assert_eq!(results[2], Verdict::Failing(symptom, Scope::Exporter(bit)));
+fn a_revision_that_cannot_deliver_waits_for_an_outage_to_end_and_is_then_rolled_back() {
+    for flaw in [Flaw::WrongKey, Flaw::DeadEndpoint, Flaw::DropsAll] {
+        for (agents, is_permanent) in [(1, false), (1, true), (2, false), (2, true)] {
+            let outage = Outage { seconds: -90..FOR_EVER, is_permanent };
+            let scenario = Scenario { agents, outage, ..Scenario::new(&[LOGS], &[LOGS.with(flaw)]) };
+            assert_eq!(assert_ends(&scenario, &End::Waiting(Some(Doubt::Outage))).released, 1);
+        }
+        let scenario = Scenario { outage: outage(-90..400), ..Scenario::new(&[LOGS], &[LOGS.with(flaw)]) };
+        assert!(assert_rolled_back(&scenario, ")").second > 400);
     }
 }
 
 #[test]
-fn intermittently_fed_exporter_may_be_starved() {
-    let results = verdicts(6, 0, |sample, number| {
-        sample.exporters = Exporters {
-            sending: (number == -2).into(),
-            starved: (number != -2).into(),
-            ..Exporters::default()
-        };
-    });
-    assert_eq!(results, [Verdict::Delivering; 6]);
+fn an_outage_at_any_point_of_a_good_rollout_blames_nobody() {
+    for (seed, start) in (0..).zip((-100..150).step_by(7)) {
+        for pipelines in [&[LOGS][..], &[scraped(60)], &[LOGS, scraped(30)]] {
+            let outage = Outage { seconds: start..start + 100 + 9 * seed, is_permanent: seed % 3 == 0 };
+            let server_restart = (seed % 4 == 0).then_some(100);
+            let scenario = Scenario {
+                seed: seed as u64,
+                history: 200,
+                outage,
+                server_restart,
+                ..Scenario::new(pipelines, pipelines)
+            };
+            assert_ends(&scenario, &End::Done);
+        }
+    }
+}
+
+#[test]
+fn a_single_agent_is_not_blamed_for_an_outage_that_begins_before_with_or_after_its_update() {
+    for start in [-200, -25, -3, 0, 5, 40] {
+        let scenario = Scenario { agents: 1, outage: outage(start..500), ..Scenario::new(&[LOGS], &[LOGS]) };
+        assert!(assert_ends(&scenario, &End::Done).second >= 500);
+    }
+}
+
+#[test]
+fn an_agent_that_was_failing_alone_is_not_judged_unless_the_revision_repairs_it() {
+    let broken = [LOGS.with(Flaw::DeadEndpoint)];
+    let repaired = Scenario { canary_before: Some(broken.to_vec()), ..Scenario::new(&[LOGS], &[LOGS]) };
+    assert_ends(&repaired, &End::Done);
+    let outcome = Scenario { agents: 3, batch_percent: 33, after: broken.to_vec(), ..repaired }.run();
+    assert!(matches!(outcome.end, End::RolledBack(_)) && outcome.released == 2, "{outcome:?}");
+}
+
+/// The verdict after each report of an agent without witnesses, which had twenty before its update. A report
+/// is its accepted, refused, sent and failed items; `None` is one that does not arrive.
+fn verdicts(
+    baseline: Option<Baseline>,
+    before: [u32; 4],
+    after: &[Option<[u32; 4]>],
+) -> Vec<(Verdict, String)> {
+    let (mut window, mut trial, mut total) = (Window::default(), Trial::default(), [0u64; 4]);
+    let mut record = |window: &mut Window, second: i64, counts: [u32; 4]| {
+        total = std::array::from_fn(|index| total[index] + u64::from(counts[index]));
+        let [accepted, refused, sent, failed] = total;
+        let series = [
+            (
+                (Role::Receiver, "otlp".into(), Signal::Logs),
+                Counts { accepted, refused, ..Counts::default() },
+            ),
+            ((Role::Exporter, "otlp".into(), Signal::Logs), Counts { sent, failed, ..Counts::default() }),
+        ];
+        let report =
+            Report { time: second as u64 * 1_000_000_000, series: series.into(), ..Report::default() };
+        window.record(report, at(second));
+    };
+    (1..=20).for_each(|number| record(&mut window, number * 10, before));
+    let baseline = baseline.or_else(|| Baseline::of(&window, at(200))).unwrap();
+    let update =
+        Update { released: at(200), applied: at(200), confirm: Duration::from_secs(30), ..Update::default() };
+    let judge = |(counts, number): (&Option<[u32; 4]>, i64)| {
+        counts.iter().for_each(|counts| record(&mut window, number * 10, *counts));
+        trial.observe(&baseline, window.reading(), update, at(number * 10));
+        (trial.judge(&Witnesses::default(), at(number * 10)), trial.reason())
+    };
+    after.iter().zip(21..).map(judge).collect()
+}
+
+const HEALTHY: [u32; 4] = [100, 0, 100, 0];
+
+#[test]
+fn losses_silence_and_an_end_of_traffic_fail_once_confirmed_even_after_a_good_start() {
+    for (counts, reason) in [
+        (Some([70, 30, 70, 0]), "refuses or drops more"),
+        (Some([100, 0, 70, 30]), "refuses or drops more"),
+        (Some([100, 0, 5, 0]), "under 10%"),
+        (Some([0; 4]), "a receiver no longer gets data"),
+        (None, "stopped reporting"),
+    ] {
+        let all = verdicts(None, HEALTHY, &[&[Some(HEALTHY)][..], &[counts; 6], &[Some(HEALTHY)]].concat());
+        assert!(all[..3].iter().all(|(verdict, _)| *verdict != Verdict::Failing), "{all:?}");
+        assert!(all[6].0 == Verdict::Failing && all[6].1.contains(reason), "{all:?}");
+        assert_eq!([all[0].0, all[7].0], [Verdict::Delivering; 2]);
+    }
 }
 
 #[test]
 fn a_steady_loss_is_tolerated_up_to_the_margin() {
-    let before = (100, 70, 30, false);
-    assert_eq!(verdict(before, &[(100, 61, 39, false); 3]), Verdict::Delivering);
-    assert_eq!(verdict(before, &[(100, 59, 41, false); 3]), Verdict::Failing(Symptom::Loss, LOGS));
+    let last = |sent| verdicts(None, [100, 0, 70, 30], &[Some([100, 0, sent, 100 - sent]); 4])[3].0;
+    assert_eq!([last(61), last(59)], [Verdict::Delivering, Verdict::Failing]);
 }
 
 #[test]
-fn a_symptom_is_shared_in_the_scope_in_which_the_others_have_it() {
-    let mut sample = samples([(100, 0, 0, false)])[0];
-    sample.exporters.starved = 1;
-    let shares = |sample: &Sample, scope, symptom| {
-        let mut others = ControlGroup::default();
-        others.add(sample, sample.to);
-        others.shares(scope, symptom)
-    };
-    assert!(shares(&sample, Scope::Agent, Symptom::Undelivered));
-    assert!(shares(&sample, EXPORTER, Symptom::Starved));
-    sample.signals[0] = Flow { accepted: 100, sent: 100, lost: 0 };
-    assert!(shares(&sample, LOGS, Symptom::Undelivered));
-    assert!(!shares(&sample, Scope::Agent, Symptom::Undelivered));
-    assert_eq!(sample.sent_per_second().to_string(), "10");
-}
-
-#[test]
-fn long_batches_are_waited_for_and_do_not_hide_a_dead_endpoint() {
-    let run_with_hold = |is_dead: bool| {
-        verdicts(40, 120, move |sample, number| {
-            // The two signals are flushed at different times.
-            for (index, phase) in [(0, 7), (2, 11)] {
-                let sent = if number < 0 { 100 } else { 1200 * u32::from(!is_dead && number % 12 == phase) };
-                sample.signals[index] = Flow { accepted: 100, sent, lost: 0 };
-                sample.exporters.stalled |= u64::from(sent == 0) << index;
-            }
-        })
-    };
-    assert_eq!(run_with_hold(false), [&[Verdict::Pending; 11][..], &[Verdict::Delivering; 29]].concat());
-    assert_eq!(run_with_hold(true)[13..15], [Verdict::Pending, Verdict::Failing(Symptom::Stalled, EXPORTER)]);
-}
-
-#[test]
-fn legacy_baseline_with_only_a_total_is_supported() {
-    let stored = r#"{"sent_per_million":1000000,"lost_permille":0,"interval_seconds":10,"idle":false,"steady":true,"stalled":true}"#;
-    let baseline: Baseline = serde_json::from_str(stored).unwrap();
-    let evaluate = |counts| {
-        baseline.evaluate(&samples([counts; 8]), update(0), &ControlGroup::default(), UnixMillis(80_000))
-    };
-    assert_eq!(evaluate((100, 100, 0, true)), Verdict::Delivering);
-    assert_eq!(evaluate(DEAD_ENDPOINT), Verdict::Failing(Symptom::Undelivered, Scope::Agent));
-    let new = Baseline::with_components(Baseline::of(&samples([HEALTHY; 5]), UPDATED), u64::MAX);
-    assert_eq!(serde_json::from_str(&serde_json::to_string(&new).unwrap()).ok(), new);
+fn baselines_of_earlier_releases_are_supported() {
+    let flow = r#""sent_per_million":1000000,"lost_permille":0,"idle":false,"steady":true"#;
+    let signals = format!(r#","signals":[{{{flow}}},{{{flow}}},{{{flow}}},{{{flow}}}],"steady_exporters":4"#);
+    for more in ["", &signals] {
+        let baseline = serde_json::from_str(&format!(r#"{{{flow},"interval_seconds":10{more}}}"#)).unwrap();
+        let last = |counts| verdicts(Some(baseline), HEALTHY, &[Some(counts); 6])[5].0;
+        assert_eq!([last(HEALTHY), last([100, 0, 0, 0])], [Verdict::Delivering, Verdict::Failing]);
+    }
 }
 
 proptest! {
     #[test]
-    fn an_agent_that_behaves_as_before_never_fails(
-        counts in (0..5000u32, 0..5000u32, 0..5000u32, any::<bool>()), reports in 1..20usize,
-    ) {
-        prop_assert!(!matches!(verdict(counts, &vec![counts; reports]), Verdict::Failing(..)));
+    fn an_agent_that_behaves_as_before_never_fails(counts in prop::array::uniform4(0..5000u32), reports in 1..20usize) {
+        let all = verdicts(None, counts, &vec![Some(counts); reports]);
+        prop_assert!(all.iter().all(|(verdict, _)| *verdict != Verdict::Failing));
     }
 
     #[test]
-    fn extreme_counts_do_not_fail_on_one_sample(before in any::<[Counts; 5]>(), after in prop::collection::vec(any::<Counts>(), 0..2)) {
-        prop_assert!(!matches!(verdict_at(before, &after, HEALTHY, 0), Verdict::Failing(..)), "one sample is never enough");
+    fn one_report_is_never_enough_to_fail(before in any::<[u32; 4]>(), after in any::<[u32; 4]>()) {
+        prop_assert!(verdicts(None, before, &[Some(after)])[0].0 != Verdict::Failing);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::{ProptestConfig, prop, prop_assert, prop_assert_eq, proptest};
 
-use super::super::delivery::{Baseline, ControlGroup, Flow, Sample};
+use super::super::delivery::{Baseline, Counts, Report, Role, Signal, Window};
 use super::super::strategy::{Approval, Budget};
 use super::super::tests::assignment;
 use super::super::{ApplyStatus, ApprovalState, Assignment, Grant, RevisionId, Strategy};
@@ -43,24 +43,21 @@ struct Simulation {
     assignment: Assignment,
     grants: BTreeMap<u64, Grant>,
     rollout: Rollout,
+    windows: BTreeMap<u64, Window>,
     second: i64,
     /// The second and size of each stage.
     stages: Vec<(i64, u64)>,
 }
 
-/// The last minute of an agent that reports every second.
-fn samples(second: i64, stopped_at: Option<i64>) -> Vec<Sample> {
-    let sample = |end: i64| Sample {
-        from: UnixMillis(end * 1000 - 1000),
-        to: UnixMillis(end * 1000),
-        signals: [Flow {
-            accepted: 10,
-            sent: if stopped_at.is_some_and(|at| end > at) { 0 } else { 10 },
-            lost: 0,
-        }; 4],
-        ..Sample::default()
-    };
-    (second - 63..=second).map(sample).collect()
+/// Records the report of an agent that has accepted ten records a second since a minute before the rollout.
+fn record(window: &mut Window, second: i64, stopped_at: Option<i64>) {
+    let uptime = |second: i64| (second + 60) as u64;
+    let accepted = Counts { accepted: 10 * uptime(second), ..Counts::default() };
+    let sent = Counts { sent: 10 * uptime(stopped_at.unwrap_or(second)), ..Counts::default() };
+    let series = [(Role::Receiver, accepted), (Role::Exporter, sent)];
+    let series = series.map(|(role, counts)| ((role, "otlp".into(), Signal::Logs), counts)).into();
+    let report = Report { start: 0, time: uptime(second) * 1_000_000_000, is_delta: false, series };
+    window.record(report, UnixMillis(second * 1000));
 }
 
 impl Simulation {
@@ -69,7 +66,15 @@ impl Simulation {
         let assignment =
             Assignment { batch_size, rollout_percent: percent, rollout_strategy: strategy, ..assignment(1) };
         let rollout = Rollout::new(batch_size, Some(APPLY_TIMEOUT));
-        Self { agents, assignment, grants: BTreeMap::new(), rollout, second: 0, stages: Vec::new() }
+        Self {
+            agents,
+            assignment,
+            grants: BTreeMap::new(),
+            rollout,
+            windows: BTreeMap::new(),
+            second: 0,
+            stages: Vec::new(),
+        }
     }
 
     fn now(&self) -> UnixMillis {
@@ -110,7 +115,9 @@ impl Simulation {
             let stopped_at = failure
                 .filter(|_| has_failure(FailureMode::StopsDelivering))
                 .map(|(_, age)| self.second - age);
-            self.rollout.measure(uid, Some(&samples(self.second, stopped_at)), &ControlGroup::default(), now);
+            let window = self.windows.entry(number).or_default();
+            record(window, self.second, stopped_at);
+            self.rollout.measure(uid, true, window.reading(), now);
         }
     }
 
@@ -119,6 +126,7 @@ impl Simulation {
         let (now, released) = (self.now(), self.grants.len() as u64);
         self.rollout.configure(&self.assignment);
         (0..released).for_each(|number| self.report(number, self.grants[&number].at.0 / 1000));
+        self.rollout.judge_delivery(Vec::new, now);
         let failed = self.rollout.evaluate(now);
         let step = self.rollout.step(now, self.agents.len() as u64 - released);
         for (number, grant) in &mut self.grants {
@@ -140,13 +148,10 @@ impl Simulation {
                         self.agents[number as usize].was_healthy,
                         now,
                     );
-                    let grant = Grant {
-                        baseline: Baseline::with_components(
-                            Baseline::of(&samples(self.second, None), now),
-                            1,
-                        ),
-                        ..grant
-                    };
+                    let window = self.windows.entry(number).or_default();
+                    (self.second - 5..=self.second).for_each(|second| record(window, second, None));
+                    let grant =
+                        Grant { baseline: Baseline::with_components(Baseline::of(window, now), 1), ..grant };
                     self.rollout.release(uid(number), &grant);
                     self.grants.insert(number, grant);
                 }
@@ -301,9 +306,10 @@ fn the_status_counts_agents_and_what_each_gate_covers() {
     let mut sim =
         Simulation::new(agents, 100, Strategy { soak_seconds: Some(60), ..budget(Budget::Agents(2)) });
     assert_eq!(sim.run(10), None);
-    let coverage = Coverage { agents: 4, health: 3, components: 2, telemetry: 3, validation: 0 };
+    let coverage = Coverage { agents: 4, health: 3, components: 2, telemetry: 3, unjudged: 0, validation: 0 };
     let phase = Some(Phase::Soaking(UnixMillis(62_000)));
-    let expected = Status { phase, released: 4, healthy: 3, failed: 1, allowed: 2, measured: 3, coverage };
+    let expected =
+        Status { phase, doubt: None, released: 4, healthy: 3, failed: 1, allowed: 2, measured: 3, coverage };
     assert_eq!(sim.rollout.status(sim.now()), expected);
     sim.rollout.ignore_agent(uid(2));
     assert_eq!(sim.rollout.watched().len(), 3);

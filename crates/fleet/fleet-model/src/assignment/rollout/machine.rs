@@ -7,9 +7,9 @@ use model::time::UnixMillis;
 use opamp_proto::InstanceUid;
 
 use super::released::{Gates, Incarnation, Released};
-use super::{APPLY_TIMEOUT, Coverage, Fault, FaultKind, Phase, Status, Step, batch_size};
-use crate::assignment::delivery::{ControlGroup, Sample, Update, Verdict};
-use crate::assignment::strategy::{DEFAULT_SOAK, RolloutRecord};
+use super::{APPLY_TIMEOUT, Coverage, Doubt, Fault, FaultKind, Phase, Status, Step, batch_size};
+use crate::assignment::delivery::{Expectations, Reading, Update, Verdict, Witnesses};
+use crate::assignment::strategy::{DEFAULT_SOAK, RolloutRecord, VolumeDrop};
 use crate::assignment::{ApplyStatus, ApprovalState, Assignment, Grant, Slot, Strategy};
 
 /// Minimum number of graceful disconnects that can implicate a revision.
@@ -32,8 +32,7 @@ pub struct Rollout {
     /// Whether a stage has taken every candidate.
     drained: bool,
     record: RolloutRecord,
-    /// How long the revision may intentionally buffer data.
-    hold: Duration,
+    expectations: Expectations,
     /// Number of unreleased agents that disconnected gracefully.
     others_departed: u64,
     pub(super) released: HashMap<InstanceUid, Released>,
@@ -62,9 +61,9 @@ impl Rollout {
         self.percent = if assignment.has_implicit_grants() { 0 } else { assignment.rollout_percent };
     }
 
-    /// Sets how long the telemetry gate lets the revision intentionally buffer data.
-    pub const fn set_hold(&mut self, hold: Duration) {
-        self.hold = hold;
+    /// Sets what the telemetry gate expects of the revision.
+    pub const fn set_expectations(&mut self, expectations: Expectations) {
+        self.expectations = expectations;
     }
 
     /// Sets the background churn: the number of unreleased agents that disconnected gracefully since the start.
@@ -192,33 +191,59 @@ impl Rollout {
         self.released.get(&uid).is_some_and(|agent| agent.is_measured(self.gates()))
     }
 
-    /// Evaluates a connected agent's samples, oldest first; `None` if its metrics are no longer requested.
+    /// Takes a connected agent's latest own metrics, if any have arrived. `is_collected` is whether they are still
+    /// requested. [`Self::judge_delivery`] follows once every agent is measured.
     pub fn measure(
         &mut self,
         uid: InstanceUid,
-        samples: Option<&[Sample]>,
-        others: &ControlGroup,
+        is_collected: bool,
+        reading: Option<&Reading>,
         now: UnixMillis,
     ) {
-        let confirm = self.soaks.0.max(self.soaks.1).min(DEFAULT_SOAK);
         let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
-        let (Some(baseline), Some(applied)) = (agent.baseline, agent.applied_at) else { return };
-        let (applied, hold) = (applied.max(agent.since), self.hold);
-        let pending_since =
-            if agent.verdict == Verdict::Pending { agent.pending_since.unwrap_or(applied) } else { now };
-        let update = Update { released: agent.granted, applied, pending_since, confirm, hold };
-        agent.has_metrics = samples.is_some();
-        let verdict =
-            samples.map_or(Verdict::Delivering, |samples| baseline.evaluate(samples, update, others, now));
-        if (agent.verdict, verdict) == (Verdict::Delivering, Verdict::Pending) {
-            agent.pending_since = Some(now);
+        let (Some(baseline), Some(applied)) = (&agent.baseline, agent.applied_at) else { return };
+        let update = Update {
+            released: agent.granted,
+            applied: applied.max(agent.since),
+            confirm: self.soaks.0.max(self.soaks.1).min(DEFAULT_SOAK),
+            expectations: self.expectations,
+            accepted_drop: self.strategy.accepted_drop.unwrap_or_default(),
+        };
+        agent.trial.observe(baseline, reading, update, now);
+        agent.has_metrics = is_collected;
+        if !is_collected {
+            agent.set_verdict(Verdict::NotJudged, now);
         }
-        agent.verdict = verdict;
     }
 
-    /// The telemetry gate's verdict on an agent.
-    pub fn verdict(&self, uid: InstanceUid) -> Option<Verdict> {
-        self.released.get(&uid).map(|agent| agent.verdict)
+    /// Updates the telemetry gate's verdicts. `unchanged` returns the readings of the assignment's agents that are not
+    /// released, and is called only if a released one has a symptom.
+    pub fn judge_delivery(&mut self, unchanged: impl FnOnce() -> Vec<Reading>, now: UnixMillis) {
+        let is_judged = |agent: &Released| {
+            agent.has_metrics && agent.failure.is_none() && agent.disconnected_at.is_none()
+        };
+        let trials = || self.released.values().filter(|agent| is_judged(agent)).map(|agent| &agent.trial);
+        let witnesses = match trials().any(|trial| trial.has_symptom()) {
+            true => Witnesses::new(&unchanged(), trials(), now),
+            false => Witnesses::default(),
+        };
+        for agent in self.released.values_mut().filter(|agent| is_judged(agent)) {
+            let verdict = agent.trial.judge(&witnesses, now);
+            agent.set_verdict(verdict, now);
+        }
+    }
+
+    /// Why the telemetry gate fails an agent, if it does.
+    pub fn delivery_fault(&self, uid: InstanceUid) -> Option<String> {
+        let agent = self.released.get(&uid).filter(|agent| agent.verdict == Verdict::Failing)?;
+        Some(agent.trial.reason())
+    }
+
+    /// The largest drop in volume among the agents that fail the telemetry gate.
+    pub fn observed_drop(&self) -> VolumeDrop {
+        let failing =
+            self.released.values().filter(|agent| agent.verdict == Verdict::Failing && !agent.forgiven);
+        failing.map(|agent| agent.trial.observed_drop()).fold(VolumeDrop::default(), VolumeDrop::max)
     }
 
     /// Restarts an agent's response timeout after it reports download progress.
@@ -317,7 +342,15 @@ impl Rollout {
             status.measured += u64::from(agent.is_measured(gates));
             status.coverage.health += u64::from(agent.was_healthy && agent.healthy.is_some());
             status.coverage.components += u64::from(agent.has_components);
-            status.coverage.telemetry += u64::from(agent.has_metrics);
+            let verdict = Some(agent.verdict).filter(|_| agent.is_measured(gates) && !is_failed);
+            let is_unjudged = verdict == Some(Verdict::NotJudged);
+            status.coverage.telemetry += u64::from(agent.has_metrics && !is_unjudged);
+            status.coverage.unjudged += u64::from(is_unjudged);
+            status.doubt = match verdict.filter(|_| status.phase == Some(Phase::Verifying)) {
+                Some(Verdict::Outage) => Some(Doubt::Outage),
+                Some(Verdict::AwaitingTraffic) => status.doubt.or(Some(Doubt::Traffic)),
+                _ => status.doubt,
+            };
         }
         status.coverage =
             Coverage { agents: released, validation: self.record.coverage.validation, ..status.coverage };
@@ -457,7 +490,7 @@ impl Rollout {
             None if agent.degraded_since.is_some_and(|since| since <= until) => true,
             None => {
                 agent.is_measured(gates)
-                    && agent.verdict == Verdict::Pending
+                    && agent.verdict.is_open()
                     && agent.pending_since.is_none_or(|since| since <= until)
             }
         };

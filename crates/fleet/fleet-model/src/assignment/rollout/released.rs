@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::time::UnixMillis;
 
 use super::{APPLY_TIMEOUT, FaultKind, RESTART_LOOP};
-use crate::assignment::delivery::{Baseline, Verdict};
+use crate::assignment::delivery::{Baseline, Trial, Verdict};
 use crate::assignment::{ApplyStatus, Grant};
 
 /// How long an agent may be disconnected after it applied the revision.
@@ -37,7 +37,7 @@ pub(super) struct Gates {
 }
 
 /// The state of a released agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub(super) struct Released {
     pub(super) apply_status: ApplyStatus,
     pub(super) was_healthy: bool,
@@ -76,8 +76,9 @@ pub(super) struct Released {
     restarts: u8,
     restarted_at: UnixMillis,
     pub(super) baseline: Option<Baseline>,
+    pub(super) trial: Trial,
     pub(super) verdict: Verdict,
-    /// Since when the verdict is pending; `None` if it has never been anything else.
+    /// When its delivery last came into doubt; `None` if it has never been proven.
     pub(super) pending_since: Option<UnixMillis>,
 }
 
@@ -108,6 +109,7 @@ impl Released {
             restarts: 0,
             restarted_at: grant.at,
             baseline: grant.baseline,
+            trial: Trial::default(),
             verdict: Verdict::Pending,
             pending_since: None,
         }
@@ -132,7 +134,7 @@ impl Released {
             ApplyStatus::Applied if is_lost => Some(FaultKind::Disconnected),
             _ if watched && self.restarts >= RESTART_LOOP => Some(FaultKind::RestartLoop),
             ApplyStatus::Applied => {
-                let is_failing = self.is_measured(gates) && matches!(self.verdict, Verdict::Failing(..));
+                let is_failing = self.is_measured(gates) && self.verdict == Verdict::Failing;
                 is_failing.then_some(FaultKind::Telemetry)
             }
             _ if self.disconnected_at.is_some() => {
@@ -169,6 +171,13 @@ impl Released {
     pub(super) fn is_measured(&self, gates: Gates) -> bool {
         let had_metrics = self.baseline.is_some_and(|baseline| baseline.has_metrics());
         gates.soaks && gates.telemetry && self.was_healthy && had_metrics && !self.forgiven
+    }
+
+    pub(super) fn set_verdict(&mut self, verdict: Verdict, now: UnixMillis) {
+        if self.verdict == Verdict::Delivering && verdict != Verdict::Delivering {
+            self.pending_since = Some(now);
+        }
+        self.verdict = verdict;
     }
 
     pub(super) const fn is_settled(&self) -> bool {

@@ -1,0 +1,248 @@
+//! Rollouts over two agents that relay their own metrics every second. Each sends logs steadily, and metrics from a
+//! scrape every six seconds. A comment in a revision says how it behaves.
+
+use std::time::Duration;
+
+use fleet_model::remote_config::METRICS_CAPABILITY;
+use tempfile::TempDir;
+use testkit::Operator;
+use tokio::time::Interval;
+
+use super::*;
+use crate::fleet::rollout_gates::poller;
+
+const ASSIGNMENT: &str = "/assignments/1";
+const SCRAPE_SECONDS: u64 = 6;
+
+struct Collector {
+    agent: Poller,
+    runs: String,
+    started: u64,
+    /// The items that were accepted, sent and rejected: of logs, and of metrics.
+    counts: [[u64; 3]; 2],
+    /// Whether its requests get no answer.
+    is_cut_off: bool,
+}
+
+impl Collector {
+    async fn tick(&mut self, second: u64) {
+        let is_scraping = (second - self.started) % SCRAPE_SECONDS == 1;
+        let [logs, metrics] = &mut self.counts;
+        if !self.runs.contains("idle") {
+            logs[0] += 100;
+            metrics[0] += 10 * u64::from(is_scraping);
+        }
+        if !self.is_cut_off {
+            logs[1] = if self.runs.contains("sampled") { logs[0] / 20 } else { logs[0] };
+            metrics[if self.runs.contains("wrong key") { 2 } else { 1 }] = metrics[0];
+        }
+        let data = self.export(second).into();
+        let message =
+            wire::CustomMessage { capability: METRICS_CAPABILITY.into(), r#type: "otlp".into(), data };
+        self.agent.state.custom_message = Some(message);
+        let reply = self.agent.poll().await;
+        self.agent.state.custom_message = None;
+        let Some(offer) = reply.remote_config else { return };
+        let file = offer.config.unwrap().config_map.into_values().next().unwrap_or_default();
+        self.runs = String::from_utf8(file.body.to_vec()).unwrap();
+        self.started = second;
+        self.counts = Default::default();
+        self.agent.state.remote_config_status = Some(wire::RemoteConfigStatus {
+            last_remote_config_hash: offer.config_hash,
+            status: wire::RemoteConfigStatuses::Applied.into(),
+            ..Default::default()
+        });
+        self.agent.poll().await;
+    }
+
+    fn export(&self, second: u64) -> Vec<u8> {
+        let mut metrics = Vec::new();
+        let signals = [("logs", "log_records"), ("metrics", "metric_points")];
+        for ((signal, items), [accepted, sent, failed]) in signals.into_iter().zip(self.counts) {
+            for (role, name, value) in [
+                ("receiver", format!("accepted_{items}"), accepted),
+                ("exporter", format!("sent_{items}"), sent),
+                ("exporter", format!("send_failed_{items}"), failed),
+                ("exporter", "in_flight_requests".to_owned(), u64::from(self.is_cut_off && accepted > sent)),
+            ] {
+                let attribute = |(key, text): (&str, String)| {
+                    let value = Some(AnyValue { value: Some(any_value::Value::StringValue(text)) });
+                    KeyValue { key: key.into(), value, ..Default::default() }
+                };
+                let point = otlp::NumberDataPoint {
+                    attributes: [(role, format!("otlp/{signal}")), ("data_type", signal.to_owned())]
+                        .map(attribute)
+                        .into(),
+                    start_time_unix_nano: self.started * 1_000_000_000,
+                    time_unix_nano: second * 1_000_000_000,
+                    value: Some(otlp::number_data_point::Value::AsInt(value as i64)),
+                    ..Default::default()
+                };
+                let sum =
+                    otlp::Sum { data_points: vec![point], aggregation_temporality: 2, is_monotonic: true };
+                let (name, data) = (format!("otelcol_{role}_{name}"), Some(otlp::metric::Data::Sum(sum)));
+                metrics.push(otlp::Metric { name, data, ..Default::default() });
+            }
+        }
+        let scope_metrics = vec![otlp::ScopeMetrics { metrics, ..Default::default() }];
+        let resource_metrics = vec![otlp::ResourceMetrics { scope_metrics, ..Default::default() }];
+        otlp::MetricsData { resource_metrics }.encode_to_vec()
+    }
+}
+
+struct Fleet {
+    _server: (TestServer, TempDir),
+    operator: Operator,
+    collectors: Vec<Collector>,
+    clock: Interval,
+    second: u64,
+}
+
+impl Fleet {
+    /// Returns once the agents have run a first revision, with this comment, for three scrapes.
+    async fn start(comment: &str) -> Self {
+        simulate();
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let (operator, mut collectors) = (first_admin(&server).await, Vec::new());
+        for number in [1, 2] {
+            let mut agent = poller(&server, number, &[]).await;
+            let capabilities = vec![METRICS_CAPABILITY.to_owned()];
+            agent.state.custom_capabilities = Some(wire::CustomCapabilities { capabilities });
+            let runs = comment.to_owned();
+            collectors.push(Collector {
+                agent,
+                runs,
+                started: 0,
+                counts: Default::default(),
+                is_cut_off: false,
+            });
+        }
+        config(&operator, &format!("{COLLECTOR}# {comment}\n")).await;
+        assign(&operator, "web", 1, 100).await;
+        let clock = tokio::time::interval(Duration::from_secs(1));
+        let mut fleet = Self { _server: (server, dir), operator, collectors, clock, second: 0 };
+        fleet.until(|it| it["state"] == "done").await;
+        fleet.run_for(3 * SCRAPE_SECONDS).await;
+        fleet
+    }
+
+    /// Lets the agents run, and returns the assignment.
+    async fn run_for(&mut self, seconds: u64) -> Value {
+        for _ in 0..seconds {
+            self.clock.tick().await;
+            self.second += 1;
+            for collector in &mut self.collectors {
+                collector.tick(self.second).await;
+            }
+        }
+        self.operator.call_ok("GET", ASSIGNMENT, Value::Null).await
+    }
+
+    async fn until(&mut self, test: impl Fn(&Value) -> bool) -> Value {
+        let deadline = self.second + 120;
+        loop {
+            let assignment = self.run_for(1).await;
+            if test(&assignment) {
+                return assignment;
+            }
+            assert!(self.second < deadline, "{assignment}");
+        }
+    }
+
+    async fn until_ended(&mut self) -> Value {
+        self.until(|it| it["state"] == "done" || it["state"] == "rolled back").await
+    }
+
+    async fn roll_out(&mut self, comment: &str) {
+        revise(&self.operator, &format!("{COLLECTOR}# {comment}\n")).await;
+        let strategy = json!({ "soak_seconds": 4, "later_soak_seconds": 4, "on_failure": "rollback" });
+        let request = json!({ "revision": 2, "batch_percent": 50, "strategy": strategy });
+        self.operator.call_ok("POST", "/assignments/1/revision", request).await;
+    }
+
+    fn set_outage(&mut self, is_on: bool) {
+        self.collectors.iter_mut().for_each(|collector| collector.is_cut_off = is_on);
+    }
+}
+
+fn has_reason(assignment: &Value, word: &str) -> bool {
+    assignment["conditions"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .any(|it| it["reason"].as_str().unwrap().contains(word))
+}
+
+#[track_caller]
+fn assert_rolled_back(assignment: &Value, reason: &str) {
+    let is_named = assignment["pause"].to_string().contains(reason);
+    assert!(
+        is_named && assignment["state"] == "rolled back" && assignment["stage"]["number"] == 1,
+        "{assignment}"
+    );
+}
+
+#[tokio::test]
+async fn a_wrong_key_under_a_slow_scrape_is_rolled_back_beside_steady_traffic() {
+    let mut fleet = Fleet::start("good").await;
+    fleet.roll_out("wrong key").await;
+    assert_rolled_back(&fleet.until_ended().await, "an exporter's requests fail (metrics to otlp/metrics)");
+}
+
+#[tokio::test]
+async fn a_revision_that_cannot_deliver_waits_during_an_outage() {
+    let mut fleet = Fleet::start("good").await;
+    fleet.set_outage(true);
+    fleet.run_for(20).await;
+    fleet.roll_out("wrong key").await;
+    let waiting = fleet.run_for(30).await;
+    assert!(
+        waiting["state"] == "rolling" && waiting["stage"]["number"] == 1 && has_reason(&waiting, "outage"),
+        "{waiting}"
+    );
+    fleet.set_outage(false);
+    assert_rolled_back(&fleet.until_ended().await, "(metrics to otlp/metrics)");
+}
+
+#[tokio::test]
+async fn an_outage_in_the_last_stage_and_a_late_retry_blame_nobody() {
+    let mut fleet = Fleet::start("good").await;
+    fleet.roll_out("better").await;
+    fleet.until(|it| it["stage"]["number"] == 2).await;
+    fleet.set_outage(true);
+    let waiting = fleet.run_for(20).await;
+    assert!(waiting["state"] == "rolling" && has_reason(&waiting, "outage"), "{waiting}");
+    fleet.collectors.iter_mut().min_by_key(|it| it.started).unwrap().is_cut_off = false;
+    assert_eq!(fleet.run_for(20).await["state"], "rolling");
+    fleet.set_outage(false);
+    let done = fleet.until_ended().await;
+    assert!(
+        done["state"] == "done" && done["gates"]["telemetry"] == 2 && !has_reason(&done, "not_judged"),
+        "{done}"
+    );
+}
+
+#[tokio::test]
+async fn a_drop_in_volume_is_rolled_back_and_passes_once_accepted() {
+    let mut fleet = Fleet::start("good").await;
+    fleet.roll_out("sampled").await;
+    let stopped = fleet.until_ended().await;
+    assert_rolled_back(&stopped, "of the expected volume (logs)");
+    assert!(stopped["conditions"].to_string().contains("--accept-drop logs=95%"), "{stopped}");
+    let accepted = json!({ "accept_drop": stopped["stage"]["observed_drop"] });
+    fleet.operator.call_ok("POST", "/assignments/1/retry", accepted).await;
+    let done = fleet.until_ended().await;
+    assert!(done["state"] == "done" && done["settled_revision"] == 2, "{done}");
+}
+
+#[tokio::test]
+async fn idle_agents_are_not_judged() {
+    let mut fleet = Fleet::start("idle").await;
+    fleet.roll_out("idle, with a wrong key").await;
+    let done = fleet.until_ended().await;
+    assert!(
+        done["state"] == "done" && done["gates"]["telemetry"] == 0 && has_reason(&done, "not_judged"),
+        "{done}"
+    );
+}

@@ -1,0 +1,180 @@
+//! What an agent delivered before its update. It has a fixed size, because each grant holds one.
+
+use std::time::Duration;
+
+use model::time::UnixMillis;
+use serde::{Deserialize, Serialize};
+
+use super::stream::Stream;
+use super::{Flow, Reading, Role, Signal, WAIT_LIMIT, Window};
+
+/// The most streams in a baseline. The others are judged as new ones.
+const MAX_KNOWN: usize = 16;
+/// For how many reports traffic must have been regular before the gate relies on its period.
+const ESTABLISHED_REPORTS: u32 = 12;
+/// The reporting interval of Muster's supervisor.
+const DEFAULT_INTERVAL_SECONDS: u16 = 10;
+
+/// How a stream behaved, in the order of importance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Past {
+    Failing,
+    /// It had just begun to fail, or one request was slow.
+    Faltering,
+    Regular,
+    /// Regular, but for so short a time that it may be one burst.
+    Recent,
+    /// It had traffic, but not regularly, or too little history to tell.
+    Irregular,
+    Idle,
+}
+
+/// A receiver or exporter of one signal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KnownStream {
+    pub(super) key: u16,
+    pub(super) role: Role,
+    pub(super) signal: Signal,
+    pub(super) past: Past,
+    /// The time from one scrape or batch to the next; 0 unless it is regular.
+    period_seconds: u16,
+    /// An exporter with a queue is in every report, so its absence proves that it was removed.
+    pub(super) has_queue: bool,
+}
+
+impl KnownStream {
+    fn of(stream: &Stream, reading: &Reading) -> Self {
+        let period = stream.period().map(|reports| reading.interval * reports).filter(|it| *it <= WAIT_LIMIT);
+        let quiet_for = match stream.success {
+            Some(success) => reading.at().since(success.to),
+            None if stream.history == 0 => Duration::MAX,
+            None => reading.interval * stream.history.trailing_zeros(),
+        };
+        let past = match stream.failure {
+            Some(streak) if streak.is_confirmed() => Past::Failing,
+            Some(_) => Past::Faltering,
+            None if period.is_some() && stream.history >> ESTABLISHED_REPORTS != 0 => Past::Regular,
+            None if period.is_some() => Past::Recent,
+            None if quiet_for <= WAIT_LIMIT * 2 => Past::Irregular,
+            None => Past::Idle,
+        };
+        Self {
+            key: stream.key,
+            role: stream.role,
+            signal: stream.signal,
+            past,
+            period_seconds: period.filter(|_| stream.failure.is_none()).map_or(0, |it| it.as_secs() as u16),
+            has_queue: stream.total.queued.is_some(),
+        }
+    }
+
+    pub(super) fn period(&self) -> Duration {
+        Duration::from_secs(self.period_seconds.into())
+    }
+}
+
+/// The volume of one signal.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Volume {
+    /// Items sent per million accepted; 0 if it sent none.
+    sent_per_million: u32,
+    /// The share of lost items.
+    lost_permille: u16,
+}
+
+impl Volume {
+    /// The more lenient of two measurements: an outage, or the flush after it, distorts the recent one, and a change in
+    /// traffic outdates the long one.
+    fn of(lifetime: Flow, recent: Flow) -> Self {
+        let ratio = |flow: Flow| (1e6 * flow.sent as f64 / flow.accepted as f64).ceil() as u32;
+        let measured = [lifetime, recent].into_iter().filter(|flow| flow.accepted > 0 && flow.sent > 0);
+        Self {
+            sent_per_million: measured.map(ratio).min().unwrap_or(0),
+            lost_permille: (1000.0 * lifetime.loss().max(recent.loss())) as u16,
+        }
+    }
+
+    /// Items sent per item accepted.
+    pub(super) fn ratio(self) -> f64 {
+        f64::from(self.sent_per_million) / 1e6
+    }
+
+    pub(super) fn loss(self) -> f64 {
+        f64::from(self.lost_permille) / 1000.0
+    }
+}
+
+/// An agent's delivery and health before its update. Stored with its grant, as JSON.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Baseline {
+    /// When it was taken. A Collector that started later runs the new revision.
+    pub(super) taken: UnixMillis,
+    /// Its reporting interval; 0 if it reports no metrics.
+    interval_seconds: u16,
+    /// Whether it had not reported yet.
+    pub(super) is_blank: bool,
+    /// Stands in for `signals` in the baselines of early releases.
+    #[serde(flatten)]
+    total: Volume,
+    signals: Option<[Volume; 4]>,
+    streams: [Option<KnownStream>; MAX_KNOWN],
+    /// Its unhealthy components, each by the [`bit`](super::bit) of its path.
+    pub unhealthy: u64,
+}
+
+impl Baseline {
+    /// The baseline of an agent; `None` if it is not reporting.
+    pub fn of(window: &Window, now: UnixMillis) -> Option<Self> {
+        let reading = window.reading().filter(|reading| !reading.is_silent(now))?;
+        let watched = reading.streams.iter().filter(|stream| stream.is_present && stream.is_watched());
+        let mut known: Vec<_> = watched.map(|stream| KnownStream::of(stream, reading)).collect();
+        known.sort_by_key(|stream| stream.past);
+        let (lifetime, (recent, _)) = (reading.flows(|stream| &stream.total), window.recent());
+        Some(Self {
+            taken: now,
+            interval_seconds: reading.interval.as_secs() as u16,
+            signals: Some(std::array::from_fn(|index| Volume::of(lifetime[index], recent[index]))),
+            streams: std::array::from_fn(|index| known.get(index).copied()),
+            ..Self::default()
+        })
+    }
+
+    /// The baseline of an agent that has no history, but will report once it runs a configuration.
+    pub fn blank(now: UnixMillis) -> Self {
+        Self { taken: now, interval_seconds: DEFAULT_INTERVAL_SECONDS, is_blank: true, ..Self::default() }
+    }
+
+    /// Adds the unhealthy components to a delivery baseline. Returns `None` if there is nothing to store.
+    pub fn with_components(delivery: Option<Self>, unhealthy: u64) -> Option<Self> {
+        Some(Self { unhealthy, ..delivery.unwrap_or_default() }).filter(|it| *it != Self::default())
+    }
+
+    /// Whether the agent reports metrics.
+    pub const fn has_metrics(&self) -> bool {
+        self.interval_seconds > 0
+    }
+
+    pub(super) fn interval(&self) -> Duration {
+        Duration::from_secs(self.interval_seconds.into())
+    }
+
+    pub(super) fn volume(&self, signal: Signal) -> Volume {
+        self.signals.map_or(self.total, |all| all[signal as usize])
+    }
+
+    pub(super) fn streams(&self) -> impl Iterator<Item = &KnownStream> {
+        self.streams.iter().map_while(Option::as_ref)
+    }
+
+    pub(super) fn stream(&self, key: u16) -> Option<&KnownStream> {
+        self.streams().find(|known| known.key == key)
+    }
+
+    /// Whether it lists every stream that the agent had.
+    pub(super) const fn is_complete(&self) -> bool {
+        self.streams[MAX_KNOWN - 1].is_none() && (self.is_blank || self.taken.0 != 0)
+    }
+}

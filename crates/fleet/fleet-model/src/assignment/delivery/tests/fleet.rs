@@ -1,0 +1,169 @@
+//! One rollout with default soak times over model Collectors, through the real window, gate and state machine. It
+//! starts at second 0.
+
+use std::time::Duration;
+
+use opamp_proto::InstanceUid;
+
+use super::collector::{Collector, Flaw, Outage, Pipeline, Traffic, at};
+use crate::assignment::delivery::{Baseline, Expectations};
+use crate::assignment::rollout::{APPLY_TIMEOUT, Doubt, batch_size};
+use crate::assignment::strategy::VolumeDrop;
+use crate::assignment::tests::assignment;
+use crate::assignment::{ApplyStatus, Assignment, Grant, RevisionId, Rollout, Step, Strategy};
+
+/// The seconds between two steps of the rollout. An agent reports APPLIED one step after its release.
+const STEP: i64 = 5;
+/// A rollout that has not ended by then counts as waiting.
+const LAST_SECOND: i64 = 3000;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Scenario {
+    pub(super) seed: u64,
+    pub(super) agents: usize,
+    pub(super) batch_percent: u8,
+    /// For how many seconds the agents have run before the rollout.
+    pub(super) history: i64,
+    pub(super) before: Vec<Pipeline>,
+    /// What the first agent runs instead of `before`.
+    pub(super) canary_before: Option<Vec<Pipeline>>,
+    pub(super) after: Vec<Pipeline>,
+    pub(super) outage: Outage,
+    pub(super) accepted_drop: Option<VolumeDrop>,
+    /// When the server restarts, which leaves only the assignment and the grants.
+    pub(super) server_restart: Option<i64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum End {
+    Done,
+    /// Done, with agents that could not be judged.
+    NotJudged,
+    RolledBack(String),
+    Waiting(Option<Doubt>),
+}
+
+#[derive(Debug)]
+pub(super) struct Outcome {
+    pub(super) end: End,
+    pub(super) second: i64,
+    pub(super) released: usize,
+    pub(super) observed_drop: VolumeDrop,
+}
+
+fn uid(index: usize) -> InstanceUid {
+    InstanceUid::try_from_slice(&[index as u8 + 1; 16]).unwrap()
+}
+
+struct Fleet<'s> {
+    scenario: &'s Scenario,
+    collectors: Vec<Collector>,
+    assignment: Assignment,
+    grants: Vec<Grant>,
+    rollout: Rollout,
+}
+
+impl Scenario {
+    /// Two agents in two stages, with ten minutes of history.
+    pub(super) fn new(before: &[Pipeline], after: &[Pipeline]) -> Self {
+        let (before, after) = (before.to_vec(), after.to_vec());
+        Self { agents: 2, batch_percent: 50, history: 600, before, after, ..Self::default() }
+    }
+
+    fn new_rollout(&self) -> Rollout {
+        let longest = |seconds: fn(&Pipeline) -> i64| {
+            Duration::from_secs(self.after.iter().map(seconds).max().unwrap_or(0) as u64)
+        };
+        let scrape = longest(|it| if let Traffic::Scraped(interval) = it.traffic { interval } else { 0 });
+        let mut rollout = Rollout::new(1, Some(APPLY_TIMEOUT));
+        let hold = longest(|it| if it.batch > 1 { it.batch } else { 0 });
+        let exporters = |pipelines: &[Pipeline]| -> Vec<_> {
+            let is_misconfigured = |flaw| matches!(flaw, Flaw::WrongKey | Flaw::DeadEndpoint);
+            pipelines.iter().map(|it| (it.exporter, it.flaw.filter(|flaw| is_misconfigured(*flaw)))).collect()
+        };
+        let keeps_exporters = exporters(&self.before) == exporters(&self.after);
+        rollout.set_expectations(Expectations { hold, scrape, keeps_exporters });
+        rollout
+    }
+
+    pub(super) fn run(&self) -> Outcome {
+        let start = |index: usize| {
+            let pipelines = self.canary_before.as_ref().filter(|_| index == 0).unwrap_or(&self.before);
+            Collector::start(pipelines, -self.history - 7 * index as i64, self.seed * 100 + index as u64)
+        };
+        let assignment = Assignment {
+            batch_size: batch_size(self.agents as u64, self.batch_percent),
+            rollout_percent: self.batch_percent,
+            rollout_strategy: Strategy {
+                soak_seconds: Some(60),
+                accepted_drop: self.accepted_drop,
+                ..Strategy::default()
+            },
+            ..assignment(1)
+        };
+        let collectors = (0..self.agents).map(start).collect();
+        let mut fleet =
+            Fleet { scenario: self, collectors, assignment, grants: Vec::new(), rollout: self.new_rollout() };
+        let mut second = -self.history - 7 * self.agents as i64;
+        let end = loop {
+            second += 1;
+            fleet.collectors.iter_mut().for_each(|collector| collector.tick(second, &self.outage));
+            if self.server_restart == Some(second) {
+                fleet.restart_server(second);
+            }
+            if second >= 0
+                && second % STEP == 0
+                && let Some(end) = fleet.step(second)
+            {
+                break end;
+            }
+        };
+        Outcome { end, second, released: fleet.grants.len(), observed_drop: fleet.rollout.observed_drop() }
+    }
+}
+
+impl Fleet<'_> {
+    fn restart_server(&mut self, second: i64) {
+        self.collectors.iter_mut().for_each(|collector| collector.window = Default::default());
+        self.rollout = self.scenario.new_rollout();
+        for (index, grant) in self.grants.iter().enumerate() {
+            self.rollout.release(uid(index), &Grant { at: at(second), ..*grant });
+        }
+    }
+
+    fn step(&mut self, second: i64) -> Option<End> {
+        let (now, rollout) = (at(second), &mut self.rollout);
+        let (released, unchanged) = self.collectors.split_at(self.grants.len());
+        rollout.configure(&self.assignment);
+        for (index, collector) in released.iter().enumerate() {
+            rollout.update_status(uid(index), ApplyStatus::Applied, Some(true));
+            rollout.measure(uid(index), true, collector.window.reading(), now);
+        }
+        rollout
+            .judge_delivery(|| unchanged.iter().filter_map(|it| it.window.reading().cloned()).collect(), now);
+        rollout.evaluate(now);
+        match rollout.step(now, unchanged.len() as u64) {
+            Step::Stop(fault) => {
+                return Some(End::RolledBack(rollout.delivery_fault(fault.agent.unwrap()).unwrap()));
+            }
+            Step::Finish if rollout.status(now).coverage.unjudged > 0 => return Some(End::NotJudged),
+            Step::Finish => return Some(End::Done),
+            _ if second >= LAST_SECOND => return Some(End::Waiting(rollout.status(now).doubt)),
+            Step::Release(count) => self.release(count as usize, second),
+            Step::Wait(_) | Step::AskApproval => {}
+        }
+        None
+    }
+
+    fn release(&mut self, count: usize, second: i64) {
+        self.assignment.batches += 1;
+        for (index, collector) in self.collectors.iter_mut().enumerate().skip(self.grants.len()).take(count) {
+            let baseline = Baseline::of(&collector.window, at(second)).or(Some(Baseline::blank(at(second))));
+            let grant =
+                Grant { baseline, ..Grant::new(RevisionId(2), self.assignment.batches, true, at(second)) };
+            self.rollout.release(uid(index), &grant);
+            self.grants.push(grant);
+            collector.restart(&self.scenario.after, second);
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! One agent's own metrics in memory: the state of each stream, and the last minute of item counts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::time::UnixMillis;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::stream::{Counts, Stream};
+use super::{Delivery, Failure, Flow, MAX_RETRY_DELAY, Role, Signal, Span};
+
+/// The most combinations of component and signal that are read from one report.
+pub const MAX_STREAMS: usize = 256;
+/// Samples that end within this time of the latest are averaged. This covers a minute, the usual scrape interval.
+const AVERAGING_WINDOW: Duration = Duration::from_secs(55);
+/// The reporting interval is the longest of this many samples, because a Collector reports early when it stops.
+const MIN_SAMPLES: usize = 3;
+const MAX_SAMPLES: usize = 64;
+/// The longest reporting interval.
+const MAX_INTERVAL: Duration = Duration::from_secs(120);
+/// An agent without a report for this long has no rate. Upstream's supervisor reports once a minute.
+const STALE_AFTER: Duration = Duration::from_secs(75);
+/// Added to three reporting intervals before an agent counts as silent.
+const SILENCE_MARGIN: Duration = Duration::from_secs(15);
+
+/// One export of a Collector's own metrics.
+#[derive(Debug, Clone, Default)]
+pub struct Report {
+    /// The earliest start of a counter, in nanoseconds on the agent's clock. It changes when the Collector restarts.
+    pub start: u64,
+    /// When the counters were read, on the same clock.
+    pub time: u64,
+    /// Whether the counters have delta temporality.
+    pub is_delta: bool,
+    /// By the component's kind, ID and signal.
+    pub series: BTreeMap<(Role, Box<str>, Signal), Counts>,
+}
+
+/// An agent's streams as of its latest report. Cloning it does not copy them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reading {
+    /// The interval of the latest report.
+    pub(super) span: Span,
+    /// When the Collector started, on the server's clock.
+    pub(super) started: UnixMillis,
+    /// The usual time between reports.
+    pub(super) interval: Duration,
+    /// Whether the only report so far covers the whole life of a Collector that has run for long.
+    is_lifetime: bool,
+    #[serde(serialize_with = "serialize_shared", deserialize_with = "deserialize_shared")]
+    pub(super) streams: Arc<Vec<Stream>>,
+}
+
+fn serialize_shared<S: Serializer>(streams: &Arc<Vec<Stream>>, serializer: S) -> Result<S::Ok, S::Error> {
+    streams.as_slice().serialize(serializer)
+}
+
+fn deserialize_shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<Vec<Stream>>, D::Error> {
+    Vec::deserialize(deserializer).map(Arc::new)
+}
+
+/// How long an agent that reports at this interval may be silent.
+pub(super) fn silence_timeout(interval: Duration) -> Duration {
+    interval * 3 + SILENCE_MARGIN
+}
+
+impl Reading {
+    /// When the report arrived.
+    pub const fn at(&self) -> UnixMillis {
+        self.span.to
+    }
+
+    pub(super) fn is_silent(&self, now: UnixMillis) -> bool {
+        now.since(self.at()) > silence_timeout(self.interval)
+    }
+
+    /// Whether the agent delivers. A failing exporter stays so until it has a success or is removed.
+    pub fn delivery(&self, now: UnixMillis) -> Delivery {
+        if self.is_silent(now) || self.is_lifetime {
+            return Delivery::Unknown;
+        }
+        let failure = |stream: &Stream| {
+            let streak = stream.failure.filter(|streak| streak.is_confirmed())?;
+            let exporter = stream.id.to_string();
+            Some(Failure { exporter, signal: stream.signal, cause: streak.cause, since: streak.first.from })
+        };
+        let mut failures: Vec<_> = self.streams.iter().filter_map(failure).collect();
+        failures.sort_by_key(|failure| failure.since);
+        let is_sending = |it: &Stream| it.role == Role::Exporter && it.has_succeeded && it.history != 0;
+        if !failures.is_empty() {
+            Delivery::Failing(failures)
+        } else if self.streams.iter().any(is_sending) {
+            Delivery::Delivering
+        } else {
+            Delivery::Idle
+        }
+    }
+
+    /// For each signal, the sum of `counts` over its receivers and exporters.
+    pub(super) fn flows(&self, counts: fn(&Stream) -> &Counts) -> [Flow; 4] {
+        let mut flows = [Flow::default(); 4];
+        for stream in self.streams.iter().filter(|stream| stream.role != Role::Processor) {
+            let flow = &mut flows[stream.signal as usize];
+            *flow = flow.plus(Flow::of(counts(stream)));
+        }
+        flows
+    }
+
+    fn seconds(&self) -> f64 {
+        self.span.length().as_secs_f64().max(0.1)
+    }
+
+    /// Items sent per second in the latest interval.
+    pub fn sent_per_second(&self) -> f64 {
+        self.flows(|stream| &stream.increase).iter().map(|flow| flow.sent as f64).sum::<f64>()
+            / self.seconds()
+    }
+
+    /// A component's counts in the latest interval, and the interval's length in seconds.
+    pub fn increase(&self, role: Role, id: &str, signal: Signal) -> Option<(Counts, f64)> {
+        let stream = self.streams.iter().find(|it| (it.role, &*it.id, it.signal) == (role, id, signal))?;
+        stream.is_present.then(|| (stream.increase, self.seconds()))
+    }
+}
+
+/// An agent's own metrics. Its size is bounded by `MAX_SAMPLES` and `MAX_STREAMS`.
+#[derive(Debug, Clone, Default)]
+pub struct Window {
+    /// The start and time of the last report, on the agent's clock.
+    start: u64,
+    time: u64,
+    reading: Option<Reading>,
+    /// Oldest first.
+    samples: Vec<(Span, [Flow; 4])>,
+}
+
+impl Window {
+    /// `None` before the first report.
+    pub const fn reading(&self) -> Option<&Reading> {
+        self.reading.as_ref()
+    }
+
+    /// When the last report arrived.
+    pub fn last_report_at(&self) -> Option<UnixMillis> {
+        self.reading().map(Reading::at)
+    }
+
+    /// Applies a report that arrived at `now`.
+    pub fn record(&mut self, report: Report, now: UnixMillis) {
+        let Report { start, time, is_delta, series } = report;
+        let is_first = self.reading.is_none();
+        let is_restart = is_first || (start != self.start && !is_delta);
+        // A retry, or an export without counters.
+        if time == 0 || (!is_restart && start == self.start && time <= self.time) {
+            return;
+        }
+        // Only the length is taken from the agent's clock, which may be off.
+        let since = if is_restart || time <= self.time { start } else { start.max(self.time) };
+        let span = Span { from: now.before(Duration::from_nanos(time.saturating_sub(since))), to: now };
+        self.start = start;
+        self.time = time;
+        let reading = self.reading.get_or_insert_default();
+        reading.span = span;
+        reading.is_lifetime = is_first && span.length() > MAX_INTERVAL;
+        let streams = Arc::make_mut(&mut reading.streams);
+        if is_restart {
+            reading.started = span.from;
+            streams.iter_mut().for_each(Stream::restart);
+        }
+        merge(streams, series, is_delta);
+        for stream in streams.iter_mut() {
+            if reading.is_lifetime {
+                stream.classify_lifetime(now);
+            } else {
+                stream.classify(span);
+            }
+        }
+        self.samples.push((span, reading.flows(|stream| &stream.increase)));
+        let recent = self.samples.iter().filter(|(old, _)| now.since(old.to) < AVERAGING_WINDOW).count();
+        self.samples.drain(..self.samples.len().saturating_sub(recent.clamp(MIN_SAMPLES, MAX_SAMPLES)));
+        let lengths = self.samples.iter().rev().take(MIN_SAMPLES).map(|(span, _)| span.length());
+        let longest = lengths.filter(|length| *length <= MAX_INTERVAL).max();
+        reading.interval = longest.unwrap_or(MAX_INTERVAL).max(Duration::from_secs(1));
+    }
+
+    fn current(&self, now: UnixMillis) -> Option<&Reading> {
+        self.reading().filter(|reading| now.since(reading.at()) < STALE_AFTER)
+    }
+
+    /// The flow of each signal in the last minute, and the time that it covers.
+    pub(super) fn recent(&self) -> ([Flow; 4], Duration) {
+        let latest = self.last_report_at().unwrap_or_default();
+        let samples = self.samples.iter().filter(|(span, _)| latest.since(span.to) < AVERAGING_WINDOW);
+        samples.fold(Default::default(), |(sum, time): ([Flow; 4], Duration), (span, flows)| {
+            (std::array::from_fn(|index| sum[index].plus(flows[index])), time + span.length())
+        })
+    }
+
+    /// Spans, metric points and log records sent, and items lost, per second; `None` if it has stopped reporting.
+    pub fn rates(&self, now: UnixMillis) -> Option<[f32; 4]> {
+        self.current(now)?;
+        let (flows, time) = self.recent();
+        let [traces, metrics, logs, _] = flows.map(|flow| flow.sent as f32);
+        let lost = flows.iter().map(|flow| flow.lost as f32).sum();
+        Some([traces, metrics, logs, lost].map(|count| count / time.as_secs_f32().max(0.1)))
+    }
+
+    /// The exporters that have queued data and recently sent none, which a shutdown would drop, and whether each has
+    /// sent nothing for longer than a batch usually waits. `None` if that is unknown: the first report covers the
+    /// Collector's whole life.
+    pub fn backlogs(&self, now: UnixMillis) -> Option<Vec<(&str, bool)>> {
+        let reading = self.current(now)?;
+        let queued = reading.streams.iter().filter(|stream| stream.increase.queued > Some(0));
+        if self.samples.len() < 2 && queued.clone().next().is_some() {
+            return None;
+        }
+        let is_within = |at: Option<UnixMillis>, time| at.is_some_and(|at| reading.at().since(at) < time);
+        let blocked = queued.filter(|stream| is_within(stream.backlog_at, MAX_RETRY_DELAY));
+        Some(blocked.map(|stream| (&*stream.id, !is_within(stream.drained_at, STALE_AFTER))).collect())
+    }
+}
+
+/// Counts a report in streams that are sorted like it. A stream that is gone is kept for a while, so that its
+/// period survives a restart and the gate can name it.
+fn merge(streams: &mut Vec<Stream>, series: BTreeMap<(Role, Box<str>, Signal), Counts>, is_delta: bool) {
+    let (mut series, mut added) = (series.into_iter().peekable(), Vec::new());
+    for stream in streams.iter_mut() {
+        let name = (stream.role, &stream.id, stream.signal);
+        while let Some(new) = series.next_if(|((role, id, signal), _)| (*role, id, *signal) < name) {
+            added.push(new);
+        }
+        let counts = series.next_if(|((role, id, signal), _)| (*role, id, *signal) == name);
+        stream.count(counts.map(|(_, counts)| counts), is_delta);
+    }
+    added.extend(series);
+    let has_room = streams.len() + added.len() <= MAX_STREAMS;
+    streams.retain(|stream| stream.is_present || (stream.history != 0 && has_room));
+    if added.is_empty() {
+        return;
+    }
+    added.truncate(MAX_STREAMS.saturating_sub(streams.len()));
+    streams.reserve_exact(added.len());
+    for ((role, id, signal), counts) in added {
+        let mut stream = Stream::new(role, id, signal);
+        stream.count(Some(counts), is_delta);
+        streams.push(stream);
+    }
+    streams.sort_by(|a, b| (a.role, &a.id, a.signal).cmp(&(b.role, &b.id, b.signal)));
+}

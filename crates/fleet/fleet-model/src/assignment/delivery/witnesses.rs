@@ -1,0 +1,161 @@
+//! What other agents show about a backend or a source of traffic. They only ever excuse a symptom: whether there is one
+//! depends on the agent's own past alone.
+
+use std::collections::HashMap;
+
+use model::time::UnixMillis;
+
+use super::stream::Stream;
+use super::{Reading, Role, Signal, Trial, WAIT_LIMIT};
+
+/// The streams that are compared between agents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Group {
+    /// One receiver or exporter of one signal, by its key.
+    Stream(u16),
+    /// The exporters of one signal, which stand in for one that was renamed.
+    Signal(Signal),
+    /// All exporters.
+    Exporters,
+    /// The receivers and exporters of one signal, which fail if they lose items.
+    Losses(Signal),
+}
+
+/// What the witnesses say about a backend.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Testimony {
+    /// At least half of those that have tried it since the symptom began are failing.
+    Outage,
+    Working,
+    /// None has had anything to send since.
+    Undecided,
+    NoWitness,
+}
+
+/// What one agent says about a group.
+#[derive(Debug, Default)]
+struct Vote {
+    is_failing: bool,
+    has_traffic: bool,
+    success: Option<UnixMillis>,
+}
+
+/// One vote per agent.
+#[derive(Debug, Default)]
+struct Tally {
+    failing: usize,
+    /// The start of each other agent's last successful interval, sorted.
+    successes: Vec<UnixMillis>,
+    /// Agents whose successes are from before this server first heard of them.
+    undated: usize,
+}
+
+impl Tally {
+    fn working_since(&self, time: UnixMillis) -> usize {
+        self.successes.len() - self.successes.partition_point(|success| *success < time)
+    }
+}
+
+/// The evidence of an assignment's agents.
+#[derive(Debug, Default)]
+pub(crate) struct Witnesses {
+    /// Of the agents that were not updated, and then of updated ones, for what they have delivered on the revision.
+    tiers: [HashMap<Group, Tally>; 2],
+    unchanged: usize,
+    silent: usize,
+}
+
+impl Witnesses {
+    pub(crate) fn new<'t>(
+        unchanged: &[Reading],
+        updated: impl Iterator<Item = &'t Trial>,
+        now: UnixMillis,
+    ) -> Self {
+        let mut witnesses = Self { unchanged: unchanged.len(), ..Self::default() };
+        for reading in unchanged {
+            if reading.is_silent(now) {
+                witnesses.silent += 1;
+            } else {
+                add(&mut witnesses.tiers[0], reading, now, |_, _| true);
+            }
+        }
+        for trial in updated {
+            if let Some(reading) = trial.reading().filter(|reading| !reading.is_silent(now)) {
+                add(&mut witnesses.tiers[1], reading, now, |group, stream| trial.vouches_for(group, stream));
+            }
+        }
+        let tallies = witnesses.tiers.iter_mut().flat_map(HashMap::values_mut);
+        tallies.for_each(|tally| tally.successes.sort_unstable());
+        witnesses
+    }
+
+    fn tallies(&self, group: Group) -> impl Iterator<Item = &Tally> {
+        self.tiers.iter().filter_map(move |tier| tier.get(&group))
+    }
+
+    /// Whether a backend has worked for others since a time. The first of `groups` that has witnesses decides.
+    pub(super) fn testimony(&self, groups: &[Group], since: UnixMillis) -> Testimony {
+        for group in groups {
+            for tally in self.tallies(*group) {
+                match (tally.failing, tally.working_since(since)) {
+                    (0, 0) => {}
+                    (failing, working) if failing >= working => return Testimony::Outage,
+                    _ => return Testimony::Working,
+                }
+            }
+            if self
+                .tallies(*group)
+                .any(|tally| tally.undated > 0 || tally.working_since(since.before(WAIT_LIMIT * 2)) > 0)
+            {
+                return Testimony::Undecided;
+            }
+        }
+        Testimony::NoWitness
+    }
+
+    /// Whether a stream has had no traffic since a time on at least half of the agents that had any.
+    pub(super) fn share_quiet(&self, key: u16, since: UnixMillis) -> bool {
+        let tally = self.tallies(Group::Stream(key)).next();
+        tally.is_some_and(|tally| tally.working_since(since) * 2 <= tally.successes.len())
+    }
+
+    /// Whether at least half of the unchanged agents have stopped reporting.
+    pub(super) const fn share_silence(&self) -> bool {
+        self.silent > 0 && self.silent * 2 >= self.unchanged
+    }
+}
+
+/// Adds an agent's vote to each group in which it has a stream that `counts`.
+fn add(
+    tier: &mut HashMap<Group, Tally>,
+    reading: &Reading,
+    now: UnixMillis,
+    counts: impl Fn(Group, &Stream) -> bool,
+) {
+    let mut votes: HashMap<Group, Vote> = HashMap::new();
+    for stream in reading.streams.iter().filter(|stream| stream.is_present && stream.is_watched()) {
+        // An exporter that has had nothing to send for long cannot tell whether an outage has ended.
+        let is_failing = stream.failure.is_some_and(|streak| now.since(streak.last.to) < WAIT_LIMIT * 2);
+        let groups = [
+            (Group::Stream(stream.key), is_failing),
+            (Group::Losses(stream.signal), is_failing || (stream.is_lossy && stream.history != 0)),
+            (Group::Signal(stream.signal), is_failing),
+            (Group::Exporters, is_failing),
+        ];
+        let relevant = if stream.role == Role::Exporter { &groups[..] } else { &groups[..2] };
+        for (group, is_failing) in relevant.iter().filter(|(group, _)| counts(*group, stream)) {
+            let vote = votes.entry(*group).or_default();
+            vote.is_failing |= is_failing;
+            vote.has_traffic |= stream.has_succeeded && stream.history != 0;
+            vote.success = vote.success.max(stream.success.map(|span| span.from));
+        }
+    }
+    for (group, vote) in votes {
+        match vote.success {
+            _ if vote.is_failing => tier.entry(group).or_default().failing += 1,
+            Some(success) => tier.entry(group).or_default().successes.push(success),
+            None if vote.has_traffic => tier.entry(group).or_default().undated += 1,
+            None => {}
+        }
+    }
+}
