@@ -1,7 +1,7 @@
-<!-- The search box, the selector box and the two filters above the table. Changes are handed up; the URL holds them. -->
+<!-- The search box, the selector box and the filters above the table. Changes are handed up; the URL holds them. -->
 <script lang="ts">
   import type { ApiError } from '../lib/api';
-  import { HEALTHS, STATES, type AgentQuery } from '../lib/agent-query';
+  import { CONDITIONS, HEALTHS, STATES, type AgentQuery } from '../lib/agent-query';
   import { CONFIG_STATES } from '../lib/states';
   import { visible } from '../lib/text';
   import SelectorInput from './SelectorInput.svelte';
@@ -60,6 +60,13 @@
     <select class="field" value={query.config_state} onchange={(event) => onchange({ config_state: value(event) }, false)}>
       <option value="">any</option>
       {#each CONFIG_STATES as state (state)}<option>{state}</option>{/each}
+    </select>
+  </label>
+  <label>
+    <span>Problem</span>
+    <select class="field" value={query.condition} onchange={(event) => onchange({ condition: value(event) }, false)}>
+      <option value="">no filter</option>
+      {#each Object.entries(CONDITIONS) as [type, words] (type)}<option value={type}>{words}</option>{/each}
     </select>
   </label>
   {#if query.config}

@@ -1,7 +1,7 @@
 <!-- The host on whose machine an agent runs, when its machine is one. -->
 <script lang="ts">
   import type { AgentDetail } from '../lib/api';
-  import { hostMark, marksOf } from '../lib/host-words';
+  import { marksOf } from '../lib/host-words';
   import { hosts } from '../lib/hosts';
   import { hostHref } from '../lib/router.svelte';
   import { oneLine } from '../lib/text';
@@ -22,7 +22,7 @@
 {#if host}
   <p>
     <span class="muted">Runs on host</span> <a href={hostHref(host)}><bdi>{oneLine(host.name)}</bdi></a>
-    {#each marksOf(host) as word (word)}<StatusMark kind="host" {word} as={hostMark(host, word)} />{/each}
+    {#each marksOf(host) as word (word)}<StatusMark kind="host" {word} conditions={host.conditions} />{/each}
   </p>
 {/if}
 

@@ -115,7 +115,7 @@
   <div class="two">
     <div>
       <Section title="Health" aside={agent.health && agent.state === 'disconnected' ? 'last report before it disconnected' : null}>
-        {#if agent.health}<HealthTree name={agent.name ?? 'agent'} health={agent.health} />
+        {#if agent.health}<HealthTree name={agent.name ?? 'agent'} health={agent.health} failing={agent.failing_exporters} />
           {#if agent.health.start_time}<p class="muted small">Started <Age time={agent.health.start_time} full /></p>{/if}
         {:else}<p class="muted">The agent reports no health.</p>{/if}
         <HealthHistory uid={agent.instance_uid} />

@@ -5,6 +5,7 @@
   import type { Row } from '../lib/agent-list.svelte';
   import { nextSort } from '../lib/agent-query';
   import type { AgentSummary } from '../lib/api';
+  import { concernMark } from '../lib/conditions';
   import type { Column } from '../lib/fold';
   import { agentHref } from '../lib/router.svelte';
   import { configWord, healthWord } from '../lib/states';
@@ -59,7 +60,7 @@
     {#if agent.namespace}<span class="muted extra"><bdi>{oneLine(agent.namespace)}</bdi></span>{/if}
     {#if agent.replaced_by}<span class="muted extra">replaced</span>{/if}
     {#if agent.replaces}<span class="muted extra" title="replaces {agent.replaces}">replacement</span>{/if}</div>
-  {:else if id === 'health'}<StatusMark kind="health" word={healthWord(agent.healthy)} detail={agent.health_status && oneLine(agent.health_status)} />
+  {:else if id === 'health'}<StatusMark kind="health" word={healthWord(agent.healthy)} as={concernMark(agent)} detail={agent.health_status && oneLine(agent.health_status)} />
   {:else if id === 'config'}
     <StatusMark kind="config" word={configWord(agent)} detail={agent.config?.reason && oneLine(agent.config.reason)} />
     {#if revisionText(agent)}<span class="muted small">{revisionText(agent)}</span>{/if}

@@ -10,15 +10,16 @@
   import ConfirmDialog from './ConfirmDialog.svelte';
   import ScopeFields from './ScopeFields.svelte';
 
-  const { channel, onsaved, onclose }: { channel: AlertChannel | null; onsaved: (secret: string | null) => void; onclose: () => void } = $props();
+  const { channel, eventTypes, onsaved, onclose }: { channel: AlertChannel | null; eventTypes: string[]; onsaved: (secret: string | null) => void; onclose: () => void } = $props();
   const EMPTY = { url: '', username: '', secret: '', from: '', to: '', ca_pem: '' };
   const form = $state(untrack(() => ({ name: channel?.name ?? '', kind: channel?.kind ?? 'mail', min_severity: channel?.min_severity ?? 'warning', scope: channel?.scope ?? null, replace: !channel })));
   let typed = $state({ ...EMPTY });
+  const events = $state(untrack(() => ({ isChosen: channel?.has_default_events === false, types: channel?.events ?? [] })));
 
   async function save(): Promise<void> {
     const { name, kind, min_severity, scope, replace } = form;
     const destination = { ...Object.fromEntries(Object.entries(typed).filter(([, value]) => value)), to: wordsOf(typed.to) };
-    const route = { min_severity, scope };
+    const route = { min_severity, scope, ...(events.isChosen && kind !== 'pagerduty' && { events: events.types }) };
     const { value } = await (channel ? alerts.changeChannel(name, { route, ...(replace && { destination }) }) : alerts.addChannel({ name: name.trim(), kind, destination, route }));
     onsaved(value.secret);
   }
@@ -47,6 +48,10 @@
       {#if form.kind === 'mail'}<label>CA certificate of a private server (PEM) <textarea class="field mono" rows="1" bind:value={typed.ca_pem} spellcheck="false"></textarea></label>{/if}
     {/if}
     <label>Severity <select class="field" bind:value={form.min_severity}><option value="warning">Warning and critical</option><option value="critical">Critical only</option></select></label>
+    {#if form.kind !== 'pagerduty'}
+      <label><input type="checkbox" bind:checked={events.isChosen} /> Choose its events, instead of rollbacks, approval requests and failed backups</label>
+      {#if events.isChosen}{#each eventTypes as type (type)}<label><input type="checkbox" value={type} bind:group={events.types} /> {type}</label>{/each}{/if}
+    {/if}
     <ScopeFields bind:scope={form.scope} />
   </div>
 </ConfirmDialog>

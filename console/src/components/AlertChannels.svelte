@@ -7,6 +7,7 @@
   import { Watched } from '../lib/watched.svelte';
   import Age from './Age.svelte';
   import AlertChannelDialog, { CHANNEL_KINDS } from './AlertChannelDialog.svelte';
+  import ConditionNotes from './ConditionNotes.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Fault from './Fault.svelte';
   import PageTitle from './PageTitle.svelte';
@@ -19,6 +20,7 @@
     { id: 'buttons', head: 'Actions', least: 190, fold: 3, label: '' },
   ];
   const watched = new Watched(alerts.channels, { repeatMs: 10_000 });
+  const channels = $derived(watched.value?.items ?? null);
   $effect(() => watched.follow());
   let editing = $state.raw<{ channel: AlertChannel | null } | null>(null);
   let removing = $state<string | null>(null);
@@ -36,8 +38,8 @@
 
 {#snippet cell(id: string, channel: AlertChannel)}
   {@const { name, last_delivery: last } = channel}
-  {#if id === 'name'}{name}<span class="detail">{CHANNEL_KINDS[channel.kind]}, {oneLine(channel.destination, 200)}</span>
-  {:else if id === 'route'}{channel.min_severity === 'critical' ? 'critical alerts' : 'all alerts'}{#if channel.scope}<bdi class="detail">of {oneLine(scopeWords(channel.scope), 300)}</bdi>{/if}
+  {#if id === 'name'}{name}<span class="detail">{CHANNEL_KINDS[channel.kind]}, {oneLine(channel.destination, 200)}</span><ConditionNotes conditions={channel.conditions} />
+  {:else if id === 'route'}{channel.min_severity === 'critical' ? 'critical alerts' : 'all alerts'}{#if channel.events?.length}<span class="detail">and {count(channel.events.length, 'event type')}</span>{/if}{#if channel.scope}<bdi class="detail">of {oneLine(scopeWords(channel.scope), 300)}</bdi>{/if}
   {:else if id === 'last'}
     {#if last}<StatusMark kind="task" word={last.state} /> <Age time={last.created_at} />{#if last.error}<bdi class="detail">{oneLine(last.error, 400)}</bdi>{/if}{:else}<span class="muted">none yet</span>{/if}
     {#if channel.pending > 0}<span class="detail">{count(channel.pending, 'message')} waiting</span>{/if}
@@ -48,14 +50,14 @@
   {/if}
 {/snippet}
 
-<PageTitle title="Alert channels" summary={watched.value && (watched.value.length === 0 ? 'No channels: nobody is notified of alerts.' : `${count(watched.value.length, 'channel')}.`)} />
+<PageTitle title="Alert channels" summary={channels && (channels.length === 0 ? 'No channels: nobody is notified of alerts.' : `${count(channels.length, 'channel')}.`)} />
 <Fault what="Could not load channels" error={watched.error} />
 <Fault what="Could not send the test" {error} />
 {#if secret}<Secret title="Signing secret" name="signing secret" text={secret} onclose={() => (secret = null)} />{/if}
 <div class="actions"><button type="button" class="button primary" onclick={() => (editing = { channel: null })}>Add channel</button></div>
-{#if watched.value?.length}<Table caption="Channels" columns={COLUMNS} rows={watched.value} key={(channel) => channel.name} {cell} />{/if}
+{#if channels?.length}<Table caption="Channels" columns={COLUMNS} rows={channels} key={(channel) => channel.name} {cell} />{/if}
 
-{#if editing}<AlertChannelDialog channel={editing.channel} onsaved={(made) => ((secret = made), watched.soon())} onclose={() => (editing = null)} />{/if}
+{#if editing}<AlertChannelDialog channel={editing.channel} eventTypes={watched.value?.event_types ?? []} onsaved={(made) => ((secret = made), watched.soon())} onclose={() => (editing = null)} />{/if}
 {#if removing}
   {@const name = removing}
   <ConfirmDialog title="Remove the channel {name}?" action="Remove channel" danger act={() => alerts.removeChannel(name).then(() => watched.now())} onclose={() => (removing = null)}>

@@ -1,32 +1,39 @@
-<!-- "Needs attention": one row for each concern, leading to the page where it is handled. -->
+<!-- "Needs attention": the list that `muster status` prints, each entry leading to its object. -->
 <script lang="ts">
-  import { CircleAlert, CircleCheck, TriangleAlert } from 'lucide';
-  import type { Concern } from '../lib/attention';
+  import { CircleAlert, CircleCheck, CircleHelp, TriangleAlert } from 'lucide';
+  import { needsAttention } from '../lib/conditions';
+  import type { Schema } from '../lib/openapi';
   import { number, oneLine } from '../lib/text';
   import Age from './Age.svelte';
+  import ConditionText from './ConditionText.svelte';
   import Icon from './Icon.svelte';
   import Section from './Section.svelte';
 
-  /** `concerns` is null until everything has been checked. */
-  const { concerns }: { concerns: Concern[] | null } = $props();
+  /** `items` is null until the status has been read; `failed` says that the last attempt failed. */
+  const { items, failed }: { items: Schema['StatusItem'][] | null; failed: boolean } = $props();
   const FEW = 10;
+  const UNKNOWN = { tone: 'muted', label: 'Unknown', icon: CircleHelp };
+  const LOOKS: Record<string, typeof UNKNOWN> = { critical: { tone: 'bad', label: 'Critical', icon: CircleAlert }, warning: { tone: 'warn', label: 'Warning', icon: TriangleAlert } };
+  const listed = $derived(items?.filter(({ condition }) => needsAttention({ conditions: [condition] })) ?? []);
   let all = $state(false);
 </script>
 
-<Section title="Needs attention" aside={concerns?.length ? number(concerns.length) : null}>
-  {#if concerns === null}<p class="muted" role="status">Checking</p>
-  {:else if concerns.length === 0}<p class="well"><Icon icon={CircleCheck} size={20} /> Nothing needs attention.</p>
-  {:else}
+<Section title="Needs attention" aside={listed.length > 0 ? number(listed.length) : null}>
+  {#if failed}<p class="warn" role="status">Could not check the status.</p>
+  {:else if items === null}<p class="muted" role="status">Checking</p>
+  {:else if listed.length === 0}<p class="well"><Icon icon={CircleCheck} size={20} /> Nothing needs attention.</p>{/if}
+  {#if listed.length > 0}
     <ul>
-      {#each all ? concerns : concerns.slice(0, FEW) as { tone, title, href, detail, at }, index (index)}
+      {#each all ? listed : listed.slice(0, FEW) as { condition, path, silenced_until: silenced }, index (index)}
+        {@const { tone, label, icon } = LOOKS[condition.health] ?? UNKNOWN}
         <li>
-          <span class={tone} role="img" aria-label={tone === 'bad' ? 'Error' : 'Warning'}><Icon icon={tone === 'bad' ? CircleAlert : TriangleAlert} size={18} /></span>
-          <div><a {href}><bdi>{oneLine(title)}</bdi></a>{#if detail}<bdi class="detail">{oneLine(detail, 240)}</bdi>{/if}</div>
-          {#if at}<span class="muted small"><Age time={at} /></span>{/if}
+          <span class={tone} role="img" aria-label={label}><Icon {icon} size={18} /></span>
+          <div><a href={path}><bdi>{oneLine(condition.message, 400)}</bdi></a><ConditionText {condition} /></div>
+          <span class="muted small">{#if condition.since}<Age time={condition.since} />{/if}{silenced ? ', silenced' : ''}</span>
         </li>
       {/each}
     </ul>
-    {#if !all && concerns.length > FEW}<button type="button" class="button plain" onclick={() => (all = true)}>Show all {number(concerns.length)}</button>{/if}
+    {#if !all && listed.length > FEW}<button type="button" class="button plain" onclick={() => (all = true)}>Show all {number(listed.length)}</button>{/if}
   {/if}
 </Section>
 

@@ -42,7 +42,7 @@
     <a href={serviceHref(domain.project, domain.service)}>{domain.project}/{domain.service}</a>
     <span class="detail">port {domain.port}, {count(domain.backends, 'backend')}</span>
   {:else if id === 'certificate'}
-    <StatusMark kind="certificate" word={domain.certificate_state} />
+    <StatusMark kind="certificate" word={domain.certificate_state} conditions={domain.conditions} />
     {#if domain.certificate}<span class="detail">Expiry: <Age time={domain.certificate.not_after} /></span>{/if}
     {#if domain.error}<bdi class="detail">{visible(domain.error)}</bdi>{/if}
     {#if domain.retry_at}<span class="detail">Next attempt: {absolute(domain.retry_at)}</span>{/if}

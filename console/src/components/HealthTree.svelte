@@ -1,6 +1,7 @@
 <!-- The health an agent reports, as the tree it reports it in. What is unhealthy is open, the rest can be opened. -->
 <script lang="ts">
   import type { Health } from '../lib/api';
+  import type { Schema } from '../lib/openapi';
   import { healthWord } from '../lib/states';
   import { plain, visible } from '../lib/text';
   import Age from './Age.svelte';
@@ -11,10 +12,14 @@
     name: string;
     health: Health;
     depth?: number;
+    /** Exporters that deliver nothing, although the Collector may report them as healthy. */
+    failing?: Schema['FailingExporter'][];
   }
-  const { name, health, depth = 0 }: Props = $props();
+  const { name, health, depth = 0, failing = [] }: Props = $props();
+  const own = $derived(name.startsWith('pipeline:') ? failing.filter(({ signal }) => name.split('/')[0] === `pipeline:${signal}`) : failing);
+  const isFailing = $derived(own.some(({ id }) => depth === 0 || `exporter:${id}` in (health.components ?? {}) || name === `exporter:${id}`));
   const parts = $derived(Object.entries(health.components ?? {}));
-  const startsOpen = $derived(depth === 0 || holdsTrouble(health));
+  const startsOpen = $derived(depth === 0 || isFailing || holdsTrouble(health));
   const attributes = $derived((health.attributes ?? []).map(({ key, value }) => `${key}=${plain(value)}`));
   /** The Collector's "StatusRecoverableError" is "recoverable error". */
   const status = $derived(health.status.replace(/^Status([A-Z][A-Za-z]+)$/, (_, name: string) => name.replace(/\B(?=[A-Z])/g, ' ').toLowerCase()));
@@ -28,7 +33,7 @@
 </script>
 
 {#snippet line()}
-  <StatusMark kind="health" word={healthWord(health.healthy)} />
+  <StatusMark kind="health" word={healthWord(health.healthy && !isFailing)} text={isFailing ? 'not delivering' : null} />
   <bdi class="name">{visible(name)}</bdi>
   {#if health.status && health.status !== 'StatusOK'}<span class="muted">{visible(status)}</span>{/if}
   {#if health.status_time && (depth === 0 || !health.healthy)}<span class="muted small">reported <Age time={health.status_time} /></span>{/if}
@@ -44,7 +49,7 @@
       <summary>{@render line()}<span class="muted small">({parts.length})</span></summary>
       <div class="parts">
         {#if depth < DEEPEST}
-          {#each parts as [part, child] (part)}<HealthTree name={part} health={child} depth={depth + 1} />{/each}
+          {#each parts as [part, child] (part)}<HealthTree name={part} health={child} depth={depth + 1} failing={own} />{/each}
         {:else}<span class="muted">{parts.length} more below</span>{/if}
       </div>
     </details>

@@ -1,6 +1,7 @@
 <!-- The OpAMP agents on a host's machine: those whose attribute host.id is its machine id. -->
 <script lang="ts">
   import { api, type AgentSummary } from '../lib/api';
+  import { concernMark, needsAttention } from '../lib/conditions';
   import { agentsSelector } from '../lib/host-words';
   import type { Host } from '../lib/hosts';
   import { agentHref } from '../lib/router.svelte';
@@ -26,7 +27,7 @@
     const of = `selector=${encodeURIComponent(selector)}`;
     const page = await api.agents(`${of}&limit=${MOST}`);
     const isWhole = page.total <= page.items.length;
-    return { ...page, ill: isWhole ? page.items.filter((agent) => agent.healthy === false).length : (await api.agents(`${of}&health=unhealthy&limit=1`)).total };
+    return { ...page, ill: isWhole ? page.items.filter(needsAttention).length : (await api.agents(`${of}&condition=any&limit=1`)).total };
   });
   $effect(() => list.follow('agents'));
   $effect(() => onill(list.value?.ill ?? 0));
@@ -35,7 +36,7 @@
 {#snippet cell(id: string, agent: AgentSummary)}
   {#if id === 'state'}<StatusMark kind="agent" word={agent.state} />
   {:else if id === 'name'}<a href={agentHref(agent.instance_uid)} data-row><bdi>{oneLine(agent.name ?? agent.instance_uid, 80)}</bdi></a> <span class="muted"><bdi>{oneLine(agent.version ?? '', 40)}</bdi></span>
-  {:else if id === 'health'}<StatusMark kind="health" word={healthWord(agent.healthy)} detail={agent.health_status && oneLine(agent.health_status)} />
+  {:else if id === 'health'}<StatusMark kind="health" word={healthWord(agent.healthy)} as={concernMark(agent)} detail={agent.health_status && oneLine(agent.health_status)} />
   {:else}<StatusMark kind="config" word={configWord(agent)} detail={agent.config.reason && oneLine(agent.config.reason)} />{/if}
 {/snippet}
 

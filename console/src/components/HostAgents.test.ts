@@ -17,7 +17,7 @@ test('agents are asked for by the machine id and lead to their pages', async () 
 });
 
 test('those that are unhealthy are counted, also beyond the page that is shown', async () => {
-  vi.spyOn(api, 'agents').mockImplementation((query) => Promise.resolve({ items: [summary({ healthy: false })], next_cursor: null, total: query.includes('health=unhealthy') ? 7 : 30 }));
+  vi.spyOn(api, 'agents').mockImplementation((query) => Promise.resolve({ items: [summary({ healthy: false })], next_cursor: null, total: query.includes('condition=any') ? 7 : 30 }));
   const onill = vi.fn();
   render(HostAgents, { host: host(), onill });
   await vi.waitFor(() => expect(onill).toHaveBeenLastCalledWith(7));

@@ -1,6 +1,6 @@
 <!-- The table of hosts: what each is, what is wrong there in words, and the room it has. -->
 <script lang="ts">
-  import { cpuUse, diskUse, hostMark, marksOf, memoryUse, restWords } from '../lib/host-words';
+  import { cpuUse, diskUse, marksOf, memoryUse, restWords } from '../lib/host-words';
   import type { Host } from '../lib/hosts';
   import { hostHref } from '../lib/router.svelte';
   import { number, oneLine } from '../lib/text';
@@ -28,7 +28,7 @@
 {/snippet}
 
 {#snippet cell(id: string, host: Host, folded: boolean)}
-  {#if id === 'state'}{#each marksOf(host) as word (word)}<span class="word"><StatusMark kind="host" {word} as={hostMark(host, word)} /></span>{/each}
+  {#if id === 'state'}{#each marksOf(host) as word (word)}<span class="word"><StatusMark kind="host" {word} conditions={host.conditions} /></span>{/each}
   {:else if id === 'name'}
     <a href={hostHref(host)} data-row><bdi>{oneLine(host.name, 80)}</bdi></a>
     {#each Object.entries(host.labels) as [key, value] (key)}<span class="label"><bdi>{oneLine(`${key}=${value}`, 60)}</bdi></span>{/each}

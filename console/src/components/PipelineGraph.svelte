@@ -23,7 +23,7 @@
   <p class="row muted">
     <Icon icon={ICONS[box.kind] ?? Workflow} size={14} /> <span class="grow">{box.kind}</span>
     {#if box.change}<strong class={box.change}>{box.change}</strong>{/if}
-    {#if box.health}<StatusMark kind="health" word={healthWord(box.health.healthy)} detail={oneLine(box.health.status)} />{/if}
+    {#if box.health}<StatusMark kind="health" word={healthWord(box.health.healthy)} text={box.health.status === 'not delivering' ? box.health.status : null} detail={oneLine(box.health.status)} />{/if}
   </p>
   <p class="id grow" title={oneLine(box.id)}><bdi>{oneLine(box.id, 120)}</bdi></p>
   {#each box.processors as processor, at (at)}

@@ -16,6 +16,7 @@
   import GateCoverage from './GateCoverage.svelte';
   import Impact from './Impact.svelte';
   import MissingComponents from './MissingComponents.svelte';
+  import RetryDialog from './RetryDialog.svelte';
   import SelectorInput from './SelectorInput.svelte';
   import StrategyFields from './StrategyFields.svelte';
 
@@ -31,7 +32,7 @@
     ondone: () => void;
   }
   const { assignment, etag, revisions, former, roll = null, ondone }: Props = $props();
-  type Question = 'approve' | 'pause' | 'resume' | 'abort' | 'roll' | 'back' | 'change' | 'delete';
+  type Question = 'approve' | 'pause' | 'resume' | 'retry' | 'abort' | 'roll' | 'back' | 'change' | 'delete';
   let asking = $state<Question | null>(null);
   let to = $state(0);
   let percent = $state(10);
@@ -111,6 +112,7 @@
     {#if assignment.state === 'rolling'}<button type="button" class="button" class:primary={!awaited} onclick={() => ask('pause')}>Pause</button>{/if}
     {#if assignment.state === 'paused'}<button type="button" class="button primary" onclick={() => ask('resume')}>Resume for {count(p.waiting, 'agent')}</button>{/if}
     {#if assignment.state === 'rolled back' && kindOf(assignment.config) === 'Configuration'}<a class="button primary" href="{configHref(assignment.config)}/edit">Fix the configuration</a>{/if}
+    {#if ['paused', 'aborted', 'rolled back'].includes(assignment.state)}<button type="button" class="button" onclick={() => ask('retry')}>Retry</button>{/if}
     {#if moving}<button type="button" class="button" onclick={() => ask('abort')}>Abort</button>{/if}
     {#if assignment.state !== 'clearing'}
       {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former)}>Roll back to {named(former)}</button>{/if}
@@ -138,6 +140,7 @@
     {#if assignment.pause && assignment.pause.kind !== 'operator'}<p>Paused automatically: {oneLine(assignment.pause.text)}. After resuming, only new failures pause it again.</p>{/if}
     <p>The remaining {count(p.waiting, 'agent')} will receive {named(assignment.revision)}, {isStaged(assignment) ? 'stage by stage' : batchWords(p.eligible, assignment.rollout_batch_percent ?? assignment.batch_percent)}.</p>
   </ConfirmDialog>
+{:else if asking === 'retry'}<RetryDialog {assignment} config={qualified} revision={named(assignment.revision)} {ondone} onclose={close} />
 {:else if asking === 'abort'}
   <ConfirmDialog title="Abort this rollout?" action="Abort for {count(p.waiting, 'agent')}" danger command="muster assignments abort {id}" reason act={stop('abort')} onclose={close}>
     <p>No more agents will receive {named(assignment.revision)}. The {number(p.released)} that received it keep it{former === null ? '' : '; roll back to revert them'}.</p>

@@ -29,7 +29,7 @@
 
 {#snippet cell(id: string, service: Service)}
   {#if id === 'name'}<a href={serviceHref(service.project, service.name)} data-row>{service.name}</a>
-  {:else if id === 'state'}<StatusMark kind="service" word={service.state} />
+  {:else if id === 'state'}<StatusMark kind="service" word={service.state} conditions={service.conditions} />
   {:else if id === 'ready'}{number(service.ready)} <span class="muted">of {number(service.wanted)}</span>
   {:else if id === 'image'}{@render image(oneLine(shortDigests(service.image), 120))}
   {:else if id === 'release'}{service.release ?? '–'}

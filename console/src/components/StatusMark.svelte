@@ -1,5 +1,6 @@
 <!-- One state as shape, word and colour. The shapes differ, so that the mark can be read without colour. -->
 <script lang="ts">
+  import { qualified, type Condition } from '../lib/conditions';
   import { markOf, type Mark, type MarkKind } from '../lib/states';
 
   interface Props {
@@ -11,9 +12,11 @@
     text?: string | null;
     /** What the agent itself says about it, for the tooltip. */
     detail?: string | null;
+    /** Of the object: the mark is green only if none needs attention. */
+    conditions?: Condition[];
   }
-  const { kind, word, as = null, text = null, detail = null }: Props = $props();
-  const mark = $derived(as ?? markOf(kind, word));
+  const { kind, word, as = null, text = null, detail = null, conditions = [] }: Props = $props();
+  const mark = $derived(qualified(as ?? markOf(kind, word), conditions));
 </script>
 
 <span class="mark {mark.tone}" title={detail ? `${mark.word}: ${detail}` : mark.means}>

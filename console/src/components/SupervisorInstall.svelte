@@ -21,6 +21,7 @@
   <p><label><input type="checkbox" bind:checked={withCollector} /> Also install the Collector (otelcol-contrib)</label></p>
   {#if withCollector}<p><label>Release on GitHub, or the URL of its .tar.gz on a mirror <input class="field" bind:value={source} autocomplete="off" /></label></p>{/if}
   <p>Run this as root{#if withCollector}.{:else}&#32;on a machine with <code>otelcol-contrib</code> or <code>otelcol</code>. For another Collector, append <code>--executable PATH</code>.{/if}</p>
+  <p>To upgrade this Collector from Muster later, append <code>--package-key KEY</code> with your minisign public key.</p>
   {#if token?.expires_at}<p>It includes your token, which is shown only once and enrols new agents until {absolute(token.expires_at)}.</p>{/if}
   <CodeView text="{token ? `${tokenLines(token.token).trim()} && ` : ''}{install.value.command}{withCollector ? ` --collector=${shellQuote(source.trim() || COLLECTOR)}` : ''}" name="install command" numbers={false} />
 {/if}

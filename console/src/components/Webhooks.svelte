@@ -6,6 +6,7 @@
   import { count, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
   import Age from './Age.svelte';
+  import ConditionNotes from './ConditionNotes.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Dialog from './Dialog.svelte';
   import Fault from './Fault.svelte';
@@ -45,8 +46,8 @@
   {/if}
 {/snippet}
 
-{#snippet cell(id: string, { name, origin, events, last_delivery }: Webhook)}
-  {#if id === 'name'}{name}<span class="detail mono">{oneLine(origin)}</span>
+{#snippet cell(id: string, { name, origin, events, last_delivery, conditions }: Webhook)}
+  {#if id === 'name'}{name}<span class="detail mono">{oneLine(origin)}</span><ConditionNotes {conditions} />
   {:else if id === 'events'}{events.join(', ') || 'all'}
   {:else if id === 'last'}{#if last_delivery}{@render result(last_delivery)}{:else}<span class="muted">no deliveries</span>{/if}
   {:else}

@@ -1,5 +1,6 @@
 // The columns that the list of agents can have: heads, order on the server, and the text that an export writes.
 import type { AgentSummary } from './api';
+import { concernMark } from './conditions';
 import { configWord, healthWord } from './states';
 
 export interface Column {
@@ -20,7 +21,7 @@ export const COLUMNS: Column[] = [
   { id: 'version', head: 'Version', sort: null, least: 96, fold: 6, label: '', text: (agent) => agent.version ?? '' },
   { id: 'host', head: 'Host', sort: null, least: 200, fold: 5, label: '', text: (agent) => agent.host ?? '' },
   { id: 'labels', head: 'Labels', sort: null, least: 180, fold: 7, label: '', text: labelText },
-  { id: 'health', head: 'Health', sort: 'health', least: 104, fold: 3, label: '', text: (agent) => healthWord(agent.healthy) },
+  { id: 'health', head: 'Health', sort: 'health', least: 104, fold: 3, label: '', text: (agent) => concernMark(agent)?.word ?? healthWord(agent.healthy) },
   { id: 'config', head: 'Config', sort: null, least: 176, fold: 4, label: '', text: configWord },
   { id: 'revision', head: 'Revision', sort: null, least: 120, fold: 8, text: revisionText },
   { id: 'reason', head: 'Reason', sort: null, least: 200, fold: 9, text: (agent) => agent.config?.reason ?? '' },

@@ -8,6 +8,8 @@ export interface AgentQuery {
   selector: string;
   state: string;
   health: string;
+  /** A type of condition that needs attention, or `any`. */
+  condition: string;
   /** Where the agent stands with its configuration, and which one that is. */
   config_state: string;
   config: string;
@@ -20,10 +22,11 @@ export interface AgentQuery {
   page: number;
 }
 
-const FILTERS = ['selector', 'q', 'state', 'health', 'config_state', 'config'] as const;
+const FILTERS = ['selector', 'q', 'state', 'health', 'condition', 'config_state', 'config'] as const;
 export const DEFAULT_SORT = 'name';
 export const STATES = ['connected', 'silent', 'disconnected'];
 export const HEALTHS = ['healthy', 'unhealthy', 'unknown'];
+export const CONDITIONS = { any: 'any problem', Connected: 'gone', Healthy: 'not healthy', Delivering: 'not delivering', Configured: 'not configured', InSync: 'not in sync', Approved: 'not approved' };
 
 export function readQuery(search: string): AgentQuery {
   const from = new URLSearchParams(search);
@@ -33,6 +36,7 @@ export function readQuery(search: string): AgentQuery {
     selector: from.get('selector') ?? '',
     state: from.get('state') ?? '',
     health: from.get('health') ?? '',
+    condition: from.get('condition') ?? '',
     config_state: from.get('config_state') ?? '',
     config: from.get('config') ?? '',
     replaced: from.get('replaced') === 'true',
@@ -93,6 +97,7 @@ export function listCommand(query: AgentQuery): string {
   if (query.q) words.push(flag('query', query.q));
   if (query.state) words.push(flag('state', query.state));
   if (query.health) words.push(flag('health', query.health));
+  if (query.condition) words.push(flag('condition', query.condition));
   if (query.config_state) words.push(flag('config-state', query.config_state));
   if (query.config) words.push(flag('config', query.config));
   if (query.replaced) words.push('--replaced');

@@ -1,7 +1,6 @@
 // Client for alerts, their rules, silences and channels.
 import { api } from './api';
 import type { Schema } from './openapi';
-import { hostHref, projectHref, serviceHref } from './router.svelte';
 
 export type Alert = Schema['Alert'];
 export type AlertRule = Schema['AlertRule'];
@@ -19,7 +18,7 @@ export const alerts = {
   silences: () => items<Silence>('/alert-silences'),
   silence: (silence: Schema['NewSilence']) => api.write('POST', '/alert-silences', silence),
   endSilence: (id: number) => api.write('DELETE', `/alert-silences/${id}`),
-  channels: () => items<AlertChannel>('/alert-channels'),
+  channels: () => api.get<Schema['AlertChannelList']>('/alert-channels'),
   addChannel: (body: Schema['NewAlertChannel']) => api.write<Schema['SavedAlertChannel']>('POST', '/alert-channels', body),
   changeChannel: (name: string, change: Schema['AlertChannelChange']) => api.write<Schema['SavedAlertChannel']>('PATCH', channel(name), change),
   testChannel: (name: string) => api.write<Schema['WebhookDelivery']>('POST', `${channel(name)}/test`),
@@ -28,21 +27,3 @@ export const alerts = {
 
 /** "host_offline" is "Host offline". */
 export const ruleWords = (rule: string): string => rule.charAt(0).toUpperCase() + rule.slice(1).replaceAll('_', ' ');
-
-/** The page where an alert is handled. */
-export function alertHref({ rule, subject, project, host }: Alert): string {
-  const of = (path: string): string => (project ? `${path}?${new URLSearchParams({ project })}` : path);
-  switch (rule) {
-    case 'service_down': case 'service_degraded': return serviceHref(project ?? '', subject.slice(subject.indexOf('/') + 1));
-    case 'host_offline': case 'disk_filling': return hostHref({ name: host ?? subject });
-    case 'image_outdated': case 'image_check_failed': return projectHref(project ?? '');
-    case 'job_failed': return of('/jobs');
-    case 'backup_overdue': return of('/volumes');
-    case 'certificate_expiring': return '/domains';
-    case 'agents_unhealthy': return '/agents?health=unhealthy&state=connected';
-    case 'agents_gone': return '/agents?state=disconnected';
-    case 'agents_not_delivering': return '/agents';
-    case 'change_held': return '/alerts/holds';
-    case 'git_sync_failed': return '/sources';
-  }
-}

@@ -53,6 +53,7 @@ export const assignments = {
   approve: (id: string): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/approve`),
   stop: (id: string, verb: 'pause' | 'abort', reason: string): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/${verb}`, reason ? { reason } : {}),
   /** Forgives the faults that were seen, so only those: with another version there may be more. */
+  retry: (id: string, retry: Schema['Retry']): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/retry`, retry),
   resume: (id: string, etag: string | null): Promise<Tagged<Assignment>> => api.write('POST', `${path(id)}/resume`, {}, etag),
   remove: (id: string, clear: boolean, etag: string | null): Promise<Tagged<void>> => api.write('DELETE', `${path(id)}?clear=${clear}`, undefined, etag),
 };

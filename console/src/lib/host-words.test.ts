@@ -1,5 +1,6 @@
 // The words about hosts: sentences, room, the steps of a joining machine, the commands that do the same.
 import { expect, test } from 'vitest';
+import { condition } from '../testing/conditions';
 import { host, joinToken } from '../testing/hosts';
 import { NOW } from '../testing/agents';
 import { addCommand, agentsSelector, cpuUse, diskUse, hostSentence, hostsSentence, isFound, marksOf, memoryUse, restWords, setCommand, steps, tokenFor, whyNotRemove, worksHereOnly } from './host-words';
@@ -11,10 +12,10 @@ test('a command that leads to loopback works on the server\'s own machine only',
 });
 
 test('the sentence counts who is online and who needs somebody, apart', () => {
-  const ill = host({ problems: ['its clock is 9 s ahead'] });
+  const ill = host({ conditions: [condition({ health: 'warning' })] });
   expect(hostsSentence([])).toBe('No hosts yet');
   expect(hostsSentence([host(), ill, host({ state: 'offline' })])).toBe('2 of 3 hosts are online; 1 needs attention.');
-  expect(hostsSentence([host(), host({ state: 'offline', problems: ['x'] })])).toBe('1 of 2 hosts is online; 1 needs attention.');
+  expect(hostsSentence([host(), host({ state: 'offline', conditions: [condition()] })])).toBe('1 of 2 hosts is online; 1 needs attention.');
   expect(hostsSentence([host(), host(), host({ state: 'joining' })])).toBe('2 of 3 hosts are online, 1 is joining; no problems.');
   expect(hostsSentence([host(), host()])).toBe('All 2 hosts are online; no problems.');
   expect(hostsSentence([ill, ill])).toBe('All 2 hosts are online; 2 need attention.');
@@ -35,7 +36,7 @@ test('the sentence of a host says since when, what works and how much is wrong',
 });
 
 test('an agent on its machine that does not work keeps it from being called well', () => {
-  expect(hostSentence(host(), NOW, 1)).toBe('Online for 1 h; 2 of 2 replicas ready; 1 agent on it is unhealthy.');
+  expect(hostSentence(host(), NOW, 1)).toBe('Online for 1 h; 2 of 2 replicas ready; 1 agent on it needs attention.');
   expect(hostSentence(host({ problems: ['a'] }), NOW, 2)).toBe('Online for 1 h; 2 of 2 replicas ready; 1 problem; 2 agents on it are unhealthy.');
 });
 

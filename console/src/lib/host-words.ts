@@ -1,8 +1,8 @@
 // What is true of hosts, in words: sentences, room, the steps of a machine that becomes a host, commands.
 import { quoted } from './complete';
+import { needsAttention } from './conditions';
 import type { Host, HostChange, JoinToken } from './hosts';
 import { shellQuote } from './shell';
-import type { Mark } from './states';
 import { bytes, count, number, oneLine } from './text';
 import { span } from './time';
 
@@ -10,7 +10,7 @@ import { span } from './time';
 export function hostsSentence(hosts: Host[]): string {
   if (hosts.length === 0) return 'No hosts yet';
   const online = hosts.filter((host) => host.state === 'online').length;
-  const ill = hosts.filter((host) => host.problems.length > 0).length;
+  const ill = hosts.filter(needsAttention).length;
   const needs = ill === 0 ? 'no problems' : `${number(ill)} ${ill === 1 ? 'needs' : 'need'} attention`;
   const joining = hosts.filter((host) => host.state === 'joining').length;
   const more = joining === 0 ? '' : `, ${number(joining)} ${joining === 1 ? 'is' : 'are'} joining`;
@@ -24,12 +24,12 @@ export function problemsOf(host: Host): string[] {
   return lags ? [...host.problems, 'desired state not applied yet'] : host.problems;
 }
 
-/** "Online for 3 h; 2 of 3 replicas ready; 1 thing is wrong." `illAgents`: agents on its machine that say that they do not work. */
+/** "Online for 3 h; 2 of 3 replicas ready; 1 thing is wrong." `illAgents`: agents on its machine that need attention. */
 export function hostSentence(host: Host, now: number, illAgents = 0): string {
   const since = host.since ? Date.parse(host.since) : NaN;
   const how = host.state === 'online' ? 'Online' : host.since ? 'Offline' : host.state === 'joining' ? 'Joined but not connected yet' : 'Never connected';
   const state = Number.isNaN(since) ? how : `${how} for ${span(now - since)}`;
-  const agents = illAgents === 0 ? '' : `${count(illAgents, 'agent')} on it ${illAgents === 1 ? 'is' : 'are'} unhealthy`;
+  const agents = illAgents === 0 ? '' : `${count(illAgents, 'agent')} on it ${illAgents === 1 ? 'needs' : 'need'} attention`;
   const wrongs = problemsOf(host).length;
   const wrong = wrongs > 0 ? count(wrongs, 'problem') : agents ? '' : 'no problems';
   return `${[state, replicasWords(host), wrong, agents].filter(Boolean).join('; ')}.`;
@@ -81,17 +81,6 @@ export function marksOf(host: Host): string[] {
 
 /** From this share on, a resource is nearly exhausted. */
 export const FULL = 0.9;
-
-/** Whether a host's problems affect its workloads: it is offline, its disk is full, or replicas are not ready. */
-export function isCritical(host: Host): boolean {
-  return host.problems.length > 0 && (host.state === 'offline' || host.ready < host.replicas || (diskUse(host)?.share ?? 0) >= FULL);
-}
-
-/** An online host with problems is not drawn green. */
-export function hostMark(host: Host, word: string): Mark | null {
-  if (word !== 'online' || host.problems.length === 0) return null;
-  return { word, shape: 'half', tone: isCritical(host) ? 'bad' : 'warn', means: `connected, with ${count(host.problems.length, 'problem')}` };
-}
 
 /** Whether the text is in what people know a host by. */
 export function isFound(host: Host, text: string): boolean {

@@ -239,10 +239,14 @@ export interface components {
         AgentSummary: {
             /** @description Capability names, as in the OpAMP specification. */
             capabilities: string[];
+            /** @description Whether it works, the worst condition first. Conditions that do not apply to it are left out. */
+            conditions: components["schemas"]["Condition"][];
             /** @description The assigned configuration and its state. */
             config: components["schemas"]["AgentConfig"];
             /** @description When it connected; `null` while disconnected. */
             connected_since: string | null;
+            /** @description The exporters that make `Delivering` false. The agent itself may report them as healthy. */
+            failing_exporters: components["schemas"]["FailingExporter"][];
             /** @description The status text of that report. */
             health_status: string | null;
             /** @description Its last health report; `null` if it never reported health, and while it is disconnected. */
@@ -333,6 +337,10 @@ export interface components {
              * @description ID of the host alert that inhibits it and is sent instead.
              */
             inhibited_by: number | null;
+            /** @description A command that fixes the problem or shows how to. */
+            next_step: string | null;
+            /** @description The path of the subject's page in the console. */
+            path: string | null;
             /** @description Project that the alert belongs to. */
             project: string | null;
             /** @description When it resolved. */
@@ -352,14 +360,20 @@ export interface components {
             /** @description Human-readable summary. */
             summary: string;
         };
-        /** @description A notification channel for alerts. Its credentials are never shown. */
+        /** @description A notification channel for alerts and events. Its credentials are never shown. */
         AlertChannel: {
+            /** @description Whether it accepts messages. */
+            conditions?: components["schemas"]["Condition"][];
             /** @description Creation time. */
             created_at: string;
             /** @description User who created the channel. */
             created_by: string;
             /** @description Scheme, host and port of the channel's URL, and any email recipients. */
             destination: string;
+            /** @description The event types that it receives. */
+            events?: string[];
+            /** @description Whether `events` are the defaults, because its route names none. */
+            has_default_events?: boolean;
             /** @description Channel kind. */
             kind: components["schemas"]["AlertChannelKind"];
             last_delivery: components["schemas"]["WebhookDelivery"] | null;
@@ -385,6 +399,8 @@ export interface components {
         AlertChannelKind: "mail" | "slack" | "teams" | "discord" | "ntfy" | "pagerduty" | "webhook";
         /** @description A list of channels. */
         AlertChannelList: {
+            /** @description The event types that a channel can choose. */
+            event_types?: string[];
             /** @description Sorted by name. */
             items: components["schemas"]["AlertChannel"][];
         };
@@ -393,8 +409,14 @@ export interface components {
             /** @description The alerts. */
             items: components["schemas"]["Alert"][];
         };
-        /** @description Which alerts a channel receives. */
+        /** @description Which alerts and events a channel receives. */
         AlertRoute: {
+            /**
+             * @description The event types to send, whatever `min_severity` is; empty: none. If omitted, a channel for warnings gets
+             *     rollbacks, paused rollouts, approval requests and failed backups. PagerDuty gets no events.
+             * @default null
+             */
+            events?: string[] | null;
             /** @default null */
             min_severity?: components["schemas"]["AlertSeverity"] | null;
             /** @default null */
@@ -447,7 +469,7 @@ export interface components {
             items: components["schemas"]["AlertRule"][];
         };
         /** @enum {string} */
-        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held";
+        AlertRuleName: "service_down" | "service_degraded" | "job_failed" | "backup_overdue" | "certificate_expiring" | "git_sync_failed" | "image_outdated" | "image_check_failed" | "host_offline" | "disk_filling" | "agents_unhealthy" | "agents_gone" | "agents_not_delivering" | "change_held" | "agents_not_configured" | "agents_drifted" | "agents_pending" | "rollout_failed" | "rollout_stalled" | "deployment_failed" | "volume_shared" | "volume_missing" | "host_degraded" | "channel_failing" | "server_disk_filling" | "server_degraded";
         /** @enum {string} */
         AlertSeverity: "warning" | "critical";
         /** @enum {string} */
@@ -547,6 +569,11 @@ export interface components {
              * @description Batch size, as a percentage of eligible agents (1 to 100).
              */
             batch_percent: number;
+            /**
+             * @description Whether its agents run the revision (`Succeeded`), and whether a rollout can go on (`Progressing`), the worst
+             *     first. `state` says only whether the rollout has ended.
+             */
+            conditions: components["schemas"]["Condition"][];
             /** @description The configuration's name. */
             config: string;
             /** @description RFC 3339 timestamp. */
@@ -641,6 +668,16 @@ export interface components {
         };
         /** @enum {string} */
         AssignmentState: "rolling" | "paused" | "done" | "aborted" | "clearing" | "rolling back" | "rolled back";
+        /** @description The agents whose conditions need attention. */
+        Attention: {
+            /**
+             * Format: int64
+             * @description Number of agents with at least one such condition.
+             */
+            agents: number;
+            /** @description The number for each condition, the worst first. */
+            conditions: components["schemas"]["ConditionCount"][];
+        };
         /** @description One attribute with its type. */
         Attribute: {
             /** @description Its name, such as `host.name`. */
@@ -737,6 +774,8 @@ export interface components {
             target: string;
             /** @description The volume. */
             volume: string;
+            /** @description Why it may not restore although it succeeds. */
+            warnings?: string[];
         };
         /** @description Response of `POST /backup-key/export`. */
         BackupKey: {
@@ -819,6 +858,8 @@ export interface components {
             retention: components["schemas"]["BackupRetention"];
             /** @description Its time zone. */
             time_zone: string;
+            /** @description Why its backups may not restore although they succeed. */
+            warnings?: string[];
         };
         /** @enum {string} */
         BackupState: "running" | "uploading" | "verifying" | "succeeded" | "failed" | "missing" | "deleting";
@@ -1157,6 +1198,44 @@ export interface components {
             /** @description The projects as the host last reported them, by name. */
             items: components["schemas"]["ComposeProject"][];
         };
+        /**
+         * @description One aspect of whether an object works. It is true when all is well. An object lists its conditions with the worst
+         *     first, so the first one has the health of the object.
+         */
+        Condition: {
+            /** @description An error text or other evidence. */
+            detail: string | null;
+            /** @description What the status means for the object. */
+            health: components["schemas"]["ObjectHealth"];
+            /** @description Why, in one sentence. Empty if the condition is true. */
+            message: string;
+            /** @description A command that fixes the problem or shows how to. */
+            next_step: string | null;
+            /** @description Why, for programs, such as `crash_loop`. Empty if the condition is true. */
+            reason: string;
+            /** @description The alert rule that fires when the condition stays false. */
+            rule: components["schemas"]["AlertRuleName"];
+            /** @description When the status began (RFC 3339), if that is known. */
+            since: string | null;
+            /** @description Whether it holds. */
+            status: components["schemas"]["ConditionStatus"];
+            /** @description The aspect, such as `Delivering`. */
+            type: string;
+        };
+        /** @description How many agents have one condition that needs attention. */
+        ConditionCount: {
+            /**
+             * Format: int64
+             * @description Number of agents.
+             */
+            agents: number;
+            /** @description `critical` or `warning` if the condition is false, and otherwise `unknown`. */
+            health: components["schemas"]["ObjectHealth"];
+            /** @description The condition's type, such as `Delivering`. */
+            type: string;
+        };
+        /** @enum {string} */
+        ConditionStatus: "true" | "false" | "unknown";
         /** @description Agent counts by configuration state. */
         ConfigCounts: {
             /**
@@ -1549,12 +1628,14 @@ export interface components {
             message: string;
             /** @description The project name. */
             project: string;
-            /** @description Why it was rolled back. */
+            /** @description Why it failed or was rolled back. */
             reason: string | null;
             /** @description The services in the deployment. */
             services: components["schemas"]["DeployedService"][];
-            /** @description `running`, `rolling back`, `done`, `rolled back`, `superseded`. */
+            /** @description `running`, `rolling back`, `done`, `failed`, `rolled back`, `superseded`. `done` can change while it is watched. */
             state: components["schemas"]["DeploymentState"];
+            /** @description While the new releases of a done deployment are watched for failures: until when, RFC 3339. */
+            watched_until?: string | null;
         };
         /** @description Response of `GET /deployments`. */
         DeploymentList: {
@@ -1564,7 +1645,7 @@ export interface components {
             next: string | null;
         };
         /** @enum {string} */
-        DeploymentState: "running" | "rolling back" | "done" | "rolled back" | "superseded";
+        DeploymentState: "running" | "rolling back" | "done" | "rolled back" | "superseded" | "failed";
         /** @description An agent's attributes, in the order reported. */
         Description: {
             /** @description Attributes that identify the agent. */
@@ -1728,6 +1809,8 @@ export interface components {
             certificate: components["schemas"]["DomainCertificate"] | null;
             /** @description `off`, `pending`, `valid`, `renewing`, `failed` or `expired`. */
             certificate_state: components["schemas"]["CertificateState"];
+            /** @description Whether it works, the worst first. */
+            conditions?: components["schemas"]["Condition"][];
             /** @description Why it is not served, or why its certificate was not issued or renewed. */
             error: string | null;
             /** @description Whether it gets a certificate and HTTP redirects to HTTPS. */
@@ -1915,6 +1998,17 @@ export interface components {
         };
         /** @enum {string} */
         Encoding: "utf8" | "base64";
+        /** @description An exporter that does not deliver, according to the Collector's own metrics. */
+        FailingExporter: {
+            /** @description Such as `otlp/backend`. */
+            id: string;
+            /** @description Whether it queues or drops its data. */
+            message: string;
+            /** @description Such as `logs`. */
+            signal: string;
+            /** @description When it began to fail (RFC 3339). */
+            since: string;
+        };
         /** @description The failover timers, and the hosts that they are running for. */
         Failover: {
             /**
@@ -2134,6 +2228,8 @@ export interface components {
              * @description Clock skew in milliseconds; positive if the host is ahead.
              */
             clock_skew_ms: number | null;
+            /** @description Whether it works, the worst first. */
+            conditions?: components["schemas"]["Condition"][];
             /**
              * Format: double
              * @description CPU utilization over the last interval, 0 to 1.
@@ -2286,6 +2382,8 @@ export interface components {
         HostUpgradeState: "pending" | "downloading" | "restarting" | "upgraded" | "unchanged" | "skipped" | "failed" | "rolled_back";
         /** @description A project's volume on one host. */
         HostVolume: {
+            /** @description Whether it exists, has one writer and is backed up, the worst first. */
+            conditions?: components["schemas"]["Condition"][];
             /** @description When it was created, RFC 3339. */
             created_at: string;
             /** @description Its name in Docker. */
@@ -2544,6 +2642,8 @@ export interface components {
         Job: {
             /** @description `latest` or `none`. */
             catch_up: components["schemas"]["CatchUp"];
+            /** @description Whether it works, the worst first. */
+            conditions?: components["schemas"]["Condition"][];
             last_run: components["schemas"]["Task"] | null;
             /** @description The job's name. */
             name: string;
@@ -3086,6 +3186,10 @@ export interface components {
             /** @description An http or https URL. */
             url: string;
         };
+        /** @enum {string} */
+        ObjectHealth: "healthy" | "inactive" | "progressing" | "unknown" | "warning" | "critical";
+        /** @enum {string} */
+        ObjectKind: "agent" | "rollout" | "service" | "job" | "domain" | "volume" | "host" | "source" | "hold" | "channel" | "server";
         /** @description The configuration offered to an agent. */
         Offered: {
             /** @description Its name. */
@@ -3128,6 +3232,8 @@ export interface components {
         Overview: {
             /** @description Agent counts by state. */
             agents: components["schemas"]["AgentCounts"];
+            /** @description The agents whose conditions need attention. */
+            attention: components["schemas"]["Attention"];
             /** @description SHA-256 of the CA's public key (SPKI), hex; `null` without TLS or with a custom certificate. */
             ca_fingerprint: string | null;
             /** @description Agent counts by configuration state. */
@@ -3525,6 +3631,8 @@ export interface components {
         };
         /** @description A project. */
         Project: {
+            /** @description The conditions of its services, the worst first. A type that is true for all of them is listed once. */
+            conditions?: components["schemas"]["Condition"][];
             /** @description RFC 3339. */
             created_at: string;
             deployment: components["schemas"]["Deployment"] | null;
@@ -3915,6 +4023,34 @@ export interface components {
         };
         /** @enum {string} */
         RestoreState: "planned" | "copying" | "starting" | "loading" | "succeeded" | "failed";
+        /** @description Body of `POST /assignments/{id}/retry`: another rollout of the assignment's current revision. */
+        Retry: {
+            /**
+             * @description For `traces`, `metrics`, `logs` or `profiles`, the percentage by which this revision may send less, 0 to 100.
+             *     Omitted signals keep what an earlier retry of the revision accepted.
+             * @default {}
+             */
+            accept_drop?: {
+                [key: string]: number;
+            };
+            /**
+             * Format: int32
+             * @description 1 to 100. Default: the batch size or stages of the last rollout.
+             * @default null
+             */
+            batch_percent?: number | null;
+            /**
+             * Format: int32
+             * @description The revision that the assignment must be at; otherwise the response is 409.
+             * @default null
+             */
+            revision?: number | null;
+            /**
+             * @description For this rollout only.
+             * @default {}
+             */
+            strategy?: components["schemas"]["RolloutStrategy"];
+        };
         /** @description A revision in full. */
         Revision: {
             /** @description The author. */
@@ -4029,6 +4165,10 @@ export interface components {
         };
         /** @description Progress of the current or last rollout. */
         RolloutStage: {
+            /** @description The drop in volume that a retry accepted, as a percentage by signal. */
+            accepted_drop?: {
+                [key: string]: number;
+            };
             /**
              * Format: int64
              * @description Agents that failed a gate and count against the failure budget.
@@ -4049,6 +4189,10 @@ export interface components {
              * @description How many stages were released.
              */
             number: number;
+            /** @description The drop in volume that stopped the rollout. A retry can accept it. */
+            observed_drop?: {
+                [key: string]: number;
+            };
             phase: components["schemas"]["StagePhase"] | null;
             /**
              * Format: int64
@@ -4221,6 +4365,8 @@ export interface components {
         };
         /** @description A service. */
         Service: {
+            /** @description Whether it works, the worst first. */
+            conditions?: components["schemas"]["Condition"][];
             /** @description Service ID. */
             id: string;
             /** @description The image. */
@@ -4446,6 +4592,8 @@ export interface components {
             checked_at: string | null;
             /** @description The commit that `state` refers to. */
             commit: string | null;
+            /** @description Whether it works, the worst first. */
+            conditions?: components["schemas"]["Condition"][];
             /** @description The deployment that the commit started. */
             deployment: string | null;
             /** @description Where the Git server should send push events. */
@@ -4609,6 +4757,31 @@ export interface components {
         StageApproval: "none" | "first" | "every";
         /** @enum {string} */
         StagePhase: "applying" | "soaking" | "verifying" | "awaiting approval";
+        /** @description What is wrong, across both products. */
+        Status: {
+            /** @description The worst health among the items, or `healthy` if there are none. */
+            health: components["schemas"]["ObjectHealth"];
+            /** @description The conditions in the caller's scope that are not true, the worst first. Inactive objects are left out. */
+            items: components["schemas"]["StatusItem"][];
+        };
+        /** @description A condition that needs attention. */
+        StatusItem: {
+            /** @description The condition, which is false or unknown. */
+            condition: components["schemas"]["Condition"];
+            /**
+             * Format: int64
+             * @description The number of affected objects.
+             */
+            count: number;
+            /** @description The kind of object. */
+            kind: components["schemas"]["ObjectKind"];
+            /** @description The path of the object's page in the console. */
+            path: string;
+            /** @description When the silence that covers it ends (RFC 3339). */
+            silenced_until: string | null;
+            /** @description The object's name, such as `shop/web`. For agents, the labels that they share. */
+            subject: string;
+        };
         /** @description A text message from the server. */
         StreamEvent: {
             /** @description Its host's name. */
@@ -5154,6 +5327,8 @@ export interface components {
         ViewQuery: {
             /** @description Console column IDs, at most 32; empty for the default columns. */
             columns?: string[];
+            /** @description A condition that is false or unknown. */
+            condition?: string | null;
             /** @description Name of the configuration. */
             config?: string | null;
             /** @description State of the configuration. */
@@ -5187,6 +5362,8 @@ export interface components {
         VolumeState: "in_use" | "unused" | "restoring" | "replaced" | "deleting";
         /** @description A webhook. Its URL may hold a credential, so only the origin is shown. */
         Webhook: {
+            /** @description Whether it accepts deliveries. */
+            conditions?: components["schemas"]["Condition"][];
             /** @description Creation time (RFC 3339). */
             created_at: string;
             /** @description User who created the webhook. */
@@ -5210,7 +5387,7 @@ export interface components {
             attempts: number;
             /** @description When the event happened (RFC 3339). */
             created_at: string;
-            /** @description Why the last attempt failed. */
+            /** @description Why the last attempt failed, with the receiver's reason. */
             error: string | null;
             /** @description The event type. */
             event: string;
@@ -5222,7 +5399,7 @@ export interface components {
             state: components["schemas"]["DeliveryState"];
             /**
              * Format: int32
-             * @description The HTTP status of the last attempt.
+             * @description The HTTP status or SMTP reply code of the last attempt.
              */
             status: number | null;
             /** @description Description of the event. */

@@ -1,6 +1,7 @@
 // The nodes and edges of a project's map.
+import { qualified } from './conditions';
 import type { FlowEdge, FlowNode } from './graph-layout';
-import { hostMark, problemsOf } from './host-words';
+import { problemsOf } from './host-words';
 import type { Host } from './hosts';
 import { routeName, type Domain } from './ingress';
 import { hostHref, serviceHref } from './router.svelte';
@@ -28,11 +29,11 @@ export function mapOf({ name: project, services, volumes }: Project, domains: Do
   function addHost(name: string): string {
     const host = hosts.find((one) => one.name === name);
     const detail = host?.state === 'online' && host.problems.length > 0 ? count(problemsOf(host).length, 'problem') : undefined;
-    return add({ kind: 'host', name, href: hostHref(host ?? { name }), state: host && { kind: 'host', word: host.state, as: hostMark(host, host.state) }, detail });
+    return add({ kind: 'host', name, href: hostHref(host ?? { name }), state: host && { kind: 'host', word: host.state, as: qualified(markOf('host', host.state), host.conditions) }, detail });
   }
   for (const service of services) {
     const { name, state, ready, wanted } = service;
-    const from = add({ kind: 'service', name, href: serviceHref(project, name), state: { kind: 'service', word: state }, detail: `${ready} of ${wanted} ready` });
+    const from = add({ kind: 'service', name, href: serviceHref(project, name), state: { kind: 'service', word: state, as: qualified(markOf('service', state), service.conditions) }, detail: `${ready} of ${wanted} ready` });
     for (const domain of domains.filter((one) => one.project === project && one.service === name)) {
       const state = domain.https ? ({ kind: 'certificate', word: domain.certificate_state } as const) : undefined;
       edges.push({ from: add({ kind: 'domain', name: routeName(domain), href: `/domains?project=${project}`, state }), to: from });

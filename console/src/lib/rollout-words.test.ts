@@ -1,6 +1,7 @@
 // Rollouts in words: counts, singular and plural, batches.
 import { expect, test } from 'vitest';
 import { assignment } from '../testing/agents';
+import { condition } from '../testing/conditions';
 import { assignmentMark, assignmentSentence, assignmentsSentence, batchPlace, batchWords, formerOf, partsOf, pausedAt, pauseTitle, progressWords, selectorWords } from './rollout-words';
 
 const progress = (over = {}) => ({ ...assignment().progress, ...over });
@@ -32,11 +33,13 @@ test('one agent is not counted in broken grammar, and who has failed is said', (
 });
 
 test('an assignment that is done with failures does not look as if all were well', () => {
-  const done = assignment({ state: 'done' });
-  expect(assignmentMark(done)).toMatchObject({ word: 'done, 1 failed', tone: 'bad', shape: 'cross' });
-  expect(assignmentMark({ ...done, progress: progress({ failed: 0 }) })).toMatchObject({ word: 'done', tone: 'ok' });
-  expect(assignmentsSentence([done, assignment(), assignment({ state: 'paused' })], 3)).toBe('3 assignments: 1 rolling, 1 paused, 2 with failed agents.');
-  expect(assignmentsSentence([{ ...done, progress: progress({ failed: 0 }) }], 1)).toBe('1 assignment, no rollouts in progress.');
+  const conditions = [condition({ health: 'warning', reason: 'partly_failed' })];
+  const done = assignment({ state: 'done', conditions });
+  expect(assignmentMark(done)).toMatchObject({ word: 'done, partly failed', tone: 'warn', shape: 'half' });
+  expect(assignmentMark({ ...done, conditions: [condition({ health: 'progressing', reason: 'unproven' })] })).toMatchObject({ word: 'done, unproven', tone: 'info' });
+  expect(assignmentMark({ ...done, conditions: [condition({ health: 'healthy' })] })).toMatchObject({ word: 'done', tone: 'ok' });
+  expect(assignmentsSentence([done, assignment({ conditions }), assignment({ state: 'paused', conditions })], 3)).toBe('3 assignments: 1 rolling, 1 paused, 2 with problems.');
+  expect(assignmentsSentence([{ ...done, conditions: [] }], 1)).toBe('1 assignment, no rollouts in progress.');
 });
 
 test('a rollback goes only to a revision that the assignment has rolled out', () => {
@@ -67,5 +70,5 @@ test('batches are told by their place while they go out', () => {
 test('agents that applied a revision and are unhealthy are not shown as a success', () => {
   const done = assignment({ state: 'done', unhealthy: 5, progress: progress({ eligible: 5, applied: 5, applying: 0, failed: 0, waiting: 0 }) });
   expect(progressWords(done)).toBe('5 of 5 agents applied, 5 of them unhealthy.');
-  expect(assignmentMark(done)).toMatchObject({ word: 'done, 5 unhealthy', tone: 'bad' });
+  expect(assignmentMark({ ...done, conditions: [condition({ health: 'warning', reason: 'agents_unhealthy' })] })).toMatchObject({ word: 'done, agents unhealthy', tone: 'warn' });
 });

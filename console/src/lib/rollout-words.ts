@@ -1,6 +1,7 @@
 // An assignment and its rollout in words and in parts: the sentence of its page, what is counted, what each action does.
 import type { Assignment } from './api';
 import type { AuditItem } from './audit';
+import { conditionMark, needsAttention } from './conditions';
 import { markOf, type Mark } from './states';
 import { count, number, oneLine } from './text';
 import { ago } from './time';
@@ -38,15 +39,13 @@ export function progressWords({ unhealthy = 0, progress: { eligible, applied, ap
   return `${[have, ...parts.filter(([amount]) => amount > 0).map(([, words]) => words)].join(', ')}.`;
 }
 
-/** Its state as a mark. One that is done and that some agents could not apply is not as it should be. */
+/** Its state as a mark. An ended rollout is plainly done only if its conditions are true. */
 export function assignmentMark(one: Assignment): Mark {
-  const { failed } = one.progress;
   if (one.stage?.phase === 'awaiting approval') return { word: 'awaiting approval', shape: 'diamond', tone: 'warn', means: 'the next stage starts when an operator approves it' };
-  if (one.state === 'done' && failed === 0 && one.unhealthy) {
-    return { word: `done, ${number(one.unhealthy)} unhealthy`, shape: 'cross', tone: 'bad', means: 'some agents applied it and report that they are unhealthy' };
-  }
-  if (one.state !== 'done' || failed === 0) return markOf('assignment', one.state);
-  return { word: `done, ${number(failed)} failed`, shape: 'cross', tone: 'bad', means: 'offered to all matching agents, but some failed to apply it' };
+  const [worst] = one.conditions;
+  if (one.state !== 'done' || !worst || worst.health === 'healthy') return markOf('assignment', one.state);
+  const mark = conditionMark(worst);
+  return { ...mark, word: `done, ${mark.word}` };
 }
 
 /** The revision to roll back to: the last earlier one that this assignment fully rolled out. `trail` is its audit history, newest first. */
@@ -109,14 +108,14 @@ export function assignmentSentence(one: Assignment): string {
   return `${words[one.state] ?? `${what}: ${one.state}`}. ${progressWords(one)}`;
 }
 
-/** "5 assignments: 1 paused, 1 with failed agents." */
+/** "5 assignments: 1 paused, 1 with problems." */
 export function assignmentsSentence(all: Assignment[], total: number): string {
   const having = (is: (one: Assignment) => boolean): number => all.filter(is).length;
   const rolling = having((one) => one.state === 'rolling');
   const paused = having((one) => one.state === 'paused');
   const back = having((one) => one.state === 'rolling back' || one.state === 'rolled back');
-  const ill = having((one) => one.state !== 'paused' && one.progress.failed > 0);
-  const now = [rolling ? `${number(rolling)} rolling` : '', paused ? `${number(paused)} paused` : '', back ? `${number(back)} rolled back` : '', ill ? `${number(ill)} with failed agents` : ''].filter(Boolean).join(', ');
+  const ill = having((one) => ['rolling', 'done'].includes(one.state) && needsAttention(one));
+  const now = [rolling ? `${number(rolling)} rolling` : '', paused ? `${number(paused)} paused` : '', back ? `${number(back)} rolled back` : '', ill ? `${number(ill)} with problems` : ''].filter(Boolean).join(', ');
   return `${count(total, 'assignment')}${now ? `: ${now}` : ', no rollouts in progress'}.`;
 }
 

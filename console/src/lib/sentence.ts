@@ -1,6 +1,7 @@
 // The sentence that opens each page: what is true now, in words.
 import type { AgentDetail, Overview } from './api';
 import { isFiltered, type AgentQuery } from './agent-query';
+import { needsAttention } from './conditions';
 import { count, number } from './text';
 import { healthWord } from './states';
 import { ago, span } from './time';
@@ -42,7 +43,8 @@ export function agentSentence(agent: AgentDetail, now: number): string {
   const tail = heard === 'now' ? ', last seen just now.' : heard ? `, last seen ${heard}.` : '.';
   // `healthy` is null while the agent is disconnected; its last report remains in `health`.
   const health = healthWord(agent.healthy ?? agent.health?.healthy ?? null);
-  const told = health === 'unknown' ? 'reports no health' : `${agent.state === 'connected' ? 'is' : 'was last'} ${health}`;
+  const reported = health === 'unknown' ? 'reports no health' : `${agent.state === 'connected' ? 'is' : 'was last'} ${health}`;
+  const told = health === 'healthy' && agent.state === 'connected' && needsAttention(agent) ? 'needs attention' : reported;
   const since = agent.state !== 'disconnected' && agent.connected_since ? Date.parse(agent.connected_since) : NaN;
   const state = capital(agent.state) + (Number.isNaN(since) ? '' : ` (on this connection for ${span(now - since)})`);
   return `${state}; it ${told}${tail}${standing(agent)}`;

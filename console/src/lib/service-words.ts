@@ -1,4 +1,5 @@
 // What services, deployments and plans are in words. The words for states are those of states.ts.
+import { needsAttention } from './conditions';
 import type { DeployedService, Deployment, Plan, Replica, Service } from './services';
 import { count, number, oneLine, shortDigests } from './text';
 import { span } from './time';
@@ -10,8 +11,8 @@ export const fullReplicaName = (replica: Pick<Replica, 'project' | 'service' | '
 export const fullName = (service: Pick<Service, 'project' | 'name'>): string => `${service.project}/${service.name}`;
 
 /** Whether it is as it should be; a service that should have no replica is, too. */
-export function isAsMeant(service: Pick<Service, 'state'>): boolean {
-  return ['healthy', 'running', 'completed', 'stopped'].includes(service.state);
+export function isAsMeant(service: Pick<Service, 'state' | 'conditions'>): boolean {
+  return ['healthy', 'running', 'completed', 'stopped'].includes(service.state) && !needsAttention(service);
 }
 
 /** How a service is, after its name: "is being updated". */
@@ -37,14 +38,15 @@ export function servicesSentence(all: Service[]): string {
   if (all.length === 0) return 'No services yet';
   const other = all.filter((one) => !isAsMeant(one)).sort((one, next) => urgency(one) - urgency(next));
   if (other.length === 0) return all.length === 1 ? '1 service is in its desired state.' : `All ${number(all.length)} services are in their desired state.`;
-  const told = other.slice(0, 2).map((one) => `${fullName(one)} ${SHORT[one.state] ?? `is ${one.state}`}`);
+  const told = other.slice(0, 2).map((one) => `${fullName(one)} ${SHORT[one.state] ?? 'needs attention'}`);
   const more = other.length > 2 ? `, and ${number(other.length - 2)} more` : '';
   const good = all.length - other.length;
   return `${number(good)} of ${count(all.length, 'service')} ${good === 1 ? 'is in its desired state' : 'are in their desired state'}; ${told.join(', ')}${more}.`;
 }
 
 function urgency(service: Service): number {
-  return ['failed', 'stranded', 'degraded', 'updating'].indexOf(service.state);
+  const rank = ['failed', 'stranded', 'degraded', 'updating'].indexOf(service.state);
+  return rank < 0 ? 4 : rank;
 }
 
 /** The hosts on which its replicas are, each once, with whether they are connected. */
@@ -65,6 +67,8 @@ export function isOver(deployment: Pick<Deployment, 'state'>): boolean {
   return deployment.state !== 'running' && deployment.state !== 'rolling back';
 }
 
+export const hasFailed = ({ state }: Pick<Deployment, 'state'>): boolean => state === 'rolled back' || state === 'failed';
+
 export function deploymentSentence(deployment: Deployment): string {
   const done = deployment.services.filter((one) => one.state === 'done').length;
   const of = `${number(done)} of ${count(deployment.services.length, 'service')} done`;
@@ -73,6 +77,7 @@ export function deploymentSentence(deployment: Deployment): string {
     case 'running': return `${subject} is running: ${of}.`;
     case 'rolling back': return `${subject} failed and is being rolled back.`;
     case 'rolled back': return `${subject} failed and was rolled back.`;
+    case 'failed': return `${subject} failed after it was done, and was not rolled back.`;
     case 'done': return `${subject} is done: ${count(deployment.services.length, 'service')} changed.`;
     case 'superseded': return `${subject} was superseded by a later deployment, ${of}.`;
     default: return `${subject} is ${oneLine(deployment.state, 40)}.`;

@@ -99,6 +99,7 @@ const DEPLOYMENT: Record<Schema['DeploymentState'], Mark> = {
   'rolling back': { word: 'rolling back', shape: 'half', tone: 'warn', means: 'restoring the previous releases' },
   done: { word: 'done', shape: 'check', tone: 'ok', means: 'all services reached their desired state' },
   'rolled back': { word: 'rolled back', shape: 'cross', tone: 'bad', means: 'the previous releases were restored' },
+  failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'a new release stopped working, and was not rolled back' },
   superseded: { word: 'superseded', shape: 'dash', tone: 'idle', means: 'replaced by a later deployment' },
 };
 

@@ -3,7 +3,7 @@ import { api } from './api';
 import { pageHref, readQuery, type AgentQuery } from './agent-query';
 import type { Schema } from './openapi';
 
-const KEYS = ['selector', 'q', 'state', 'health', 'config_state', 'config', 'sort'] as const;
+const KEYS = ['selector', 'q', 'state', 'health', 'condition', 'config_state', 'config', 'sort'] as const;
 
 export type View = Schema['View'];
 

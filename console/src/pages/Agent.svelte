@@ -4,6 +4,7 @@
   import AgentHost from '../components/AgentHost.svelte';
   import AgentReport from '../components/AgentReport.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import Conditions from '../components/Conditions.svelte';
   import ForgetAgent from '../components/ForgetAgent.svelte';
   import Notice from '../components/Notice.svelte';
   import PartsNav from '../components/PartsNav.svelte';
@@ -13,6 +14,7 @@
   import StatusMark from '../components/StatusMark.svelte';
   import { api, ApiError, type AgentDetail } from '../lib/api';
   import { clock } from '../lib/clock.svelte';
+  import { concernMark } from '../lib/conditions';
   import { live } from '../lib/live.svelte';
   import { Paced } from '../lib/paced';
   import { agentHref, router } from '../lib/router.svelte';
@@ -73,7 +75,7 @@
       <p>{agentSentence(agent, clock.now)}</p>
       <p class="marks">
         <StatusMark kind="agent" word={agent.state} />
-        <StatusMark kind="health" word={healthWord(agent.healthy)} detail={agent.health_status && oneLine(agent.health_status)} />
+        <StatusMark kind="health" word={healthWord(agent.healthy)} as={concernMark(agent)} detail={agent.health_status && oneLine(agent.health_status)} />
         <StatusMark kind="config" word={configWord(agent)} />
       </p>
       <AgentHost {agent} />
@@ -84,6 +86,7 @@
       {/if}
       <RestartAgent {agent} />
     </header>
+    <Conditions conditions={agent.conditions} />
     <PartsNav label="Agent pages" parts={Object.entries(TABS).map(([id, name]) => ({ name, href: agentHref(uid) + (id && `?tab=${id}`), here: id === tab }))} />
     {#if tab === ''}<Pipelines path="/agents/{encodeURIComponent(uid)}/pipelines" {uid} />{/if}
     {#if tab === 'offered'}<RenderedConfig {uid} />{:else}<AgentReport {agent} {tab} ondone={() => paced.soon()} />{/if}

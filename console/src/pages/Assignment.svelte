@@ -3,6 +3,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import AssignedTable from '../components/AssignedTable.svelte';
   import AuditList from '../components/AuditList.svelte';
+  import Conditions from '../components/Conditions.svelte';
   import FailureGroups from '../components/FailureGroups.svelte';
   import Fault from '../components/Fault.svelte';
   import GateCoverage from '../components/GateCoverage.svelte';
@@ -95,6 +96,7 @@
           <bdi>{visible(one.pause.text)}</bdi>
         </Notice>
       {/if}
+      {#if !one.pause && one.stage?.phase !== 'awaiting approval'}<Conditions conditions={one.conditions} all />{/if}
       {#if one.state !== 'rolling back' && one.state !== 'rolled back'}<StageBar assignment={one} />{/if}
       <StageStatus assignment={one} />
       {#if left.length > 0}<p class="muted small">Of {matching(one.progress.matched)}, {left.map(([amount, words]) => `${number(amount)} ${words}`).join(', ')}.</p>{/if}

@@ -56,7 +56,7 @@
     <header>
       <p class="small"><a href="/services">Services</a>{#if one}{' / '}<a href={projectHref(one.project)}>{one.project}</a>{/if} / <a href="/deployments{one ? `?project=${encodeURIComponent(one.project)}` : ''}">Deployments</a></p>
       <PageTitle title="Deployment {id}" summary={one && deploymentSentence(one)} />
-      {#if one}<p><StatusMark kind="deployment" word={one.state} /></p>{/if}
+      {#if one}<p><StatusMark kind="deployment" word={one.state} />{#if one.watched_until}<span class="detail">Its new releases are watched for failures; the watch ends <Age time={one.watched_until} />.</span>{/if}</p>{/if}
     </header>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if one}

@@ -7,7 +7,7 @@
   import PageTitle from '../components/PageTitle.svelte';
   import { api } from '../lib/api';
   import { router } from '../lib/router.svelte';
-  import { isOver } from '../lib/service-words';
+  import { hasFailed, isOver } from '../lib/service-words';
   import { services } from '../lib/services';
   import { curl, shellQuote } from '../lib/shell';
   import { count, number, oneLine } from '../lib/text';
@@ -28,9 +28,9 @@
     const { items, next } = list.value;
     if (items.length === 0) return `No ${before ? 'older ' : ''}deployments${of}${before ? '' : ' yet'}`;
     const open = items.filter((one) => !isOver(one)).length;
-    const failed = items.filter((one) => one.state === 'rolled back').length;
+    const failed = items.filter(hasFailed).length;
     const amount = next || before ? `${count(items.length, 'deployment')}${of} on this page` : count(items.length, 'deployment') + of;
-    return `${amount}: ${open > 0 ? `${number(open)} in progress` : 'none in progress'}${failed > 0 ? `, ${number(failed)} rolled back` : ''}.`;
+    return `${amount}: ${open > 0 ? `${number(open)} in progress` : 'none in progress'}${failed > 0 ? `, ${number(failed)} failed` : ''}.`;
   });
   const more = (next: string): string => `/deployments?${new URLSearchParams({ ...(project ? { project } : {}), before: next })}`;
 </script>

@@ -4,6 +4,7 @@
   import AsCommand from '../components/AsCommand.svelte';
   import AuditList from '../components/AuditList.svelte';
   import ComposeProjects from '../components/ComposeProjects.svelte';
+  import Conditions from '../components/Conditions.svelte';
   import CopyButton from '../components/CopyButton.svelte';
   import DrainPlan from '../components/DrainPlan.svelte';
   import FailoverStatus from '../components/FailoverStatus.svelte';
@@ -23,7 +24,8 @@
   import { api } from '../lib/api';
   import { audit } from '../lib/audit';
   import { clock } from '../lib/clock.svelte';
-  import { agentsSelector, cpuUse, diskUse, hostMark, hostSentence, isCritical, marksOf, memoryUse, problemsOf, replicasWords, setCommand } from '../lib/host-words';
+  import { needsAttention } from '../lib/conditions';
+  import { agentsSelector, cpuUse, diskUse, hostSentence, marksOf, memoryUse, problemsOf, replicasWords, setCommand } from '../lib/host-words';
   import { hostPath, hosts, isDraining } from '../lib/hosts';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
@@ -85,12 +87,13 @@
       <h1><bdi>{name}</bdi></h1>
       {#if host}
         <p>{hostSentence(host, clock.now, illAgents)}</p>
-        <p class="marks">{#each marksOf(host) as word (word)}<StatusMark kind="host" {word} as={hostMark(host, word)} />{/each}</p>
+        <p class="marks">{#each marksOf(host) as word (word)}<StatusMark kind="host" {word} conditions={host.conditions} />{/each}</p>
       {:else if !watched.error}<p class="muted" role="status">Loading host</p>{/if}
     </header>
     {#if host && watched.value}
-      {#if host.problems.length > 0}
-        <Notice tone={isCritical(host) ? 'bad' : 'warn'} title="Problems">
+      <Conditions conditions={host.conditions} />
+      {#if problemsOf(host).length > 1 || (host.problems.length > 0 && !needsAttention(host))}
+        <Notice tone="warn" title="Problems">
           <ul>{#each problemsOf(host) as problem, at (at)}<li><bdi>{visible(problem)}</bdi></li>{/each}</ul>
         </Notice>
       {/if}

@@ -8,6 +8,7 @@
   import HostTable from '../components/HostTable.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import { api } from '../lib/api';
+  import { needsAttention } from '../lib/conditions';
   import { hostsSentence, isFound } from '../lib/host-words';
   import { hosts } from '../lib/hosts';
   import { router } from '../lib/router.svelte';
@@ -25,7 +26,7 @@
   const text = $derived(asked.get('q') ?? '');
   const show = $derived(asked.get('show') ?? '');
   const all = $derived(list.value?.items ?? []);
-  const found = $derived(all.filter((host) => isFound(host, text) && (show === '' || host.state === show || (show === 'needs you' && host.problems.length > 0))));
+  const found = $derived(all.filter((host) => isFound(host, text) && (show === '' || host.state === show || (show === 'needs you' && needsAttention(host)))));
 
   function filtered(change: { q?: string; show?: string }, replace = false): void {
     const to = new URLSearchParams(Object.entries({ q: text, show, ...change }).filter(([, value]) => value));

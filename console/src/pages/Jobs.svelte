@@ -12,6 +12,7 @@
   import Table from '../components/Table.svelte';
   import TaskTable from '../components/TaskTable.svelte';
   import { api } from '../lib/api';
+  import { needsAttention } from '../lib/conditions';
   import { inScope, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
@@ -30,7 +31,7 @@
   const role = $derived(session.whyNot('operator'));
 
   function summary(jobs: Job[]): string {
-    const failed = jobs.filter(({ last_run }) => ['failed', 'timed_out', 'lost'].includes(last_run?.state ?? '')).length;
+    const failed = jobs.filter(({ last_run, conditions }) => needsAttention({ conditions }) || ['failed', 'timed_out', 'lost'].includes(last_run?.state ?? '')).length;
     return jobs.length === 0 ? 'No jobs yet' : `${count(jobs.length, 'job')}${failed ? `; the last run of ${number(failed)} failed` : ''}.`;
   }
   async function start({ project, service, name }: Job): Promise<void> {
@@ -45,7 +46,7 @@
     {:else}{job.pre_deploy ? 'before each release' : 'on demand'}{/if}
   {:else if id === 'next'}<Age time={job.next_run_at} none="–" />
   {:else if id === 'last'}
-    {#if job.last_run}<StatusMark kind="task" word={job.last_run.state} /> <a href={taskPath(job.last_run.id)}><Age time={job.last_run.created_at} /></a>{:else}<span class="muted">never</span>{/if}
+    {#if job.last_run}<StatusMark kind="task" word={job.last_run.state} conditions={job.conditions} /> <a href={taskPath(job.last_run.id)}><Age time={job.last_run.created_at} /></a>{:else}<span class="muted">never</span>{/if}
   {:else if !role}<button type="button" class="button plain" aria-label="Run now: {taskName(job)}" onclick={() => (starting = job)}>Run now</button>{/if}
 {/snippet}
 

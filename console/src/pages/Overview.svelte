@@ -12,12 +12,14 @@
   import Tile from '../components/Tile.svelte';
   import VersionBars from '../components/VersionBars.svelte';
   import { api } from '../lib/api';
-  import { concerns, readFleet, readHosting } from '../lib/attention';
   import { checklist } from '../lib/checklist.svelte';
   import { fleet } from '../lib/fleet.svelte';
+  import type { Host } from '../lib/hosts';
+  import type { Domain } from '../lib/ingress';
+  import type { Schema } from '../lib/openapi';
   import { configSentence, fleetSentence } from '../lib/sentence';
   import { isAsMeant } from '../lib/service-words';
-  import { servicePath } from '../lib/services';
+  import { servicePath, type Service } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { CONFIG_STATES } from '../lib/states';
@@ -32,18 +34,23 @@
   const loadTraffic = () => import('../components/TrafficCharts.svelte');
   const loadThroughput = () => import('../components/ThroughputCharts.svelte');
   const seen = $derived(fleet.overview);
-  const ofFleet = new Watched(readFleet, { gapMs: 2000 });
-  const ofHosting = new Watched(readHosting, { gapMs: 2000 });
+  /** Not through each feature's client, which would add all of them to the first load. */
+  const list = async <T,>(path: string): Promise<T[]> => (await api.get<{ items: T[] }>(path)).items;
+  const status = new Watched(() => list<Schema['StatusItem']>('/status'), { gapMs: 2000, repeatMs: 10_000 });
+  const ofHosting = new Watched(async () => {
+    const [hosts, services, domains] = await Promise.all([list<Host>('/hosts'), list<Service>('/services'), list<Domain>('/domains')]);
+    return { hosts, services, domains };
+  }, { gapMs: 2000 });
   untrack(() => fleet.refresh());
-  $effect(() => ofFleet.follow('agents', 'assignments'));
-  $effect(() => ofHosting.follow('hosts', 'projects', 'alerts'));
+  $effect(() => status.follow('agents', 'assignments', 'hosts', 'projects', 'alerts'));
+  $effect(() => ofHosting.follow('hosts', 'projects'));
   $effect(() => {
-    if (!session.scope && seen?.agents.total === 0 && ofHosting.value?.hosts?.length === 0) checklist.begin();
+    if (!session.scope && seen?.agents.total === 0 && ofHosting.value?.hosts.length === 0) checklist.begin();
   });
 
   const hosts = $derived(ofHosting.value?.hosts ?? []);
   const services = $derived(ofHosting.value?.services ?? []);
-  const served = $derived([...new Set(ofHosting.value?.domains?.map(({ project, service }) => servicePath(project, service)))]);
+  const served = $derived([...new Set(ofHosting.value?.domains.map(({ project, service }) => servicePath(project, service)))]);
   const amount = (state: string): number => seen?.config[state.replaceAll(' ', '_') as keyof typeof seen.config] ?? 0;
   const managed = $derived(['in sync', 'offered', 'applying', 'failed', 'drifted'].reduce((sum, state) => sum + amount(state), 0));
   const tiles = $derived([
@@ -63,11 +70,12 @@
   {:else if tiles.length === 0 && session.scope}<p class="muted">Nothing is in your scope yet.</p>
   {:else if tiles.length === 0}
     <div class="actions">{#if !checklist.open}<a class="button primary" href="/connect">Connect a Collector</a>{/if}<a class="button" href="/hosts/add">Add a Docker host</a></div>
+    {#if status.value?.length}<AttentionList items={status.value} failed={status.error !== null} />{/if}
   {:else}
     <div class="tiles">{#each tiles as tile (tile.label)}<Tile {...tile} />{/each}</div>
     <div class="two">
       <div>
-        <AttentionList concerns={ofFleet.value && ofHosting.value && concerns(seen, { ...ofFleet.value, ...ofHosting.value })} />
+        <AttentionList items={status.value} failed={status.error !== null} />
         {#if seen.agents.total > 0 && !session.scope}<LazyPage load={loadThroughput} props={{}} />{/if}
         {#if served.length > 0 && (!session.scope || served.length <= MOST_CHARTED)}<LazyPage load={loadTraffic} props={{ paths: session.scope ? served : [''] }} />{/if}
       </div>
@@ -87,7 +95,7 @@
         {#if seen.versions.length > 0}<Section title="Versions" aside={seen.versions.length > MOST_VERSIONS ? `the ${MOST_VERSIONS} most common` : null}><VersionBars versions={seen.versions.slice(0, MOST_VERSIONS)} /></Section>{/if}
       </div>
     </div>
-    <AsCommand command="muster agents list" call={curl(window.location.origin, `${api.base}/overview`)} />
+    <AsCommand command="muster status" call={curl(window.location.origin, `${api.base}/status`)} />
   {/if}
 </div>
 

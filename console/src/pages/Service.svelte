@@ -2,6 +2,7 @@
      back to each, and what can be done. -->
 <script lang="ts">
   import AsCommand from '../components/AsCommand.svelte';
+  import Conditions from '../components/Conditions.svelte';
   import DeploymentTable from '../components/DeploymentTable.svelte';
   import FailoverStatus from '../components/FailoverStatus.svelte';
   import Fault from '../components/Fault.svelte';
@@ -19,7 +20,7 @@
   import UsageCharts from '../components/UsageCharts.svelte';
   import { api } from '../lib/api';
   import { deploymentHref, logsHref, projectHref, serviceHref } from '../lib/router.svelte';
-  import { awayWords, deploymentSentence, fullName, isOver, stateWords } from '../lib/service-words';
+  import { awayWords, deploymentSentence, fullName, hasFailed, isOver, stateWords } from '../lib/service-words';
   import { servicePath, services, type Release } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
@@ -61,12 +62,13 @@
     <header>
       <p class="small"><a href="/services">Services</a> / <a href={projectHref(project)}>{project}</a></p>
       <PageTitle title={full} summary={service && `${fullName(service)} ${stateWords(service)}.`} />
-      {#if service}<p><StatusMark kind="service" word={service.state} /></p>{/if}
+      {#if service}<p><StatusMark kind="service" word={service.state} conditions={service.conditions} /></p>{/if}
     </header>
     <PartsNav label="Service pages" parts={[{ href: serviceHref(project, name), name: 'Service', here: true }, { href: logsHref(project, name), name: 'Logs' }, { href: `${serviceHref(project, name)}/terminal`, name: 'Terminal' }]} />
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if service && seen}
-      {#if last && (!isOver(last) || last.state === 'rolled back')}
+      <Conditions conditions={service.conditions} />
+      {#if last && (!isOver(last) || hasFailed(last))}
         <Notice tone={last.state === 'running' ? 'info' : last.state === 'rolling back' ? 'warn' : 'bad'} title={deploymentSentence(last)}>
           {last.services.find((one) => one.name === name)?.reason ?? last.reason ?? ''}
           <a href={deploymentHref(last.id)}>See deployment {last.id}</a>

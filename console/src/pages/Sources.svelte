@@ -47,7 +47,7 @@
 {#snippet cell(id: string, source: Source)}
   {@const { name, settings } = source}
   {#if id === 'name'}{name}<bdi class="detail">{oneLine(`${settings.url}, ${settings.branch}${settings.path ? `, ${settings.path}` : ''}`, 300)}</bdi>
-  {:else if id === 'state'}<StatusMark kind="task" word={source.state} as={SOURCE_MARKS[source.state]} />{#if source.checked_at}<span class="detail">checked <Age time={source.checked_at} /></span>{/if}
+  {:else if id === 'state'}<StatusMark kind="task" word={source.state} as={SOURCE_MARKS[source.state]} conditions={source.conditions} />{#if source.checked_at}<span class="detail">checked <Age time={source.checked_at} /></span>{/if}
   {:else if id === 'commit'}
     {#if source.commit}<bdi>{oneLine(source.subject ?? '', 120)}</bdi> <code class="muted" title={source.commit}>{source.commit.slice(0, 8)}</code>{/if}
     {#if source.deployment}<a href={deploymentHref(source.deployment)}>Deployment {source.deployment}</a>{/if}

@@ -5,6 +5,7 @@
   import BackupDialog from '../components/BackupDialog.svelte';
   import BackupTable from '../components/BackupTable.svelte';
   import BackupTargets from '../components/BackupTargets.svelte';
+  import ConditionNotes from '../components/ConditionNotes.svelte';
   import PlanDialog from '../components/PlanDialog.svelte';
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
@@ -43,7 +44,7 @@
 {/snippet}
 
 {#snippet cell(id: string, volume: Volume)}
-  {#if id === 'name'}{nameOf(volume)}<span class="detail">{volume.state === 'in_use' ? `used by ${volume.services.join(', ')}` : volume.state}</span>
+  {#if id === 'name'}{nameOf(volume)}<span class="detail">{volume.state === 'in_use' ? `used by ${volume.services.join(', ')}` : volume.state}</span><ConditionNotes conditions={volume.conditions} />
   {:else if id === 'host'}<a href={hostHref({ name: volume.host })}>{volume.host}</a> {#if !volume.host_online}<StatusMark kind="host" word="offline" />{/if}
   {:else if id === 'last'}
     <Age time={volume.last_success_at} />
@@ -52,6 +53,7 @@
     {#if volume.schedule}
       <code>{volume.schedule.cron}</code> {volume.schedule.time_zone}
       <span class="detail">next <Age time={volume.schedule.next_at} />; keeps {retentionWords(volume.schedule.retention)}</span>
+      {#each volume.schedule.warnings ?? [] as warning (warning)}<bdi class="detail">Warning: {oneLine(warning, 400)}</bdi>{/each}
     {:else}<span class="muted">none</span>{/if}
   {:else if volume.state === 'in_use' && !session.whyNot('operator')}{@render action('backup', 'Back up', volume)} {@render action('schedule', 'Schedule', volume)}
   {:else if (volume.state === 'unused' || volume.state === 'replaced') && !session.whyNot('admin')}{@render action('delete', 'Delete', volume)}{/if}

@@ -1,0 +1,15 @@
+// A mark is green only while no condition needs attention.
+import { expect, test } from 'vitest';
+import { condition } from '../testing/conditions';
+import { qualified } from './conditions';
+import { markOf } from './states';
+
+test('a green mark names the worst concern and takes its tone', () => {
+  const marks = (['healthy', 'progressing', 'unknown', 'warning', 'critical'] as const).map((health) => qualified(markOf('assignment', 'done'), [condition({ health, reason: 'not_reached' })]));
+  expect(marks.map(({ word, tone }) => `${tone}: ${word}`)).toEqual(['ok: done', 'ok: done', 'idle: done, not reached', 'warn: done, not reached', 'bad: done, not reached']);
+});
+
+test('an object with a concern is never called healthy, and other marks stay', () => {
+  expect(qualified(markOf('service', 'healthy'), [condition()]).word).toBe('crash loop');
+  expect(qualified(markOf('service', 'failed'), [condition()]).word).toBe('failed');
+});
