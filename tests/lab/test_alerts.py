@@ -69,3 +69,32 @@ def test_alerts_a_service_that_starts_crashing_is_one_mail_and_its_recovery_anot
     wait_for("the second mail", lambda: len(subjects()) > 1 and delivered(), 180, pause=0.5)
     equal(subjects(), ["[CRITICAL] service_down: shop/web", "[RESOLVED] service_down: shop/web"], "the mails")
     equal((firing(), plane.table("alerts", "history")[0]["subject"]), ([], "shop/web"), "the alerts at the end")
+
+
+SLOW_START = """services:
+  db:
+    image: lab/busybox:1
+    command: [sh, -c, "date > /data/started; rm -f /tmp/up; sleep 13; touch /tmp/up; sleep 36000"]
+    healthcheck: {test: [CMD, test, -e, /tmp/up], interval: 1s, retries: 30}
+    stop_grace_period: 0s
+    volumes: ["data:/data"]
+volumes: {data: {}}
+"""
+
+
+@full_only
+def test_alerts_stop_mode_backups_of_a_service_that_starts_slowly_raise_none(world):
+    plane = OneHost(world).plane
+    plane.must("alerts", "set-rule", "service_down", "--delay", "2s")
+    plane.deployed("shop", SLOW_START)
+
+    def has_health(expected):
+        return plane.services("shop")["db"]["conditions"][0]["health"] == expected
+
+    for _ in range(2):
+        plane.must("volumes", "backup", "shop/data", "--mode", "stop")
+        wait_for("the start", lambda: has_health("progressing"), 30, pause=0.5)
+        check("progressing (backup)" in plane.must("services", "list"), "the list does not name the backup")
+        wait_for("a healthy service", lambda: has_health("healthy"), 60, pause=0.5)
+    equal([it for it in plane.table("alerts") if it["subject"] == "shop/db"], [], "the alerts")
+    plane.must("status")
