@@ -5,6 +5,7 @@ use hosting_model::hosting::{Deployment, DeploymentId, ProjectSnapshot};
 use model::UnixMillis;
 use store::error::StoreError;
 use store::sql::Row;
+use store::writer::Durability;
 
 use super::json;
 use crate::Store;
@@ -53,16 +54,17 @@ impl Store {
         Ok(snapshots)
     }
 
-    /// Returns the latest finished deployment of each of a project's services, if it finished after `since`.
+    /// Returns the latest finished deployment of each of a project's services, if it finished after `since` and was
+    /// not dismissed.
     pub async fn latest_deployments(
         &self,
         project: ProjectId,
         since: UnixMillis,
     ) -> Result<Vec<Deployment>, StoreError> {
         let ids = self.read(move |reader| {
-            let sql =
-                "SELECT DISTINCT max(d.id) FROM deployment d JOIN deployment_item i ON i.deployment_id = d.id
-                 WHERE d.project_id = ?1 AND d.finished_at > ?2 GROUP BY i.service_id";
+            let sql = "SELECT id FROM deployment WHERE dismissed = 0 AND id IN (
+                 SELECT max(d.id) FROM deployment d JOIN deployment_item i ON i.deployment_id = d.id
+                 WHERE d.project_id = ?1 AND d.finished_at > ?2 GROUP BY i.service_id)";
             let id = |row: &Row<'_>| Ok(DeploymentId(row.get(0)?));
             json::rows(&mut reader.conn.prepare_cached(sql)?, (project.as_str(), since.0), id)
         });
@@ -71,5 +73,15 @@ impl Store {
             deployments.extend(self.deployment(id).await?);
         }
         Ok(deployments)
+    }
+
+    /// Records that a project's rolled-back deployments need no more attention. Durable.
+    pub async fn dismiss_rollbacks(&self, project: ProjectId) -> Result<(), StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            let sql = "UPDATE deployment SET dismissed = 1 WHERE project_id = ?1 AND state = 'rolled back' AND dismissed = 0";
+            db.conn.execute(sql, [project.as_str()])?;
+            Ok(())
+        })
+        .await
     }
 }

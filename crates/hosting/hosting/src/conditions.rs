@@ -2,7 +2,7 @@
 
 use hosting_core::live::disks;
 use hosting_core::services::image_updates::wants_updates;
-use hosting_model::hosting::{Host, ProjectSnapshot, Service, Task, TaskKind};
+use hosting_model::hosting::{Host, ProjectSnapshot, Replica, Service, Task, TaskKind};
 use hosting_store::tasks::TaskFilter;
 use hosting_store::upgrades::Upgrade;
 use model::condition::Condition;
@@ -25,7 +25,7 @@ pub(crate) async fn of_services(
     let (store, project, now) = (&context.store, &snapshot.project.id, clock::now());
     let deployments = store.latest_deployments(project.clone(), now.before(FAILURE_RETENTION)).await?;
     let mut backups = Vec::new();
-    if !snapshot.volumes.is_empty() && !snapshot.replicas.iter().all(|it| snapshot.is_working(it)) {
+    if !snapshot.volumes.is_empty() && !snapshot.replicas.iter().all(Replica::is_ready) {
         // Projects can share a volume, so this includes the backups of other projects.
         let active_since = Some(now.before(BACKUP_LIMIT));
         backups = store

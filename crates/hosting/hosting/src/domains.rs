@@ -117,7 +117,7 @@ pub(super) async fn add_domain(
     };
     context.services.ingress.update(decide).await?;
     let snapshot = context.services.ingress.snapshot().await?;
-    let added = views::domains(&context, &snapshot).into_iter().find(|it| it.id() == new.to_string());
+    let added = views::domains(context, &snapshot).into_iter().find(|it| it.id() == new.to_string());
     Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
 }
 

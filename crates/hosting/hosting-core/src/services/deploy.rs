@@ -249,6 +249,9 @@ impl Services {
         let source = validated.source.to_store()?;
         if plan.is_noop() {
             self.store_noop_source(&plan.project.id, source, entry).await?;
+            // What runs is what was asked for, so no change is outstanding.
+            self.store.dismiss_rollbacks(plan.project.id.clone()).await?;
+            self.hub.projects_changed([plan.project.name.clone()]);
             return Ok((plan, None));
         }
         let deployment =

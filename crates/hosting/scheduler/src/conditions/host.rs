@@ -12,7 +12,7 @@ use model::alert::Rule;
 use model::condition::{Condition, Status};
 
 use super::masked_by;
-use super::replica::{HostPresence, SERVER_STARTING};
+use super::replica::{HostPresence, SERVER_STARTING, has_finished};
 use crate::Presence;
 
 /// Maximum number of a host's failed or pending items that are listed individually.
@@ -116,7 +116,7 @@ impl HostFacts<'_> {
         self.projects.iter().flat_map(move |project| {
             let replicas = project.replicas.iter();
             replicas
-                .filter(move |it| it.host_id == self.host.id && it.is_active() && !project.is_completed(it))
+                .filter(move |it| it.host_id == self.host.id && it.is_active() && !has_finished(project, it))
         })
     }
 

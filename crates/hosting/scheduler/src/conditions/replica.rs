@@ -58,6 +58,13 @@ pub(super) fn is_within(since: UnixMillis, limit: Duration, now: UnixMillis) -> 
     since <= now.horizon() && now.since(since) < limit
 }
 
+/// Whether a replica has completed and was meant to. A release that replaced a running one must keep running.
+pub(super) fn has_finished(snapshot: &ProjectSnapshot, replica: &Replica) -> bool {
+    snapshot
+        .release_of(replica)
+        .is_some_and(|it| replica.is_completed(it) && !it.spec.update.replaces_running)
+}
+
 /// The displayed state of a replica.
 pub fn status(
     snapshot: &ProjectSnapshot,
@@ -68,7 +75,7 @@ pub fn status(
     let is_known = |it: &Replica| hosts.get(&it.host_id).is_some_and(HostPresence::is_known);
     let replaces = |it: &Replica| it.number == replica.number && it.phase == Phase::Serving && is_known(it);
     match replica.state() {
-        _ if snapshot.is_completed(replica) => ReplicaStatus::Completed,
+        _ if has_finished(snapshot, replica) => ReplicaStatus::Completed,
         // The last report predates the outage of the host or its engine.
         _ if !is_known(replica) => match snapshot.replicas_of(&replica.service_id).any(replaces) {
             true => ReplicaStatus::Replaced,
@@ -239,6 +246,10 @@ impl DownReplica<'_> {
         let outage = match report.state {
             _ if self.replica.crash_loop_since(self.now).is_some() => {
                 Outage::fault("crash_loop", format!("a replica keeps restarting{exit}"), logs)
+            }
+            Exited if self.replica.is_completed(self.release) => {
+                let text = "a replica exited with code 0; set restart: \"no\" if it is meant to run once";
+                Outage::fault("exited", text, logs)
             }
             Unhealthy => Outage::fault("unhealthy", "a replica fails its health check", logs),
             Restarting | Exited => Outage::fault("exited", format!("a replica has stopped{exit}"), logs),

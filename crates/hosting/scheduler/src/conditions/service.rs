@@ -180,6 +180,7 @@ impl ServiceFacts<'_> {
             .filter(|it| it.finished_at.is_none_or(|at| is_within(at, FAILURE_RETENTION, self.now)));
         let Some(deployment) = latest else { return Condition::met(rule) };
         let (id, cause) = (deployment.id.0, deployment.reason.as_deref().unwrap_or_default());
+        let is_aborted = cause.starts_with("aborted by");
         let has_failed = |it: &&DeploymentItem| matches!(it.outcome, ItemOutcome::Failed(_));
         let is_culprit = item(deployment, service).filter(has_failed).is_some();
         let (reason, outcome) = match deployment.state {
@@ -188,19 +189,30 @@ impl ServiceFacts<'_> {
             // The other services run their new releases, and these work.
             DeploymentState::Failed if !is_culprit => return Condition::met(rule),
             DeploymentState::Failed => ("failed_after_deployment", "failed after it was done"),
-            _ if cause.starts_with("aborted by") => ("aborted", "was aborted"),
+            // An abort is deliberate.
+            DeploymentState::RolledBack if is_aborted => return Condition::met(rule),
+            DeploymentState::RollingBack if is_aborted => {
+                return self.deploying(service, subject, deployment);
+            }
             DeploymentState::RollingBack => ("rolling_back", "is being rolled back"),
             DeploymentState::RolledBack => ("rolled_back", "was rolled back"),
         };
         let culprit =
             deployment.items.iter().find(has_failed).filter(|_| !is_culprit).map(|it| &it.service_name);
+        let remedy = match deployment.state {
+            DeploymentState::RolledBack => "; deploy a fix, or the previous files to keep what runs",
+            _ => "",
+        };
         let because = culprit.map(|name| format!(", because {name} failed")).unwrap_or_default();
-        let condition =
-            Condition::unmet(rule, reason, format!("Deployment {id} of {subject} {outcome}{because}."))
-                // Further lines are logs, which not every role may read.
-                .detail(cause.lines().next().unwrap_or_default())
-                .since(deployment.finished_at)
-                .next_step(format!("muster deployments show {id}"));
+        let condition = Condition::unmet(
+            rule,
+            reason,
+            format!("Deployment {id} of {subject} {outcome}{because}{remedy}."),
+        )
+        // Further lines are logs, which not every role may read.
+        .detail(cause.lines().next().unwrap_or_default())
+        .since(deployment.finished_at)
+        .next_step(format!("muster deployments show {id}"));
         match culprit {
             Some(name) => condition.caused_by(rule, format!("{}/{name}", self.snapshot.project.name)),
             None => condition,

@@ -33,7 +33,7 @@ struct Shop {
     server: TestServer,
     operator: Operator,
     host: ScriptedHost,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Shop {
@@ -44,7 +44,7 @@ impl Shop {
         let api = Api::admin(&server).await;
         let host = ScriptedHost::join(&server, &api).await;
         deploy_ok(&api, compose).await;
-        Self { operator: first_admin(&server).await, server, host, _dir: dir }
+        Self { operator: first_admin(&server).await, server, host, dir }
     }
 
     async fn get(&self, path: &str) -> Value {
@@ -181,6 +181,57 @@ async fn a_rollback_is_a_condition_until_the_next_deployment_of_that_service_or_
     shop.until_condition("/services/shop/web", "warning rolled_back").await;
     shop.skip(24 * 60).await;
     shop.until_condition("/services/shop/web", "healthy").await;
+    shop.server.stop().await;
+}
+
+#[tokio::test]
+async fn an_abort_needs_no_attention_and_deploying_the_previous_files_ends_a_rollback() {
+    let file = |version: u32| format!("services: {{web: {{image: 'web:{version}'}}}}");
+    let shop = Shop::deploy(&file(1)).await;
+    shop.host.set("web:2", Starting, 0);
+    shop.start_deployment(&file(2)).await;
+    shop.operator.call_ok("POST", "/deployments/2/abort", Value::Null).await;
+    shop.until("the rollback", "/deployments/2", |it| it["state"] == "rolled back").await;
+    assert_eq!(worst(&shop.get("/services/shop/web").await), "healthy");
+
+    shop.host.set("web:3", Unhealthy, 0);
+    shop.start_deployment(&file(3)).await;
+    shop.until_condition("/services/shop/web", "warning rolled_back").await;
+    shop.start_deployment(&file(1)).await;
+    assert_eq!(worst(&shop.get("/services/shop/web").await), "healthy");
+    assert_eq!(shop.get("/deployments").await["items"][0]["id"], "3");
+    shop.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_release_that_replaced_a_running_one_is_down_when_it_exits_with_zero() {
+    let mut shop = Shop::deploy("services: {web: {image: 'web:1'}}").await;
+    deploy_ok(&Api::admin(&shop.server).await, "services: {web: {image: 'web:2'}}").await;
+    shop.skip(6).await;
+    shop.host.edit(|script| script.exit_code = Some(0));
+    shop.host.set("web", Exited, 0);
+    let condition = shop.agree(Rule::ServiceDown, "shop/web", WEB_PAGES).await;
+    assert!(condition["message"].as_str().unwrap().contains("exited with code 0"), "{condition}");
+    assert_eq!(shop.get("/services/shop/web").await["state"], "failed");
+    shop.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_server_that_has_just_started_waits_for_its_hosts_but_not_for_ever() {
+    let compose = "services: {web: {image: 'web:1', expose: [3000], x-muster: {domains: shop.example.com}}}";
+    let Shop { server, host, dir, .. } = Shop::deploy(compose).await;
+    let password = server.first_start.admin_password.clone();
+    server.stop().await;
+    let mut server = TestServer::start(dir.path()).await;
+    server.first_start.admin_password = password;
+    let shop = Shop { operator: first_admin(&server).await, server, host, dir };
+    for path in ["/hosts/h1", "/services/shop/web"] {
+        assert_eq!(worst(&shop.get(path).await), "progressing server_starting");
+    }
+    assert_eq!(worst(&shop.get("/domains").await["items"][0]), "progressing ordering");
+    assert_eq!(shop.get("/status").await["health"], "progressing");
+    shop.until_firing(&["host_offline h1", "service_down shop/web"]).await;
+    assert_eq!(worst(&shop.get("/domains").await["items"][0]), "warning no_ingress");
     shop.server.stop().await;
 }
 

@@ -27,6 +27,8 @@ pub(super) struct Script {
     pub(super) only_number: Option<u32>,
     /// The digest that every tag resolves to; `None` if the registry does not answer.
     pub(super) tag_digest: Option<String>,
+    /// The exit code of every replica.
+    pub(super) exit_code: Option<i64>,
     outbox: Vec<ToServer>,
     replicas: Vec<ReplicaSpec>,
 }
@@ -143,7 +145,11 @@ impl Script {
                 _ => report(spec, ReplicaState::Creating, 0),
             }
         };
-        let replicas = self.replicas.iter().map(current).collect();
+        let replicas = self
+            .replicas
+            .iter()
+            .map(|it| ReplicaReport { exit_code: self.exit_code, ..current(it) })
+            .collect();
         self.outbox.push(ToServer::ReplicaStatus(ReplicaStatus { replicas }));
     }
 }

@@ -2,3 +2,6 @@
 ALTER TABLE host ADD COLUMN maintenance_since INTEGER;
 
 UPDATE host SET maintenance_since = coalesce(last_seen, joined_at) WHERE mode = 'maintenance';
+
+-- Set on a rolled-back deployment once a later request has asked for what runs.
+ALTER TABLE deployment ADD COLUMN dismissed INTEGER NOT NULL DEFAULT 0;
