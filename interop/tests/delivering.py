@@ -24,22 +24,21 @@ NO_READERS = "yaml:{service: {telemetry: {metrics: {readers: []}}}}"
 
 
 class Backend(http.server.ThreadingHTTPServer):
-    """An OTLP/HTTP endpoint that answers 503 while it is down, and 401 to a wrong key."""
+    """An OTLP/HTTP endpoint that answers 503 while it is down or to poisoned data, and 401 to a wrong key."""
 
     request_queue_size = 128
 
     def __init__(self, world: World) -> None:
-        self.is_down, self.scrapes = False, 0
+        self.is_down = False
         self.records: set[int] = set()
         backend = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_POST(self) -> None:
                 body = gzip.decompress(self.rfile.read(int(self.headers["content-length"])))
-                status = 503 if backend.is_down else 200 if self.headers["api-key"] == KEY else 401
+                status = 503 if backend.is_down or b"poison" in body else 200 if self.headers["api-key"] == KEY else 401
                 if status == 200:
                     backend.records.update(int(number) for number in re.findall(rb"record-(\d+);", body))
-                    backend.scrapes += self.path.startswith("/scraped/")
                 self.send_response(status)
                 self.end_headers()
 

@@ -49,10 +49,17 @@ def lost_pipeline(group: Group) -> None:
     is_rolled_back(group, group.config | {"service": {"pipelines": pipelines}}, "logs")
 
 
+def revision_that_blocks_an_unchanged_exporter(group: Group) -> None:
+    group.start()
+    poison = {"attributes": [{"key": "poison", "value": 1, "action": "upsert"}]}
+    is_rolled_back(group, merged(group.harmless(), {"processors": {"resource": poison}}), "logs to otlp_http")
+    wait_for("the old revision", lambda: all(it["config"]["state"] == "in sync" for it in group.agents()), pause=0.5)
+
+
 @starts_first
 def test_delivery_a_wrong_key_or_a_lost_pipeline_is_rolled_back(world: World) -> None:
     scrapes = [wrong_key_under_a_30_s_scrape_beside_steady_metrics, wrong_key_under_a_60_s_scrape]
-    run_together(world, wrong_key_under_steady_logs, *scrapes, lost_pipeline)
+    run_together(world, wrong_key_under_steady_logs, *scrapes, lost_pipeline, revision_that_blocks_an_unchanged_exporter)
 
 
 def survives_the_outage(group: Group, seconds: int) -> None:
@@ -182,6 +189,16 @@ def undone_change_is_never_applied(group: Group) -> None:
     equal(group.health()["start_time"], started, "the Collector's start")
 
 
+def change_undone_before_the_next_export_is_never_applied(group: Group) -> None:
+    group.start(1, {"agent": {"own_metrics_interval": "1h"}}, records=1)
+    started = group.health()["start_time"]
+    group.roll_out(group.harmless())
+    wait_for("the offer", lambda: group.agents()[0]["config"]["state"] == "applying", pause=0.2)
+    group.cli(f"assignments rollback {group.assignment} --yes")
+    wait_for("the old revision", lambda: group.agents()[0]["config"]["state"] == "in sync", 120, pause=0.5)
+    equal(group.health()["start_time"], started, "the Collector's start")
+
+
 def rollback_waits(group: Group) -> None:
     group.start(1, records=10)
     group.roll_out(group.harmless(), "--soak 1h")
@@ -205,8 +222,9 @@ def repair_does_not_wait(group: Group) -> None:
 
 @starts_first
 def test_delivery_every_restart_waits_for_a_blocked_queue_and_can_be_told_not_to(world: World) -> None:
-    waiting = [restart_command_waits, package_waits, rollback_waits, undone_change_is_never_applied]
-    run_together(world, *waiting, repeated_restart_command_does_not_wait, released_hold_does_not_wait, repair_does_not_wait)
+    waiting = [restart_command_waits, package_waits, rollback_waits]
+    undone = [undone_change_is_never_applied, change_undone_before_the_next_export_is_never_applied]
+    run_together(world, *waiting, *undone, repeated_restart_command_does_not_wait, released_hold_does_not_wait, repair_does_not_wait)
 
 
 def until_condition(group: Group, kind: str, status: str) -> dict:

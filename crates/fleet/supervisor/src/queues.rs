@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_config::outline::{Outline, Queue};
-use fleet_model::assignment::delivery::{Report, Role, Signal};
+use fleet_model::assignment::delivery::{Counts, Report, Role, Signal};
 use model::document::tree::Node;
 use opamp_proto::{Moment, wire};
 
@@ -29,6 +29,8 @@ const EXPORT_MARGIN: Duration = Duration::from_secs(5);
 const MAX_EXPORT_WAIT: Duration = Duration::from_secs(30);
 /// A queue that delivers but is longer than usual is normally gone sooner than this, and is not reported until then.
 const REPORT_AFTER: Duration = Duration::from_secs(60);
+/// The default `num_consumers`. More requests than this wait for a consumer only if the backend cannot keep up.
+const CONSUMERS: u64 = 10;
 /// Exporter types that have no backend.
 const LOCAL_EXPORTERS: [&str; 3] = ["debug", "file", "nop"];
 
@@ -59,6 +61,14 @@ impl Exporters {
         })
     }
 
+    /// Whether requests pile up behind the ones in flight. That is unknown if the queue counts items or bytes.
+    fn is_saturated(&self, id: &str, counts: &Counts) -> bool {
+        let sizer = self.section.as_ref().and_then(|section| section.at(&[id, "sending_queue", "sizer"]));
+        sizer.and_then(Node::text).is_none_or(|sizer| sizer == "requests")
+            && self.outline.queue(id).unwrap_or_default() == Queue::Memory
+            && counts.queued > Some(counts.in_flight.unwrap_or(CONSUMERS) + CONSUMERS)
+    }
+
     /// Whether `next` removes the exporter, or changes its settings or its authenticator.
     fn is_changed_by(&self, next: &Self, id: &str) -> bool {
         let settings = |exporters: &Self| exporters.section.as_ref()?.get(id).cloned();
@@ -72,8 +82,10 @@ impl Exporters {
 struct History {
     sent: u64,
     last_sent: Option<Moment>,
-    /// When it last had pending data and had sent none since the previous export. `None` once nothing is pending.
+    /// When it last had pending data and had sent none since the previous export. `None` once it has recovered.
     last_stall: Option<Moment>,
+    /// The usual amount of pending data before that stall.
+    before_stall: u64,
     pending: Vec<(Moment, u64)>,
     has_backlog: bool,
 }
@@ -85,12 +97,17 @@ impl History {
             self.last_sent = Some(now);
         }
         let is_recent = |at: &Moment| now - *at < MAX_RETRY_DELAY;
+        let usual = self.pending.iter().map(|(_, pending)| *pending).min().unwrap_or(0);
+        if self.last_stall.is_none() {
+            self.before_stall = usual;
+        }
+        // A long queue may take minutes to shrink to about its earlier level.
+        let is_catching_up = pending / 2 > self.before_stall;
         self.last_stall = match pending {
             0 => None,
-            _ if has_sent => self.last_stall.filter(is_recent),
+            _ if has_sent => self.last_stall.filter(|at| is_catching_up || is_recent(at)),
             _ => Some(now),
         };
-        let usual = self.pending.iter().map(|(_, pending)| *pending).min().unwrap_or(0);
         self.has_backlog = self.last_stall.is_some() || pending > usual;
         self.pending.retain(|(at, _)| is_recent(at));
         self.pending.push((now, pending));
@@ -146,6 +163,7 @@ impl Queues {
             let before = std::mem::replace(&mut history.sent, counts.sent);
             let has_sent = counts.sent > if report.is_delta { 0 } else { before };
             history.record(now, has_sent, pending.unwrap_or(0));
+            history.has_backlog |= self.exporters.is_saturated(id, counts);
         }
     }
 

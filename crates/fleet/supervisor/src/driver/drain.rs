@@ -63,6 +63,12 @@ impl Driver {
         let Some(deferred) = self.drain.deferred.take() else { return };
         let now = self.now();
         let queues = self.drain.queues.as_ref().filter(|_| self.must_keep_queues());
+        let is_remote = |job: &Job| matches!(job.change, Change::Remote(_));
+        let is_superseded = self.trial.as_ref().is_some_and(|trial| is_remote(&trial.job))
+            && self.queue.iter().any(is_remote);
+        if queues.is_some() && is_superseded {
+            return self.requeue();
+        }
         match queues.map_or(Verdict::Restart, |queues| queues.verdict(now, deferred.since, &deferred.next)) {
             Verdict::Restart => {
                 self.set_blocked(BTreeSet::new());

@@ -78,6 +78,25 @@ fn the_last_retries_of_an_outage_shorter_than_the_interval_are_awaited() {
 }
 
 #[test]
+fn a_queue_that_shrinks_slowly_after_an_outage_is_awaited_to_its_earlier_level() {
+    let by_items = "{endpoint: a, sending_queue: {sizer: items}}";
+    for settings in [PLAIN, by_items] {
+        let mut sim = Sim::new(settings);
+        sim.export(100, 3);
+        sim.export(0, 1000);
+        (1..20).rev().for_each(|step| assert_eq!(sim.export(150, step * 50), blocked(), "{settings}"));
+        assert_eq!(sim.export(150, 4), Verdict::Restart);
+    }
+}
+
+#[test]
+fn a_full_queue_on_a_throttling_backend_is_a_backlog_although_it_does_not_grow() {
+    let mut sim = Sim::new(PLAIN);
+    (0..10).for_each(|_| assert_eq!(sim.export(20, 1000), Verdict::Wait));
+    assert_eq!(sim.queues.verdict(sim.now, Moment(0), &exporters("otlp", PLAIN)), blocked());
+}
+
+#[test]
 fn a_busy_exporter_restarts_at_its_usual_level() {
     let mut sim = Sim::new(PLAIN);
     sim.export(9000, 5);

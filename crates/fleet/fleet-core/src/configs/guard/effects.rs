@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agent_config::effects::{Backlog, Effect, lost_queues};
 use agent_config::outline::Outline;
+use fleet_model::assignment::FaultKind;
 use fleet_model::remote_config::{DRAIN_CAPABILITY, awaited_exporters};
 use fleet_model::{Assignment, AssignmentState};
 use fleet_store::outlines::Confirmed;
@@ -50,6 +51,14 @@ fn is_undone(plan: &Plan, uid: InstanceUid, effect: &Effect) -> bool {
             _ => has(grant.revision) && !grant.previous.revision().is_some_and(has),
         }
     })
+}
+
+/// Whether the agent is being rolled back because it stopped delivering, so that the revision is what blocks its queue.
+fn is_reverted_for_delivery(plan: &Plan, uid: InstanceUid) -> bool {
+    let reverting = plan.assignments().iter().filter(|it| it.state == AssignmentState::RollingBack);
+    reverting
+        .filter_map(|assignment| plan.grant(assignment.id, uid))
+        .any(|grant| grant.reverted && grant.failure == Some(FaultKind::Telemetry))
 }
 
 /// Whether an operator confirmed the effect for this agent, or for a revision that it gets.
@@ -171,7 +180,9 @@ impl Configs {
             return Ok(());
         }
         let mut state = self.ledger.lock();
-        let effects = awaited_exporters(&status).map(|id| Effect::LostQueue(id.to_owned()));
+        let is_repair = is_reverted_for_delivery(plan, uid);
+        let effects =
+            awaited_exporters(&status).filter(|_| !is_repair).map(|id| Effect::LostQueue(id.to_owned()));
         let open: Vec<_> = effects.filter(|it| !is_confirmed(&state, plan, (uid, tracker), it)).collect();
         state.set_queues(uid, open.clone());
         if !open.is_empty() {
