@@ -138,10 +138,22 @@ def test_a_release_that_crash_loops_after_its_deployment_is_done_is_rolled_back(
     said = ground.plane.deployed("page", unchecked("v2", script) + "    deploy: {update_config: {monitor: 0s}}\n")
     check("watched for crashes" in said, said)
     ground.inside("page", "web", "touch", "/crash", check_code=False)
-    wait_for("the rollback", lambda: ground.plane.api("GET", "/api/v1/deployments/2")["state"] == "rolled back", 60)
+    wait_for("the rollback", lambda: ground.plane.api("GET", "/api/v1/deployments/2")["state"] == "rolled back", 120)
     equal(ground.page(PORT), "v1", "the page")
     code, _, said = ground.plane.tool("deployments", "show", "2", "--wait")
     check(code == 1 and "after it was deployed, it exited with code 3" in said and "out of workers" in said, said)
+
+
+@full_only
+def test_a_worker_that_exits_with_0_to_be_restarted_is_not_crash_looping(world):
+    ground = OneHost(world)
+    worker = "  %s: {image: 'lab/busybox:1', command: [sh, -c, 'sleep 16; exit %d'], restart: always, stop_grace_period: 1s}\n"
+    ground.plane.deployed("good", "name: good\nservices:\n" + worker % ("worker", 0))
+    ground.plane.deployed("bad", "name: bad\nservices:\n" + worker % ("worker", 3))
+    wait_for("the failure", lambda: ground.plane.api("GET", "/api/v1/deployments/2")["state"] == "failed", 120, pause=1)
+    check("exited with code 3" in ground.plane.api("GET", "/api/v1/deployments/2")["reason"], "the exit code is missing")
+    check(ground.plane.services("good")["worker"]["replicas"][0]["restarts"] >= 3, "the worker was not restarted")
+    equal(ground.plane.api("GET", "/api/v1/deployments/1")["state"], "done", "the worker's deployment")
 
 
 def test_state_10_a_port_that_is_taken_is_refused_by_its_number(world):

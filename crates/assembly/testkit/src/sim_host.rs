@@ -96,6 +96,8 @@ pub enum ImageBehavior {
     NoRegistry,
     /// The container exits with code 0.
     Completes,
+    /// The container keeps exiting with code 3, and has been restarted three times.
+    Crashes,
 }
 
 /// State of a simulated host: the desired states that it received and its resources.
@@ -420,6 +422,7 @@ fn report(spec: &ReplicaSpec, behavior: Option<ImageBehavior>) -> ReplicaReport 
             (ReplicaState::Creating, HealthState::None, error)
         }
         Some(ImageBehavior::Completes) => (ReplicaState::Exited, HealthState::None, None),
+        Some(ImageBehavior::Crashes) => (ReplicaState::Restarting, HealthState::None, None),
         Some(ImageBehavior::Slow) => (ReplicaState::Starting, HealthState::None, None),
         None if has_health_check => (ReplicaState::Running, HealthState::Healthy, None),
         None => (ReplicaState::Running, HealthState::None, None),
@@ -429,7 +432,12 @@ fn report(spec: &ReplicaSpec, behavior: Option<ImageBehavior>) -> ReplicaReport 
         container_id: Some("c0ffee".to_owned()),
         health,
         last_error: error,
-        exit_code: (behavior == Some(ImageBehavior::Completes)).then_some(0),
+        exit_code: match behavior {
+            Some(ImageBehavior::Completes) => Some(0),
+            Some(ImageBehavior::Crashes) => Some(3),
+            _ => None,
+        },
+        restarts: if behavior == Some(ImageBehavior::Crashes) { 3 } else { 0 },
         ..ReplicaReport::new(ids, &spec.spec_hash, state)
     }
 }

@@ -24,7 +24,7 @@ use crate::step::Change;
 pub const OVERTIME: Duration = Duration::from_mins(5);
 /// How long a replica may be unhealthy. It equals Docker's default health check interval.
 const UNHEALTHY_GRACE: Duration = Duration::from_secs(30);
-/// Time for a replica to recover once its host or dependency is back.
+/// Time for a replica to recover from a crash loop, or once its host or dependency is back.
 const RECOVERY_GRACE: Duration = Duration::from_secs(30);
 /// Interval at which an excuse is checked and renewed.
 const EXCUSE_INTERVAL: Duration = Duration::from_secs(10);
@@ -195,8 +195,12 @@ impl<'a> WatchInputs<'a> {
 
     /// Returns when a replica's current failure began and when it counts. Anything before `from` is ignored.
     fn failure(&self, replica: &Replica, from: UnixMillis) -> Option<(UnixMillis, UnixMillis)> {
-        if let Some(began_at) = replica.crash_loop_since(self.now).filter(|it| *it >= from) {
-            return Some((began_at, self.now));
+        if let Some(began_at) = replica.crash_loop_after(from, self.now) {
+            // A burst of restarts, as after a reboot or a brief outage elsewhere, is over by then.
+            let due = began_at.after(RECOVERY_GRACE);
+            if replica.state() == ReplicaState::Restarting || replica.last_restart() >= Some(due) {
+                return Some((began_at, due));
+            }
         }
         let report = replica.report.as_ref().filter(|_| !self.is_up(replica))?;
         let exited_by_itself =

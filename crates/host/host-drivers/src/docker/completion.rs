@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bollard::models::{
-    ContainerInspectResponse, ContainerStateStatusEnum as Status, ContainerUpdateBody, RestartPolicy,
-    RestartPolicyNameEnum as Policy,
+    ContainerInspectResponse, ContainerStateStatusEnum as Status, ContainerUpdateBody, EventMessage,
+    RestartPolicy, RestartPolicyNameEnum as Policy,
 };
 use bollard::query_parameters::EventsOptions;
 use futures_util::TryStreamExt as _;
@@ -36,7 +36,10 @@ impl Engine {
         let policy = found.host_config.as_ref().and_then(|it| it.restart_policy.as_ref()?.name);
         let desired_policy = match (state.status, state.exit_code) {
             (Some(Status::EXITED), Some(0)) => {
-                let completed = policy == Some(Policy::NO) || exited_by_itself(&self.lifecycle(id).await?);
+                let actions =
+                    |events: Vec<EventMessage>| Vec::from_iter(events.into_iter().filter_map(|it| it.action));
+                let completed =
+                    policy == Some(Policy::NO) || exited_by_itself(&actions(self.lifecycle(id).await?));
                 if completed { Policy::NO } else { Policy::ON_FAILURE }
             }
             // It was stopped on purpose. With `on-failure`, the engine would start it at the next boot.
@@ -55,8 +58,14 @@ impl Engine {
         Ok(desired_policy == Policy::NO)
     }
 
+    /// Returns the code of a container's last exit. The engine clears it when it restarts the container.
+    pub(super) async fn last_exit_code(&self, id: &str) -> Option<i64> {
+        let events = self.lifecycle(id).await.ok()?;
+        events.into_iter().rev().find_map(|it| it.actor?.attributes?.get("exitCode")?.parse().ok())
+    }
+
     /// Returns the container's start, kill, stop and die events that are still in the engine's event log, oldest first.
-    async fn lifecycle(&self, id: &str) -> Result<Vec<String>, StepError> {
+    async fn lifecycle(&self, id: &str) -> Result<Vec<EventMessage>, StepError> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let actions = ["start", "kill", "stop", "die"].map(str::to_owned).to_vec();
         let options = EventsOptions {
@@ -67,8 +76,7 @@ impl Engine {
                 ("event".to_owned(), actions),
             ])),
         };
-        let events = self.docker.events(Some(options)).map_ok(|it| it.action.unwrap_or_default());
-        with_timeout(TIMEOUT, "list events", events.try_collect()).await
+        with_timeout(TIMEOUT, "list events", self.docker.events(Some(options)).try_collect()).await
     }
 }
 

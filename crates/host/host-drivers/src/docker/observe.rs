@@ -179,9 +179,12 @@ impl Observer {
                     None => self.engine.forget_start(container),
                 }
                 if details.restarts > 0 && details.exit_code.is_none() {
-                    // It is running again, but its last exit code is still useful.
-                    details.exit_code =
-                        self.inspections.get(&container.id).and_then(|(_, before)| before.exit_code);
+                    // It is running again, but its last exit code tells a crash from a planned exit.
+                    let before = self.inspections.get(&container.id).map(|(_, before)| before);
+                    if before.is_none_or(|it| it.restarts != details.restarts) {
+                        details.exit_code = self.engine.last_exit_code(&container.id).await;
+                    }
+                    details.exit_code = details.exit_code.or(before.and_then(|it| it.exit_code));
                 }
                 container.details = Some(details.clone());
                 self.inspections.insert(container.id.clone(), (key, details));

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// This many restarts within [`CRASH_LOOP_WINDOW`] are a crash loop.
 const CRASH_LOOP_RESTARTS: usize = 3;
 const CRASH_LOOP_WINDOW: Duration = Duration::from_mins(10);
-/// Minimum uptime that ends a crash loop.
+/// Minimum uptime that ends a crash loop, and after which exit code 0 is not a crash.
 const STEADY_AFTER: Duration = Duration::from_secs(10);
 
 /// One container that should exist on a host.
@@ -45,6 +45,8 @@ pub struct ReplicaHistory {
     down_since: Option<UnixMillis>,
     /// The latest restarts by the engine, oldest first.
     restarted_at: Vec<UnixMillis>,
+    /// The first restart of the latest crash loop.
+    loop_began_at: Option<UnixMillis>,
 }
 
 impl ReplicaHistory {
@@ -54,12 +56,30 @@ impl ReplicaHistory {
             (it.state, it.health, it.restarts) == (report.state, report.health, report.restarts)
                 && it.started_at == report.started_at
         });
-        self.state_since = self.state_since.filter(|_| is_same_run).or(Some(now));
-        self.down_since = self.down_since.or(Some(now)).filter(|_| !is_ready(report));
         // The engine resets its count at a manual start, as after a backup.
         let restarts = report.restarts.saturating_sub(previous.map_or(0, |it| it.restarts));
-        self.restarted_at.extend((0..restarts).take(CRASH_LOOP_RESTARTS).map(|_| now));
-        self.restarted_at.drain(..self.restarted_at.len().saturating_sub(CRASH_LOOP_RESTARTS));
+        // Queue workers exit on purpose after a while, and rely on being restarted.
+        let was_steady = previous.is_some_and(is_ready)
+            && self.state_since.is_some_and(|at| now.since(at) >= STEADY_AFTER);
+        let is_planned = was_steady && report.exit_code == Some(0) && !report.oom_killed;
+        if restarts > 0 && !is_planned {
+            let began_at = self.crash_loop_since(previous, now);
+            self.restarted_at.extend((0..restarts).take(CRASH_LOOP_RESTARTS).map(|_| now));
+            self.restarted_at.drain(..self.restarted_at.len().saturating_sub(CRASH_LOOP_RESTARTS));
+            self.loop_began_at = began_at.or(self.restarted_at.first().copied());
+        }
+        self.state_since = self.state_since.filter(|_| is_same_run).or(Some(now));
+        self.down_since = self.down_since.or(Some(now)).filter(|_| !is_ready(report));
+    }
+
+    fn crash_loop_since(&self, report: Option<&ReplicaReport>, now: UnixMillis) -> Option<UnixMillis> {
+        let [first, .., last] = *self.restarted_at.last_chunk::<CRASH_LOOP_RESTARTS>()?;
+        let span = last.since(first);
+        // A planned restart also passes through this state, but does not revive an old loop.
+        let is_backing_off = report.is_some_and(|it| it.state == ReplicaState::Restarting)
+            && self.down_since.is_none_or(|at| at <= last);
+        let continues = is_backing_off || now < last.after(span.max(STEADY_AFTER));
+        self.loop_began_at.filter(|_| span <= CRASH_LOOP_WINDOW && continues)
     }
 }
 
@@ -118,18 +138,21 @@ impl Replica {
         self.history.down_since.or(self.reported_since).filter(|_| !self.is_ready())
     }
 
-    /// When the engine last restarted it.
+    /// When the engine last restarted it after a crash.
     pub fn last_restart(&self) -> Option<UnixMillis> {
         self.history.restarted_at.last().copied()
     }
 
-    /// If it is crash-looping, the first of the restarts that show it. The loop ends once the replica has stayed up for
+    /// If it is crash-looping, when the loop began. The loop ends once the replica has stayed up for
     /// as long as those restarts took, so a slow loop has no gaps and a quick one clears quickly.
     pub fn crash_loop_since(&self, now: UnixMillis) -> Option<UnixMillis> {
-        let [first, .., last] = *self.history.restarted_at.last_chunk::<CRASH_LOOP_RESTARTS>()?;
-        let span = last.since(first);
-        let continues = self.state() == ReplicaState::Restarting || now < last.after(span.max(STEADY_AFTER));
-        (span <= CRASH_LOOP_WINDOW && continues).then_some(first)
+        self.history.crash_loop_since(self.report.as_ref(), now)
+    }
+
+    /// Like [`Self::crash_loop_since`], but ignores the restarts before `from`.
+    pub fn crash_loop_after(&self, from: UnixMillis, now: UnixMillis) -> Option<UnixMillis> {
+        let began_at = self.crash_loop_since(now)?;
+        self.history.restarted_at.iter().all(|at| *at >= from).then(|| began_at.max(from))
     }
 
     /// Whether it has exited with 0 and its release counts that as success.

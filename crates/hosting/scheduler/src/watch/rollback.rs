@@ -6,6 +6,7 @@ use host_proto::id::ReleaseId;
 use hosting_model::hosting::{Deployment, DeploymentItem, ItemOutcome, ProjectSnapshot, Release, Task};
 
 use super::{WatchInputs, stores_data};
+use crate::jobs::dependencies;
 
 /// What the store knows about a deployment's past.
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +39,8 @@ impl WatchInputs<'_> {
                 "unattended changes are on hold; see muster holds"
             }
             Some(_) => {
-                let irreversible = || self.deployment.items.iter().find_map(|it| self.irreversible(it));
+                let irreversible =
+                    || self.deployment.items.iter().find_map(|it| self.irreversible(it, failed));
                 let jobs = lasting_changes(self.snapshot, self.deployment, past.runs);
                 return jobs
                     .into_iter()
@@ -50,20 +52,37 @@ impl WatchInputs<'_> {
         Some(blocker.to_owned())
     }
 
-    fn irreversible(&self, item: &DeploymentItem) -> Option<String> {
+    fn irreversible(&self, item: &DeploymentItem, failed: &DeploymentItem) -> Option<String> {
         let name = &item.service_name;
         let Some((service, to)) = self.service(item).zip(self.release(item.to.as_ref())) else {
             return Some(format!("the deployment removed {name}"));
         };
-        let has_new_image = self.release(item.from.as_ref()).is_none_or(|from| !has_same_image(from, to));
-        (has_new_image && stores_data(self.snapshot, service, to))
-            .then(|| format!("a new image of {name} has written data that the previous release may not read"))
+        let snapshot = self.snapshot;
+        if self.release(item.from.as_ref()).is_some_and(|from| has_same_image(from, to)) {
+            return None;
+        }
+        if stores_data(snapshot, service, to) {
+            return Some(format!(
+                "a new image of {name} has written data that the previous release may not read"
+            ));
+        }
+        if item.service_id == failed.service_id {
+            return None;
+        }
+        // A service that works may have migrated its database at startup. Compose files often omit `depends_on`.
+        let declared = dependencies(snapshot, name);
+        let database = snapshot.services.iter().find(|other| {
+            (item.from.is_some() || declared.contains(other.name.as_str()))
+                && snapshot.desired(other).release.is_some_and(|it| stores_data(snapshot, other, it))
+        })?;
+        Some(format!("a new image of {name} may have migrated the data of {}", database.name))
     }
 }
 
 fn has_same_image(from: &Release, to: &Release) -> bool {
-    let is_same_pin = |(scope, pin)| from.spec.image_pins.get::<String>(scope).is_none_or(|it| it == pin);
-    from.spec.container.image == to.spec.container.image && to.spec.image_pins.iter().all(is_same_pin)
+    let (old, new) = (&from.spec.image_pins, &to.spec.image_pins);
+    from.spec.container.image == to.spec.container.image
+        && (old.is_empty() || new.values().all(|pin| old.values().any(|it| it == pin)))
 }
 
 /// Whether two releases differ only in their container hash, as after a restart.

@@ -90,22 +90,34 @@ fn a_crash_loop_fails_a_deployment_whose_canary_waits_for_traffic() {
 
 #[test]
 fn an_unsafe_or_unwanted_rollback_is_left_to_a_person() {
-    let (old, new) = (("web", spec("web:1")), ("web", spec("web:2")));
+    let (old, new) = (|| ("web", spec("web:1")), || ("web", spec("web:2")));
     let db = |image| ("db", spec(image).volume("data"));
+    let pinned = |scope: &str, digest: &str| {
+        ("db", db("db:1").1.with(|it| it.image_pins = [(scope.to_owned(), digest.to_owned())].into()))
+    };
+    let paused = ("web", spec("web:2").with(|it| it.update.keeps_failed = true));
+    let api = |image| ("api", spec(image));
     let migrate = ("migrate", spec("migrate:1").one_shot());
-    let cases: [(Specs<'_>, Specs<'_>, &str); 5] = [
+    let cases: [(Specs<'_>, Specs<'_>, &str); 7] = [
+        (&[old()], &[paused], "failure_action"),
+        (&[old(), db("db:1")], &[new(), db("db:2")], "a new image of db has written data"),
         (
-            &[old.clone()],
-            &[("web", spec("web:2").with(|it| it.update.keeps_failed = true))],
-            "failure_action",
+            &[old(), pinned("h1", "sha256:1")],
+            &[new(), pinned("*", "sha256:2")],
+            "a new image of db has written data",
         ),
-        (&[old.clone(), db("db:1")], &[new.clone(), db("db:2")], "a new image of db has written data"),
-        (&[old.clone(), ("cache", spec("cache:1"))], &[new.clone()], "the deployment removed cache"),
-        (&[old], &[new.clone(), migrate], "the one-shot service migrate has run, and its changes remain"),
-        (&[("web", spec("web:1").replicas(0))], &[new], "no release ran before it"),
+        (
+            &[old(), db("db:1"), api("api:1")],
+            &[new(), db("db:1"), api("api:2")],
+            "api may have migrated the data of db",
+        ),
+        (&[old(), ("cache", spec("cache:1"))], &[new()], "the deployment removed cache"),
+        (&[old()], &[new(), migrate], "the one-shot service migrate has run, and its changes remain"),
+        (&[("web", spec("web:1").replicas(0))], &[new()], "no release ran before it"),
     ];
     for (before, after, blocker) in cases {
-        let mut sim = update(before, after, 120, Fault::Exits(3));
+        let seconds = if blocker.contains("one-shot") { 120 } else { 25 };
+        let mut sim = update(before, after, seconds, Fault::Exits(3));
         sim.set_behavior("migrate:1", Behavior::Job(0));
         until_not_done(&mut sim);
         assert_eq!((sim.state(), sim.images("web")), (Failed, vec!["web:2".to_owned()]), "{blocker}");
@@ -147,6 +159,19 @@ fn a_server_that_exits_with_0_after_done_is_rolled_back() {
     let mut sim = update(&[("web", spec("web:1"))], &[("web", web)], 30, Fault::Exits(0));
     until_not_done(&mut sim);
     assert_eq!(sim.state(), RolledBack, "{}", sim.reason());
+}
+
+#[test]
+fn a_burst_of_restarts_and_planned_exits_fail_nothing_but_a_slow_loop_does() {
+    for (seconds, fault, state) in
+        [(20, Fault::Burst, Done), (20, Fault::Recycles, Done), (45, Fault::Restarts, RolledBack)]
+    {
+        let db = || ("db", spec("db:1").volume("data"));
+        let mut sim =
+            update(&[("web", spec("web:1")), db()], &[("web", spec("web:2")), db()], seconds, fault);
+        sim.run_for(if state == Done { 90 } else { 160 });
+        assert_eq!(sim.state(), state, "{fault:?}: {}", sim.reason());
+    }
 }
 
 fn fault() -> impl Strategy<Value = Fault> {

@@ -53,6 +53,10 @@ pub(crate) enum Behavior {
 pub(crate) enum Fault {
     /// It is restarted at once, and works for the same time again.
     Restarts,
+    /// Like `Restarts`, but it exits with code 0.
+    Recycles,
+    /// It is restarted three times at once, and then works.
+    Burst,
     Exits(i64),
     Unhealthy,
 }
@@ -71,7 +75,10 @@ fn working_state(
 ) -> (ReplicaState, HealthState, u64) {
     let health = if has_health_check { HealthState::Healthy } else { HealthState::None };
     match fault {
-        Some((Fault::Restarts, count)) => (ReplicaState::Running, health, u64::try_from(count).unwrap()),
+        Some((Fault::Burst, _)) => (ReplicaState::Running, health, 3),
+        Some((Fault::Restarts | Fault::Recycles, count)) => {
+            (ReplicaState::Running, health, u64::try_from(count).unwrap())
+        }
         Some((Fault::Exits(_), _)) => (ReplicaState::Exited, HealthState::None, 0),
         Some((Fault::Unhealthy, _)) => (ReplicaState::Unhealthy, HealthState::Unhealthy, 0),
         None if age < 500 => (ReplicaState::Creating, HealthState::None, 0),
@@ -502,6 +509,7 @@ impl Sim {
                 restarts: state.2,
                 exit_code: match behavior {
                     Some(Behavior::Job(code) | Behavior::FailsAfter(_, Fault::Exits(code))) => Some(code),
+                    Some(Behavior::FailsAfter(_, Fault::Recycles)) => Some(0),
                     Some(Behavior::CrashesLate { .. } | Behavior::FailsAfter(..)) => Some(3),
                     _ => None,
                 },

@@ -4,10 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host_proto::join::JoinResponse;
-use host_proto::message::ReplicaStatus;
-use host_proto::report::{ReplicaReport, ReplicaState};
 use host_proto::task::{JOBS, Outcome, TaskResult};
-use host_proto::{ToAgent, ToServer};
+use host_proto::{Frame, ToAgent, ToServer};
 use serde_json::Value;
 use server_base::simulation::Simulation;
 use testkit::sim_host::SimHostState;
@@ -24,7 +22,7 @@ const MIGRATE: &str = "x-muster: {jobs: {migrate: {command: migrate, pre_deploy:
 /// A host that reports what the test tells it to. A job fails if its image is `broken`.
 struct CrashingHost {
     state: Arc<Mutex<SimHostState>>,
-    messages: mpsc::UnboundedSender<ToServer>,
+    changed: mpsc::UnboundedSender<()>,
 }
 
 impl CrashingHost {
@@ -37,12 +35,15 @@ impl CrashingHost {
         let hello = HelloOptions { features: vec![JOBS.to_owned()], ..hello };
         let mut host =
             SimHost::connect(server.console, joined.host_token.expose(), &Machine::named("h1"), hello).await;
-        let (messages, mut outbox) = mpsc::unbounded_channel();
-        let this = Self { state: host.state.clone(), messages };
+        let (changed, mut changes) = mpsc::unbounded_channel();
+        let this = Self { state: host.state.clone(), changed };
         tokio::spawn(async move {
             loop {
                 tokio::select! {
-                    Some(message) = outbox.recv() => host.send(message).await,
+                    Some(()) = changes.recv() => {
+                        let state = Box::new(host.state.lock().unwrap().last().clone());
+                        host.handle(Frame::notification(ToAgent::DesiredState(state))).await;
+                    }
                     frame = host.next() => {
                         let Ok(frame) = frame else { return };
                         match frame.body {
@@ -61,17 +62,16 @@ impl CrashingHost {
         this
     }
 
-    /// Reports three restarts of the replica that runs an image.
+    /// Changes how the running containers of an image behave; `None` makes them work.
+    fn set(&self, image: &str, behavior: Option<ImageBehavior>) {
+        let (mut state, reference) = (self.state.lock().unwrap(), format!("docker.io/library/{image}"));
+        state.image_behaviors.remove(&reference);
+        state.image_behaviors.extend(behavior.map(|it| (reference, it)));
+        self.changed.send(()).unwrap();
+    }
+
     fn crash(&self, image: &str) {
-        let state = self.state.lock().unwrap();
-        let spec = state.last().replicas.iter().find(|it| it.image.reference.ends_with(image)).unwrap();
-        let report = ReplicaReport {
-            state: ReplicaState::Restarting,
-            restarts: 3,
-            exit_code: Some(3),
-            ..state.replicas[spec.replica_id.as_str()].clone()
-        };
-        self.messages.send(ToServer::ReplicaStatus(ReplicaStatus { replicas: vec![report] })).unwrap();
+        self.set(image, Some(ImageBehavior::Crashes));
     }
 }
 
@@ -99,7 +99,7 @@ async fn until_state(api: &Api<'_>, id: u32, state: &str, limit: Duration) -> Va
 
 /// Waits for a deployment's state and checks its reason.
 async fn assert_ends(api: &Api<'_>, id: u32, state: &str, reason: &str) {
-    let deployment = until_state(api, id, state, Duration::from_secs(60)).await;
+    let deployment = until_state(api, id, state, Duration::from_secs(90)).await;
     let first_line = deployment["reason"].as_str().and_then(|it| it.lines().next()).unwrap_or_default();
     assert_eq!(first_line.matches(reason).count(), 1, "{deployment}");
     assert!(deployment["watched_until"].is_null(), "{deployment}");
@@ -184,8 +184,7 @@ async fn a_failed_first_deployment_is_done_again_once_it_stays_up() {
     assert_ends(&api, 1, "failed", "not rolled back, because no release ran before it").await;
     // Without a simulated clock, the recovery takes five minutes.
     if Simulation::current().is_some() {
-        let replicas = host.state.lock().unwrap().replicas.values().cloned().collect();
-        host.messages.send(ToServer::ReplicaStatus(ReplicaStatus { replicas })).unwrap();
+        host.set("web:1", None);
         let done = until_state(&api, 1, "done", Duration::from_mins(7)).await;
         assert!(done["reason"].is_null() && done["services"][0]["state"] == "done", "{done}");
     }
@@ -231,13 +230,14 @@ async fn a_git_source_fails_with_a_late_rollback_and_does_not_deploy_that_releas
     let first = repository.commit(&[("app/compose.yaml", &web("web:1", ""))]);
     set_source(&api, &repository, "project").await;
     assert_outcome(&api, &first, "synced", "").await;
-    sync(&api, &repository.commit(&[("app/compose.yaml", &web("web:2", ""))]), "synced", "").await;
+    sync(&api, &repository.commit(&[("app/compose.yaml", &web("web:2", "restart: always"))]), "synced", "")
+        .await;
     sync(&api, &repository.commit(&[("README", "1")]), "synced", "").await;
 
     let receiver = Receiver::start(200).await;
     receiver.subscribe(&api, "ops", &["deployment.failed"]).await;
-    host.crash("web:2");
-    assert_ends(&api, 2, "rolled back", "it exited with code 3").await;
+    host.set("web:2", Some(ImageBehavior::Completes));
+    assert_ends(&api, 2, "rolled back", "it exited with code 0").await;
     assert_eq!(receiver.event("deployment.failed").await.json()["data"]["deployment"], "2");
     until_async("the failure", async || api.call("GET", "/sources/shop", None).await.1["state"] == "failed")
         .await;
