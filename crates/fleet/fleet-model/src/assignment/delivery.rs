@@ -49,19 +49,21 @@ stored_states! {
         Exporter = "exporter",
     }
 
-    /// How an exporter fails.
+    /// How an exporter or a receiver fails.
     pub enum Cause {
         /// Its requests neither succeed nor fail: the backend is unreachable, or asks it to retry.
         Stalled = "stalled",
         /// Its requests fail for good: the backend rejects them, the retries ran out or the queue is full.
         Rejected = "rejected",
+        /// A receiver refuses all data, as when the memory limiter is active.
+        Refused = "refused",
     }
 }
 
-/// An exporter that has failed since its last success.
+/// An exporter or a receiver that has failed since its last success.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// The exporter's ID, as the agent reported it.
+    /// The component's ID, as the agent reported it. It names a receiver if the cause is `Refused`.
     pub exporter: String,
     pub signal: Signal,
     pub cause: Cause,
@@ -70,11 +72,12 @@ pub struct Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let symptom = match self.cause {
-            Cause::Stalled => "queues data and sends none",
-            Cause::Rejected => "drops data because its requests fail",
+        let (role, symptom) = match self.cause {
+            Cause::Stalled => (Role::Exporter, "queues data and sends none"),
+            Cause::Rejected => (Role::Exporter, "drops data because its requests fail"),
+            Cause::Refused => (Role::Receiver, "refuses all data, as it does at a memory limit"),
         };
-        write!(f, "exporter {} ({}) {symptom}", self.exporter, self.signal.as_str())
+        write!(f, "{} {} ({}) {symptom}", role.as_str(), self.exporter, self.signal.as_str())
     }
 }
 

@@ -53,18 +53,18 @@ impl KnownStream {
         };
         let past = match stream.failure {
             Some(streak) if streak.is_confirmed() => Past::Failing,
-            Some(_) => Past::Faltering,
-            None if period.is_some() && stream.history >> ESTABLISHED_REPORTS != 0 => Past::Regular,
-            None if period.is_some() => Past::Recent,
-            None if quiet_for <= WAIT_LIMIT * 2 => Past::Irregular,
-            None => Past::Idle,
+            Some(_) if stream.role == Role::Exporter => Past::Faltering,
+            _ if period.is_some() && stream.history >> ESTABLISHED_REPORTS != 0 => Past::Regular,
+            _ if period.is_some() => Past::Recent,
+            _ if quiet_for <= WAIT_LIMIT * 2 => Past::Irregular,
+            _ => Past::Idle,
         };
         Self {
             key: stream.key,
             role: stream.role,
             signal: stream.signal,
             past,
-            period_seconds: period.filter(|_| stream.failure.is_none()).map_or(0, |it| it.as_secs() as u16),
+            period_seconds: period.filter(|_| past >= Past::Regular).map_or(0, |it| it.as_secs() as u16),
             has_queue: stream.total.queued.is_some(),
         }
     }

@@ -46,7 +46,7 @@ impl Counts {
     }
 }
 
-/// An exporter's failures since its last success.
+/// A stream's failures since its last success.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Streak {
     pub(super) cause: Cause,
@@ -138,7 +138,7 @@ impl Stream {
         self.total = self.increase.combine(self.total, u64::saturating_add);
         let flow = Flow::of(&self.increase);
         let is_active = flow != Flow::default();
-        self.history = self.history << 1 | u64::from(is_active);
+        self.history = (self.history << 1) | u64::from(is_active);
         if is_active {
             self.is_lossy = Flow { sent: flow.sent.max(flow.accepted), ..flow }.loss() > LOSS_MARGIN;
         }
@@ -146,7 +146,7 @@ impl Stream {
 
     /// Records the success or failure in the latest counts, which cover `span`.
     pub(super) fn classify(&mut self, span: Span) {
-        let Counts { accepted, sent, failed, queued, .. } = self.increase;
+        let Counts { accepted, refused, sent, failed, queued, .. } = self.increase;
         if sent == 0 && queued > Some(0) {
             self.backlog_at = Some(span.to);
         } else {
@@ -154,6 +154,8 @@ impl Stream {
         }
         let cause = if failed > sent {
             Some(Cause::Rejected)
+        } else if refused > 0 && accepted == 0 {
+            Some(Cause::Refused)
         } else {
             (sent == 0 && self.increase.is_retrying()).then_some(Cause::Stalled)
         };
@@ -170,7 +172,7 @@ impl Stream {
                 self.failure = None;
             }
             (None, _) if !self.is_present => self.failure = None,
-            // A stall that a restart cut short may have been one slow request, so it does not age.
+            // The other causes do not age while nothing happens: they may have been one slow or bad request.
             (None, Some(streak)) if streak.cause == Cause::Rejected => streak.lasted += span.length(),
             (None, _) => {}
         }

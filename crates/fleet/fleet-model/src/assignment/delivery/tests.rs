@@ -212,6 +212,17 @@ fn an_agent_that_was_failing_alone_is_not_judged_unless_the_revision_repairs_it(
     assert!(matches!(outcome.end, End::RolledBack(_)) && outcome.released == 2, "{outcome:?}");
 }
 
+#[test]
+fn a_revision_that_repairs_the_whole_fleet_is_not_held_by_a_pipeline_without_traffic() {
+    let rare = Pipeline { traffic: Traffic::Scraped(9999), ..SHOP };
+    for before in [rare, rare.with(Flaw::WrongKey)] {
+        let after = [LOGS, Pipeline { traffic: Traffic::Idle, ..SHOP }];
+        let scenario =
+            Scenario { history: 60, ..Scenario::new(&[LOGS.with(Flaw::WrongKey), before], &after) };
+        assert_eq!(assert_ends(&scenario, &End::NotJudged).released, 2);
+    }
+}
+
 /// The verdict after each report of an agent without witnesses, which had twenty before its update. A report
 /// is its accepted, refused, sent and failed items; `None` is one that does not arrive.
 fn verdicts(
@@ -252,6 +263,7 @@ const HEALTHY: [u32; 4] = [100, 0, 100, 0];
 fn losses_silence_and_an_end_of_traffic_fail_once_confirmed_even_after_a_good_start() {
     for (counts, reason) in [
         (Some([70, 30, 70, 0]), "refuses or drops more"),
+        (Some([0, 100, 0, 0]), "refuses or drops more"),
         (Some([100, 0, 70, 30]), "refuses or drops more"),
         (Some([100, 0, 5, 0]), "under 10%"),
         (Some([0; 4]), "a receiver no longer gets data"),

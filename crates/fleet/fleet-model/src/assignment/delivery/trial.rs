@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::time::UnixMillis;
 
 use super::baseline::{KnownStream, Past};
-use super::stream::{LOSS_MARGIN, Stream};
+use super::stream::{LOSS_MARGIN, Streak, Stream};
 use super::suspicion::{Evidence, Suspicion, Symptom};
 use super::window::silence_timeout;
 use super::witnesses::{Group, Testimony, Witnesses};
@@ -177,8 +177,10 @@ impl Trial {
             self.blamed = self.blamed.or((verdict == Verdict::Failing).then_some(index));
             worst = worst.max(verdict);
         }
-        // No stage passes on a lack of evidence while the others cannot deliver.
+        // No stage passes on a lack of evidence while the others cannot deliver, unless the revision has delivered
+        // somewhere: it may be what repairs them.
         let is_masked = worst == Verdict::NotJudged
+            && !witnesses.has_revision_delivered()
             && witnesses.testimony(&[Group::Exporters], run.begun) == Testimony::Outage;
         if is_masked { Verdict::Outage } else { worst }
     }
@@ -224,7 +226,9 @@ impl Run {
             mark: if is_restarted { Flow::default() } else { total[index].minus(increase[index]) },
             ..SignalTrial::default()
         };
-        let is_older = |stream: &Stream| stream.failure.is_some_and(|streak| streak.first.to <= begun);
+        let is_older = |stream: &Stream| {
+            stream.role == Role::Exporter && stream.failure.is_some_and(|streak| streak.first.to <= begun)
+        };
         Self {
             reading: reading.clone(),
             begun,
@@ -274,15 +278,17 @@ impl Run {
         earlier: &[Suspicion],
         update: &Update,
     ) {
-        let Some(streak) = stream.failure else { return };
+        // A failure from before the revision says nothing about it, and `check_volume` judges refusals.
+        let is_evidence = |streak: &Streak| streak.last.to > self.begun && stream.role == Role::Exporter;
+        let Some(streak) = stream.failure.filter(is_evidence) else { return };
         let (group, has_worked) = (Group::Stream(stream.key), self.has_seen(stream));
-        if streak.last.to > self.begun {
-            self.signals[stream.signal as usize].blocked_at = self.reading.at();
-        }
+        self.signals[stream.signal as usize].blocked_at = self.reading.at();
         let (known, is_retrying) = (baseline.stream(stream.key), stream.increase.is_retrying());
         let is_unchanged = update.expectations.keeps_exporters && known.is_some();
         let continued = earlier.iter().find(|it| it.group == group).map(|it| it.evidence.first);
-        let is_chronic = |known: &KnownStream| known.past == Past::Failing && known.signal == stream.signal;
+        let is_chronic = |known: &KnownStream| {
+            (known.past, known.role, known.signal) == (Past::Failing, Role::Exporter, stream.signal)
+        };
         let evidence = Evidence {
             first: if streak.first.to > self.begun {
                 streak.first
@@ -375,7 +381,7 @@ impl Run {
                 return Verdict::Delivering;
             }
         }
-        if reading.streams.iter().any(|it| it.signal == known.signal && it.failure.is_some()) {
+        if self.signals[known.signal as usize].blocked_at == reading.at() {
             // The suspicion of the failing exporter decides how long to wait.
             return Verdict::NotJudged;
         }

@@ -8,7 +8,7 @@ use model::time::UnixMillis;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::stream::{Counts, Stream};
-use super::{Delivery, Failure, Flow, MAX_RETRY_DELAY, Role, Signal, Span};
+use super::{Cause, Delivery, Failure, Flow, MAX_RETRY_DELAY, Role, Signal, Span};
 
 /// The most combinations of component and signal that are read from one report.
 pub const MAX_STREAMS: usize = 256;
@@ -86,6 +86,10 @@ impl Reading {
             Some(Failure { exporter, signal: stream.signal, cause: streak.cause, since: streak.first.from })
         };
         let mut failures: Vec<_> = self.streams.iter().filter_map(failure).collect();
+        // A failing exporter makes receivers refuse data too, and is then the cause to name.
+        if failures.iter().any(|failure| failure.cause != Cause::Refused) {
+            failures.retain(|failure| failure.cause != Cause::Refused);
+        }
         failures.sort_by_key(|failure| failure.since);
         let is_sending = |it: &Stream| it.role == Role::Exporter && it.has_succeeded && it.history != 0;
         if !failures.is_empty() {

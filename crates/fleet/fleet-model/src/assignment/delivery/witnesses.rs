@@ -113,6 +113,11 @@ impl Witnesses {
         Testimony::NoWitness
     }
 
+    /// Whether an exporter of any updated agent has had a success on the revision.
+    pub(super) fn has_revision_delivered(&self) -> bool {
+        self.tiers[1].contains_key(&Group::Exporters)
+    }
+
     /// Whether a stream has had no traffic since a time on at least half of the agents that had any.
     pub(super) fn share_quiet(&self, key: u16, since: UnixMillis) -> bool {
         let tally = self.tallies(Group::Stream(key)).next();

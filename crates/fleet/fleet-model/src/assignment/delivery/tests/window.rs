@@ -99,6 +99,26 @@ fn retries_do_not_hide_an_outage_and_a_short_one_is_not_reported() {
 }
 
 #[test]
+fn a_receiver_that_keeps_refusing_everything_is_failing_and_one_refusal_is_not() {
+    let (mut window, mut total, mut time) = (Window::default(), Counts::default(), 0);
+    let mut delivery = |intervals: &[(u64, u64)]| {
+        for (accepted, refused) in intervals {
+            time += 10;
+            total.accepted += accepted;
+            total.refused += refused;
+            let mut report = report(0, time, total.accepted, 0);
+            report.series.insert((Role::Receiver, "otlp".into(), Signal::Logs), total);
+            window.record(report, at(time as i64));
+        }
+        window.reading().unwrap().delivery(at(time as i64))
+    };
+    assert_eq!(delivery(&[(9, 0), (0, 1), (0, 0), (0, 0), (0, 0)]), Delivery::Delivering);
+    let refusing = delivery(&[(9, 0), (0, 9), (0, 9), (0, 9), (0, 0)]);
+    assert_eq!(refusing, failing("otlp", Signal::Logs, Cause::Refused, 60));
+    assert_eq!(delivery(&[(9, 0)]), Delivery::Delivering);
+}
+
+#[test]
 fn data_that_waits_for_its_batch_is_no_failure() {
     let mut window = Window::default();
     for time in (10..=120).step_by(10) {
