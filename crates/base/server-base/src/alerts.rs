@@ -18,7 +18,7 @@ use crate::http::context::Context;
 use crate::status::Source;
 use crate::{clock, error_chain};
 
-/// Minimum interval between evaluations of a source, and the polling interval for rule settings.
+/// Minimum interval between evaluations of a source.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(30);
 /// A source pauses this many seconds for each second of evaluation time beyond the first, which bounds its load.
@@ -30,6 +30,7 @@ pub(crate) fn watch(context: &Context, source: Arc<Source>) {
     let name = format!("alert rules {}", source.name());
     context.supervise(name, &(context.clone(), source), move |(context, source)| async move {
         let source_rules = source.rules;
+        let mut rules_changed = context.status.rules_changed.subscribe();
         let mut watched_since = None;
         let mut last_run = (Instant::now(), Duration::ZERO);
         loop {
@@ -38,10 +39,9 @@ pub(crate) fn watch(context: &Context, source: Arc<Source>) {
                 watched_since = None;
                 continue;
             };
-            if last_run.0.elapsed()
-                < evaluation_interval(&rules, source_rules)
-                    .max(last_run.1.saturating_mul(COOLDOWN_FACTOR).min(MAX_INTERVAL * 10))
-            {
+            let cooldown = last_run.1.saturating_mul(COOLDOWN_FACTOR).min(MAX_INTERVAL * 10);
+            let due_at = last_run.0 + evaluation_interval(&rules, source_rules).max(cooldown);
+            if tokio::time::timeout_at(due_at, rules_changed.changed()).await.is_ok() {
                 continue;
             }
             let started_at = Instant::now();

@@ -8,8 +8,9 @@ ALTER TABLE webhook ADD COLUMN paused_until BIGINT;
 -- The mail addresses that have the message, as a JSON array.
 ALTER TABLE webhook_delivery ADD COLUMN accepted TEXT;
 
+-- Only a message that still waits counts: an attempt that was given up may be months old.
 UPDATE webhook SET error = (
-    SELECT d.error FROM webhook_delivery d WHERE d.webhook = webhook.name AND d.attempted_at IS NOT NULL
+    SELECT d.error FROM webhook_delivery d WHERE d.webhook = webhook.name AND d.error IS NOT NULL AND d.due_at IS NOT NULL
     ORDER BY d.attempted_at DESC, d.number DESC LIMIT 1);
 UPDATE webhook SET failing_since = (SELECT max(d.attempted_at) FROM webhook_delivery d WHERE d.webhook = webhook.name)
 WHERE error IS NOT NULL;

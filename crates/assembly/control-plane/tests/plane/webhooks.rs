@@ -110,7 +110,7 @@ impl Receiver {
     }
 
     /// Returns the signing secret.
-    async fn subscribe(&self, api: &Api<'_>, name: &str, events: &[&str]) -> String {
+    pub(crate) async fn subscribe(&self, api: &Api<'_>, name: &str, events: &[&str]) -> String {
         let new = json!({"name": name, "url": self.url, "events": events});
         let (status, body) = api.call("POST", "/webhooks", Some(new)).await;
         assert_eq!(status, 201, "{body}");
@@ -121,7 +121,7 @@ impl Receiver {
         self.requests.lock().unwrap().clone()
     }
 
-    async fn event(&self, kind: &str) -> Request {
+    pub(crate) async fn event(&self, kind: &str) -> Request {
         until_some(kind, async || self.received().into_iter().find(|it| it.json()["type"] == kind)).await
     }
 }

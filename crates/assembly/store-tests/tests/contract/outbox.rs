@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use model::alert::Rule;
 use model::alert::channel::{Channel, ChannelSettings, Namespace};
 use model::alert::event::Event;
@@ -33,8 +34,8 @@ async fn a_full_outbox_drops_no_alert_and_takes_more_once_it_drains() {
     let message = Message { rule: Some(Rule::ServiceDown), alerts: vec![1], ..Message::default() };
     let queue =
         async || store.queue_message(KEY.to_owned(), (message.clone(), BTreeMap::new()), NOW).await.unwrap();
-    for _ in 0..1_000 {
-        assert!(queue().await);
+    for _ in 0..20 {
+        assert!(!join_all((0..50).map(|_| queue())).await.contains(&false));
     }
     assert!(!queue().await);
     store.raise_event(Event::deployment_failed("1", "shop", "", true), NOW).await.unwrap();

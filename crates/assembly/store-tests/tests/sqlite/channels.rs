@@ -18,7 +18,8 @@ async fn old_channels_get_events_and_the_alerts_that_were_given_up() {
            INSERT INTO alert_sent VALUES ('channel/ops', 1, 'muster-1-5', 1), ('channel/ops', 2, 'muster-2-5', 1);
            INSERT INTO webhook_delivery VALUES
              ('channel/ops', 1, 'alert.firing', '', '{"thread":"muster-1-5"}', 0, NULL, 1, 6, 200, NULL),
-             ('channel/ops', 2, 'alert.firing', '', '{"thread":"muster-2-5"}', 0, NULL, 5, 7, 400, 'HTTP 400');"#,
+             ('channel/ops', 2, 'alert.firing', '', '{"thread":"muster-2-5"}', 0, NULL, 5, 7, 400, 'HTTP 400'),
+             ('ops', 1, 'backup.failed', '', '{}', 0, 9, 1, 8, 503, 'HTTP 503');"#,
     )
     .unwrap();
     drop(conn);
@@ -27,9 +28,11 @@ async fn old_channels_get_events_and_the_alerts_that_were_given_up() {
     assert_eq!((sent[&1].count, sent[&2].count), (1, 0));
 
     store.raise_event(Event::deployment_failed("1", "shop", "", true), NOW).await.unwrap();
-    assert_eq!(store.due_channels(NOW).await.unwrap(), ["channel/ops"]);
+    for (key, newest) in [("channel/ops", "deployment.failed"), ("ops", "backup.failed")] {
+        assert_eq!(store.deliveries(key.to_owned(), 1).await.unwrap()[0].event, newest);
+    }
     let channels = store.channels().await.unwrap();
     let errors: Vec<_> =
         channels.iter().map(|it| (&*it.name, it.failure.as_ref().map(|it| &*it.error))).collect();
-    assert_eq!(errors, [("ops", Some("HTTP 400")), ("ops", None)]);
+    assert_eq!(errors, [("ops", None), ("ops", Some("HTTP 503"))]);
 }

@@ -56,7 +56,7 @@ pub(crate) enum AlertsVerb {
     SetRule(RuleArgs),
     /// Manage where notifications are sent
     #[command(subcommand)]
-    Channels(ChannelsVerb),
+    Channels(Box<ChannelsVerb>),
 }
 
 /// `muster alerts silence`.

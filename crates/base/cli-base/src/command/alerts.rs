@@ -80,7 +80,7 @@ async fn run(verb: AlertsVerb, global: &Global) -> Result<(), Failure> {
                 || vec![name],
             )
         }
-        AlertsVerb::Channels(verb) => channels(verb, global).await,
+        AlertsVerb::Channels(verb) => channels(*verb, global).await,
     }
 }
 

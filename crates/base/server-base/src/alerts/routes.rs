@@ -119,6 +119,7 @@ async fn change_rule(
     let entry = caller.entry("alert-rule.set", format!("alert-rule/{name}"));
     let entry = entry.with(Some(serde_json::json!(before)), Some(serde_json::json!(after)));
     context.store.set_alert_rule(rule, settings, entry).await?;
+    context.status.rules_changed.send_replace(());
     context.hub.alerts_changed();
     Ok(Json(after))
 }

@@ -25,6 +25,7 @@ pub(super) fn message_id(delivery: &Delivery) -> String {
 
 /// Sends a delivery once and returns it with the result. Schedules no retry.
 pub(super) async fn attempt(context: &Context, mut delivery: Delivery) -> (Delivery, Option<Fault>) {
+    let _hold = crate::simulation::hold_clock();
     delivery.attempts += 1;
     delivery.attempted_at = Some(clock::now());
     let result = match Endpoint::open(context, &delivery.channel).await {
