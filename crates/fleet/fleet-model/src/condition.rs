@@ -265,7 +265,7 @@ impl Agent {
         let condition = match self.findings.delivery.as_ref().filter(|_| !self.is_idle)? {
             DeliveryState::Delivering => return Some(Condition::met(rule)),
             DeliveryState::Failing(all) => {
-                let is_dropping = all.iter().any(|it| it.cause == Cause::Rejected);
+                let is_dropping = all.iter().any(|it| it.cause != Cause::Stalled);
                 let causes = summarize(&Vec::from_iter(all.iter().map(Failure::to_string)), "; ");
                 let reason = if is_dropping { "dropping_data" } else { "not_delivering" };
                 Condition::unmet(rule, reason, format!("{name} is not delivering: {causes}."))

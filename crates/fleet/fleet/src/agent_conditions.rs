@@ -7,6 +7,7 @@ use api_base::client::percent_encode;
 use fleet_api::agents::{AgentSummary, FailingExporter};
 use fleet_api::overview::{Attention, ConditionCount};
 use fleet_core::configs::config_tracker::sanitize_text;
+use fleet_model::assignment::delivery::{Cause, Failure};
 use fleet_model::condition::groups::Groups;
 use fleet_model::condition::{Agent, RULES, conditions};
 use model::Scope;
@@ -64,7 +65,8 @@ pub(crate) async fn fill(context: &Context, summaries: &mut [AgentSummary]) -> R
 }
 
 pub(crate) fn failing_exporters(agent: &Agent) -> Vec<FailingExporter> {
-    let all = agent.failing_exporters().iter().map(|failure| FailingExporter {
+    let is_exporter = |it: &&Failure| matches!(it.cause, Cause::Stalled | Cause::Rejected);
+    let all = agent.failing_exporters().iter().filter(is_exporter).map(|failure| FailingExporter {
         id: sanitize_text(&failure.exporter),
         signal: failure.signal.as_str().to_owned(),
         message: sanitize_text(&failure.to_string()),

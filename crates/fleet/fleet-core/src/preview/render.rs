@@ -14,7 +14,9 @@ use fleet_model::Slot;
 use fleet_store::agents::affected::Scope;
 use model::Attributes;
 use opamp_proto::InstanceUid;
-use opamp_proto::wire::{AgentDescription, Message as _, RemoteConfigStatus};
+use opamp_proto::wire::{
+    AgentDescription, Message as _, RemoteConfigStatus, RemoteConfigStatuses as Statuses,
+};
 use store::StoreError;
 
 use super::{Configs, Plan};
@@ -40,12 +42,22 @@ impl Configs {
         &self,
         uids: Vec<InstanceUid>,
     ) -> Result<HashMap<InstanceUid, StoredAgent>, StoreError> {
+        let mut unsettled = Vec::new();
         let agent = |(uid, [description, status]): (_, [Bytes; 2])| {
             let attributes = AgentDescription::decode(description).map(Attributes::from).unwrap_or_default();
-            let applied_hash = RemoteConfigStatus::decode(status).unwrap_or_default().last_remote_config_hash;
-            (uid, StoredAgent { uid, attributes, applied_hash, running: self.ledger.lock().outline(uid) })
+            let status = RemoteConfigStatus::decode(status).unwrap_or_default();
+            let is_unsettled = matches!(status.status(), Statuses::Applying | Statuses::Failed);
+            let running = self.ledger.lock().outline(uid);
+            unsettled.extend((is_unsettled && running.is_none()).then_some(uid));
+            (uid, StoredAgent { uid, attributes, applied_hash: status.last_remote_config_hash, running })
         };
-        Ok(self.store.descriptions(uids).await?.into_iter().map(agent).collect())
+        let descriptions = self.store.descriptions(uids).await?;
+        let mut agents: HashMap<_, _> = descriptions.into_iter().map(agent).collect();
+        // A supervisor whose first configuration failed reports that hash, and runs nothing.
+        for (uid, state) in self.store.agent_states(unsettled).await? {
+            agents.entry(uid).and_modify(|agent| agent.running = state.is_idle.then(Arc::default));
+        }
+        Ok(agents)
     }
 }
 

@@ -22,6 +22,9 @@ use super::posting::IdSet;
 use super::select::Selected;
 use crate::Store;
 
+/// Maximum number of agents loaded by one query.
+const CHUNK_SIZE: usize = 2000;
+
 impl Store {
     /// Returns what the conditions of these agents depend on. Unknown agents are omitted.
     pub async fn agent_states(
@@ -43,7 +46,7 @@ impl Store {
         .await
     }
 
-    /// Folds over the agents of a scope that may have a false or unknown condition, oldest first.
+    /// Folds over the agents of a scope that may need attention or are applying an offer, oldest first.
     pub async fn fold_suspect_agents<T: Send + 'static>(
         &self,
         scope: Option<Scope>,
@@ -52,7 +55,7 @@ impl Store {
     ) -> Result<T, StoreError> {
         self.read_snapshot(move |reader| {
             let selected = Selected::within(&reader.conn, &Selector::everything(), scope.as_ref())?;
-            visit_suspects(&reader.conn, &selected, |_, agent| add(&mut state, agent))?;
+            visit_suspects(&reader.conn, &selected, false, |_, agent| add(&mut state, agent))?;
             Ok(state)
         })
         .await
@@ -107,7 +110,7 @@ pub(super) fn matching(
     filter: ConditionFilter,
 ) -> Result<IdSet, StoreError> {
     let mut ids = IdSet::default();
-    visit_suspects(conn, selected, |id, agent| {
+    visit_suspects(conn, selected, filter != ConditionFilter::Any, |id, agent| {
         if filter.matches(&conditions(agent)) {
             ids.insert(id);
         }
@@ -115,37 +118,45 @@ pub(super) fn matching(
     Ok(ids)
 }
 
-/// Visits a superset of the selected agents that have a condition worse than inactive. In a healthy fleet, this is one
-/// pass over the agent table and a few empty index ranges.
+/// Visits a superset of the selected agents that need attention or are applying an offer. In a healthy fleet, this is one
+/// pass over the agent table and a few empty index ranges. Those that only wait for a rollout can be the whole fleet, so
+/// they are visited only `with_waiting`.
 fn visit_suspects(
     conn: &Connection,
     selected: &Selected,
+    with_waiting: bool,
     mut visit: impl FnMut(i64, &Agent),
 ) -> Result<(), StoreError> {
     let live = LiveEpochs::load(conn)?;
-    let (connected, refused) = (connected(&live), ConfigState::NotConfigurable.number());
-    let filter = format!(
-        "a.id IN (
-             SELECT a.id FROM agent a WHERE CASE WHEN {connected}
-                 THEN a.silent_since IS NOT NULL OR a.healthy = 0 OR a.health_status = '{IDLE_STATUS}'
-                     OR (a.healthy IS NULL AND (a.capabilities & {reports_health}) <> 0)
-                 ELSE a.departed = 0 AND a.replaced_by IS NULL END
-             UNION SELECT agent_id FROM agent_config WHERE state > {in_sync}
-             UNION SELECT agent_id FROM agent_config WHERE state = {unmanaged} AND reason <> ''
-             UNION SELECT agent_id FROM agent_slot WHERE state = {refused} AND slot LIKE 'layer/%'
-             UNION SELECT agent_id FROM agent_finding WHERE is_adverse = 1
-             UNION SELECT a.id FROM agent_trust t JOIN agent a ON a.uid = t.uid WHERE t.approval = 'pending')
-         ORDER BY a.id",
+    let waiting = format!(
+        "UNION SELECT agent_id FROM agent_config WHERE state = {} AND reason <> ''",
+        ConfigState::Unmanaged.number()
+    );
+    let mut candidates = conn.prepare_cached(&format!(
+        "SELECT a.id FROM agent a WHERE CASE WHEN {connected}
+             THEN a.silent_since IS NOT NULL OR a.healthy = 0
+                 OR (a.healthy IS NULL AND (a.capabilities & {reports_health}) <> 0)
+             ELSE a.departed = 0 AND a.replaced_by IS NULL END
+         UNION SELECT agent_id FROM agent_config WHERE state > {in_sync}
+         UNION SELECT agent_id FROM agent_slot WHERE state = {refused} AND slot LIKE 'layer/%'
+         UNION SELECT agent_id FROM agent_finding WHERE is_adverse = 1
+         UNION SELECT a.id FROM agent_trust t JOIN agent a ON a.uid = t.uid WHERE t.approval = 'pending'
+         {waiting}",
+        connected = connected(&live),
         reports_health = Bit::ReportsHealth as u64,
         in_sync = ConfigState::InSync.number(),
-        unmanaged = ConfigState::Unmanaged.number(),
-    );
-    let mut statement = conn.prepare_cached(&select(conn, &live, &filter))?;
-    let mut rows = statement.query([])?;
-    while let Some(row) = rows.next_row()? {
-        let id = row.get(0)?;
-        if selected.contains(id) {
-            visit(id, &agent(&row)?);
+        refused = ConfigState::NotConfigurable.number(),
+        waiting = if with_waiting { &waiting[..] } else { "" },
+    ))?;
+    let mut ids = candidates.query_map([], |row| row.get(0))?.collect::<Result<Vec<i64>, _>>()?;
+    ids.retain(|id| selected.contains(*id));
+    ids.sort_unstable();
+    let filter = "a.id IN (SELECT CAST(value AS BIGINT) FROM json_each(?1)) ORDER BY a.id";
+    let mut statement = conn.prepare_cached(&select(conn, &live, filter))?;
+    for chunk in ids.chunks(CHUNK_SIZE) {
+        let mut rows = statement.query([format!("{chunk:?}")])?;
+        while let Some(row) = rows.next_row()? {
+            visit(row.get(0)?, &agent(&row)?);
         }
     }
     Ok(())

@@ -312,6 +312,14 @@ async fn a_new_machine_whose_configuration_cannot_start_is_unhealthy_with_one_no
     let notifying = alerts["items"].as_array().unwrap().iter().filter(|it| it["inhibited_by"].is_null());
     let rules: Vec<_> = notifying.filter(|it| it["subject"] == SUBJECT).map(|it| &it["rule"]).collect();
     assert_eq!(rules, ["agents_unhealthy"], "{alerts}");
+
+    // It runs nothing, so a layer that lacks its label keeps neither the fix from it, nor it from the plan.
+    add_layer(&operator, "exporters:\n  otlp/a:\n    endpoint: ${var:region}\n").await;
+    super::configs::revise(&operator, &COLLECTOR.replace("endpoint: a", "endpoint: fixed")).await;
+    let request = json!({ "config": "web", "selector": "", "assignment": "1" });
+    assert_eq!(operator.call_ok("POST", "/assignments/preview", request).await["gets"], 1);
+    offers::set_revision(&operator, "/assignments/1", 2).await;
+    assert!(run_offer(&mut agent).await.contains("fixed"));
 }
 
 #[tokio::test]
@@ -342,6 +350,39 @@ async fn a_new_machine_gets_the_base_without_a_layer_that_lacks_its_label_but_ne
     label(json!({})).await;
     until_worst(&operator, "warning withheld").await;
     assert_eq!(agent.poll().await.remote_config, None, "the base alone would send its data elsewhere");
+}
+
+#[tokio::test]
+async fn an_agent_keeps_its_layer_if_the_one_that_replaces_it_lacks_a_value() {
+    let (_dir, server, operator) = start().await;
+    config(&operator, COLLECTOR).await;
+    assign(&operator, json!({})).await;
+    for (name, selector, endpoint) in [("us", "!eu", "redactor"), ("eu", "eu", "${var:redactor}")] {
+        let files = file(&format!("exporters:\n  otlp/a:\n    endpoint: {endpoint}\n"));
+        operator.call_ok("POST", "/configs", json!({ "name": name, "files": files })).await;
+        assign(&operator, json!({ "config": format!("layer/{name}"), "selector": selector })).await;
+    }
+    let mut agent = new_machine(&server);
+    assert!(run_offer(&mut agent).await.contains("redactor"));
+    operator.call_ok("PUT", &format!("{}/labels", page()), json!({ "labels": { "eu": "yes" } })).await;
+    until_worst(&operator, "warning withheld").await;
+    assert_eq!(agent.poll().await.remote_config, None);
+}
+
+#[tokio::test]
+async fn agents_that_wait_for_their_batch_are_listed_but_need_no_attention() {
+    let (_dir, server, operator) = start().await;
+    let _agents = [poller(&server, 1, &[]).await, poller(&server, 2, &[]).await];
+    config(&operator, COLLECTOR).await;
+    assign(&operator, json!({ "batch_percent": 50 })).await;
+    let is_listed = |page: &Value| {
+        let mut all: Vec<_> = page["items"].as_array().unwrap().iter().map(worst).collect();
+        all.sort();
+        all == ["progressing applying", "progressing waiting"]
+    };
+    operator.poll_until("both agents", "/agents?condition=Configured", is_listed).await;
+    assert_eq!(operator.call_ok("GET", "/agents?condition=any", Value::Null).await["total"], 0);
+    assert_eq!(operator.call_ok("GET", "/overview", Value::Null).await["attention"]["agents"], 0);
 }
 
 #[tokio::test]

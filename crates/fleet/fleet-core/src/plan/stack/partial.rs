@@ -27,9 +27,12 @@ impl Stack {
             Err(error) => error,
         };
         let whole = plan.compositions.get(plan, key(revisions))?.outline.clone();
+        // The layer that lacks a value may be the replacement of one that the agent runs.
+        let is_kept = |running: &&Outline| running.layers().all(|name| whole.layers().any(|it| it == name));
+        let Some(running) = self.running.as_deref().filter(is_kept) else { return Err(error) };
         let is_optional = |index: &usize| {
-            let layer = revisions[*index].and_then(|id| plan.revision(id)).zip(self.running.as_ref());
-            layer.is_some_and(|(layer, running)| running.layers().all(|name| *name != layer.config))
+            let layer = revisions[*index].and_then(|id| plan.revision(id));
+            layer.is_some_and(|layer| running.layers().all(|name| *name != layer.config))
         };
         let mut omitted: Vec<_> =
             (1..revisions.len()).filter(is_optional).map(|it| (it, String::new())).collect();
