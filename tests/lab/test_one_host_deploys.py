@@ -132,6 +132,7 @@ def test_a_release_without_a_health_check_that_exits_after_six_seconds_is_rolled
     refused(ground, poller, unchecked("v2", "sleep 6; exit 3"), "exited with code 3")
 
 
+@full_only
 def test_a_release_that_crash_loops_after_its_deployment_is_done_is_rolled_back(world):
     ground, _ = serving(world)
     script = "while ! test -e /crash; do sleep 0.2; done; echo out of workers; exit 3"
