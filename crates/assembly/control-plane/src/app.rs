@@ -277,6 +277,7 @@ impl App {
             readiness: Arc::default(),
             holds: Arc::default(),
             public_metrics: self.config.public_metrics,
+            disk_reserve: self.config.disk_reserve,
         };
         let (promote, leader) = watch::channel(None);
         let (public, peers) = match cluster {
@@ -412,6 +413,7 @@ impl App {
             access_changed: watch::Sender::new(0),
             hub: self.hub.clone(),
             history: self.history.clone(),
+            status: Default::default(),
             passwords: Passwords::new(),
             throttle: LoginThrottle::default(),
             logins_failed: AtomicU64::new(0),
@@ -429,9 +431,13 @@ impl App {
 /// Starts the leader's tasks and returns its routes.
 fn start_leader(context: &Context) -> Router {
     context.fleet.lead(&context.base);
+    let fleet = fleet::Context::new(&context.fleet, context.base.clone());
+    fleet::watch_agents(&fleet);
+    fleet::watch_rollouts(&fleet);
     context.hosting.iter().for_each(|hosting| hosting.start(&context.base));
     server_base::start_leader_tasks(&context.base);
     crate::holds::start(context);
+    crate::status::start(context);
     let router = router(context.clone());
     context.sources.start(router.clone());
     router

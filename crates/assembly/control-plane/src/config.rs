@@ -72,6 +72,8 @@ pub struct RawConfig {
     pub failover_after: String,
     /// `--public-metrics`: `/metrics` needs no token.
     pub public_metrics: bool,
+    /// `--disk-reserve`: the free space below which the server alerts, beyond the size of its database.
+    pub disk_reserve: String,
     /// The server's version, as reported by the API and recorded in the database.
     pub version: String,
     /// Address range for project networks on hosts; empty for 10.208.0.0/12.
@@ -109,6 +111,7 @@ pub struct Config {
     pub(crate) rollout_patience: Option<Duration>,
     pub(crate) timers: hosting::Timers,
     pub(crate) public_metrics: bool,
+    pub(crate) disk_reserve: u64,
     pub(crate) version: String,
     /// Address ranges for containers and hosts.
     pub(crate) ranges: Ranges,
@@ -199,6 +202,7 @@ impl RawConfig {
             host_offline_after: "60s".to_owned(),
             failover_after: "2m".to_owned(),
             public_metrics: false,
+            disk_reserve: "1GiB".to_owned(),
             network_range: String::new(),
             mesh_range: String::new(),
             version: version.into(),
@@ -284,6 +288,7 @@ impl RawConfig {
             rollout_patience: duration("--rollout-patience", &self.rollout_patience)?,
             timers: timers(&self.host_offline_after, &self.failover_after)?,
             public_metrics: self.public_metrics,
+            disk_reserve: size("--disk-reserve", &self.disk_reserve)?,
             version: self.version,
             ranges: ranges(&self.network_range, &self.mesh_range)?,
             write_behind: Duration::from_secs(1),
@@ -416,20 +421,23 @@ pub(crate) fn public_url(text: &str) -> Result<PublicUrl, ConfigError> {
     Ok(PublicUrl { text: trimmed, host: host.to_owned(), secure })
 }
 
-fn max_message(text: &str) -> Result<MessageLimit, ConfigError> {
-    let flag = "--max-message";
+fn size(flag: &'static str, text: &str) -> Result<u64, ConfigError> {
     let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
     let factor = match text[digits.len()..].trim() {
         "" | "B" => Some(1),
         "KiB" | "K" | "k" => Some(1024),
         "MiB" | "M" | "m" => Some(1024 * 1024),
+        "GiB" | "G" | "g" => Some(1024 * 1024 * 1024),
         _ => None,
     };
     let bytes =
-        factor.zip(digits.parse::<usize>().ok()).and_then(|(factor, number)| number.checked_mul(factor));
-    let Some(bytes) = bytes else {
-        return invalid(flag, format!("invalid size {text:?}; use one like 16MiB"));
-    };
+        factor.zip(digits.parse::<u64>().ok()).and_then(|(factor, number)| number.checked_mul(factor));
+    bytes.map_or_else(|| invalid(flag, format!("invalid size {text:?}; use one like 16MiB")), Ok)
+}
+
+fn max_message(text: &str) -> Result<MessageLimit, ConfigError> {
+    let flag = "--max-message";
+    let bytes = usize::try_from(size(flag, text)?).unwrap_or(usize::MAX);
     if bytes < 1024 {
         return invalid(
             flag,

@@ -10,7 +10,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use model::Role;
-use model::alert::{Condition, Owner, Rule};
+use model::alert::{Owner, Rule};
+use model::condition::{Condition, Subject};
 use model::hold::{Decision, Hold, HoldKind};
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
@@ -42,12 +43,13 @@ impl Holds {
     }
 
     /// A held commit raises `git_sync_failed` instead.
-    fn conditions(&self) -> Vec<Condition> {
-        let condition = |hold: &Hold| {
-            let summary = format!("{} See muster holds show {}", hold.summary, hold.id());
-            Condition::new(Rule::ChangeHeld, hold.id(), hold.owner.clone(), summary)
+    fn subjects(&self) -> Vec<Subject> {
+        let subject = |hold: &Hold| {
+            let condition = Condition::unmet(Rule::ChangeHeld, "held", &hold.summary)
+                .next_step(format!("muster holds show {}", hold.id()));
+            Subject::new(hold.id(), hold.owner.clone(), "/alerts/holds", vec![condition])
         };
-        lock(&self.latest).iter().filter(|hold| hold.kind != HoldKind::Source).map(condition).collect()
+        lock(&self.latest).iter().filter(|hold| hold.kind != HoldKind::Source).map(subject).collect()
     }
 }
 
@@ -59,8 +61,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 pub(crate) fn start(context: &Context) {
     context.base.supervise("holds", context, poll);
     let holds = context.holds.clone();
-    server_base::alerts::watch(&context.base, &[Rule::ChangeHeld], move || {
-        std::future::ready(Ok::<_, Infallible>(holds.conditions()))
+    server_base::status::watch(&context.base, &[Rule::ChangeHeld], move || {
+        std::future::ready(Ok::<_, Infallible>(holds.subjects()))
     });
 }
 

@@ -24,6 +24,7 @@ pub(crate) struct Context {
     pub(crate) readiness: Arc<health::Readiness>,
     pub(crate) holds: Arc<crate::holds::Holds>,
     pub(crate) public_metrics: bool,
+    pub(crate) disk_reserve: u64,
 }
 
 impl AsRef<server_base::Context> for Context {

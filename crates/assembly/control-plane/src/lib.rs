@@ -14,6 +14,7 @@ pub mod listen;
 mod metrics;
 mod setup;
 mod sources;
+mod status;
 
 pub use app::{Addresses, App, BuildError, FirstStart, Port, ServeError};
 pub use config::{Config, ConfigError, RawConfig};

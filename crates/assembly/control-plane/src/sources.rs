@@ -3,6 +3,7 @@
 //! A sync therefore passes the same checks, and leaves the same audit entries, as a manual deployment or rollout.
 
 mod calls;
+mod conditions;
 mod configs;
 mod follow;
 mod git;
@@ -27,7 +28,7 @@ use hosting_api::services::git::SourceSettings;
 use hosting_model::states::SourceState;
 use hosting_store::git_sources::GitSourceRow;
 use model::UnixMillis;
-use model::alert::{Condition, Owner, Rule};
+use model::alert::Owner;
 pub(crate) use routes::router;
 use serde::{Deserialize, Serialize};
 use server_base::{error_chain, lock};
@@ -175,7 +176,7 @@ impl Sources {
     pub(crate) fn start(&self, api: Router) {
         self.supervise("Git sources", &(self.clone(), api), |(sources, api)| sources.follow_all(api));
         let this = self.clone();
-        server_base::alerts::watch(self, &[Rule::GitSyncFailed], move || this.clone().conditions());
+        server_base::status::watch(self, &[conditions::RULE], move || conditions::subjects(this.clone()));
     }
 
     /// Keeps one task running for the current version of each source.
@@ -233,27 +234,6 @@ impl Sources {
         let control = self.sync_control(source);
         let activity = lock(&control.activity);
         activity.is_busy || activity.requested.is_some()
-    }
-
-    /// Returns the alert conditions. Failure reasons are omitted, because they can quote files and logs.
-    async fn conditions(self) -> Result<Vec<Condition>, StoreError> {
-        let condition = |source: StoredSource| {
-            let (name, status) = (source.row.name.clone(), &source.status);
-            let commit = short_commit(status.commit.as_deref().unwrap_or_default());
-            let problem = match source.state() {
-                SourceState::Failed if source.suspension().is_some() => "has lost its owner".to_owned(),
-                SourceState::Failed if status.unreachable.is_some() => {
-                    "cannot read its repository".to_owned()
-                }
-                SourceState::Failed => format!("could not deploy commit {commit}"),
-                SourceState::Waiting => format!("needs approval to deploy commit {commit}"),
-                SourceState::Syncing => return Some(Condition::unknown(Rule::GitSyncFailed, name)),
-                SourceState::Deploying | SourceState::Synced | SourceState::Superseded => return None,
-            };
-            let summary = format!("The Git source {name} {problem}; see muster sources show {name}");
-            Some(Condition::new(Rule::GitSyncFailed, name, source.audience(), summary))
-        };
-        Ok(self.all().await?.into_iter().filter_map(condition).collect())
     }
 }
 

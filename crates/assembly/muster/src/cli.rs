@@ -144,7 +144,9 @@ pub(crate) enum Command {
     Images(images::ImagesArgs),
     /// Show the servers that share the database
     Cluster(cluster::ClusterArgs),
-    /// Show what is wrong, and manage notifications
+    /// Show what is wrong, with its cause and the next step
+    Status(cli_base::args::status::StatusArgs),
+    /// List alerts, and manage notifications
     Alerts(alerts::AlertsArgs),
     /// List, release and discard changes that wait for a person
     Holds(holds::HoldsArgs),
@@ -239,6 +241,9 @@ pub(crate) struct CommonArgs {
     /// Maximum decompressed OpAMP message size, up to 64MiB
     #[arg(long, env = "MUSTER_MAX_MESSAGE", default_value = "16MiB", value_name = "SIZE")]
     pub(crate) max_message: String,
+    /// Free space on the data disk, beyond the size of the database, below which the server alerts
+    #[arg(long, env = "MUSTER_DISK_RESERVE", default_value = "1GiB", value_name = "SIZE")]
+    pub(crate) disk_reserve: String,
     /// Maximum number of registered agents; 0 for no limit
     #[arg(long, env = "MUSTER_MAX_AGENTS", default_value_t = 0, value_name = "COUNT", value_parser = parse_count)]
     pub(crate) max_agents: u64,

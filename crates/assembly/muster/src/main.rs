@@ -69,6 +69,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Volumes(args) => hosting_cli::command::volumes(args, global),
         Command::Images(args) => hosting_cli::command::images(args, global),
         Command::Cluster(args) => cli_base::command::cluster(args, global),
+        Command::Status(args) => cli_base::command::status(&args, global),
         Command::Alerts(args) => cli_base::command::alerts(args, global),
         Command::Holds(args) => cli_base::command::holds(args, global),
         Command::Sources(args) => hosting_cli::command::sources(args, global),

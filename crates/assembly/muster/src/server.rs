@@ -72,6 +72,7 @@ pub(crate) fn with_common(raw: RawConfig, common: &CommonArgs) -> RawConfig {
         key_file: common.key_file.clone(),
         max_message: common.max_message.clone(),
         max_agents: common.max_agents,
+        disk_reserve: common.disk_reserve.clone(),
         agent_expiry: common.agent_expiry.clone(),
         audit_retention: common.audit_retention.clone(),
         release_retention: common.release_retention.clone(),

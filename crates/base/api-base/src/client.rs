@@ -7,6 +7,7 @@ mod holds;
 mod mask;
 pub mod path;
 mod scopes;
+mod status;
 mod trust;
 mod webhooks;
 

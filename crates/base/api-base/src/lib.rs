@@ -16,6 +16,7 @@ pub mod secrets;
 pub mod session;
 pub mod shown;
 pub mod states;
+pub mod status;
 pub mod users;
 pub mod webhooks;
 

@@ -30,9 +30,12 @@ publish! {
     AlertRuleName = model::alert::Rule::ALL,
     AlertSeverity = model::alert::Severity::ALL,
     AlertState = model::alert::State::ALL,
+    ConditionStatus = model::condition::Status::ALL,
     Database = model::states::Database::ALL,
     DeliveryState = model::states::DeliveryState::ALL,
     HoldKind = model::hold::HoldKind::ALL,
+    ObjectHealth = model::condition::Health::ALL,
+    ObjectKind = model::condition::ObjectKind::ALL,
     Role = model::Role::ALL,
     Severity = model::document::Severity::ALL,
 }

@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod contexts;
 pub mod holds;
 pub mod sign_in;
+pub mod status;
 pub mod webhooks;
 
 use std::any::TypeId;

@@ -8,6 +8,7 @@ pub mod contexts;
 pub mod holds;
 pub mod login;
 pub mod sign_in;
+pub mod status;
 pub mod users;
 pub mod webhooks;
 
@@ -19,5 +20,6 @@ pub use contexts::contexts;
 pub use holds::holds;
 pub use login::{login, logout, whoami};
 pub use sign_in::sign_in;
+pub use status::status;
 pub use users::{passwd, users};
 pub use webhooks::webhooks;

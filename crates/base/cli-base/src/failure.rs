@@ -36,6 +36,10 @@ pub enum Kind {
     Partial,
     /// The wait timed out; the operation continues.
     TimedOut,
+    /// A condition is false.
+    Unhealthy,
+    /// No condition is false, but one is unknown.
+    Unknown,
 }
 
 impl Kind {
@@ -48,6 +52,8 @@ impl Kind {
             Self::Refused => 4,
             Self::Partial => 5,
             Self::TimedOut => 6,
+            Self::Unhealthy => 7,
+            Self::Unknown => 8,
         }
     }
 

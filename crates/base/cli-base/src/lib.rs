@@ -3,6 +3,7 @@
 pub mod args;
 pub mod command;
 pub mod complete;
+pub mod conditions;
 pub mod confirmation;
 pub mod context;
 pub mod failure;

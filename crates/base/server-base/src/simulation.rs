@@ -4,7 +4,8 @@
 //! a paused runtime with a [`Simulation`], all three are under the test's control. Other runtimes are not affected.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
 
 use opamp_proto::hash::sha256;
 use time::OffsetDateTime;
@@ -12,6 +13,9 @@ use tokio::runtime::{Handle, Id};
 use tokio::time::Instant;
 
 use crate::lock;
+
+/// The real time after which [`hold_clock`] gives up, so that a peer that never answers still times out.
+const MAX_HOLD: Duration = Duration::from_secs(20);
 
 /// Lets a production server skip the lock.
 static IN_USE: AtomicBool = AtomicBool::new(false);
@@ -55,10 +59,18 @@ impl Simulation {
     }
 }
 
+/// Keeps a simulation's clock still until the result is dropped. A paused runtime that waits for a real socket or
+/// process would otherwise skip to the timeout.
+pub fn hold_clock() -> Option<mpsc::Sender<()>> {
+    Simulation::current()?;
+    let (sender, receiver) = mpsc::channel();
+    // Tokio does not advance its clock while a blocking task runs.
+    tokio::task::spawn_blocking(move || receiver.recv_timeout(MAX_HOLD));
+    Some(sender)
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::runtime::Builder;
 
     use super::*;

@@ -50,6 +50,10 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0036_proven_revisions.sql"),
     include_str!("../migrations/0037_history.sql"),
     include_str!("../migrations/0038_owners.sql"),
+    include_str!("../migrations/0039_agent_delivery.sql"),
+    include_str!("../migrations/0040_maintenance_since.sql"),
+    include_str!("../migrations/0041_deployment_watch.sql"),
+    include_str!("../migrations/0042_channels.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.

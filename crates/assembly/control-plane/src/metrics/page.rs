@@ -8,7 +8,8 @@ use std::time::SystemTime;
 use fleet_core::metrics::OUTCOMES;
 use fleet_model::ConfigState;
 use hosting::metrics::HostingMetrics;
-use model::alert::Severity;
+use model::alert::{Rule, Severity};
+use model::condition::{Condition, Status};
 use model::hold::HoldKind;
 use opamp_server::Transport;
 use opamp_server::traffic::{Count, Flow, Reason};
@@ -99,6 +100,7 @@ impl Snapshot {
         let firing = |severity| self.firing.iter().filter(|it| **it == severity).count() as u64;
         let firing = Severity::ALL.map(|it| (it.as_str(), firing(it)));
         page.gauges("muster_alerts_firing", "Firing alerts, by severity", "severity", firing)?;
+        self.conditions(page)?;
         let held = |kind| self.holds.iter().filter(|it| **it == kind).count() as u64;
         let held = HoldKind::ALL.map(|it| (it.as_str(), held(it)));
         page.gauges("muster_holds", "Changes that wait for a person, by kind", "kind", held)?;
@@ -176,6 +178,30 @@ impl Snapshot {
         let files = [("database", self.database_bytes), ("log", self.wal_bytes)];
         page.gauges("muster_database_bytes", "Size of the database files", "file", files)?;
         page.gauge("muster_disk_free_bytes", "Free space on the database disk", self.free_bytes as f64)
+    }
+
+    fn conditions(&self, page: &mut Page<'_>) -> fmt::Result {
+        let count = |rule: Rule, status: Status| -> u64 {
+            let is_match = |it: &Condition| {
+                it.rule == rule && it.status == status && !it.is_expected && !it.is_consequence()
+            };
+            self.subjects.iter().filter(|it| it.conditions.iter().any(is_match)).map(|it| it.count).sum()
+        };
+        let unmet = Rule::ALL.map(|rule| (rule.as_str(), count(rule, Status::False)));
+        page.gauges(
+            "muster_conditions_false",
+            "Objects with a false condition, by alert rule",
+            "rule",
+            unmet,
+        )?;
+        let unknown = |rule| count(rule, Status::Unknown) + u64::from(self.unchecked.contains(&rule));
+        let unknown = Rule::ALL.map(|rule| (rule.as_str(), unknown(rule)));
+        page.gauges(
+            "muster_conditions_unknown",
+            "Objects with an unknown condition, by alert rule",
+            "rule",
+            unknown,
+        )
     }
 
     fn console(&self, page: &mut Page<'_>) -> fmt::Result {

@@ -8,7 +8,8 @@ use fleet_core::metrics::Metrics;
 use fleet_model::ConfigState;
 use fleet_store::AgentCounts;
 use hosting::metrics::HostingMetrics;
-use model::alert::{Severity, State};
+use model::alert::{Rule, Severity, State};
+use model::condition::Subject;
 use model::hold::HoldKind;
 use server_base::Context;
 use server_base::cluster::Cluster;
@@ -25,6 +26,10 @@ pub(crate) struct Snapshot {
     pub(super) hosting: Option<HostingMetrics>,
     /// The severities of the firing alerts.
     pub(super) firing: Vec<Severity>,
+    /// The objects with a condition that is not true.
+    pub(super) subjects: Vec<Subject>,
+    /// The rules that could not be evaluated.
+    pub(super) unchecked: Vec<Rule>,
     /// The kinds of the open holds.
     pub(super) holds: Vec<HoldKind>,
     pub(super) servers: usize,
@@ -61,7 +66,10 @@ impl Snapshot {
             std::fs::metadata(name).map_or(0, |file| file.len())
         };
         let firing = store.current_alerts().await?.into_iter().filter(|it| it.state() == State::Firing);
+        let (subjects, failures) = base.status.evaluate().await;
         Ok(Self {
+            subjects,
+            unchecked: failures.into_iter().flat_map(|(rules, _)| rules).copied().collect(),
             firing: firing.map(|it| it.condition.rule.severity()).collect(),
             version: base.info.version.clone(),
             agents: store.agent_counts().await?,

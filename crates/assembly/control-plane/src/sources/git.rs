@@ -179,6 +179,7 @@ impl<'a> Git<'a> {
 
     /// Runs `git` and returns its standard output. Only too much output is a fault of the commit.
     async fn run(&self, arguments: &[&str], limit: Duration) -> Result<String, SyncError> {
+        let _hold = server_base::simulation::hold_clock();
         let mut child = self.command().args(arguments).spawn().map_err(|error| {
             temporary(format!(
                 "cannot run git: {error}; the server needs Git 2.31 or newer, and ssh for SSH URLs"

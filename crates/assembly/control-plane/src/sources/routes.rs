@@ -232,6 +232,8 @@ fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source
     let (mut response, status) = (Source::default(), source.status.clone());
     response.state = if sources.is_busy(source) { SourceState::Syncing } else { source.state() }.into();
     response.name = source.row.name.clone();
+    let conditions = super::conditions::conditions(source, sources.history.frozen_since().is_some());
+    response.conditions = sources.status.json(&response.name, conditions);
     response.settings = source.settings.clone();
     response.owner = source.owner.as_ref().map(|it| it.name.clone());
     response.scope = source.row.scope.as_ref().map(scope_to_api);

@@ -1,6 +1,7 @@
 //! Tests of fleet management, and their helpers: operator logins, and agents that apply every offer.
 
 mod after_restore;
+pub(crate) mod agent_conditions;
 mod bridge;
 mod config_secrets;
 pub(crate) mod configs;
@@ -17,6 +18,7 @@ pub(crate) mod offers;
 mod packages;
 mod persistence;
 mod revisions;
+pub(crate) mod rollout_conditions;
 pub(crate) mod rollout_gates;
 mod rollout_status;
 mod stages;

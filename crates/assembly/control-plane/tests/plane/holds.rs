@@ -1,8 +1,10 @@
 //! The routes that list and answer holds: roles, scopes, reviewed effects, the audit log and the alert.
 
+use model::alert::Rule;
 use serde_json::{Value, json};
 use testkit::Operator;
 
+use crate::agreement::views_agree;
 use crate::fixture::{PASSWORD, TestServer, simulate};
 use crate::history::{RELEASE, holds, restore};
 
@@ -12,18 +14,7 @@ async fn only_an_admin_who_saw_its_effects_releases_the_history_hold_and_that_en
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(&dir.path().join("data")).await;
     let (server, admin) = restore(server, dir.path(), |raw| raw).await;
-    admin
-        .call_ok(
-            "PATCH",
-            "/alert-rules/change_held",
-            json!({ "delay_seconds": 0, "resolve_after_seconds": 0 }),
-        )
-        .await;
-    let alerts = admin.poll_until("the alert", "/alerts", |it| it["items"][0]["state"] == "firing").await;
-    assert_eq!(
-        json!([alerts["items"][0]["rule"], alerts["items"][0]["subject"]]),
-        json!(["change_held", "history:server"])
-    );
+    views_agree(&server, &admin, Rule::ChangeHeld, "history:server", &[]).await;
     let answer = json!({ "effects": holds(&admin).await[0]["effects"] });
 
     for (name, scope, visible, status) in

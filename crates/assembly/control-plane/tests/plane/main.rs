@@ -4,9 +4,11 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
 mod access;
+mod agreement;
 mod api_errors;
 mod archive;
 mod audit;
+mod channels;
 mod console;
 mod events;
 mod fixture;
@@ -29,6 +31,7 @@ mod setup;
 mod simulation;
 mod source_decisions;
 mod state_names;
+mod status;
 mod team_isolation;
 mod versions;
 mod webhooks;

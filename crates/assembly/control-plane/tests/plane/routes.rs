@@ -307,6 +307,8 @@ fn storage() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
 /// Rows for alerts.
 fn alerts() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
+        ("POST", "/assignments/{id}/retry", Operator, json!({})),
+        ("GET", "/status", Viewer, Value::Null),
         ("GET", "/holds", Viewer, Value::Null),
         ("POST", "/holds/{id}/release", Operator, json!({ "effects": [] })),
         ("POST", "/holds/{id}/discard", Operator, json!({ "effects": [] })),

@@ -65,8 +65,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Server",
         &[
-            "server", "dev", "cluster", "backup", "restore", "doctor", "alerts", "holds", "webhooks",
-            "admin", "bench",
+            "status", "server", "dev", "cluster", "backup", "restore", "doctor", "alerts", "holds",
+            "webhooks", "admin", "bench",
         ],
     ),
     ("Other", &["completion", "version"]),

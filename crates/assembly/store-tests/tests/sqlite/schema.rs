@@ -28,6 +28,7 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
     (31, include_str!("../fixtures/schema-31.sql")),
     (32, include_str!("../fixtures/schema-32.sql")),
     (38, include_str!("../fixtures/schema-38.sql")),
+    (42, include_str!("../fixtures/schema-42.sql")),
 ];
 
 fn raw_connection(directory: &Path) -> Connection {
@@ -189,7 +190,7 @@ fn newer_schema_is_rejected_with_the_version_and_backup_path() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, but this build supports up to 38; run muster 7.1.0 or newer, \
+            "the database {} has schema 99, but this build supports up to 42; run muster 7.1.0 or newer, \
              or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )

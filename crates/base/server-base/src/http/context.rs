@@ -14,6 +14,7 @@ use crate::ca::CertificateSource;
 use crate::events::Hub;
 use crate::history::History;
 use crate::secrets::Sealer;
+use crate::status::StatusBoard;
 use crate::tasks::{Supervisor, stopped};
 
 /// Shared by all handlers; clones are cheap.
@@ -30,6 +31,8 @@ pub struct Inner {
     pub hub: Arc<Hub>,
     /// Whether unattended work is frozen.
     pub history: History,
+    /// The sources of conditions.
+    pub status: StatusBoard,
     /// Password hashing.
     pub passwords: Passwords,
     /// Rate limit for failed logins and joins.

@@ -96,6 +96,9 @@ pub struct Source {
     /// (by someone else's deployment or rollout, or discarded).
     #[schema(value_type = states::SourceState)]
     pub state: String,
+    /// Whether it works, the worst first.
+    #[serde(default)]
+    pub conditions: Vec<api_base::status::Condition>,
     /// The commit that `state` refers to.
     #[schema(required)]
     pub commit: Option<String>,

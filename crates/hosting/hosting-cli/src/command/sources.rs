@@ -8,9 +8,9 @@ use cli_base::args::{Format, Global};
 use cli_base::confirmation::confirm_changes;
 use cli_base::failure::{Failure, Kind};
 use cli_base::input::{duration, secret_text};
-use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
+use cli_base::{conditions, output};
 use hosting_api::Client;
 use hosting_api::services::git::{ApproveCommit, SetSource, Source};
 use tokio::time::Instant;
@@ -30,7 +30,7 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
             let table = || match list.items.is_empty() {
                 true => "No sources yet. Add one: muster sources set NAME URL".to_owned(),
                 false => output::table(
-                    &["name", "deploys", "branch", "state", "commit"],
+                    &["name", "deploys", "branch", "state", "commit", "health"],
                     list.items.iter().map(row),
                 ),
             };
@@ -199,6 +199,7 @@ fn row(source: &Source) -> Vec<String> {
         sanitize(&source.settings.branch),
         sanitize(&source.state),
         commit_summary(source),
+        conditions::cell(&source.conditions),
     ]
 }
 
@@ -225,7 +226,7 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
         lines.extend(source.assignments.iter().map(|it| ("assignment", sanitize(it))));
         lines.extend(source.reasons.iter().map(|it| ("reason", sanitize(it))));
         lines.extend(source.warnings.iter().map(|it| ("warning", sanitize(it))));
-        key_value_lines(&lines)
+        [vec![key_value_lines(&lines)], conditions::lines(&source.conditions)].concat().join("\n")
     };
     output::value(format, source, text, || vec![source.name.clone()])
 }

@@ -44,6 +44,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("POST", "/sources/{name}/approve", Unscoped),
     ("POST", "/sources/{name}/hook", Unscoped),
     ("POST", "/sources/{name}/sync", Unscoped),
+    ("GET", "/status", Filtered),
     ("DELETE", "/users/{name}/totp", Unscoped),
     ("GET POST", "/users", Unscoped),
     ("GET DELETE PATCH", "/users/{name}", Unscoped),

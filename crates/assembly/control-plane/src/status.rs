@@ -1,0 +1,81 @@
+//! The conditions of the server itself.
+
+use model::alert::{Owner, Rule};
+use model::condition::{Condition, Subject};
+use store::StoreError;
+
+use crate::http::Context;
+
+/// What the leader knows about itself.
+#[derive(Debug, Default)]
+struct Facts {
+    free_bytes: u64,
+    /// Enough for a copy of the database, which an upgrade makes, and `--disk-reserve`.
+    required_bytes: u64,
+    are_writes_failing: bool,
+    failing_tasks: Vec<String>,
+    unchecked_rules: Vec<Rule>,
+}
+
+/// Starts watching the server. Call it on the leader.
+pub(crate) fn start(context: &Context) {
+    let shared = context.clone();
+    let rules = &[Rule::ServerDiskFilling, Rule::ServerDegraded];
+    server_base::status::watch(&context.base, rules, move || evaluate(shared.clone()));
+}
+
+async fn evaluate(context: Context) -> Result<Vec<Subject>, StoreError> {
+    let database_bytes = std::fs::metadata(context.base.store.path()).map_or(0, |file| file.len());
+    let facts = Facts {
+        free_bytes: context.base.store.free_space().await?,
+        required_bytes: context.disk_reserve.saturating_add(database_bytes),
+        are_writes_failing: context.fleet.metrics().writes_failing(),
+        failing_tasks: context.base.supervisor.failing(),
+        unchecked_rules: context.base.status.failing_rules(),
+    };
+    Ok(vec![Subject::new("server", Owner::Server, "/settings/server", conditions(&facts))])
+}
+
+fn conditions(facts: &Facts) -> Vec<Condition> {
+    let disk = if facts.free_bytes < facts.required_bytes {
+        let (free, required) = (facts.free_bytes >> 20, facts.required_bytes >> 20);
+        let message =
+            format!("The server's data disk has {free} MiB free, and needs {required} MiB in reserve.");
+        Condition::unmet(Rule::ServerDiskFilling, "low_space", message).next_step("muster doctor")
+    } else {
+        Condition::met(Rule::ServerDiskFilling)
+    };
+    let degraded =
+        |reason, message| Condition::unmet(Rule::ServerDegraded, reason, message).next_step("muster doctor");
+    let running = if facts.are_writes_failing {
+        degraded("writes_failing", "The server's database is not accepting writes.".to_owned())
+    } else if !facts.failing_tasks.is_empty() {
+        let tasks = facts.failing_tasks.join(", ");
+        degraded("task_crashing", format!("Background tasks keep crashing: {tasks}. See the server's log."))
+    } else if !facts.unchecked_rules.is_empty() {
+        let rules = facts.unchecked_rules.iter().map(|rule| rule.as_str()).collect::<Vec<_>>().join(", ");
+        degraded("check_failed", format!("The server cannot evaluate {rules}. See its log."))
+    } else {
+        Condition::met(Rule::ServerDegraded)
+    };
+    vec![disk, running]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_fault_of_the_server_has_its_reason() {
+        let cases = [
+            (Facts::default(), ["", ""]),
+            (Facts { free_bytes: 9, required_bytes: 10, ..Facts::default() }, ["low_space", ""]),
+            (Facts { are_writes_failing: true, ..Facts::default() }, ["", "writes_failing"]),
+            (Facts { failing_tasks: vec!["holds".to_owned()], ..Facts::default() }, ["", "task_crashing"]),
+            (Facts { unchecked_rules: vec![Rule::HostOffline], ..Facts::default() }, ["", "check_failed"]),
+        ];
+        for (facts, expected) in cases {
+            assert_eq!(conditions(&facts).iter().map(|it| it.reason).collect::<Vec<_>>(), expected);
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Prints the conditions of an object, the same way in every list and `show` command.
+
+use api_base::status::Condition;
+
+use crate::output::sanitize;
+
+/// The health of an object for a table cell, with the reason if it is not healthy: `critical (crash loop)`.
+pub fn cell(conditions: &[Condition]) -> String {
+    match conditions.first() {
+        None => "unknown".to_owned(),
+        Some(worst) if worst.reason.is_empty() => sanitize(&worst.health),
+        Some(worst) => sanitize(&format!("{} ({})", worst.health, worst.reason.replace('_', " "))),
+    }
+}
+
+/// The lines of a `show` command: each condition that is not true, with its evidence and the next step.
+pub fn lines(conditions: &[Condition]) -> Vec<String> {
+    conditions.iter().filter(|condition| condition.status != "true").flat_map(describe).collect()
+}
+
+pub(crate) fn describe(condition: &Condition) -> Vec<String> {
+    let since = condition.since.as_ref().map(|since| format!(" (since {since})")).unwrap_or_default();
+    let mut lines = vec![format!("{}: {}{since}", condition.health, condition.message)];
+    lines.extend(
+        condition.detail.iter().flat_map(|text| text.lines().take(5)).map(|line| format!("  {line}")),
+    );
+    lines.extend(condition.next_step.iter().map(|command| format!("  Next: {command}")));
+    lines.iter().map(|line| sanitize(line)).collect()
+}

@@ -1,0 +1,231 @@
+//! The conditions of all objects, on the leader. A feature passes `watch` a function that lists its objects; the alerts,
+//! /api/v1/status and the metrics all read that one list.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use api_base::status::{self as json, StatusItem};
+use axum::Json;
+use axum::extract::State;
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::{FutureExt, TryFutureExt};
+use model::UnixMillis;
+use model::alert::{Owner, Rule, Silence};
+use model::condition::{Condition, Health, Status, Subject};
+use tokio::time::Instant;
+
+use crate::clock::{self, rfc3339};
+use crate::http::caller::Caller;
+use crate::http::context::Context;
+use crate::http::problem::ApiError;
+use crate::{alerts, error_chain, lock};
+
+/// A result is reused for this many times as long as it took to compute, which bounds the load of a large installation.
+const REUSE_FACTOR: u32 = 10;
+const MAX_REUSE: Duration = Duration::from_secs(30);
+
+/// The subjects of a source that have a condition that is not true, or why it cannot list them.
+type Outcome = Result<Arc<[Subject]>, String>;
+type Evaluate = Box<dyn Fn() -> BoxFuture<'static, Result<Vec<Subject>, String>> + Send + Sync>;
+
+/// The sources of conditions.
+#[derive(Default)]
+pub struct StatusBoard {
+    /// By their first rule.
+    sources: Mutex<BTreeMap<Rule, Arc<Source>>>,
+    /// Notified when an operator changes an alert rule.
+    pub(crate) rules_changed: tokio::sync::watch::Sender<()>,
+}
+
+impl std::fmt::Debug for StatusBoard {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_set().entries(lock(&self.sources).keys()).finish()
+    }
+}
+
+pub(crate) struct Source {
+    pub(crate) rules: &'static [Rule],
+    evaluate: Evaluate,
+    /// The last outcome, and until when it may be reused.
+    latest: tokio::sync::Mutex<Option<(Outcome, Instant)>>,
+    /// When each condition that is not true was first seen with its status.
+    first_seen: Mutex<BTreeMap<(Rule, String), (Status, UnixMillis)>>,
+}
+
+/// Registers the source of the conditions of `rules`, and raises their alerts. Call it on the leader, once for each set
+/// of rules.
+///
+/// `evaluate` lists the objects with their conditions, and may leave out those that are healthy. It must not depend on
+/// how often it is called. After an error, the status is unknown and no alert resolves.
+pub fn watch<F, E>(
+    context: &Context,
+    rules: &'static [Rule],
+    evaluate: impl Fn() -> F + Send + Sync + 'static,
+) where
+    F: Future<Output = Result<Vec<Subject>, E>> + Send + 'static,
+    E: Into<Box<dyn Error + Send + Sync>> + 'static,
+{
+    let evaluate: Evaluate =
+        Box::new(move || evaluate().map_err(|error| error_chain(&*error.into())).boxed());
+    let source =
+        Arc::new(Source { rules, evaluate, latest: Default::default(), first_seen: Mutex::default() });
+    lock(&context.status.sources).extend(rules.first().map(|rule| (*rule, source.clone())));
+    // A source holds the context, which must not outlive the server.
+    let (owner, mut stopping) = (context.clone(), context.stopping.clone());
+    tokio::spawn(async move {
+        crate::tasks::stopped(&mut stopping).await;
+        lock(&owner.status.sources).clear();
+    });
+    alerts::watch(context, source);
+}
+
+impl Source {
+    pub(crate) fn name(&self) -> String {
+        self.rules.iter().map(|rule| rule.as_str()).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(crate) async fn subjects(&self) -> Outcome {
+        let mut latest = self.latest.lock().await;
+        if let Some((outcome, _)) = latest.as_ref().filter(|(_, until)| Instant::now() < *until) {
+            return outcome.clone();
+        }
+        let started_at = Instant::now();
+        let outcome = (self.evaluate)().await.map(|mut subjects| {
+            subjects.iter_mut().for_each(|subject| subject.conditions.retain(|it| it.status != Status::True));
+            subjects.retain(|subject| !subject.conditions.is_empty());
+            self.note(&subjects);
+            subjects.into()
+        });
+        *latest =
+            Some((outcome.clone(), Instant::now() + (started_at.elapsed() * REUSE_FACTOR).min(MAX_REUSE)));
+        outcome
+    }
+
+    fn note(&self, subjects: &[Subject]) {
+        let (mut first_seen, now) = (lock(&self.first_seen), clock::now());
+        let before = std::mem::take(&mut *first_seen);
+        for subject in subjects {
+            for condition in &subject.conditions {
+                let key = (condition.rule, subject.name.clone());
+                let seen = before.get(&key).filter(|(status, _)| *status == condition.status);
+                first_seen.insert(key, seen.copied().unwrap_or((condition.status, now)));
+            }
+        }
+    }
+}
+
+impl StatusBoard {
+    /// An object's conditions for the API, the worst first. `subject` is its name as a [`Subject`].
+    pub fn json(&self, subject: &str, mut conditions: Vec<Condition>) -> Vec<json::Condition> {
+        conditions.sort_by_key(|condition| (Reverse(condition.health()), condition.is_consequence()));
+        conditions.into_iter().map(|condition| self.condition_json(subject, condition)).collect()
+    }
+
+    fn condition_json(&self, subject: &str, condition: Condition) -> json::Condition {
+        json::Condition {
+            condition_type: condition.rule.condition_type().to_owned(),
+            status: condition.status.into(),
+            health: condition.health().into(),
+            since: condition.since.or_else(|| self.first_seen(subject, &condition)).map(rfc3339),
+            reason: condition.reason.to_owned(),
+            message: condition.message,
+            detail: condition.detail,
+            next_step: condition.next_step,
+            rule: condition.rule.into(),
+        }
+    }
+
+    fn first_seen(&self, subject: &str, condition: &Condition) -> Option<UnixMillis> {
+        if condition.status == Status::True {
+            return None;
+        }
+        let source =
+            lock(&self.sources).values().find(|source| source.rules.contains(&condition.rule)).cloned()?;
+        let (status, since) = *lock(&source.first_seen).get(&(condition.rule, subject.to_owned()))?;
+        (status == condition.status).then_some(since)
+    }
+
+    /// Every object with a condition that is not true, and the sources that could not be evaluated, with the error.
+    pub async fn evaluate(&self) -> (Vec<Subject>, Vec<(&'static [Rule], String)>) {
+        let sources: Vec<_> = lock(&self.sources).values().cloned().collect();
+        let outcomes = join_all(sources.iter().map(|source| source.subjects())).await;
+        let (mut subjects, mut failures) = (Vec::new(), Vec::new());
+        for (source, outcome) in sources.iter().zip(outcomes) {
+            match outcome {
+                Ok(found) => subjects.extend_from_slice(&found),
+                Err(error) => failures.push((source.rules, error)),
+            }
+        }
+        (subjects, failures)
+    }
+
+    /// The rules whose last evaluation failed.
+    pub fn failing_rules(&self) -> Vec<Rule> {
+        let has_failed = |source: &&Arc<Source>| {
+            source.latest.try_lock().is_ok_and(|latest| matches!(*latest, Some((Err(_), _))))
+        };
+        lock(&self.sources).values().filter(has_failed).flat_map(|source| source.rules).copied().collect()
+    }
+
+    /// Whether every rule has a source, which is so once the leader has started.
+    pub fn is_complete(&self) -> bool {
+        lock(&self.sources).values().map(|source| source.rules.len()).sum::<usize>() >= Rule::ALL.len()
+    }
+
+    fn items(&self, subject: &Subject, silences: &[Silence]) -> Vec<(Health, StatusItem)> {
+        let now = clock::now();
+        let listed =
+            subject.conditions.iter().filter(|it| it.health() > Health::Inactive && !it.is_consequence());
+        let item = |condition: &Condition| {
+            let problem = subject.problems().find(|problem| problem.rule == condition.rule);
+            let covers = |silence: &&Silence| problem.as_ref().is_some_and(|it| silence.matches(it, now));
+            StatusItem {
+                kind: condition.rule.kind().into(),
+                subject: subject.name.clone(),
+                count: subject.count,
+                path: subject.path.clone(),
+                condition: self.condition_json(&subject.name, condition.clone()),
+                silenced_until: silences
+                    .iter()
+                    .filter(covers)
+                    .map(|silence| silence.until)
+                    .max()
+                    .map(rfc3339),
+            }
+        };
+        listed.map(|condition| (condition.health(), item(condition))).collect()
+    }
+}
+
+/// Stands for the objects of a source that could not be evaluated. Every caller sees it, so it omits the error.
+fn unchecked(rules: &[Rule]) -> Subject {
+    let kind = rules.first().map_or("", |rule| rule.kind().as_str());
+    let message = format!("The server could not check every {kind}; its log says why.");
+    let condition =
+        Condition::unknown(Rule::ServerDegraded, "check_failed", message).next_step("muster status");
+    Subject::new(format!("{kind} checks"), Owner::Server, "/settings/server", vec![condition])
+}
+
+/// Lists what is wrong, across both products.
+#[utoipa::path(get, path = "/status", operation_id = "get_status", tag = "server",
+    responses((status = OK, description = "The conditions that are not true.", body = json::Status)))]
+pub(crate) async fn show(
+    State(context): State<Context>,
+    caller: Caller,
+) -> Result<Json<json::Status>, ApiError> {
+    if !context.status.is_complete() {
+        return Err(ApiError::unavailable("the server is starting its checks", Duration::from_secs(1)));
+    }
+    let (mut subjects, failures) = context.status.evaluate().await;
+    subjects.retain(|subject| subject.owner.is_in(caller.scope()));
+    subjects.extend(failures.iter().map(|(rules, _)| unchecked(rules)));
+    let silences = context.store.silences(clock::now()).await?;
+    let mut items: Vec<_> =
+        subjects.iter().flat_map(|subject| context.status.items(subject, &silences)).collect();
+    items.sort_by_key(|(health, item)| (Reverse(*health), item.kind.clone(), item.subject.clone()));
+    let health = items.first().map_or(Health::Healthy, |(health, _)| *health).into();
+    Ok(Json(json::Status { health, items: items.into_iter().map(|(_, item)| item).collect() }))
+}
