@@ -2,7 +2,7 @@
 //! makes the protocol decisions and `reconcile` the host decisions; this crate provides the tasks, files and sockets.
 //!
 //! Reading order: `options`, `identity`, `cache`; `join`; `dial`, `trust` and `socket` (the server connection); `run`
-//! (task setup); `link` and `worker` (the two main tasks); `report`, `net`, `images`, `logs`, `telemetry`; `boot`,
+//! (task setup); `link` and `worker` (the two main tasks); `net`, `images`, `logs`, `telemetry`; `boot`,
 //! `units`, `status` and `leave`.
 
 mod atomic;
@@ -26,7 +26,6 @@ mod net;
 pub mod options;
 mod otlp;
 mod registry;
-mod report;
 pub mod run;
 mod socket;
 pub mod status;

@@ -12,6 +12,7 @@ use host_proto::StateVersion;
 use host_proto::agent::{Position, Session, Settings};
 use host_proto::message::{HostLogLevel, HostLogSource};
 use nix::fcntl::{Flock, FlockArg};
+use reconcile::ReceivedState;
 use reconcile::firewall::Subnet;
 use tokio::sync::{mpsc, watch};
 
@@ -19,7 +20,7 @@ use crate::cache::{Cache, CacheError, Cached};
 use crate::clock::{Clock, wall};
 use crate::dial::Endpoint;
 use crate::domains::IngressTask;
-use crate::handles::{LinkHandle, ReceivedState, Snapshot, ToLink};
+use crate::handles::{LinkHandle, Snapshot, ToLink};
 use crate::hostlog::{HostLog, LogSubject};
 use crate::identity::{Identity, IdentityError, Joined};
 use crate::images::{Collector, Images};

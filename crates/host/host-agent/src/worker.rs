@@ -17,17 +17,18 @@ use host_proto::id::ReplicaId;
 use host_proto::message::{HostLogLevel, HostLogSource, Intervals, Ping, Pong, ToServer};
 use host_proto::report::{ItemResult, ReplicaReport};
 use host_proto::{Moment, limits};
+use reconcile::ReceivedState;
 use reconcile::report::CrashLoopDetector;
+use reconcile::reporter::Reporter;
 use reconcile::{Actual, Item, Phase, Plan, RetryState, Run, StepError, StepErrorKind};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{self, AbortHandle, JoinError, JoinSet};
 
 use crate::clock::Clock;
-use crate::handles::{CacheWriteDone, LinkHandle, ReceivedState, Snapshot, ToLink, ToWorker};
+use crate::handles::{CacheWriteDone, LinkHandle, Snapshot, ToLink, ToWorker};
 use crate::hostlog::{HostLog, LogSubject};
 use crate::images::Collector;
 use crate::net::Net;
-use crate::report::Reporter;
 use crate::status::StatusFile;
 pub(crate) use engine::Engines;
 

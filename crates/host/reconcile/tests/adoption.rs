@@ -10,9 +10,10 @@ use host_proto::desired::{DnsRecord, FirewallRule, ReplicaSpec, Route};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use reconcile::adoption::{Adopted, reserve_unclaimed_subnets, unclaimed, with_unclaimed};
+use reconcile::executor::container;
 use reconcile::{Action, Actual, Container, ContainerState, Observed};
 use serde_json::json;
-use world::{Simulation, container, file, network, replica, volume};
+use world::{Simulation, file, network, replica, volume};
 
 /// Returns replica `number` as the only one of its service and release, attached to `net_<network>`.
 fn sole_replica(number: u32, service: &str, release: u32, network: u32) -> ReplicaSpec {

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use host_proto::desired::{DesiredRun, Kind, Pull, RestartPolicy};
 use host_proto::report::HealthState;
+use reconcile::executor::container;
 use reconcile::{Actual, ContainerState, FileStatus, HoldReason, Observed, StepErrorKind};
-use world::{Simulation, assert_plan, container, file, network, replica, state, volume};
+use world::{Simulation, assert_plan, file, network, replica, state, volume};
 
 #[test]
 fn state_2_a_new_host_gets_networks_volumes_files_and_replicas_in_this_order() {

@@ -15,8 +15,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
+use reconcile::executor::container;
 use reconcile::{Action, ContainerState, FileStatus, Plan, StepErrorKind};
-use world::{Simulation, container, file, network, replica, state, volume};
+use world::{Simulation, file, network, replica, state, volume};
 
 /// A random replica: its desired state and its container's state, if any.
 #[derive(Debug, Clone)]

@@ -14,6 +14,7 @@ use host_proto::report::{ItemResult, ItemState, ReplicaReport, ReplicaState};
 use reconcile::adoption::{reserve_unclaimed_subnets, with_unclaimed};
 use reconcile::images::pull_name;
 use reconcile::report::{ReportContext, reports};
+use reconcile::reporter::Pass;
 use reconcile::{
     Actual, AllowedActions, Item, Observed, Phase, Plan, RetryState, Run, Step, has_capacity, plan,
 };
@@ -22,7 +23,6 @@ use tokio::task::AbortHandle;
 use super::{ActivePass, GC_INTERVAL, PASSES_PER_LISTING, StepResult, Worker};
 use crate::handles::Snapshot;
 use crate::hostlog::{HostLog, LogSubject};
-use crate::report::Pass;
 
 /// Number of consecutive passes with changes that may start without delay.
 const MAX_IMMEDIATE_PASSES: u32 = 20;

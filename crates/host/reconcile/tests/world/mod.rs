@@ -6,14 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use host_proto::desired::{DesiredRun, File, MountSource, Network, ReplicaSpec, Volume};
+use host_proto::desired::{DesiredRun, File, Network, ReplicaSpec, Volume};
 use host_proto::id::ReplicaId;
-use host_proto::inventory::{Storage, StorageMount};
-use host_proto::report::HealthState;
 use host_proto::{DesiredState, Moment, Secret};
+use reconcile::executor::Executor;
 use reconcile::{
-    Action, Actual, AllowedActions, Container, ContainerState, EngineObjects, FileStatus, Item, Observed,
-    Phase, Plan, RetryState, Run, Step, StepError, StepErrorKind, plan,
+    Action, Actual, AllowedActions, Container, EngineObjects, FileStatus, Item, Observed, Phase, Plan,
+    RetryState, Run, Step, StepError, StepErrorKind, plan,
 };
 use serde_json::json;
 
@@ -96,7 +95,9 @@ impl Simulation {
             if let Some(kind) = fault(action) {
                 return Err(StepError { text: format!("cannot {action}"), kind });
             }
-            self.apply_action(action).map_err(|text| StepError { text, kind: StepErrorKind::Retry })?;
+            let mut executor =
+                Executor { desired: &self.desired, actual: &mut self.actual, next_id: &mut self.next_id };
+            executor.apply(action).map_err(|text| StepError { text, kind: StepErrorKind::Retry })?;
             self.executed.push(action.clone());
         }
         Ok(())
@@ -142,161 +143,6 @@ impl Simulation {
     /// The desired replica with this number.
     pub(crate) fn spec(&mut self, number: usize) -> &mut ReplicaSpec {
         &mut self.desired.replicas[number - 1]
-    }
-
-    fn apply_action(&mut self, action: &Action) -> Result<(), String> {
-        match action {
-            Action::SyncUploads { .. } => panic!("these states have no uploads"),
-            Action::CreateNetwork { network, name } => create_object(self.networks(), network.as_str(), name),
-            Action::CreateVolume { volume, name } => create_object(self.volumes(), volume.as_str(), name),
-            Action::RemoveNetwork { name } => {
-                if self.containers().iter().any(|entry| entry.networks.contains_key(name)) {
-                    return Err("network has active endpoints".to_owned());
-                }
-                remove_object(self.networks(), name)
-            }
-            Action::DeleteVolume { name } => {
-                if self.containers().iter().any(|entry| entry.volumes.contains(name)) {
-                    return Err("volume is in use".to_owned());
-                }
-                remove_object(self.volumes(), name)
-            }
-            Action::WriteFile { file } => {
-                self.files().insert(file.clone(), FileStatus::UpToDate);
-                Ok(())
-            }
-            Action::RemoveFile { file } => {
-                self.files().remove(file).map(|_| ()).ok_or("no such file".to_owned())
-            }
-            Action::PullImage { image } => {
-                self.actual.images.insert(image.clone());
-                Ok(())
-            }
-            Action::CreateContainer { replica, name } => self.create(replica.as_str(), name),
-            Action::Connect { container, network, ip } => {
-                let ip = *ip;
-                self.find_container(container)?.networks.insert(network.clone(), Some(ip));
-                Ok(())
-            }
-            Action::Start { container } => {
-                let entry = self.find_container(container)?;
-                entry.state = ContainerState::Running;
-                Ok(())
-            }
-            Action::Stop { container, .. } | Action::Kill { container } => {
-                let entry = self.find_container(container)?;
-                entry.state = ContainerState::Exited;
-                Ok(())
-            }
-            Action::Suspend { container } => self.set_foreign(container, "no", Some(false)),
-            Action::Resume { container, restart, start } => {
-                self.actual.resumed.extend(start.then(|| container.clone()));
-                self.set_foreign(container, restart, start.then_some(true))
-            }
-            Action::RemoveContainer { container, force } => {
-                let entry = self.find_container(container)?;
-                if entry.is_active() && !force {
-                    return Err("cannot remove a running container".to_owned());
-                }
-                let id = entry.id.clone();
-                self.containers().retain(|entry| entry.id != id);
-                Ok(())
-            }
-        }
-    }
-
-    fn set_foreign(&mut self, id: &str, restart: &str, running: Option<bool>) -> Result<(), String> {
-        let entry = self.actual.foreign.iter_mut().find(|it| it.id == id).ok_or("no such container")?;
-        restart.clone_into(&mut entry.compose.as_mut().unwrap().restart);
-        entry.running = running.unwrap_or(entry.running);
-        Ok(())
-    }
-
-    fn find_container(&mut self, container: &str) -> Result<&mut Container, String> {
-        let found =
-            self.containers().iter_mut().find(|entry| entry.id == container || entry.name == container);
-        found.ok_or_else(|| format!("no such container: {container}"))
-    }
-
-    fn create(&mut self, replica: &str, name: &str) -> Result<(), String> {
-        if self.find_container(name).is_ok() {
-            return Err(format!("the container name {name} is already in use"));
-        }
-        let spec = self.desired.replicas.iter().find(|spec| spec.replica_id.as_str() == replica);
-        let spec = spec.ok_or("no such replica")?.clone();
-        let image = reconcile::images::pull_name(&spec.image);
-        if !self.actual.images.contains(&image) {
-            return Err(format!("no such image: {image}"));
-        }
-        self.next_id += 1;
-        let mut container = container(&spec, &format!("c{}", self.next_id));
-        for attachment in &spec.networks {
-            let network = self
-                .desired
-                .networks
-                .iter()
-                .find(|entry| entry.id == attachment.network_id)
-                .ok_or("no network")?;
-            let name = network.name.clone();
-            if !self.networks().managed.values().any(|entry| *entry == name) {
-                return Err(format!("network {name} not found"));
-            }
-            container.networks.insert(name, Some(attachment.ip));
-        }
-        for mount in &spec.mounts {
-            let storage = match &mount.source {
-                MountSource::Volume { volume_id } => {
-                    Storage::volume(&self.desired.volume(volume_id).unwrap().name, None)
-                }
-                MountSource::HostPath { path } => Storage::host_path(path),
-                MountSource::File { .. } | MountSource::Tmpfs { .. } => continue,
-            };
-            container.mounts.push(StorageMount {
-                storage,
-                target: mount.target.clone(),
-                read_only: mount.read_only,
-            });
-        }
-        self.containers().push(container);
-        Ok(())
-    }
-}
-
-fn create_object(objects: &mut EngineObjects, id: &str, name: &str) -> Result<(), String> {
-    if objects.foreign.contains(name) || objects.managed.values().any(|entry| entry == name) {
-        return Err(format!("{name} already exists"));
-    }
-    objects.managed.insert(id.to_owned(), name.to_owned());
-    Ok(())
-}
-
-fn remove_object(objects: &mut EngineObjects, name: &str) -> Result<(), String> {
-    assert!(!objects.foreign.contains(name), "{name} is not ours");
-    let before = objects.managed.len();
-    objects.managed.retain(|_, entry| entry != name);
-    if objects.managed.len() < before { Ok(()) } else { Err(format!("{name} not found")) }
-}
-
-/// Returns a replica's container in the `Created` state.
-pub(crate) fn container(spec: &ReplicaSpec, id: &str) -> Container {
-    Container {
-        id: id.to_owned(),
-        name: spec.name.clone(),
-        replica_id: spec.replica_id.clone(),
-        service_id: spec.service_id.clone(),
-        release_id: spec.release_id.clone(),
-        title: format!("{}/{}-{}", spec.project, spec.service, spec.number),
-        spec_hash: spec.spec_hash.clone(),
-        state: ContainerState::Created,
-        health: HealthState::None,
-        exit_code: None,
-        image: "sha256:1".to_owned(),
-        networks: BTreeMap::new(),
-        volumes: BTreeSet::new(),
-        mounts: Vec::new(),
-        files: BTreeSet::new(),
-        details: None,
-        anonymous_volumes: Default::default(),
     }
 }
 

@@ -12,37 +12,37 @@ use host_proto::report::{ItemResult, ItemState, Outcome, RefusedReason, ReplicaR
 
 /// Tracks what was reported to the server on this connection.
 #[derive(Debug, Default)]
-pub(crate) struct Reporter {
+pub struct Reporter {
     replicas: BTreeMap<ReplicaId, ReplicaReport>,
     applied: Option<StateApplied>,
 }
 
 /// The result of a reconcile pass.
 #[derive(Debug)]
-pub(crate) struct Pass<'a> {
-    pub(crate) state: &'a DesiredState,
+pub struct Pass<'a> {
+    pub state: &'a DesiredState,
     /// Items that differ from the desired state.
-    pub(crate) items: Vec<ItemResult>,
+    pub items: Vec<ItemResult>,
     /// Why the containers could not be observed.
-    pub(crate) engine_error: Option<String>,
+    pub engine_error: Option<String>,
     /// Why the firewall could not be installed.
-    pub(crate) firewall_error: Option<String>,
+    pub firewall_error: Option<String>,
     /// Why netd could not be configured.
-    pub(crate) netd_error: Option<String>,
+    pub netd_error: Option<String>,
     /// Whether the removal budget was exceeded (R33).
-    pub(crate) refused_removals: bool,
-    pub(crate) selftest: NetSelftest,
+    pub refused_removals: bool,
+    pub selftest: NetSelftest,
     /// CIDR blocks in use; `None` while the engine does not respond.
-    pub(crate) used_subnets: Option<Vec<UsedSubnet>>,
+    pub used_subnets: Option<Vec<UsedSubnet>>,
     /// Volumes that the state does not list; `None` while the engine does not respond.
-    pub(crate) orphaned_volumes: Option<Vec<OrphanedVolume>>,
-    pub(crate) inventory: Option<Inventory>,
-    pub(crate) duration_ms: u64,
+    pub orphaned_volumes: Option<Vec<OrphanedVolume>>,
+    pub inventory: Option<Inventory>,
+    pub duration_ms: u64,
 }
 
 impl Reporter {
     /// Resets for a new connection, on which only the replicas in `hello` have been reported.
-    pub(crate) fn reset(&mut self, reported: Option<&[ReplicaReport]>) {
+    pub fn reset(&mut self, reported: Option<&[ReplicaReport]>) {
         self.applied = None;
         self.replicas = reported
             .unwrap_or_default()
@@ -52,13 +52,13 @@ impl Reporter {
     }
 
     /// Returns the replicas that were reported and not yet reported as removed.
-    pub(crate) fn known(&self) -> impl Iterator<Item = &ReplicaId> {
+    pub fn known(&self) -> impl Iterator<Item = &ReplicaId> {
         self.replicas.keys()
     }
 
     /// Returns the changes since the last report, if any. A missing replica with a step in progress is not reported as
     /// removed, because its container may be being created.
-    pub(crate) fn changes(
+    pub fn changes(
         &mut self,
         reports: &[ReplicaReport],
         in_progress: impl Fn(&ReplicaId) -> bool,
@@ -80,7 +80,7 @@ impl Reporter {
     }
 
     /// Returns the report for a pass, or `None` if it equals the last one.
-    pub(crate) fn applied(&mut self, pass: Pass<'_>) -> Option<Box<StateApplied>> {
+    pub fn applied(&mut self, pass: Pass<'_>) -> Option<Box<StateApplied>> {
         let applied = applied(pass);
         let key =
             StateApplied { duration_ms: 0, items: without_retry_info(&applied.items), ..applied.clone() };
