@@ -305,6 +305,7 @@ impl Rollouts {
         let (plan, recovery) = (self.configs.plan(), self.configs.recovery());
         for assignment in plan.assignments().iter().filter(|one| !recovery.is_frozen(one)) {
             match assignment.state {
+                AssignmentState::Rolling if self.may_have_lost_stage(assignment).await? => {}
                 AssignmentState::Rolling => self.step(assignment.id).await?,
                 AssignmentState::RollingBack => self.finish_rollback(assignment.id).await?,
                 AssignmentState::Clearing if self.is_synced(assignment) => self.clear(assignment).await?,

@@ -106,12 +106,26 @@ pub(crate) async fn host_effects(context: &Context, host: &Host) -> Result<Vec<S
         1 => Some("1 container that the database does not know is removed".to_owned()),
         count => Some(format!("{count} containers that the database does not know are removed")),
     });
+    if status.unknown_replicas > 0 {
+        let unknown = context.services.orphaned_volumes(std::iter::once(&host.id)).await?;
+        let unknown = unknown.into_values().flatten().filter(|it| it.host_id.is_none());
+        lines.extend(
+            unknown.map(|it| format!("volume {} is kept, but the database does not know it", it.name)),
+        );
+    }
     for project in &projects {
         let name = &project.project.name;
         let replicas = project.replicas.iter().filter(|it| withheld.contains(&it.id));
         for (service, release) in replicas.filter_map(|it| project.service_of(it).zip(project.release_of(it)))
         {
             lines.insert(format!("{name}/{} returns to release {}", service.name, release.number));
+            lines.extend(release.spec.claims().map(|(volume, _)| {
+                format!(
+                    "{name}/{} returns to the data in volume {volume} on {}; if it has moved to another volume \
+                     since, its later writes stay there",
+                    service.name, host.name
+                )
+            }));
         }
         let outdated = project.deployment.iter().filter(|it| hold.deployments.contains(&it.id.0));
         lines.extend(outdated.map(|it| format!("deployment {} of {name} continues", it.id.0)));

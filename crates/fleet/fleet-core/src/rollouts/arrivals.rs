@@ -59,6 +59,20 @@ impl Rollouts {
         Ok(())
     }
 
+    /// Whether agents may run a first stage that the database has lost. Another one would double the harm of a bad
+    /// revision, so the rollout waits for them to reconnect, and for the answer to their hold.
+    pub(super) async fn may_have_lost_stage(&self, assignment: &Assignment) -> Result<bool, StoreError> {
+        let recovery = self.configs.recovery();
+        let Some(lost_at) = recovery.lost_at else { return Ok(false) };
+        if assignment.batches > 0 || recovery.answer(assignment).is_some() {
+            return Ok(false);
+        }
+        let is_early =
+            clock::now().since(lost_at.max(self.started)) < self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
+        Ok((is_early && self.absent(&self.configs.plan(), assignment).await? > 0)
+            || self.store.kept_counts().await?.iter().any(|(id, _)| *id == Some(assignment.id)))
+    }
+
     /// The change that ends a rollout: it settles a proven target, and leaves any other open. `None` while missing
     /// agents may still be reconnecting after a restart.
     pub(super) async fn end(
@@ -88,12 +102,16 @@ impl Rollouts {
             return Ok(false);
         }
         let unreleased = self.unreleased(assignment).await?;
+        Ok(rollout.is_proven(now, unreleased, self.absent(plan, assignment).await?))
+    }
+
+    /// How many of an assignment's agents are offline and expected back.
+    async fn absent(&self, plan: &Plan, assignment: &Assignment) -> Result<u64, StoreError> {
         let rivals = plan.assignments().iter().filter(|one| one.slot == assignment.slot);
         let rivals = rivals.map(|one| (one.id, one.selector.clone())).collect();
         let since = assignment.rollout_started.before(RECENT);
         let counts = self.store.match_counts_since(assignment.slot, rivals, Some(since)).await?;
-        let absent = counts.iter().find(|(id, _)| *id == assignment.id).map_or(0, |(_, count)| count.offline);
-        Ok(rollout.is_proven(now, unreleased, absent))
+        Ok(counts.iter().find(|(id, _)| *id == assignment.id).map_or(0, |(_, count)| count.offline))
     }
 
     /// How many of an assignment's known agents lack its target, connected or not.

@@ -206,8 +206,10 @@ impl HostTracker {
         if !self.ack.is_some_and(|ack| ack.replicas_applied) {
             return Vec::new();
         }
-        let has_container =
-            |it: &ReplicaId| self.reports.get(it).is_some_and(|report| report.container_id.is_some());
+        // The server itself marks a replica as unknown if the host has not reported it.
+        let is_reported =
+            |report: &ReplicaReport| report.container_id.is_some() && report.state != ReplicaState::Unknown;
+        let has_container = |it: &ReplicaId| self.reports.get(it).is_some_and(is_reported);
         let is_pending = |it: &ReplicaId| self.has_unapplied_item(Section::Replicas, it.as_str());
         self.sent
             .departing
