@@ -17,7 +17,7 @@ async function scopedUser(page, server) {
   await page.getByLabel('Username').waitFor();
 
   await signIn(page, { url: server.url, user: 'operator', password: server.accounts.operator.password });
-  await page.getByRole('link', { name: 'shop/web is degraded' }).waitFor();
+  await page.getByRole('link', { name: /^Service shop\/web has \d of \d replicas working/ }).waitFor();
   assert.doesNotMatch(await page.getByRole('main').innerText(), /edge-7|meter|Could not/);
   const settled = async () => {
     await page.getByRole('heading', { level: 1 }).waitFor();

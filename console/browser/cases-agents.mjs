@@ -24,7 +24,7 @@ export const agentCases = [
     await page.keyboard.press('Escape');
     await page.waitForURL(/columns=state%2Cname%2Chost%2Clabels%2Chealth%2Cconfig%2Creason%2Clast_seen/);
     const csv = await saved(page, 'Export CSV');
-    assert.match(csv, /^state,name,host,labels,health,config,reason,last_seen\r\nconnected,otelcol-batch,host-04[^\r]*,env=staging,healthy,failed,Agent exited unexpectedly/);
+    assert.match(csv, /^state,name,host,labels,health,config,reason,last_seen\r\nconnected,otelcol-batch,host-04[^\r]*,env=staging,failed,failed,Agent exited unexpectedly/);
     assert.equal(csv.split('\r\n').length, 3);
     assert.equal(JSON.parse(await saved(page, 'Export JSON'))[0].labels.env, 'staging');
     await page.goto(`${server.url}/agents?config=node`);
@@ -37,7 +37,7 @@ export const agentCases = [
     await signedIn(page, server);
     const row = rowOf(page, 4);
     const second = row.locator('xpath=following-sibling::tr[1]');
-    for (const word of ['failed', 'batch 2', 'host-04.eu.example.net', '0.149.0', 'env=staging']) await second.getByText(word).waitFor();
+    for (const word of ['failed', 'batch 2', 'host-04.eu.example.net', '0.149.0', 'env=staging']) await second.getByText(word).first().waitFor();
     await page.getByRole('button', { name: 'Columns' }).click();
     await page.getByLabel('Transport').check();
     await page.keyboard.press('Escape');

@@ -10,7 +10,7 @@ const compose = '/new-assignment?config=node&selector=tier%3Dworker&soak_seconds
 export const assignmentCases = [
   ['whom an assignment reaches is known before the button, which says it; then it rolls out by itself', async (page, server) => {
     await signInTo(page, server, '/assignments');
-    await summary(page, '4 assignments: 1 with failed agents.');
+    await summary(page, '4 assignments: 2 with problems.');
     await page.getByRole('button', { name: 'Assign a configuration' }).click();
     await page.getByLabel('Configuration').selectOption('node');
     await page.getByText('An empty selector matches every agent.').waitFor();
@@ -84,7 +84,7 @@ export const assignmentCases = [
     await page.getByRole('button', { name: 'Delete' }).click();
     await page.getByText('Clear it: agents are offered an empty configuration.').waitFor();
     await page.getByRole('button', { name: 'Delete assignment' }).click();
-    await summary(page, '4 assignments: 1 with failed agents.');
+    await summary(page, '4 assignments: 2 with problems.');
   }, { workers: 20 }],
 
   ['health that is lost pauses a rollout', async (page, server) => {

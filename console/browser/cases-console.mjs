@@ -184,7 +184,7 @@ const overview = [
     await signIn(page, server);
     await summary(page, '10 agents: 9 connected, 1 disconnected. 1 unhealthy.');
     await page.getByText('2 of 5 agents with an assigned configuration in sync; 1 failed, 1 drifted, 1 applying.').waitFor();
-    await page.getByText('Agent exited unexpectedly with exit code 1').waitFor();
+    await page.getByRole('listitem').filter({ hasText: /otelcol-batch on .* could not apply/ }).getByText('Agent exited unexpectedly with exit code 1').waitFor();
     await page.getByRole('link', { name: '1 drifted' }).click();
     await page.waitForURL(/config_state=drifted/);
   }],
@@ -220,7 +220,7 @@ const agentPage = [
     await page.getByRole('link', { name: 'Details' }).click();
     await page.getByText('process.pid').waitFor();
     await page.getByText('CLI and API').click();
-    await page.getByText(`muster agents show ${uidOf(3)}`).waitFor();
+    await page.getByText(`muster agents show ${uidOf(3)}`).last().waitFor();
     server.agent(3).update({ healthy: true });
     await page.getByText(/it is healthy/).waitFor();
     await server.disconnectAgent(3);
@@ -229,7 +229,7 @@ const agentPage = [
 
   ["the Collector's extension says why it cannot be configured and how it could be", async (page, server) => {
     await signInTo(page, server, `/agents/${uidOf(2)}`);
-    await page.getByText((await server.api('GET', `/agents/${uidOf(2)}`)).config.reason).waitFor();
+    await page.getByText((await server.api('GET', `/agents/${uidOf(2)}`)).config.reason).last().waitFor();
     await page.getByText('How to run it under the supervisor').click();
     await page.getByText('opampsupervisor --config supervisor.yaml').waitFor();
     await page.getByText('Remote configuration is not supported; see above.').waitFor();

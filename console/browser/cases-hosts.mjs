@@ -112,7 +112,7 @@ export const hostCases = [
 
   ['a host is labelled, renamed and cordoned; what somebody else changed meanwhile is said', async (page, server) => {
     await signInTo(page, server, '/hosts/eu-1');
-    await page.getByText('4 of 4 replicas ready; 1 agent on it is unhealthy.').waitFor();
+    await page.getByText('4 of 4 replicas ready; 1 agent on it needs attention.').waitFor();
     await page.getByRole('button', { name: 'Edit labels' }).click();
     await page.getByLabel('One key=value per line').fill('zone=a\ndisk=ssd');
     await page.getByRole('dialog').getByText('muster hosts set eu-1 -l disk=ssd').waitFor();
@@ -159,7 +159,7 @@ export const hostCases = [
 
   ['what is wrong with a host is all in one place, and figures of one that is away say so', async (page, server) => {
     await signInTo(page, server, '/hosts/eu-2');
-    const wrong = page.getByRole('alert').filter({ hasText: 'Problems' });
+    const wrong = page.getByRole('status').filter({ hasText: 'Problems' });
     const { problems } = await server.api('GET', '/hosts/eu-2');
     assert.equal(problems.length, 3, 'the port, the disk and the replica');
     for (const text of [...problems, 'desired state not applied yet']) await wrong.getByText(text).waitFor();

@@ -147,7 +147,7 @@ export const serviceCases = [
     for (const host of server.hosts) host.update({ stalled: false });
     await summary(page, /^Deployment 7 of shop failed and was rolled back/);
     await open(page, '/deployments?project=shop');
-    await summary(page, '6 deployments of shop: none in progress, 2 rolled back.');
+    await summary(page, '6 deployments of shop: none in progress, 2 failed.');
   }],
 
   ['back to an older release, and a service away by its name', async (page, server) => {

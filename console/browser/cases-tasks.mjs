@@ -160,11 +160,13 @@ async function allIsWell(page, server) {
   await panel(page, 'Fleet throughput').getByRole('img', { name: 'Spans/s over time' }).waitFor();
   await panel(page, 'Ingress traffic').getByRole('img', { name: 'Requests/s over time' }).waitFor();
   const list = panel(page, 'Needs attention');
-  for (const name of [/^Host eu-2 has \d problems/, /^Host edge-7 is offline$/, '1 agent failed to apply a configuration']) await list.getByRole('link', { name }).waitFor();
-  await list.getByRole('link', { name: 'shop/web is degraded' }).waitFor();
+  await list.getByRole('button', { name: /^Show all/ }).click();
+  await list.getByText('muster hosts show edge-7').first().waitFor();
+  for (const name of [/^On host eu-2, only 0.5 GiB/, 'Host edge-7 is offline.', /^otelcol-batch on .* could not apply its configuration/]) await list.getByRole('link', { name }).waitFor();
+  await list.getByRole('link', { name: /^Service shop\/web has \d of \d replicas working/ }).waitFor();
   onNthOffer(server.workers, 1, { error: 'cannot bind' });
   await server.api('POST', '/assignments', { config: 'node', revision: 2, selector: 'tier=worker', batch_percent: 50, strategy: { soak_seconds: 0, on_failure: 'rollback' } });
-  await follow(list, 'The rollout of node revision 2 was rolled back');
+  await follow(list, /^The rollout of node revision 2 was rolled back/);
   await page.getByRole('heading', { name: 'Rollout of node revision 2' }).waitFor();
   await page.getByText("This was the assignment's first rollout.").waitFor();
   await page.getByRole('link', { name: 'Fix the configuration' }).waitFor();
@@ -175,7 +177,7 @@ async function unhealthyAgent(page, server) {
   const agent = await server.addAgent({ n: 1, name: 'otelcol', customCapabilities: [OUTPUT], output: 'info Everything is ready.\nerror Exporting failed. Dropping data.\n' });
   await signInTo(page, server, '/');
   agent.update({ healthy: false });
-  await follow(panel(page, 'Needs attention'), '1 agent is unhealthy');
+  await follow(panel(page, 'Needs attention'), /^otelcol on .* is unhealthy/);
   await panel(page, 'Health').getByText('export failed: 429').first().waitFor();
   const changes = page.getByRole('list', { name: 'Health history' });
   await changes.getByText('became unhealthy').waitFor();

@@ -18,7 +18,7 @@ async function approval(page, server) {
   await server.addAgent({ n: 2, name: 'unknown' });
   await summary(page, '2 agents pending approval');
   await open(page, '/');
-  await page.getByRole('link', { name: '2 agents are pending approval' }).click();
+  await page.getByRole('link', { name: /^2 agents are waiting for approval/ }).click();
   await press(page, 'Approve edge');
   await look(page, 'the approval dialog');
   assert.deepEqual(agent.state.files, {});

@@ -80,7 +80,7 @@ const work = (path, text) => async (page, { sandbox }) => {
 
 /** Name, what it takes to get there once signed in, and whether the whole page is wanted instead of one window full. */
 export const SCREENS = [
-  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await page.getByText('Host edge-7 is offline', { exact: true }).waitFor()), { whole: true }],
+  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await page.getByText('Host edge-7 is offline.', { exact: true }).waitFor()), { whole: true }],
   ['agents', async (page) => (await open(page, '/agents'), await rows(page), await page.keyboard.press('ArrowDown'))],
   ['agents-marked', async (page) => {
     await open(page, '/agents?selector=tier%3Dworker');

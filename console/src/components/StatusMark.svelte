@@ -19,7 +19,7 @@
   const mark = $derived(qualified(as ?? markOf(kind, word), conditions));
 </script>
 
-<span class="mark {mark.tone}" title={detail ? `${mark.word}: ${detail}` : mark.means}>
+<span class="mark {mark.tone}" class:long={mark.word.includes(',')} title={detail ? `${mark.word}: ${detail}` : mark.means}>
   <svg viewBox="0 0 12 12" width="12" height="12" aria-hidden="true">
     {#if mark.shape === 'disc'}<circle cx="6" cy="6" r="4.5" class="fill" />
     {:else if mark.shape === 'half'}<circle cx="6" cy="6" r="4" class="line" /><path d="M6 2a4 4 0 0 0 0 8z" class="fill" />
@@ -36,6 +36,7 @@
 <style>
   /* Its base line is that of the word, so that it stands in one line with text beside it, also in a row that is higher. */
   .mark { display: inline-flex; align-items: baseline; align-self: baseline; gap: 6px; white-space: nowrap; }
+  .long { white-space: normal; }
   svg { flex: none; align-self: center; }
   .fill { fill: currentColor; }
   .line { fill: none; stroke: currentColor; stroke-width: 1.8; }

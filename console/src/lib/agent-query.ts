@@ -26,7 +26,7 @@ const FILTERS = ['selector', 'q', 'state', 'health', 'condition', 'config_state'
 export const DEFAULT_SORT = 'name';
 export const STATES = ['connected', 'silent', 'disconnected'];
 export const HEALTHS = ['healthy', 'unhealthy', 'unknown'];
-export const CONDITIONS = { any: 'any problem', Connected: 'gone', Healthy: 'not healthy', Delivering: 'not delivering', Configured: 'not configured', InSync: 'not in sync', Approved: 'not approved' };
+export const CONDITIONS = { any: 'any problem', Connected: 'gone', Healthy: 'failing', Delivering: 'not delivering', Configured: 'not applied', InSync: 'not in sync', Approved: 'not approved' };
 
 export function readQuery(search: string): AgentQuery {
   const from = new URLSearchParams(search);

@@ -8,6 +8,7 @@ use model::condition::{Condition, Health, Status, Subject};
 use model::scope::LabelSet;
 use model::selector::{LABEL_PREFIX, MAX_REQUIREMENTS, Predicate, Requirement};
 use model::{Labels, UnixMillis};
+use opamp_proto::InstanceUid;
 
 use super::{Agent, MAX_NAMED, conditions, is_fault, summarize};
 
@@ -36,6 +37,7 @@ fn selector(labels: &Labels) -> String {
 struct Group {
     /// That of the first agent.
     condition: Condition,
+    uid: InstanceUid,
     count: u64,
     names: Vec<String>,
     since: Option<UnixMillis>,
@@ -82,7 +84,13 @@ impl Groups {
             let key = (condition.rule, agent.labels.clone());
             let is_worst = self.found.get(&key).is_none_or(|it| it.condition.health() < condition.health());
             if is_worst && self.admit(&key, is_fault(&condition)) {
-                let group = Group { condition: condition.clone(), count: 0, names: Vec::new(), since: None };
+                let group = Group {
+                    condition: condition.clone(),
+                    uid: agent.uid,
+                    count: 0,
+                    names: Vec::new(),
+                    since: None,
+                };
                 self.found.insert(key.clone(), group);
             }
             let group = self.found.get_mut(&key).filter(|it| it.condition.health() == condition.health());
@@ -97,7 +105,7 @@ impl Groups {
     }
 
     /// One subject for each rule and label set. `path` builds the console's address from a condition's type and a
-    /// selector.
+    /// selector; a group of one agent leads to that agent.
     pub fn subjects(self, path: impl Fn(&str, &str) -> String) -> Vec<Subject> {
         let subject = |((rule, labels), group): (Key, Group)| {
             let (kind, selector) = (rule.condition_type(), selector(&labels));
@@ -108,16 +116,15 @@ impl Groups {
             // An alert counts its delay from `since`, so an agent that recovers for a moment would never raise one.
             let since = group.since.filter(|_| matches!(rule, Rule::AgentsGone | Rule::AgentsPending));
             let condition = Condition { message: group.message(&labels), since, ..group.condition };
-            let conditions =
-                vec![condition.next_step(format!("muster agents list --condition {kind}{flag}"))];
+            let list = format!("muster agents list --condition {kind}{flag}");
+            let (path, condition) = match (group.count, rule) {
+                (1, _) => (format!("/agents/{}", group.uid), condition),
+                (_, Rule::AgentsPending) => ("/certificates".to_owned(), condition.next_step(list)),
+                _ => (path(kind, &selector), condition.next_step(list)),
+            };
+            let conditions = vec![condition];
             let name = subject_name(&labels);
-            Subject {
-                name,
-                owner: Owner::Agents(labels),
-                path: path(kind, &selector),
-                count: group.count,
-                conditions,
-            }
+            Subject { name, owner: Owner::Agents(labels), path, count: group.count, conditions }
         };
         self.found.into_iter().map(subject).collect()
     }

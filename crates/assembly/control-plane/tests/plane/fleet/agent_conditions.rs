@@ -49,10 +49,12 @@ async fn until_worst(operator: &Operator, expected: &str) -> Value {
     operator.poll_until(expected, &page(), |agent| worst(agent) == expected).await
 }
 
-/// Checks that every view shows the condition for agent 1, and that its path lists only that agent.
+/// Checks that every view shows the condition for agent 1, and that the filter lists only that agent.
 async fn agree(server: &TestServer, operator: &Operator, rule: Rule, subject: &str) -> Value {
     let item = views_agree(server, operator, rule, subject, &["/agents", &page()]).await;
-    let listed = operator.call_ok("GET", item["path"].as_str().unwrap(), Value::Null).await;
+    assert_eq!(item["path"], page());
+    let filtered = format!("/agents?condition={}", rule.condition_type());
+    let listed = operator.call_ok("GET", &filtered, Value::Null).await;
     assert_eq!(
         (&listed["total"], &listed["items"][0]["instance_uid"]),
         (&json!(1), &json!(uid(1).to_string()))
