@@ -16,11 +16,13 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 ARGS ?=
 # Seconds that `make fuzz` spends on each target.
 FUZZ_SECONDS ?= 20
+# Seconds that `make sim` spends on new seeds.
+SIM_SECONDS ?= 300
 # Without console/dist, Cargo builds the console in parallel with the crates. An existing one must not be stale.
 REFRESH_CONSOLE = [[ ! -e console/dist ]] || $(MAKE) --no-print-directory console/dist/index.html
 LINTS := fmt ruff mypy shell go clippy deny tidy
 
-.PHONY: help run check test test-full dist bench lint console pictures interop lab fmt fuzz clean
+.PHONY: help run check test test-full dist bench lint console pictures interop lab fmt fuzz sim clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -50,6 +52,12 @@ test: ## Run everything that CI runs
 
 test-full: ## Run make test, plus Docker 29, long fault runs, cargo install and the released binary
 	@MUSTER_TEST_FULL=1 $(MAKE) --no-print-directory test
+
+sim: ## Simulate the whole product on new seeds for SIM_SECONDS; ARGS="play SEED" or "shrink SEED" examines one
+	@tools/bootstrap run
+	@$(REFRESH_CONSOLE)
+	@cargo build --locked --workspace --bin simulator
+	@$(TARGET)/debug/simulator $(or $(ARGS),search --seconds $(SIM_SECONDS))
 
 dist: ## Build the packages for amd64 and arm64, install.sh and checksums in target/dist (options: docs/guide/install.md)
 	@tools/bootstrap dist

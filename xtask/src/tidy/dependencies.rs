@@ -90,7 +90,7 @@ const RESTRICTED: &[RestrictedDependency] = &[
     },
     RestrictedDependency {
         dependency: "clap",
-        crates: &["cli-base", "fleet-cli", "hosting-cli", "muster", "bench"],
+        crates: &["cli-base", "fleet-cli", "hosting-cli", "muster", "bench", "simulator"],
         reason: "only the CLI uses a terminal",
     },
     RestrictedDependency {

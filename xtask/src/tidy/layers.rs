@@ -11,6 +11,8 @@ pub(crate) enum Layer {
     Level(u8),
     /// Used by tests at every level, never by production code.
     TestsOnly,
+    /// Runs the whole product for its tests. No crate depends on it.
+    Simulator,
     /// Developer tooling that no crate depends on.
     Tools,
 }
@@ -56,6 +58,7 @@ pub(crate) const LAYERS: &[(&str, Layer)] = &[
     ("muster", Layer::Level(8)),
     ("store-tests", Layer::Level(7)),
     ("testkit", Layer::TestsOnly),
+    ("simulator", Layer::Simulator),
     ("xtask", Layer::Tools),
 ];
 
@@ -96,7 +99,8 @@ fn allowed(from: Layer, to: Layer, kind: DependencyKind) -> bool {
         (Layer::Level(_), Layer::TestsOnly) => kind == DependencyKind::Dev,
         // The protocol crates' tests use the testkit, so it must not depend on their dependents.
         (Layer::TestsOnly, Layer::Level(to)) => to == 1,
-        (_, Layer::Tools | Layer::TestsOnly) | (Layer::Tools, _) => false,
+        (Layer::Simulator, Layer::Level(_) | Layer::TestsOnly) => true,
+        (_, Layer::Tools | Layer::TestsOnly | Layer::Simulator) | (Layer::Tools, _) => false,
     }
 }
 

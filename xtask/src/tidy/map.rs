@@ -24,7 +24,7 @@ pub(crate) fn render(graph: &Graph) -> String {
         }
         let level = match layer {
             Layer::Level(level) => level.to_string(),
-            Layer::TestsOnly | Layer::Tools => " ".to_owned(),
+            Layer::TestsOnly | Layer::Simulator | Layer::Tools => " ".to_owned(),
         };
         // Writing to a String cannot fail.
         let _ = writeln!(block, "{level} {name:width$}  {}", member.description);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-use crate::{Peer, with_deadline};
+use crate::{Peer, Request, with_deadline};
 
 /// A server scripted by a test.
 pub struct FakeServer {
@@ -86,4 +86,25 @@ impl FakeServer {
             futures_util::future::Either::Left(_)
         )
     }
+}
+
+/// A response: the status, the headers and the body.
+pub type Reply = (u16, Vec<(&'static str, String)>, Vec<u8>);
+
+/// Answers every HTTP request to a new loopback address with `handler`, until the runtime ends.
+pub async fn serve(handler: impl Fn(&Request) -> Reply + Send + Sync + 'static) -> SocketAddr {
+    let (server, handler) = (FakeServer::plain().await, Arc::new(handler));
+    let address = server.address;
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = server.listener.accept().await {
+            let (mut peer, handler) = (Peer::new(Box::new(stream)), handler.clone());
+            tokio::spawn(async move {
+                let Ok(request) = peer.try_request().await else { return };
+                let (status, headers, body) = handler(&request);
+                let headers = headers.iter().map(|(name, value)| (*name, value.as_str()));
+                peer.respond(status, &Vec::from_iter(headers.chain([("connection", "close")])), &body).await;
+            });
+        }
+    });
+    address
 }

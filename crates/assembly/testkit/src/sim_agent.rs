@@ -126,7 +126,8 @@ fn full_report(number: u32, state: &AgentState) -> AgentToServer {
     }
 }
 
-fn attribute(key: &str, value: String) -> KeyValue {
+/// A string attribute.
+pub fn attribute(key: &str, value: String) -> KeyValue {
     KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(Value::StringValue(value)) }) }
 }
 

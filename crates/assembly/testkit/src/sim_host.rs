@@ -378,7 +378,8 @@ fn log_line(replica_id: &ReplicaId) -> LogLine {
     }
 }
 
-fn hello(machine: &Machine, options: HelloOptions) -> Hello {
+/// The hello of a machine.
+pub fn hello(machine: &Machine, options: HelloOptions) -> Hello {
     let HelloOptions { session_secret, applied, replicas, blocks, facts, replicas_unknown, features } =
         options;
     let (epoch, generation) = applied.map_or((None, 0), |(epoch, generation)| (Some(epoch), generation));

@@ -1,16 +1,12 @@
 //! Git sources, against `git http-backend` behind a server that requires a token.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
-use axum::body::Bytes;
-use axum::http::{HeaderMap, Method, Uri};
-use axum::response::Response;
 use host_proto::message::DockerFacts;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
+pub(crate) use testkit::git::{Repository, TOKEN};
 use testkit::{HelloOptions, ImageBehavior, Machine, poll_until_some, within};
 
 use crate::fixture::TestServer;
@@ -19,81 +15,6 @@ use crate::hosting::hosts::{Api, start_host_with};
 pub(crate) const LFS_POINTER: &str = "version https://git-lfs.github.com/spec/v1\n\
     oid sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef\nsize 12345\n";
 const TIMEOUT: Duration = Duration::from_secs(90);
-pub(crate) const TOKEN: &str = "token-of-the-repository";
-
-pub(crate) struct Repository {
-    dir: tempfile::TempDir,
-    pub(crate) url: String,
-}
-
-impl Repository {
-    pub(crate) async fn serve() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (url, root) = (format!("http://{}/.git", listener.local_addr().unwrap()), dir.path().to_owned());
-        let handler = async move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
-            tokio::task::spawn_blocking(move || backend(&root, &method, &uri, &headers, &body)).await.unwrap()
-        };
-        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(handler)).into_future());
-        let this = Self { dir, url };
-        this.git(&["init", "-q", "-b", "main"]);
-        this
-    }
-
-    fn git(&self, arguments: &[&str]) -> String {
-        let identity = ["-c", "user.name=Test", "-c", "user.email=test@example.com"];
-        let output = git(self.dir.path()).args(identity).args(arguments).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap().trim().to_owned()
-    }
-
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    pub(crate) fn commit(&self, files: &[(&str, &str)]) -> String {
-        for (name, text) in files {
-            std::fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
-            std::fs::write(self.path(name), text).unwrap();
-        }
-        self.git(&["add", "-A"]);
-        self.git(&["commit", "-q", "--allow-empty", "-m", "Change it"]);
-        self.git(&["rev-parse", "HEAD"])
-    }
-}
-
-fn git(directory: &Path) -> Command {
-    let mut command = Command::new("git");
-    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("GIT_CONFIG_NOSYSTEM", "1");
-    command.current_dir(directory);
-    command
-}
-
-fn backend(root: &Path, method: &Method, uri: &Uri, headers: &HeaderMap, body: &Bytes) -> Response {
-    use std::io::{Seek as _, Write as _};
-
-    use base64::Engine as _;
-    let header = |name| headers.get(name).map_or("", |it| it.to_str().unwrap());
-    let expected = base64::engine::general_purpose::STANDARD.encode(format!("git:{TOKEN}"));
-    if header("authorization") != format!("Basic {expected}") {
-        return Response::builder().status(401).header("www-authenticate", "Basic").body("".into()).unwrap();
-    }
-    let mut input = tempfile::tempfile().unwrap();
-    input.write_all(body).and_then(|()| input.rewind()).unwrap();
-    let variables = [
-        ("GIT_PROJECT_ROOT", root.to_str().unwrap()),
-        ("GIT_HTTP_EXPORT_ALL", "1"),
-        ("REQUEST_METHOD", method.as_str()),
-        ("PATH_INFO", uri.path()),
-        ("QUERY_STRING", uri.query().unwrap_or_default()),
-        ("CONTENT_TYPE", header("content-type")),
-    ];
-    let output = git(root).arg("http-backend").envs(variables).stdin(input).output().unwrap().stdout;
-    let end = output.windows(4).position(|it| it == b"\r\n\r\n").unwrap();
-    let kind =
-        str::from_utf8(&output[..end]).unwrap().lines().find_map(|it| it.strip_prefix("Content-Type: "));
-    Response::builder().header("content-type", kind.unwrap()).body(output[end + 4..].to_vec().into()).unwrap()
-}
 
 /// Sets the source `shop`, which does not poll, and returns the secret of its hook.
 pub(crate) async fn set_source(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
@@ -300,7 +221,7 @@ async fn unsafe_settings_are_refused_and_a_token_stays_with_its_url() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
-    let local = repository.dir.path().display().to_string();
+    let local = repository.path("").display().to_string();
     let file = format!("file://{local}");
     let urls = [local.as_str(), &file, "ext::true", "--version", "-x@localhost:a", "ssh://git@-x/a"];
     let urls =

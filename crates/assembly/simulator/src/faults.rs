@@ -1,0 +1,169 @@
+//! Time, and the faults of the server itself: restarts, crashes, restores, a database that loses commits, and a clock
+//! that jumps.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use control_plane::archive;
+use control_plane::config::Storage;
+use serde_json::json;
+use server_base::clock;
+use server_base::simulation::Simulation;
+use tokio::time::Instant;
+
+use crate::operation::Operation;
+use crate::server::copy_directory;
+use crate::world::World;
+
+const OUTAGES: &[&str] = &["1s", "20s", "3m"];
+const AGES: &[&str] = &["latest", "latest", "first"];
+
+#[derive(Debug)]
+pub(crate) struct Model {
+    /// The last start of the server or jump of its clock. Delays count from here.
+    pub(crate) up_since: Instant,
+    /// How often the database has gone back to an earlier state.
+    pub(crate) rewinds: u32,
+    /// Copies of the data directory, the oldest first.
+    pub(crate) snapshots: Vec<PathBuf>,
+    /// By how many hours the wall clock is wrong.
+    clock_error: i64,
+}
+
+impl Default for Model {
+    fn default() -> Self {
+        Self { up_since: Instant::now(), rewinds: 0, snapshots: Vec::new(), clock_error: 0 }
+    }
+}
+
+static OPERATIONS: [Operation; 8] = [
+    Operation {
+        name: "wait",
+        feature: "time",
+        weight: 30,
+        routes: &[],
+        arguments: &[&["1s", "5s", "5s", "20s", "20s", "1m", "2m", "8m"]],
+        run: |world, arguments| Box::pin(world.wait(duration(arguments[0]))),
+    },
+    Operation {
+        name: "restart-server",
+        feature: "server restart",
+        weight: 3,
+        routes: &[],
+        arguments: &[OUTAGES],
+        run: |world, arguments| Box::pin(restart(world, duration(arguments[0]))),
+    },
+    Operation {
+        name: "crash-server",
+        feature: "server restart",
+        weight: 3,
+        routes: &[],
+        arguments: &[OUTAGES],
+        run: |world, arguments| {
+            world.server.data_dir = world.server.copy_data();
+            Box::pin(restart(world, duration(arguments[0])))
+        },
+    },
+    Operation {
+        name: "back-up-server",
+        feature: "restore",
+        weight: 4,
+        routes: &[],
+        arguments: &[],
+        run: |world, _| Box::pin(async { world.faults.snapshots.push(world.server.copy_data()) }),
+    },
+    Operation {
+        name: "restore-server",
+        feature: "restore",
+        weight: 2,
+        routes: &[],
+        arguments: &[AGES, OUTAGES],
+        run: |world, arguments| Box::pin(restore(world, arguments[0], duration(arguments[1]))),
+    },
+    Operation {
+        name: "lose-commits",
+        feature: "restore",
+        weight: 1,
+        routes: &[],
+        arguments: &[AGES],
+        run: |world, arguments| {
+            world.server.data_dir = copy_snapshot(world, arguments[0]);
+            Box::pin(restart(world, Duration::from_secs(1)))
+        },
+    },
+    Operation {
+        name: "release-history",
+        feature: "restore",
+        weight: 2,
+        routes: &["POST /holds/{id}/release"],
+        arguments: &[],
+        run: |world, _| Box::pin(async { drop(release_history(world).await) }),
+    },
+    Operation {
+        name: "set-clock-error",
+        feature: "clock jump",
+        weight: 2,
+        routes: &[],
+        arguments: &[&["0", "1", "-1", "1000", "-1000"]],
+        run: |world, arguments| Box::pin(async { set_clock_error(world, arguments[0].parse().unwrap()) }),
+    },
+];
+
+pub(crate) fn operations() -> Vec<&'static Operation> {
+    OPERATIONS.iter().collect()
+}
+
+/// Parses an argument such as `20s` or `8m`.
+pub(crate) fn duration(text: &str) -> Duration {
+    let (number, unit) = text.split_at(text.len() - 1);
+    Duration::from_secs(number.parse::<u64>().unwrap() * if unit == "m" { 60 } else { 1 })
+}
+
+async fn restart(world: &mut World, outage: Duration) {
+    world.server.stop().await;
+    tokio::time::sleep(outage).await;
+    world.server.start().await;
+    world.faults.up_since = Instant::now();
+}
+
+fn copy_snapshot(world: &mut World, age: &str) -> PathBuf {
+    let (copy, snapshots) = (world.server.new_path(), &world.faults.snapshots);
+    copy_directory(&snapshots[if age == "first" { 0 } else { snapshots.len() - 1 }], &copy);
+    world.faults.rewinds += 1;
+    copy
+}
+
+async fn restore(world: &mut World, age: &str, outage: Duration) {
+    let [source, file, target] =
+        [copy_snapshot(world, age), world.server.new_path(), world.server.new_path()];
+    world.server.data_dir.clone_from(&target);
+    let copy = move || {
+        archive::backup(&Storage::local(&source), &file, "0.0.0-sim").unwrap();
+        archive::restore(&file, &Storage::local(&target), None).unwrap();
+        std::fs::copy(source.join("master.key"), target.join("master.key")).unwrap();
+    };
+    tokio::task::spawn_blocking(copy).await.unwrap();
+    restart(world, outage).await;
+}
+
+fn set_clock_error(world: &mut World, hours: i64) {
+    let step = hours - std::mem::replace(&mut world.faults.clock_error, hours);
+    if step != 0 {
+        let seed = server_base::random::number(u64::MAX);
+        Simulation::install(clock::now_utc() + time::Duration::hours(step), seed);
+        world.faults.up_since = Instant::now();
+    }
+}
+
+/// Returns what was held.
+async fn release_history(world: &mut World) -> Option<String> {
+    let hold = world.api.items("/holds").await.into_iter().find(|hold| hold["kind"] == "history")?;
+    let answer = json!({ "effects": hold["effects"] });
+    world.api.call("admin", "POST", "/holds/history:server/release", answer).await;
+    Some(format!("history is held: {}", hold["summary"]))
+}
+
+pub(crate) async fn recover(world: &mut World) -> Vec<String> {
+    set_clock_error(world, 0);
+    release_history(world).await.into_iter().collect()
+}

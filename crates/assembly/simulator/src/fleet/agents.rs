@@ -1,0 +1,165 @@
+//! What users do with agents: labels, pins, secrets, restarts, forgetting them, and enrolment tokens.
+
+use serde_json::{Value, json};
+
+use super::{AGENTS, Model, USERS, configs, prepare_change, selector, team_of, text, user};
+use crate::api::{Api, TEAMS};
+use crate::operation::{Arguments, Operation};
+use crate::world::World;
+
+/// One agent, or all of a team.
+const TARGETS: &[&str] = &["a1", "a2", "a3", "a4", "b1", "a", "a", "a"];
+
+pub(super) static OPERATIONS: [Operation; 8] = [
+    Operation {
+        name: "label-agents",
+        feature: "agent labels",
+        weight: 6,
+        routes: &["POST /labels/preview", "POST /labels"],
+        arguments: &[TARGETS, &["ring=1", "ring=1", "ring-", "region=us", "region-"], USERS],
+        run: |world, arguments| Box::pin(label(world, arguments)),
+    },
+    Operation {
+        name: "pin",
+        feature: "assignments",
+        weight: 2,
+        routes: &["POST /agents/{uid}/config/preview", "PUT /agents/{uid}/config"],
+        arguments: &[AGENTS, &["first", "latest"]],
+        run: |world, arguments| Box::pin(pin(world, arguments[0], arguments[1] == "first")),
+    },
+    Operation {
+        name: "unpin",
+        feature: "assignments",
+        weight: 2,
+        routes: &["DELETE /agents/{uid}/config"],
+        arguments: &[AGENTS],
+        run: |world, arguments| Box::pin(unpin(world, arguments[0])),
+    },
+    Operation {
+        name: "set-agent-key",
+        feature: "agent secrets",
+        weight: 3,
+        routes: &["POST /config-secrets/{name}/preview", "PUT /config-secrets/{name}"],
+        arguments: &[&TEAMS, &["valid", "valid", "expired"]],
+        run: |world, arguments| Box::pin(set_key(world, arguments[0], arguments[1])),
+    },
+    Operation {
+        name: "restart-agents",
+        feature: "agent commands",
+        weight: 3,
+        routes: &["POST /restarts"],
+        arguments: &[TARGETS],
+        run: |world, arguments| Box::pin(command(world, "/restarts", arguments[0])),
+    },
+    Operation {
+        name: "forget-agents",
+        feature: "agent churn",
+        weight: 2,
+        routes: &["POST /agents/forget"],
+        arguments: &[TARGETS],
+        run: |world, arguments| Box::pin(command(world, "/agents/forget", arguments[0])),
+    },
+    Operation {
+        name: "validate-config",
+        feature: "agent commands",
+        weight: 1,
+        routes: &["POST /agents/validate-config", "POST /configs/check"],
+        arguments: &[super::CONFIGS, &["good", "invalid"]],
+        run: |world, arguments| Box::pin(validate(world, arguments[0], arguments[1])),
+    },
+    Operation {
+        name: "replace-token",
+        feature: "agent churn",
+        weight: 1,
+        routes: &["POST /tokens", "DELETE /tokens/{id}"],
+        arguments: &[&TEAMS, &["keep", "revoke"]],
+        run: |world, arguments| Box::pin(replace_token(world, arguments[0], arguments[1] == "revoke")),
+    },
+];
+
+impl Model {
+    pub(super) async fn create_token(&mut self, api: &Api, team: &'static str) {
+        let new = json!({ "label": format!("{team}-agents"), "agent_labels": { "team": team } });
+        let created = api.call_ok(team, "POST", "/tokens", new).await;
+        self.token_ids.insert(text(&created["token"]).to_owned(), created["id"].clone());
+        self.tokens.insert(team, text(&created["token"]).to_owned());
+    }
+}
+
+/// Prepares a change to a choice of [`TARGETS`], and returns the request that selects them.
+async fn select(world: &mut World, target: &str) -> Value {
+    prepare_change(world).await;
+    world.fleet.disturb(|name| name.starts_with(target));
+    match world.fleet.uid(target) {
+        Some(uid) => json!({ "agents": [uid] }),
+        None => json!({ "selector": selector(team_of(target), "all") }),
+    }
+}
+
+/// Sends `body` to a preview and then to its change, which confirms the effects.
+async fn change(
+    world: &mut World,
+    (team, user): (&'static str, &'static str),
+    routes: [(&str, &str); 2],
+    body: Value,
+) {
+    let (status, plan) = world.api.call(user, routes[0].0, routes[0].1, body.clone()).await;
+    if status < 300 && world.api.call(user, routes[1].0, routes[1].1, body).await.0 < 300 {
+        world.fleet.confirm_plan(team, &plan);
+    }
+}
+
+async fn label(world: &mut World, arguments: Arguments<'_>) {
+    let (team, mut body) = (team_of(arguments[0]), select(world, arguments[0]).await);
+    match arguments[1].split_once('=') {
+        Some((key, value)) => body["set"] = json!({ key: value }),
+        None => body["remove"] = json!([arguments[1].trim_end_matches('-')]),
+    }
+    change(world, (team, user(arguments[2], team)), [("POST", "/labels/preview"), ("POST", "/labels")], body)
+        .await;
+    super::status::read_agents(world).await;
+}
+
+async fn pin(world: &mut World, name: &str, is_first: bool) {
+    let Some(uid) = world.fleet.uid(name) else { return };
+    select(world, name).await;
+    let (team, path) = (team_of(name), format!("/agents/{uid}/config"));
+    world.fleet.overrule_gates(team);
+    let body = json!({ "config": format!("{team}-base"), "revision": is_first.then_some(1) });
+    change(world, (team, team), [("POST", &format!("{path}/preview")), ("PUT", &path)], body).await;
+}
+
+pub(super) async fn unpin(world: &mut World, name: &str) {
+    let Some(uid) = world.fleet.uid(name) else { return };
+    select(world, name).await;
+    let (team, path) = (team_of(name), format!("/agents/{uid}/config"));
+    change(world, (team, team), [("GET", &format!("{path}/unpin-preview")), ("DELETE", &path)], Value::Null)
+        .await;
+}
+
+pub(super) async fn set_key(world: &mut World, team: &'static str, choice: &str) {
+    select(world, team).await;
+    let (path, body) = (format!("/config-secrets/{team}-key"), world.fleet.new_secret(choice));
+    change(world, (team, team), [("POST", &format!("{path}/preview")), ("PUT", &path)], body).await;
+}
+
+async fn command(world: &mut World, path: &str, target: &str) {
+    let body = select(world, target).await;
+    world.api.call(team_of(target), "POST", path, body).await;
+}
+
+async fn validate(world: &mut World, config: &str, variant: &str) {
+    let (team, files) = (team_of(config), configs::files(&world.fleet.new_release(config, variant)));
+    world.api.call(team, "POST", "/configs/check", json!({ "files": files })).await;
+    let request = json!({ "selector": selector(team, "all"), "config": config, "files": files });
+    world.api.call(team, "POST", "/agents/validate-config", request).await;
+}
+
+async fn replace_token(world: &mut World, team: &'static str, revoke: bool) {
+    select(world, team).await;
+    if revoke {
+        let path = format!("/tokens/{}", text(&world.fleet.token_ids[&world.fleet.tokens[team]]));
+        world.api.call(team, "DELETE", &path, Value::Null).await;
+    }
+    world.fleet.create_token(&world.api, team).await;
+}

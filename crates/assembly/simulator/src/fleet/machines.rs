@@ -1,0 +1,101 @@
+//! What happens to the agents' machines, their network and their backends.
+
+use std::net::SocketAddr;
+
+use crate::models::agent::{Installation, ModelAgent, Style};
+use tokio::time::Instant;
+
+use super::{AGENTS, Model, history, team_of};
+use crate::faults::duration;
+use crate::operation::{Arguments, Operation};
+use crate::world::World;
+
+const DURATIONS: &[&str] = &["20s", "2m", "7m", "20m"];
+
+pub(super) static OPERATIONS: [Operation; 4] = [
+    Operation {
+        name: "agent",
+        feature: "agent faults",
+        weight: 6,
+        routes: &[],
+        arguments: &[AGENTS, &["reboot", "crash-collector", "stop", "kill", "start", "start"]],
+        run: |world, arguments| Box::pin(act(world, arguments[0], arguments[1])),
+    },
+    Operation {
+        name: "install-agent",
+        feature: "agent churn",
+        weight: 5,
+        routes: &[],
+        arguments: &[&["a5", "a6", "a5", "a6", "a1", "a2", "b1"]],
+        run: |world, arguments| Box::pin(act(world, arguments[0], "install")),
+    },
+    Operation {
+        name: "partition-agents",
+        feature: "agent faults",
+        weight: 3,
+        routes: &[],
+        arguments: &[&["a1", "a2", "a3", "a4", "b1", "a"], DURATIONS],
+        run: |world, arguments| Box::pin(partition(world, arguments)),
+    },
+    Operation {
+        name: "backend-outage",
+        feature: "backend outage",
+        weight: 5,
+        routes: &[],
+        arguments: &[&["a", "a", "a", "b"], DURATIONS],
+        run: |world, arguments| {
+            Box::pin(async {
+                world.fleet.fail_backend_until(arguments[0], Instant::now() + duration(arguments[1]))
+            })
+        },
+    },
+];
+
+impl Model {
+    /// Sets up a new machine with its team's latest token, in place of any with that name.
+    pub(super) fn install(&mut self, server: SocketAddr, name: &'static str) {
+        let (team, serial) = (team_of(name), self.next_serial());
+        let mut random = fastrand::Rng::with_seed(self.seed.rotate_left(32) ^ u64::from(serial));
+        let mut agent = ModelAgent::install(Installation {
+            server,
+            token: self.tokens[team].clone(),
+            uid: testkit::sim_agent::uid(serial),
+            host: format!("{team}-agent{}", &name[1..]),
+            style: if random.bool() { Style::Muster } else { Style::Upstream },
+            seed: random.u64(..),
+        });
+        self.outage_ends.get(team).inspect(|end| agent.fail_backend_until(**end));
+        agent.start();
+        self.agents.insert(name, agent);
+    }
+
+    pub(super) fn fail_backend_until(&mut self, team: &'static str, end: Instant) {
+        self.outage_ends.insert(team, end);
+        self.team_agents(team).for_each(|(_, agent)| agent.fail_backend_until(end));
+    }
+}
+
+async fn act(world: &mut World, name: &'static str, action: &str) {
+    history::check(world).await;
+    world.fleet.disturb(|other| other == name);
+    match (action, world.fleet.agents.get_mut(name)) {
+        ("install", _) => world.fleet.install(world.server.opamp, name),
+        ("reboot", Some(agent)) => {
+            agent.kill();
+            agent.start();
+        }
+        ("crash-collector", Some(agent)) => agent.crash_collector(),
+        ("stop", Some(agent)) => agent.stop(),
+        ("kill", Some(agent)) => agent.kill(),
+        ("start", Some(agent)) => agent.start(),
+        _ => {}
+    }
+}
+
+async fn partition(world: &mut World, arguments: Arguments<'_>) {
+    history::check(world).await;
+    world.fleet.disturb(|name| name.starts_with(arguments[0]));
+    for (_, agent) in world.fleet.agents.iter().filter(|(name, _)| name.starts_with(arguments[0])) {
+        agent.partition_until(Instant::now() + duration(arguments[1]));
+    }
+}

@@ -1,0 +1,141 @@
+//! The model agent's I/O: the WebSocket of its session, and the OTLP/HTTP requests with its own metrics.
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use opamp_proto::agent::{Failure, Input, Output};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::Supervisor;
+use testkit::raw::{Connection, Frame};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const BINARY: u8 = 2;
+const CLOSE: u8 = 8;
+const PING: u8 = 9;
+const PONG: u8 = 10;
+
+struct Link {
+    supervisor: Rc<RefCell<Supervisor>>,
+    socket: Option<Connection>,
+    /// The connection that a partition cut off. It stays open, so the server only sees silence.
+    severed: Option<Connection>,
+}
+
+pub(super) async fn run(supervisor: Rc<RefCell<Supervisor>>, wake: Rc<Notify>) {
+    let mut link = Link { supervisor, socket: None, severed: None };
+    loop {
+        if !link.is_partitioned() {
+            link.severed = None;
+        } else if link.socket.is_some() {
+            link.severed = link.socket.take();
+            link.fail();
+        }
+        let export = link.supervisor.borrow_mut().tick();
+        if let Some((credential, body)) = export {
+            let server = link.supervisor.borrow().installation.server;
+            let is_accepted = !link.is_partitioned()
+                && timeout(TIMEOUT, post_metrics(server, &credential, &body)).await == Ok(Some(true));
+            link.supervisor.borrow_mut().exported(is_accepted);
+        }
+        while let Some(output) = link.next_output() {
+            if output == Output::Stopped {
+                return;
+            }
+            link.perform(output).await;
+        }
+        let deadline = link.supervisor.borrow().deadline();
+        tokio::select! {
+            biased;
+            () = wake.notified() => {}
+            Some(frame) = async { Some(link.socket.as_mut()?.wait().await) } => link.receive(frame).await,
+            () = sleep_until(deadline) => {}
+        }
+    }
+}
+
+impl Link {
+    fn is_partitioned(&self) -> bool {
+        Instant::now() < self.supervisor.borrow().partition_end
+    }
+
+    fn next_output(&self) -> Option<Output> {
+        self.supervisor.borrow_mut().poll_output()
+    }
+
+    fn handle(&self, input: Input) {
+        self.supervisor.borrow_mut().handle(input);
+    }
+
+    fn fail(&mut self) {
+        self.socket = None;
+        self.handle(Input::Failed(Failure::Broken("connection lost".to_owned())));
+    }
+
+    async fn send(&mut self, opcode: u8, payload: &[u8]) -> bool {
+        let Some(socket) = &mut self.socket else { return false };
+        socket.try_send(opcode, payload).await
+    }
+
+    async fn connect(&self) -> Option<Connection> {
+        let installation = self.supervisor.borrow().installation.clone();
+        let mut socket = Connection::over(testkit::net::connect(installation.server).await.ok()?);
+        let authorization = format!("Bearer {}", installation.token);
+        socket.try_upgrade("/v1/opamp", &[("authorization", &authorization)]).await.then_some(socket)
+    }
+
+    async fn perform(&mut self, output: Output) {
+        match output {
+            Output::Connect if self.is_partitioned() => self.fail(),
+            Output::Connect => {
+                self.socket = timeout(TIMEOUT, self.connect()).await.ok().flatten();
+                if self.socket.is_some() { self.handle(Input::Connected) } else { self.fail() }
+            }
+            Output::Send { payload, .. } => {
+                if self.send(BINARY, &payload).await {
+                    self.handle(Input::Sent)
+                } else {
+                    self.fail()
+                }
+            }
+            Output::Close => drop(self.send(CLOSE, &1000u16.to_be_bytes()).await),
+            Output::Abort => self.socket = None,
+            _ => {}
+        }
+    }
+
+    async fn receive(&mut self, frame: Option<Frame>) {
+        let Some(frame) = frame else { return self.fail() };
+        match frame.opcode {
+            BINARY => self.handle(Input::Received(frame.payload.into())),
+            PING => drop(self.send(PONG, &frame.payload).await),
+            CLOSE => {
+                self.send(CLOSE, &frame.payload).await;
+                self.socket = None;
+                self.handle(Input::Failed(Failure::Closed {
+                    code: frame.close_code(),
+                    reason: String::new(),
+                }));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns whether the server accepted the export, or `None` if it did not answer.
+async fn post_metrics(server: SocketAddr, credential: &str, body: &[u8]) -> Option<bool> {
+    let mut stream = testkit::net::connect(server).await.ok()?;
+    let head = format!(
+        "POST /v1/opamp/metrics HTTP/1.1\r\nhost: test\r\nauthorization: {credential}\r\n\
+         content-type: application/x-protobuf\r\ncontent-length: {}\r\n\r\n",
+        body.len()
+    );
+    stream.write_all(&[head.as_bytes(), body].concat()).await.ok()?;
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.ok()?;
+    Some(&status == b"HTTP/1.1 200")
+}

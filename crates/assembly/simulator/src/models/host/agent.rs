@@ -1,0 +1,353 @@
+//! One run of the host agent, without I/O: the real session and reconciler, connected as `host-agent` connects them.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use host_proto::agent::{Event, Input, Output, Position, Session, Settings, TokenChoice};
+use host_proto::desired::SERVICE_ADDRESSES;
+use host_proto::generation::StateVersion;
+use host_proto::limits::{MAX_ORPHANED_VOLUMES, MAX_USED_SUBNETS, METRICS_INTERVAL, RECONCILE_INTERVAL};
+use host_proto::message::{
+    DiskMetrics, EngineMetrics, Facts, HostMetrics, IngressStatus, Metrics, NetSelftest, Pong,
+};
+use host_proto::report::ReplicaReport;
+use host_proto::task::backup::XATTRS;
+use host_proto::{DesiredState, Frame, Moment, Secret, ToAgent, ToServer};
+use reconcile::ReceivedState;
+use reconcile::adoption::{reserve_unclaimed_subnets, with_unclaimed};
+use reconcile::report::{CrashLoopDetector, ReportContext, reports};
+use reconcile::reporter::{Pass, Reporter};
+use reconcile::{Action, Actual, AllowedActions, Phase, Plan, RetryState, Run, StepError, StepErrorKind};
+use tokio::time::Instant;
+
+use super::engine::Engine;
+use super::tasks::Tasks;
+use testkit::sim_host::{HelloOptions, Machine, hello};
+
+/// The time from a cause to the pass that it triggers, which stands for the latency of the engine.
+const PASS_DELAY: Duration = Duration::from_millis(150);
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+const ENGINE_ERROR: &str = "cannot connect to the Docker daemon";
+
+/// What survives a reboot. A clone is a snapshot of the machine.
+#[derive(Debug, Clone)]
+pub(super) struct Disk {
+    pub(super) engine: Engine,
+    pub(super) tasks: Tasks,
+    pub(super) token: Secret,
+    pub(super) previous_token: Option<Secret>,
+    pub(super) session_secret: Option<Secret>,
+    pub(super) cache: Option<ReceivedState>,
+}
+
+/// The machine as the agent finds it.
+pub(super) struct Environment<'a> {
+    pub(super) machine: &'a Machine,
+    pub(super) disk: &'a mut Disk,
+    pub(super) is_engine_up: bool,
+    pub(super) is_disk_full: bool,
+}
+
+impl Environment<'_> {
+    fn facts(&self) -> Facts {
+        let mut facts = Facts { ingress: true, ..self.machine.facts() };
+        facts.docker.take_if(|_| !self.is_engine_up);
+        facts.docker.iter_mut().for_each(|it| it.host_access = Some(true));
+        facts
+    }
+}
+
+pub(super) struct Agent {
+    started_at: Instant,
+    session: Session,
+    /// The session's outputs that need the connection.
+    pub(super) io: VecDeque<Output>,
+    presented_token: TokenChoice,
+    received: Option<ReceivedState>,
+    is_fresh: bool,
+    retries: RetryState,
+    crashes: CrashLoopDetector,
+    reporter: Reporter,
+    /// The reports of the last pass; `None` while the engine is down.
+    replicas: Option<Vec<ReplicaReport>>,
+    hello_replicas: Vec<ReplicaReport>,
+    ingress: Option<IngressStatus>,
+    pub(super) next_pass: Instant,
+    next_metrics: Instant,
+    metrics_sent: u64,
+    /// The state that netd routes by.
+    pub(super) served: Option<Arc<DesiredState>>,
+}
+
+impl Agent {
+    pub(super) fn start(environment: &mut Environment<'_>, seed: u64) -> Self {
+        let disk = &mut *environment.disk;
+        disk.tasks.abandon_transfers(&mut disk.engine);
+        let position = disk.cache.as_ref().map(|it| Position {
+            version: StateVersion::new(it.state.epoch.clone(), it.state.generation),
+            adopting: it.adopt,
+        });
+        let (session_secret, has_previous_token) =
+            (disk.session_secret.clone(), disk.previous_token.is_some());
+        let mut agent = Self {
+            started_at: Instant::now(),
+            session: Session::new(Settings { session_secret, has_previous_token, position }, seed),
+            io: VecDeque::new(),
+            presented_token: TokenChoice::Current,
+            received: disk.cache.clone(),
+            is_fresh: false,
+            retries: RetryState::new(seed),
+            crashes: CrashLoopDetector::default(),
+            reporter: Reporter::default(),
+            replicas: None,
+            hello_replicas: Vec::new(),
+            ingress: None,
+            next_pass: Instant::now(),
+            next_metrics: Instant::now(),
+            metrics_sent: 0,
+            served: None,
+        };
+        agent.pass(environment);
+        agent.input(Input::Start);
+        agent
+    }
+
+    fn now(&self) -> Moment {
+        Moment::default() + self.started_at.elapsed()
+    }
+
+    fn instant(&self, moment: Moment) -> Instant {
+        self.started_at + Duration::from_millis(moment.0)
+    }
+
+    pub(super) fn is_online(&self) -> bool {
+        self.session.is_online()
+    }
+
+    pub(super) fn input(&mut self, input: Input) {
+        self.session.handle(self.now(), input);
+    }
+
+    fn send(&mut self, body: ToServer) {
+        self.input(Input::Send(Box::new(Frame::notification(body))));
+    }
+
+    pub(super) fn schedule_pass(&mut self) {
+        self.next_pass = self.next_pass.min(Instant::now() + PASS_DELAY);
+    }
+
+    /// Does what is due, and returns when to call it again.
+    pub(super) fn advance(&mut self, environment: &mut Environment<'_>) -> Instant {
+        if self.session.poll_timeout().is_some_and(|it| it <= self.now()) {
+            self.input(Input::Timer);
+        }
+        self.handle_outputs(environment);
+        if self.next_pass <= Instant::now() {
+            self.pass(environment);
+        }
+        if self.next_metrics <= Instant::now() {
+            self.send_metrics(environment);
+        }
+        let disk = &mut *environment.disk;
+        let next_task = environment.is_engine_up.then(|| disk.tasks.advance(&mut disk.engine)).flatten();
+        for result in disk.tasks.take_results() {
+            self.send(ToServer::JobResult(result));
+        }
+        self.handle_outputs(environment);
+        let timeout = self.session.poll_timeout().map(|it| self.instant(it));
+        [timeout, next_task].into_iter().flatten().fold(self.next_pass.min(self.next_metrics), Instant::min)
+    }
+
+    fn handle_outputs(&mut self, environment: &mut Environment<'_>) {
+        while let Some(output) = self.session.poll_output() {
+            let disk = &mut *environment.disk;
+            match output {
+                Output::Hello => self.send_hello(environment),
+                Output::PersistSecret(_) if environment.is_disk_full => {}
+                Output::PersistSecret(secret) => disk.session_secret = Some(secret),
+                Output::PersistToken(token) => {
+                    let replaced = std::mem::replace(&mut disk.token, token);
+                    if self.presented_token == TokenChoice::Current {
+                        disk.previous_token = Some(replaced);
+                    }
+                    self.input(Input::TokenPersisted(Ok(())));
+                }
+                Output::Apply { state, adopt } => {
+                    self.received =
+                        Some(ReceivedState::next(self.received.as_ref(), Arc::from(state), adopt));
+                    if !environment.is_disk_full {
+                        disk.cache.clone_from(&self.received);
+                    }
+                    self.is_fresh = true;
+                    self.retries.retry_now();
+                    self.schedule_pass();
+                }
+                Output::ForwardPing(ping) => {
+                    self.input(Input::Pong(Pong {
+                        seq: ping.seq,
+                        t_us: ping.t_us,
+                        reconcile_lag_ms: Some(0),
+                    }));
+                }
+                Output::Request(frame) => match frame.body {
+                    ToAgent::Maintenance(request) => {
+                        let status = ToServer::MaintenanceStatus(request.status(self.replicas.as_deref()));
+                        self.input(Input::Send(Box::new(Frame::response(frame.id, status))));
+                    }
+                    request => disk.tasks.handle(request, &mut disk.engine),
+                },
+                Output::Event(Event::Online(_)) => {
+                    self.reporter.reset(Some(&self.hello_replicas));
+                    self.ingress = None;
+                    self.next_metrics = Instant::now();
+                    self.schedule_pass();
+                }
+                Output::Event(Event::Offline { .. }) => self.is_fresh = false,
+                Output::Event(_) | Output::Stopped => {}
+                Output::Connect(token) => {
+                    self.presented_token = token;
+                    self.io.push_back(output);
+                }
+                Output::Send(_) | Output::Ping | Output::Close { .. } | Output::Abort => {
+                    self.io.push_back(output)
+                }
+            }
+        }
+    }
+
+    fn send_hello(&mut self, environment: &Environment<'_>) {
+        self.hello_replicas = self.replicas.clone().unwrap_or_default();
+        let options = HelloOptions {
+            replicas: self.hello_replicas.clone(),
+            replicas_unknown: self.replicas.is_none(),
+            facts: Some(environment.facts()),
+            features: ["jobs", "maintenance", "netd", "nft", XATTRS, SERVICE_ADDRESSES]
+                .map(str::to_owned)
+                .into(),
+            ..HelloOptions::default()
+        };
+        self.input(Input::Hello(Box::new(hello(environment.machine, options))));
+    }
+
+    fn send_metrics(&mut self, environment: &Environment<'_>) {
+        self.next_metrics = Instant::now() + METRICS_INTERVAL;
+        self.metrics_sent += 1;
+        let free_bytes = if environment.is_disk_full { 0 } else { 50 << 30 };
+        let disk = DiskMetrics {
+            mount: "/".to_owned(),
+            total_bytes: 100 << 30,
+            free_bytes,
+            ..DiskMetrics::default()
+        };
+        let (up, facts) = (environment.is_engine_up, environment.facts().docker);
+        self.send(ToServer::Metrics(Box::new(Metrics {
+            seq: self.metrics_sent,
+            host: HostMetrics { disk: vec![disk], ..HostMetrics::default() },
+            engine: EngineMetrics { up, facts, ..EngineMetrics::default() },
+            ..Metrics::default()
+        })));
+    }
+
+    /// Observes and plans. It then runs the steps, or reports the result if there are none.
+    fn pass(&mut self, environment: &mut Environment<'_>) {
+        let (now, engine) = (self.now(), &environment.disk.engine);
+        let mut actual =
+            if environment.is_engine_up { engine.actual.clone() } else { Actual::unknown(ENGINE_ERROR) };
+        self.crashes.observe(now, &actual);
+        let target = self.target(&mut actual);
+        let plan = target
+            .as_ref()
+            .map(|(state, allowed)| reconcile::plan(state, &actual, allowed, &self.retries, now));
+        let plan = plan.unwrap_or_default();
+        self.retries.retain(|item| plan.mentions(item));
+        self.served = target.map(|it| it.0);
+        let (retries, crashes) = (&self.retries, &self.crashes);
+        let desired = self.served.as_deref();
+        self.replicas =
+            reports(&ReportContext { desired, actual: &actual, plan: &plan, retries, crashes, now });
+        if let Some(status) = self.replicas.as_ref().and_then(|it| self.reporter.changes(it, |_| false)) {
+            self.send(ToServer::ReplicaStatus(status));
+        }
+        let retry =
+            self.retries.next_retry().map(|it| self.instant(it).max(Instant::now() + MIN_RETRY_DELAY));
+        self.next_pass = retry.into_iter().fold(Instant::now() + RECONCILE_INTERVAL, Instant::min);
+        let Some(state) = self.served.clone() else { return };
+        self.report_ingress(&state);
+        if !plan.is_idle() {
+            self.execute(plan, &state, environment);
+            self.schedule_pass();
+        } else if self.is_fresh {
+            self.report_settled(&plan, &state, &actual);
+        }
+    }
+
+    /// The received state with the unclaimed replicas that still exist, and what it permits.
+    fn target(&self, actual: &mut Actual) -> Option<(Arc<DesiredState>, AllowedActions)> {
+        let received = self.received.as_ref()?;
+        let (state, unclaimed) =
+            received.unclaimed.as_ref().map_or((received.state.clone(), BTreeSet::new()), |it| {
+                let adopted =
+                    with_unclaimed(&received.state, it, actual.containers.known().map(Vec::as_slice), |_| {
+                        false
+                    });
+                reserve_unclaimed_subnets(&adopted, &received.state, actual, MAX_USED_SUBNETS);
+                (Arc::new(adopted.state), adopted.unclaimed)
+            });
+        let (fresh, adopt) = (self.is_fresh, received.adopt || state.adopt);
+        let allowed = AllowedActions { fresh, adopt, removals: state.removals, unclaimed };
+        Some((state, allowed))
+    }
+
+    fn execute(&mut self, plan: Plan, state: &DesiredState, environment: &mut Environment<'_>) {
+        let mut apply = |action: &Action| match action {
+            Action::PullImage { .. } | Action::CreateVolume { .. } | Action::CreateContainer { .. }
+                if environment.is_disk_full =>
+            {
+                Err("no space left on device".to_owned())
+            }
+            _ => environment.disk.engine.apply(action, state),
+        };
+        let mut run = Run::new(plan);
+        for phase in Phase::ALL {
+            while let Some(step) = run.next(phase, |_| true) {
+                let outcome = step.actions.iter().try_for_each(&mut apply);
+                run.end(&step.item, outcome.is_ok());
+                let outcome = outcome.map_err(|text| StepError { text, kind: StepErrorKind::Retry });
+                self.retries.end(self.now(), &step.item, outcome);
+            }
+        }
+    }
+
+    /// The proxy gets no requests, so a canary waits for approval.
+    fn report_ingress(&mut self, state: &DesiredState) {
+        let routes = state.ingress.iter().flat_map(|it| &it.routes);
+        let upstreams =
+            routes.flat_map(|it| it.upstreams.iter().chain(it.canary.iter().flat_map(|it| &it.upstreams)));
+        let backends = upstreams.map(|it| it.replica_id.clone()).collect();
+        let status = IngressStatus { backends, access_rules: true, canaries: Some([].into()) };
+        if self.ingress.replace(status.clone()).as_ref() != Some(&status) {
+            self.send(ToServer::IngressStatus(status));
+        }
+    }
+
+    fn report_settled(&mut self, plan: &Plan, state: &DesiredState, actual: &Actual) {
+        let Some(received) = &self.received else { return };
+        let pass = Pass {
+            state,
+            items: plan.items(&self.retries, self.now()),
+            engine_error: actual.containers.known().is_none().then(|| ENGINE_ERROR.to_owned()),
+            firewall_error: None,
+            netd_error: None,
+            refused_removals: plan.refused.any(),
+            selftest: NetSelftest { dns_ok: true, docker_firewall_ok: true, firewall_ok: true },
+            used_subnets: actual.used_subnets.known().cloned(),
+            orphaned_volumes: reconcile::volumes::orphaned(&received.state, actual, MAX_ORPHANED_VOLUMES),
+            inventory: reconcile::takeover::inventory(state, actual),
+            duration_ms: 1,
+        };
+        if let Some(applied) = self.reporter.applied(pass) {
+            self.send(ToServer::StateApplied(applied));
+        }
+    }
+}

@@ -1,0 +1,397 @@
+//! A model of Docker: containers that behave as their image's tag says, restart policies, health checks, and volumes
+//! with the rows that a database has acknowledged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use host_proto::DesiredState;
+use host_proto::desired::{DesiredRun, HealthCheck, ReplicaSpec, RestartPolicy};
+use host_proto::inventory::{ComposeService, ForeignContainer, StorageMount};
+use host_proto::report::HealthState;
+use reconcile::executor::{Executor, known};
+use reconcile::{Action, Actual, Container, ContainerState, Details};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::Instant;
+
+/// Where a database keeps its rows.
+pub const DATA_PATH: &str = "/var/lib/postgresql/data";
+const JOB_DURATION: Duration = Duration::from_secs(3);
+const MIN_RESTART_DELAY: Duration = Duration::from_millis(100);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(60);
+/// A run of this length resets the restart delay.
+const STABLE_RUN: Duration = Duration::from_secs(10);
+
+/// Rows, each named by its host and its time.
+pub type Rows = BTreeSet<(String, Instant)>;
+
+/// How an image behaves. Any other tag than these is good.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Behavior {
+    Good,
+    /// `slow` needs 13 seconds to start.
+    Slow,
+    /// `crash`, `crash-6s` and `crash-2m` exit with an error after this long.
+    Crashes(Duration),
+    /// `unhealthy` fails its health check, if it has one.
+    Unhealthy,
+    /// `missing` cannot be pulled.
+    Missing,
+}
+
+impl Behavior {
+    pub fn of(image: &str) -> Self {
+        match image.rsplit(':').next() {
+            Some("slow") => Self::Slow,
+            Some("crash") => Self::Crashes(Duration::from_millis(200)),
+            Some("crash-6s") => Self::Crashes(Duration::from_secs(6)),
+            Some("crash-2m") => Self::Crashes(Duration::from_secs(120)),
+            Some("unhealthy") => Self::Unhealthy,
+            Some("missing") => Self::Missing,
+            _ => Self::Good,
+        }
+    }
+
+    pub fn is_good(self) -> bool {
+        matches!(self, Self::Good | Self::Slow)
+    }
+
+    /// Whether it passes a health check at some time.
+    pub fn can_start(self) -> bool {
+        self.is_good() || matches!(self, Self::Crashes(after) if after > self.startup())
+    }
+
+    fn startup(self) -> Duration {
+        Duration::from_secs(if self == Self::Slow { 13 } else { 1 })
+    }
+}
+
+/// Something that happened on a host.
+#[derive(Debug, Clone)]
+pub enum Event {
+    /// A database acknowledged a row, and can read `rows`. Without a volume, it has none.
+    Wrote { spec: Box<ReplicaSpec>, volume: Option<String>, rows: Rows },
+    /// The agent started a database on a volume that another container has open.
+    SecondWriter { volume: String, container: String },
+    /// The agent stopped a container that worked.
+    Stopped(Box<ReplicaSpec>),
+    /// A job's container started.
+    JobStarted(Box<ReplicaSpec>),
+    /// The agent deleted a volume that a database has written to.
+    Deleted(String),
+}
+
+/// The ground truth about a managed container.
+#[derive(Debug, Clone)]
+pub struct Process {
+    pub spec: ReplicaSpec,
+    pub behavior: Behavior,
+    /// Whether it answers requests now.
+    pub is_working: bool,
+    pub restarts: u64,
+    /// The volume at [`DATA_PATH`].
+    pub volume: Option<String>,
+    /// When it last started or crashed.
+    since: Instant,
+    restart_delay: Duration,
+}
+
+impl Process {
+    pub fn is_database(&self) -> bool {
+        self.spec.image.reference.contains("postgres") && !self.is_job()
+    }
+
+    pub fn is_job(&self) -> bool {
+        self.spec.desired == DesiredRun::Job
+    }
+
+    pub fn has_health_check(&self) -> bool {
+        !matches!(self.spec.health.check, HealthCheck::None | HealthCheck::Disabled)
+    }
+
+    /// How long it runs, and its exit code.
+    fn exit(&self) -> Option<(Duration, i64)> {
+        match self.behavior {
+            Behavior::Crashes(after) if !self.is_job() || after < JOB_DURATION => Some((after, 1)),
+            _ => self.is_job().then_some((JOB_DURATION, 0)),
+        }
+    }
+
+    /// How long after a start its health is settled, and the result.
+    fn verdict(&self) -> (Duration, HealthState) {
+        let health = &self.spec.health;
+        let failing = health.start_period_ms + health.interval_ms * u64::from(health.retries);
+        match (self.has_health_check(), self.behavior) {
+            (false, behavior) => (behavior.startup(), HealthState::None),
+            (true, Behavior::Unhealthy) => (Duration::from_millis(failing), HealthState::Unhealthy),
+            (true, behavior) => (behavior.startup(), HealthState::Healthy),
+        }
+    }
+
+    fn start(&mut self, container: &mut Container, wall_clock: fn() -> String) {
+        self.since = Instant::now();
+        container.state = ContainerState::Running;
+        let started_at = Some(wall_clock());
+        container.details = Some(Details { started_at, restarts: self.restarts, ..Details::default() });
+    }
+
+    /// Applies what is due, and returns the time of the next change.
+    fn advance(&mut self, container: &mut Container, wall_clock: fn() -> String) -> Option<Instant> {
+        if container.state == ContainerState::Restarting && self.since.elapsed() >= self.restart_delay {
+            self.restarts += 1;
+            self.start(container, wall_clock);
+        }
+        let has_ended = |it: &(Duration, i64)| self.since.elapsed() >= it.0;
+        if let Some((run, code)) =
+            self.exit().filter(has_ended).filter(|_| container.state == ContainerState::Running)
+        {
+            let restarts = code != 0 && !self.is_job() && self.spec.restart.policy != RestartPolicy::No;
+            container.state = if restarts { ContainerState::Restarting } else { ContainerState::Exited };
+            container.details.get_or_insert_default().exit_code = Some(code);
+            let delay = if run >= STABLE_RUN { Duration::ZERO } else { self.restart_delay * 2 };
+            self.restart_delay = delay.clamp(MIN_RESTART_DELAY, MAX_RESTART_DELAY);
+            self.since = Instant::now();
+        }
+        let (settles_after, health) = self.verdict();
+        let is_settled = self.since.elapsed() >= settles_after;
+        self.is_working =
+            container.state == ContainerState::Running && is_settled && health != HealthState::Unhealthy;
+        container.health =
+            if is_settled || !self.has_health_check() { health } else { HealthState::Starting };
+        let next = match container.state {
+            ContainerState::Restarting => Some(self.restart_delay),
+            ContainerState::Running => {
+                self.exit().map(|it| it.0).into_iter().chain((!is_settled).then_some(settles_after)).min()
+            }
+            _ => None,
+        };
+        next.map(|it| self.since + it)
+    }
+}
+
+/// A host's engine. A clone is a snapshot of its disk.
+#[derive(Debug, Clone)]
+pub struct Engine {
+    pub(super) actual: Actual,
+    /// By container ID.
+    pub processes: BTreeMap<String, Process>,
+    /// By volume name.
+    pub(super) rows: BTreeMap<String, Rows>,
+    /// The volumes that a database has written to, unlike an unfinished restore's.
+    written: BTreeSet<String>,
+    /// The containers that start when the engine does.
+    halted: BTreeSet<String>,
+    next_id: u32,
+    host: String,
+    events: UnboundedSender<(String, Event)>,
+    wall_clock: fn() -> String,
+}
+
+impl Engine {
+    pub(super) fn new(
+        host: &str,
+        events: UnboundedSender<(String, Event)>,
+        wall_clock: fn() -> String,
+    ) -> Self {
+        Self {
+            actual: Actual::empty(),
+            processes: BTreeMap::new(),
+            rows: BTreeMap::new(),
+            written: BTreeSet::new(),
+            halted: BTreeSet::new(),
+            next_id: 0,
+            host: host.to_owned(),
+            events,
+            wall_clock,
+        }
+    }
+
+    pub(super) fn emit(&self, event: Event) {
+        let _ = self.events.send((self.host.clone(), event));
+    }
+
+    pub(super) fn containers(&self) -> &[Container] {
+        self.actual.containers.known().expect("the model knows its containers")
+    }
+
+    /// The volumes that Muster created.
+    pub fn volumes(&self) -> impl Iterator<Item = &String> {
+        self.actual.volumes.known().into_iter().flat_map(|it| it.managed.values())
+    }
+
+    /// The containers that have or are about to have a process.
+    pub fn active(&self) -> impl Iterator<Item = &Process> {
+        self.containers().iter().filter(|it| it.is_active()).map(|it| &self.processes[&it.id])
+    }
+
+    /// Whether a container that Muster does not manage has the volume open.
+    pub fn has_foreign_writer(&self, volume: &str) -> bool {
+        self.foreign_volumes().any(|it| it == volume)
+    }
+
+    /// The volumes that containers of Docker Compose have open.
+    pub fn foreign_volumes(&self) -> impl Iterator<Item = &String> {
+        let mounts = self.actual.foreign.iter().filter(|it| it.running).flat_map(|it| &it.mounts);
+        mounts.filter_map(|it| it.storage.volume.as_ref())
+    }
+
+    /// Lets processes change and databases write, and returns the time of the next change.
+    pub(super) fn advance(&mut self) -> Option<Instant> {
+        let containers = known(&mut self.actual.containers).iter_mut();
+        let advance = |it: &mut Container| self.processes.get_mut(&it.id)?.advance(it, self.wall_clock);
+        containers.filter_map(advance).min()
+    }
+
+    /// Has each working database acknowledge a row.
+    pub(super) fn write_rows(&mut self) {
+        for process in self.processes.values().filter(|it| it.is_working && it.is_database()) {
+            let rows = process.volume.as_ref().map(|volume| {
+                self.written.insert(volume.clone());
+                let rows = self.rows.entry(volume.clone()).or_default();
+                rows.insert((self.host.clone(), Instant::now()));
+                rows.clone()
+            });
+            let (spec, volume) = (Box::new(process.spec.clone()), process.volume.clone());
+            self.emit(Event::Wrote { spec, volume, rows: rows.unwrap_or_default() });
+        }
+    }
+
+    pub(super) fn apply(&mut self, action: &Action, desired: &DesiredState) -> Result<(), String> {
+        if matches!(action, Action::PullImage { image } if Behavior::of(image) == Behavior::Missing) {
+            return Err("pull: manifest unknown".to_owned());
+        }
+        Executor { desired, actual: &mut self.actual, next_id: &mut self.next_id }.apply(action)?;
+        match action {
+            Action::CreateContainer { replica, .. } => {
+                self.add_process(desired.replicas.iter().find(|it| it.replica_id == *replica).unwrap());
+            }
+            Action::Start { container } => {
+                let id = self.containers().iter().find(|it| it.id == *container || it.name == *container);
+                let id = id.unwrap().id.clone();
+                self.check_writers(&id);
+                self.start(&id);
+            }
+            Action::Stop { container, .. } | Action::Kill { container } => {
+                let process = self.processes.get_mut(container).unwrap();
+                if std::mem::take(&mut process.is_working) {
+                    let spec = Box::new(process.spec.clone());
+                    self.emit(Event::Stopped(spec));
+                }
+            }
+            Action::RemoveContainer { container, .. } => drop(self.processes.remove(container)),
+            Action::DeleteVolume { name } => {
+                self.rows.remove(name);
+                if self.written.remove(name) {
+                    self.emit(Event::Deleted(name.clone()));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn add_process(&mut self, spec: &ReplicaSpec) {
+        let container = known(&mut self.actual.containers).last_mut().unwrap();
+        container.volumes = container.mounts.iter().filter_map(|it| it.storage.volume.clone()).collect();
+        container.details = Some(Details::default());
+        let data = container.mounts.iter().find(|it| it.target == DATA_PATH);
+        let process = Process {
+            spec: spec.clone(),
+            behavior: Behavior::of(&spec.image.reference),
+            is_working: false,
+            restarts: 0,
+            volume: data.and_then(|it| it.storage.volume.clone()),
+            since: Instant::now(),
+            restart_delay: Duration::ZERO,
+        };
+        self.processes.insert(container.id.clone(), process);
+    }
+
+    fn check_writers(&self, id: &str) {
+        let process = &self.processes[id];
+        let Some(volume) = process.volume.clone().filter(|_| process.is_database()) else { return };
+        let writers = self.active().filter(|it| it.is_database() && it.volume == process.volume);
+        if writers.count() > 1 || self.has_foreign_writer(&volume) {
+            self.emit(Event::SecondWriter { volume, container: process.spec.name.clone() });
+        }
+    }
+
+    /// `docker start`, which resets the restart count.
+    pub(super) fn start(&mut self, id: &str) {
+        let container = known(&mut self.actual.containers).iter_mut().find(|it| it.id == id);
+        if let Some((container, process)) = container.zip(self.processes.get_mut(id)) {
+            process.restarts = 0;
+            process.start(container, self.wall_clock);
+        }
+    }
+
+    /// Ends the processes that match, and returns their containers' IDs.
+    pub(super) fn interrupt(
+        &mut self,
+        state: ContainerState,
+        matches: impl Fn(&Container) -> bool,
+    ) -> Vec<String> {
+        let containers = known(&mut self.actual.containers).iter_mut();
+        let interrupt = |container: &mut Container| {
+            container.state = state;
+            container.details.get_or_insert_default().exit_code = Some(137);
+            self.processes.get_mut(&container.id).unwrap().is_working = false;
+            container.id.clone()
+        };
+        containers.filter(|it| it.is_active() && matches(it)).map(interrupt).collect()
+    }
+
+    /// Stops the daemon, and with it every container.
+    pub(super) fn halt(&mut self) {
+        let stopped = self.interrupt(ContainerState::Exited, |_| true);
+        self.halted.extend(stopped.into_iter().filter(|id| !self.processes[id].is_job()));
+    }
+
+    pub(super) fn boot(&mut self) {
+        std::mem::take(&mut self.halted).iter().for_each(|id| self.start(id));
+    }
+
+    /// `docker stop` for a project's containers.
+    pub fn stop_project(&mut self, project: &str) {
+        self.interrupt(ContainerState::Exited, |it| it.title.split('/').next() == Some(project));
+    }
+
+    /// `docker volume prune --all`, for the volumes that Muster created. Returns the removed volumes.
+    pub fn prune_volumes(&mut self) -> Vec<String> {
+        let is_mounted = |name: &String| self.containers().iter().any(|it| it.volumes.contains(name));
+        let unused: Vec<_> =
+            self.volumes().filter(|it| !is_mounted(it) && !self.has_foreign_writer(it)).cloned().collect();
+        known(&mut self.actual.volumes).managed.retain(|_, name| !unused.contains(name));
+        self.rows.retain(|name, _| !unused.contains(name));
+        self.written.retain(|name| !unused.contains(name));
+        unused
+    }
+
+    /// `docker compose up` of a database on this volume. It writes one row, and returns all that it can read.
+    pub fn compose_up(&mut self, project: &str, volume: &str) -> Rows {
+        if self.volumes().all(|it| it != volume) {
+            known(&mut self.actual.volumes).foreign.insert(volume.to_owned());
+        }
+        let storage = host_proto::inventory::Storage::volume(volume, None);
+        self.actual.foreign = vec![ForeignContainer {
+            id: "f".repeat(64),
+            name: format!("{project}-db-1"),
+            image: "postgres:good".to_owned(),
+            running: true,
+            compose: Some(ComposeService {
+                project: project.to_owned(),
+                service: "db".to_owned(),
+                number: 1,
+                directory: format!("/srv/{project}"),
+                restart: "always".to_owned(),
+            }),
+            mounts: vec![StorageMount { storage, target: DATA_PATH.to_owned(), read_only: false }],
+        }];
+        let rows = self.rows.entry(volume.to_owned()).or_default();
+        rows.insert((self.host.clone(), Instant::now()));
+        rows.clone()
+    }
+
+    pub fn compose_down(&mut self) {
+        self.actual.foreign.clear();
+    }
+}

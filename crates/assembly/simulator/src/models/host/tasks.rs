@@ -1,0 +1,173 @@
+//! Jobs, backups and restores. Each runs once, and its result is sent whenever the server repeats the request.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use host_proto::ToAgent;
+use host_proto::id::{ReplicaId, TaskId};
+use host_proto::task::backup::{Backup, BackupLocation, RestoreItem};
+use host_proto::task::{JobKind, Outcome, Status, TaskResult};
+use reconcile::ContainerState;
+use tokio::time::Instant;
+
+use super::engine::{Engine, Event, Rows};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const COPY_DURATION: Duration = Duration::from_secs(5);
+/// How long a restore waits for the reconciler to create its volume.
+const VOLUME_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The part of a task that needs the server's backup endpoint.
+#[derive(Debug, Clone)]
+pub(super) enum Transfer {
+    Upload { backup_id: String, rows: Rows },
+    Download(Vec<RestoreItem>),
+}
+
+#[derive(Debug, Clone)]
+struct Task {
+    work: JobKind,
+    received_at: Instant,
+    /// The job's container, or those that a backup has stopped. `None` until it begins.
+    containers: Option<Vec<String>>,
+    transfer: Option<Transfer>,
+    outcome: Option<Outcome>,
+    is_sent: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Tasks(BTreeMap<TaskId, Task>);
+
+impl Tasks {
+    pub(super) fn handle(&mut self, request: ToAgent, engine: &mut Engine) {
+        match request {
+            ToAgent::Job(job) => {
+                let (work, received_at) = (job.work, Instant::now());
+                let new = Task {
+                    work,
+                    received_at,
+                    containers: None,
+                    transfer: None,
+                    outcome: None,
+                    is_sent: false,
+                };
+                self.0.entry(job.id).or_insert(new).is_sent = false;
+            }
+            ToAgent::JobCancel(task) => {
+                if let Some(task) = self.0.get_mut(&task.id) {
+                    task.end(Outcome::new(Status::Cancelled, "cancelled"), engine);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A stream does not survive a restart of the agent.
+    pub(super) fn abandon_transfers(&mut self, engine: &mut Engine) {
+        for task in
+            self.0.values_mut().filter(|it| matches!(it.work, JobKind::Backup(_) | JobKind::Restore { .. }))
+        {
+            task.end(Outcome::new(Status::Lost, "the host agent restarted meanwhile; try again"), engine);
+        }
+    }
+
+    /// Returns when to call it again.
+    pub(super) fn advance(&mut self, engine: &mut Engine) -> Option<Instant> {
+        let mut next = None;
+        for task in self.0.values_mut().filter(|it| it.outcome.is_none() && it.transfer.is_none()) {
+            let outcome = match task.work.clone() {
+                JobKind::PreDeploy { replica_id }
+                | JobKind::Cron { replica_id }
+                | JobKind::OneOff { replica_id } => task.run_container(&replica_id, engine),
+                JobKind::Backup(backup) => task.back_up(backup, engine).err().map(Outcome::failed),
+                JobKind::Restore { items } => task.restore(items, engine).err().map(Outcome::failed),
+                JobKind::Unknown => Some(Outcome::failed("unknown job")),
+            };
+            outcome.into_iter().for_each(|it| task.end(it, engine));
+            next = Some(Instant::now() + POLL_INTERVAL);
+        }
+        next
+    }
+
+    pub(super) fn next_transfer(&self) -> Option<(TaskId, Transfer)> {
+        self.0.iter().find_map(|(id, task)| Some((id.clone(), task.transfer.clone()?)))
+    }
+
+    pub(super) fn finish(&mut self, id: &TaskId, outcome: Outcome, engine: &mut Engine) {
+        self.0.get_mut(id).into_iter().for_each(|it| it.end(outcome.clone(), engine));
+    }
+
+    pub(super) fn take_results(&mut self) -> Vec<TaskResult> {
+        let result = |(id, task): (&TaskId, &mut Task)| {
+            let outcome = task.outcome.clone()?;
+            task.is_sent = true;
+            Some(TaskResult { id: id.clone(), log_size: 0, outcome })
+        };
+        self.0.iter_mut().filter(|it| !it.1.is_sent).filter_map(result).collect()
+    }
+}
+
+impl Task {
+    fn end(&mut self, outcome: Outcome, engine: &mut Engine) {
+        self.outcome.get_or_insert(outcome);
+        self.transfer = None;
+        let is_paused = |id: &String| {
+            engine.containers().iter().any(|it| it.id == *id && it.state == ContainerState::Paused)
+        };
+        let paused: Vec<_> = self.containers.take().into_iter().flatten().filter(is_paused).collect();
+        paused.iter().for_each(|id| engine.start(id));
+    }
+
+    fn run_container(&mut self, replica: &ReplicaId, engine: &mut Engine) -> Option<Outcome> {
+        let mut containers = engine.containers().iter().filter(|it| it.replica_id == *replica);
+        let found = containers.find(|it| self.containers.as_ref().is_none_or(|ids| ids.contains(&it.id)));
+        let Some(container) = found.cloned() else {
+            return Some(Outcome::new(Status::Lost, "its container was removed before the result was known"));
+        };
+        if container.state == ContainerState::Created {
+            engine.start(&container.id);
+            engine.emit(Event::JobStarted(Box::new(engine.processes[&container.id].spec.clone())));
+            self.containers = Some(vec![container.id]);
+        }
+        let exit_code = container.details?.exit_code;
+        let outcome =
+            if exit_code? == 0 { Outcome::default() } else { Outcome::failed("it exited with an error") };
+        Some(Outcome { exit_code, ..outcome })
+    }
+
+    fn back_up(&mut self, backup: Backup, engine: &mut Engine) -> Result<(), &'static str> {
+        let BackupLocation::Volume(volume) = &backup.source else {
+            return Err("the dump command was not found");
+        };
+        if backup.stop && engine.has_foreign_writer(volume) {
+            return Err("a container uses the volume and is not a replica");
+        }
+        // The reconciler leaves a paused container alone, so the real agent reports these as paused too.
+        self.containers.get_or_insert_with(|| {
+            engine.interrupt(ContainerState::Paused, |it| backup.stop && it.volumes.contains(volume))
+        });
+        if self.received_at.elapsed() >= COPY_DURATION {
+            let rows = engine.rows.get(volume).cloned().ok_or("the volume is empty")?;
+            self.transfer = Some(Transfer::Upload { backup_id: backup.backup_id, rows });
+        }
+        Ok(())
+    }
+
+    fn restore(&mut self, items: Vec<RestoreItem>, engine: &Engine) -> Result<(), &'static str> {
+        for item in &items {
+            let Some(BackupLocation::Volume(volume)) = &item.into else { continue };
+            if !engine.volumes().any(|it| it == volume) {
+                return (self.received_at.elapsed() < VOLUME_TIMEOUT)
+                    .then_some(())
+                    .ok_or("the volume was not created");
+            }
+            if engine.rows.contains_key(volume) {
+                return Err("the volume is not a new, empty volume");
+            }
+        }
+        if self.received_at.elapsed() >= COPY_DURATION {
+            self.transfer = Some(Transfer::Download(items));
+        }
+        Ok(())
+    }
+}

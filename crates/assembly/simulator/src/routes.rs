@@ -1,0 +1,72 @@
+//! The write routes of the API, and the reason for each one that no operation calls.
+
+use std::sync::LazyLock;
+
+use serde_json::Value;
+
+/// Whole routes or path prefixes, and why the simulation leaves their write routes out.
+pub const EXEMPT: &[(&str, &str)] = &[
+    ("/agent-binaries", NO_PROGRAMS),
+    ("/host-upgrades", NO_PROGRAMS),
+    ("/packages", NO_PROGRAMS),
+    ("/projects/{project}/builds", NO_IMAGES),
+    ("/projects/{project}/image-updates", NO_IMAGES),
+    ("/images", NO_IMAGES),
+    ("/registr", NO_IMAGES),
+    ("/blobs", "the model engine has no files to upload"),
+    ("/domain", NO_TRAFFIC),
+    ("/ingress", NO_TRAFFIC),
+    ("/mesh", NO_TRAFFIC),
+    ("/app-telemetry", NO_TRAFFIC),
+    ("/backup-targets", "they need an S3 service; backups go to the server"),
+    ("/session", SIGN_IN),
+    ("/sign-in", SIGN_IN),
+    ("/users", SIGN_IN),
+    ("/api-tokens", SIGN_IN),
+    ("/trust", NO_CREDENTIALS),
+    ("/tokens/{id}/rotate", NO_CREDENTIALS),
+    ("/connections", NO_CREDENTIALS),
+    ("/agents/{uid}/custom-messages", NO_EFFECT),
+    ("/backup-key", NO_EFFECT),
+    ("/configs/diff", NO_EFFECT),
+    ("/views", NO_EFFECT),
+    ("DELETE /agents/{uid}", "it has the effect of POST /agents/forget"),
+    ("PUT /agents/{uid}/labels", "it has the effect of POST /labels"),
+    ("DELETE /config-secrets/{name}", SAME_CONFIGS),
+    ("POST /configs/import", SAME_CONFIGS),
+    ("DELETE /configs/{name}", SAME_CONFIGS),
+    ("PATCH /configs/{name}", NO_EFFECT),
+    ("DELETE /hosts/{host}", SAME_HOSTS),
+    ("DELETE /hosts/{host}/plan", SAME_HOSTS),
+    ("/join-tokens", SAME_HOSTS),
+    ("/sources/{name}/hook", "it starts the same sync as the sync route"),
+];
+const NO_PROGRAMS: &str = "the models have no program to replace";
+const NO_IMAGES: &str = "the model engine has no builder or registry";
+const NO_TRAFFIC: &str = "the model hosts carry no network traffic";
+const SIGN_IN: &str = "every run has the same three users";
+const NO_CREDENTIALS: &str = "the model agents keep the connection that they started with";
+const SAME_CONFIGS: &str = "every run has the same configurations and secrets";
+const SAME_HOSTS: &str = "every run has the same three hosts";
+const NO_EFFECT: &str = "it changes nothing that runs";
+
+/// Every write route, such as `POST /holds/{id}/release`.
+pub static WRITE_ROUTES: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let document: Value = serde_json::from_str(include_str!("../../../../docs/api/openapi.json")).unwrap();
+    let routes = document["paths"].as_object().unwrap().iter().flat_map(|(path, methods)| {
+        let writes = methods.as_object().unwrap().keys().filter(|method| *method != "get");
+        writes.map(move |method| format!("{} {}", method.to_uppercase(), path.trim_start_matches("/api/v1")))
+    });
+    routes.collect()
+});
+
+/// The route of a request. A literal segment takes precedence over a parameter.
+pub(crate) fn find(method: &str, path: &str) -> Option<String> {
+    let request = format!("{method} {}", path.split('?').next()?);
+    let is_match = |route: &&String| {
+        let mut pairs = route.split('/').zip(request.split('/'));
+        route.split('/').count() == request.split('/').count()
+            && pairs.all(|(a, b)| a == b || a.starts_with('{'))
+    };
+    WRITE_ROUTES.iter().filter(is_match).min_by_key(|route| route.matches('{').count()).cloned()
+}

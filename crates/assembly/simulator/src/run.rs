@@ -1,0 +1,109 @@
+//! Plays one script. A process plays only one, so that global state cannot carry over.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use server_base::simulation::Simulation;
+use tokio::time::Instant;
+
+use crate::script::Script;
+use crate::violation::{Invariant, Violation, Violations};
+use crate::world::World;
+use crate::{alerts, routes};
+
+/// The longest that an operation may take.
+const STEP_LIMIT: Duration = Duration::from_hours(2);
+/// The time in which everything must converge after the last step.
+const RECOVERY_LIMIT: Duration = Duration::from_mins(45);
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(30);
+/// The wall clock at the start of every run: 2027-01-04, 02:50 UTC.
+const START: i64 = 1_799_031_000;
+
+/// When the run began, and whether its trace is printed.
+static TRACE: OnceLock<(Instant, bool)> = OnceLock::new();
+static DIGEST: AtomicU64 = AtomicU64::new(0);
+
+/// The result of a run.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outcome {
+    pub violation: Option<Violation>,
+    /// The number of steps that were played.
+    pub steps: usize,
+    pub simulated_millis: u64,
+    /// The write routes that succeeded.
+    pub routes: BTreeSet<String>,
+    /// A hash of every traced event and its time. Two runs of one script have the same.
+    pub digest: u64,
+}
+
+/// Adds a line to the trace.
+#[expect(clippy::print_stderr, reason = "the trace is for a person")]
+pub(crate) fn trace(line: std::fmt::Arguments<'_>) {
+    let Some((since, is_printed)) = TRACE.get() else { return };
+    let line = format!("{:9.3} {line}", since.elapsed().as_secs_f64());
+    let hash =
+        BuildHasherDefault::<DefaultHasher>::default().hash_one((DIGEST.load(Ordering::Relaxed), &line));
+    DIGEST.store(hash, Ordering::Relaxed);
+    if *is_printed {
+        eprintln!("{line}");
+    }
+}
+
+/// Plays a script, then ends all faults and waits for everything to converge.
+pub fn play(script: &Script, is_traced: bool) -> Outcome {
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let violations = Violations::default();
+    let reporter = violations.clone();
+    // The server survives a panic in a task, so it would otherwise go unnoticed.
+    std::panic::set_hook(Box::new(move |panic| {
+        let place = panic.location().map(|it| format!("panic in {}", it.file())).unwrap_or_default();
+        reporter.report(Invariant::NoCrash, &place, panic.to_string());
+    }));
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    let mut outcome = Outcome::default();
+    let run = async {
+        Simulation::install(time::OffsetDateTime::from_unix_timestamp(START).unwrap(), script.seed);
+        TRACE.get_or_init(|| (Instant::now(), is_traced));
+        play_steps(script, &violations, &mut outcome).await;
+    };
+    let local = tokio::task::LocalSet::new();
+    let _ =
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| local.block_on(&runtime, Box::pin(run))));
+    drop(local);
+    runtime.shutdown_background();
+    Outcome { violation: violations.first(), digest: DIGEST.load(Ordering::Relaxed), ..outcome }
+}
+
+async fn play_steps(script: &Script, violations: &Violations, outcome: &mut Outcome) {
+    let started_at = Instant::now();
+    let mut world = World::start(script.seed, violations.clone()).await;
+    world.faults.snapshots.push(world.server.copy_data());
+    for step in script.steps.iter().take_while(|_| violations.first().is_none()) {
+        trace(format_args!("> {step}"));
+        if tokio::time::timeout(STEP_LIMIT, (step.operation.run)(&mut world, &step.arguments)).await.is_err()
+        {
+            violations.report(Invariant::Convergence, "a command waits for ever", step.to_string());
+        }
+        alerts::note_breakages(&mut world);
+        outcome.steps += 1;
+    }
+    outcome.routes =
+        world.api.writes.borrow().iter().filter_map(|(method, path)| routes::find(method, path)).collect();
+    trace(format_args!("> recovery"));
+    let deadline = Instant::now() + RECOVERY_LIMIT;
+    while violations.first().is_none() {
+        let pending = world.recover().await;
+        let Some(first) = pending.first() else { break };
+        if Instant::now() >= deadline {
+            let check = first.split(':').next().unwrap_or_default();
+            violations.report(Invariant::Convergence, check, pending.join("; "));
+        }
+        world.wait(RECOVERY_INTERVAL).await;
+    }
+    outcome.simulated_millis = u64::try_from(started_at.elapsed().as_millis()).unwrap();
+}

@@ -1,0 +1,142 @@
+//! Git: each project and each team's configurations can also be changed by a push.
+
+use serde_json::{Value, json};
+use testkit::git::{Repository, TOKEN};
+
+use crate::operation::{Arguments, Operation};
+use crate::world::World;
+use crate::{fleet, hosting};
+
+const SOURCES: &[&str] = &["a-shop", "b-blog", "a-base", "b-base"];
+const COMPOSE_VARIANTS: &[&str] = &[
+    "good",
+    "good2",
+    "good3",
+    "crash",
+    "crash-2m",
+    "unhealthy",
+    "missing",
+    "upgraded",
+    "renamed-service",
+    "renamed-volume",
+    "docker-name",
+    "moved-mount",
+    "no-volume",
+    "two-replicas",
+];
+
+/// One repository with a directory for each source, created by the first push.
+#[derive(Default)]
+pub(crate) struct Model {
+    repository: Option<Repository>,
+}
+
+static OPERATIONS: [Operation; 5] = [
+    Operation {
+        name: "push-project",
+        feature: "git",
+        weight: 4,
+        routes: &["PUT /sources/{name}", "POST /sources/{name}/sync"],
+        arguments: &[&["a-shop", "b-blog"], COMPOSE_VARIANTS],
+        run: |world, arguments| {
+            let files = vec![("compose.yaml".to_owned(), hosting::compose_text(arguments[0], arguments[1]))];
+            Box::pin(push(world, arguments[0], files))
+        },
+    },
+    Operation {
+        name: "push-config",
+        feature: "git",
+        weight: 3,
+        routes: &["PUT /sources/{name}", "POST /sources/{name}/sync"],
+        arguments: &[&["a-base", "b-base"], fleet::VARIANTS],
+        run: |world, arguments| {
+            let (config, text) = (arguments[0], fleet::config_text(world, arguments[0], arguments[1]));
+            let files = vec![
+                ("muster.yaml".to_owned(), fleet::manifest(&[config])),
+                (format!("{config}.yaml"), text),
+            ];
+            Box::pin(push(world, config, files))
+        },
+    },
+    Operation {
+        name: "sync-source",
+        feature: "git",
+        weight: 1,
+        routes: &["POST /sources/{name}/sync"],
+        arguments: &[SOURCES],
+        run: |world, arguments| {
+            fleet::retry(world, arguments[0]);
+            Box::pin(call(world, "POST", format!("/sources/{}/sync", arguments[0])))
+        },
+    },
+    Operation {
+        name: "answer-source",
+        feature: "git",
+        weight: 3,
+        routes: &["POST /sources/{name}/approve", "POST /holds/{id}/discard"],
+        arguments: &[&["approve", "discard"]],
+        run: |world, arguments| Box::pin(answer(world, arguments)),
+    },
+    Operation {
+        name: "remove-source",
+        feature: "git",
+        weight: 1,
+        routes: &["DELETE /sources/{name}"],
+        arguments: &[SOURCES],
+        run: |world, arguments| Box::pin(call(world, "DELETE", format!("/sources/{}", arguments[0]))),
+    },
+];
+
+pub(crate) fn operations() -> Vec<&'static Operation> {
+    OPERATIONS.iter().collect()
+}
+
+async fn call(world: &mut World, method: &str, path: String) {
+    world.api.call("admin", method, &path, Value::Null).await;
+}
+
+async fn push(world: &mut World, source: &str, files: Vec<(String, String)>) {
+    let repository = match &mut world.sources.repository {
+        Some(repository) => repository,
+        none => none.insert(Repository::serve().await),
+    };
+    let files: Vec<_> = files.into_iter().map(|(name, text)| (format!("{source}/{name}"), text)).collect();
+    repository.commit(&Vec::from_iter(files.iter().map(|(name, text)| (name.as_str(), text.as_str()))));
+    let path = format!("/sources/{source}");
+    if world.api.get(&path).await.is_some() {
+        return call(world, "POST", format!("{path}/sync")).await;
+    }
+    let kind = if source.ends_with("-base") { "configs" } else { "project" };
+    let settings = json!({ "url": repository.url, "path": source, "kind": kind, "poll_seconds": 0 });
+    let new = json!({ "settings": settings, "token": TOKEN, "scope": crate::api::scope(&source[..1]) });
+    world.api.call("admin", "PUT", &path, new).await;
+}
+
+async fn answer(world: &mut World, arguments: Arguments<'_>) {
+    for source in world.api.items("/sources").await.iter().filter(|source| source["state"] == "waiting") {
+        let (name, reasons) = (source["name"].as_str().unwrap(), &source["reasons"]);
+        if arguments[0] == "discard" {
+            let path = format!("/holds/source:{name}/discard");
+            world.api.call("admin", "POST", &path, json!({ "effects": reasons })).await;
+            continue;
+        }
+        let effects: Vec<String> = serde_json::from_value(reasons.clone()).unwrap();
+        match source["settings"]["kind"].as_str() {
+            Some("configs") => fleet::confirm(world, name, &effects),
+            _ => hosting::confirm(world, name, &effects),
+        }
+        let approval = json!({ "commit": source["commit"] });
+        world.api.call("admin", "POST", &format!("/sources/{name}/approve"), approval).await;
+    }
+}
+
+/// Discards what waits for approval. Every sync must end.
+pub(crate) async fn recover(world: &mut World) -> Vec<String> {
+    if world.sources.repository.is_none() {
+        return Vec::new();
+    }
+    answer(world, &["discard"]).await;
+    let mut sources = world.api.items("/sources").await;
+    sources.retain(|source| matches!(source["state"].as_str(), Some("syncing" | "deploying" | "waiting")));
+    sources.iter().map(|source| format!("a sync does not end: {source}")).collect()
+}

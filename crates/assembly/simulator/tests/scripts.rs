@@ -1,0 +1,48 @@
+//! Plays the fixed seeds and the regression scripts, and checks that every write route is accounted for.
+
+use std::path::Path;
+
+use simulator::campaign::{play_all, play_in_process};
+use simulator::operation;
+use simulator::routes::{EXEMPT, WRITE_ROUTES};
+use simulator::script::Script;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_simulator");
+const SEEDS: std::ops::Range<u64> = 1..5;
+
+#[test]
+fn fixed_seeds_keep_every_invariant() {
+    let summary = play_all(Path::new(BINARY), 1, SEEDS.map(Script::generate));
+    assert!(summary.failures.is_empty() && summary.steps > 0, "{summary}");
+}
+
+#[test]
+fn regression_scripts_keep_every_invariant() {
+    let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts")).unwrap();
+    let scripts = files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap().parse().unwrap());
+    let summary = play_all(Path::new(BINARY), 1, scripts);
+    assert!(summary.failures.is_empty() && summary.runs > 0, "{summary}");
+}
+
+#[test]
+fn a_seed_reproduces_its_run() {
+    let mut script = Script::generate(SEEDS.end);
+    script.steps.truncate(12);
+    let [first, second] = [(); 2].map(|()| play_in_process(Path::new(BINARY), &script));
+    assert_eq!(first, second);
+}
+
+#[test]
+fn every_write_route_has_an_operation_or_a_reason() {
+    let called: Vec<_> = operation::all().flat_map(|operation| operation.routes).collect();
+    let is_exempt =
+        |route: &str, prefix: &str| route == prefix || route.split_once(' ').unwrap().1.starts_with(prefix);
+    let is_known = |route: &&String| {
+        called.contains(&&route.as_str()) || EXEMPT.iter().any(|(prefix, _)| is_exempt(route, prefix))
+    };
+    let missing: Vec<_> = WRITE_ROUTES.iter().filter(|route| !is_known(route)).collect();
+    assert!(missing.is_empty(), "add an operation, or a reason to routes::EXEMPT, for {missing:#?}");
+    let unknown: Vec<_> =
+        called.iter().filter(|route| !WRITE_ROUTES.iter().any(|it| it == **route)).collect();
+    assert!(unknown.is_empty(), "{unknown:?} are not routes");
+}

@@ -1,0 +1,84 @@
+//! A Git repository, served by `git http-backend` to clients that have its token.
+
+use std::io::{Seek as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use base64::Engine as _;
+
+use crate::Request;
+use crate::fake_server::{Reply, serve};
+
+pub const TOKEN: &str = "token-of-the-repository";
+
+pub struct Repository {
+    dir: tempfile::TempDir,
+    pub url: String,
+}
+
+impl Repository {
+    /// Serves an empty repository with the branch `main`.
+    pub async fn serve() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().to_owned();
+        let address = serve(move |request| backend(&root, request)).await;
+        let this = Self { dir, url: format!("http://{address}/.git") };
+        this.git(&["init", "-q", "-b", "main"]);
+        this
+    }
+
+    /// Runs `git` in the repository, and returns its output. Commits have a fixed date, so their IDs repeat.
+    pub fn git(&self, arguments: &[&str]) -> String {
+        let identity = ["-c", "user.name=Test", "-c", "user.email=test@example.com"];
+        let dates = ["GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"].map(|name| (name, "2027-01-01T00:00:00Z"));
+        let output = git(self.dir.path()).envs(dates).args(identity).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// Writes the files, commits all changes, and returns the commit's ID.
+    pub fn commit(&self, files: &[(&str, &str)]) -> String {
+        for (name, text) in files {
+            std::fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+            std::fs::write(self.path(name), text).unwrap();
+        }
+        self.git(&["add", "-A"]);
+        self.git(&["commit", "-q", "--allow-empty", "-m", "Change it"]);
+        self.git(&["rev-parse", "HEAD"])
+    }
+}
+
+fn git(directory: &Path) -> Command {
+    let mut command = Command::new("git");
+    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("GIT_CONFIG_NOSYSTEM", "1");
+    command.current_dir(directory);
+    command
+}
+
+fn backend(root: &Path, request: &Request) -> Reply {
+    let expected = base64::engine::general_purpose::STANDARD.encode(format!("git:{TOKEN}"));
+    if request.header("authorization") != Some(&format!("Basic {expected}")) {
+        return (401, vec![("www-authenticate", "Basic".to_owned())], Vec::new());
+    }
+    let mut input = tempfile::tempfile().unwrap();
+    input.write_all(&request.body).and_then(|()| input.rewind()).unwrap();
+    let words: Vec<_> = request.line.split(' ').collect();
+    let (path, query) = words[1].split_once('?').unwrap_or((words[1], ""));
+    let variables = [
+        ("GIT_PROJECT_ROOT", root.to_str().unwrap()),
+        ("GIT_HTTP_EXPORT_ALL", "1"),
+        ("REQUEST_METHOD", words[0]),
+        ("PATH_INFO", path),
+        ("QUERY_STRING", query),
+        ("CONTENT_TYPE", request.header("content-type").unwrap_or_default()),
+    ];
+    let output = git(root).arg("http-backend").envs(variables).stdin(input).output().unwrap().stdout;
+    let end = output.windows(4).position(|it| it == b"\r\n\r\n").unwrap();
+    let kind =
+        str::from_utf8(&output[..end]).unwrap().lines().find_map(|it| it.strip_prefix("Content-Type: "));
+    (200, vec![("content-type", kind.unwrap().to_owned())], output[end + 4..].to_vec())
+}
