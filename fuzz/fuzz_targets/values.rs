@@ -5,7 +5,7 @@
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-use fleet_model::assignment::strategy::Budget;
+use fleet_model::assignment::strategy::{Budget, VolumeDrop};
 use hosting_model::schedule::Schedule;
 use libfuzzer_sys::fuzz_target;
 use model::UnixMillis;
@@ -28,6 +28,9 @@ fuzz_target!(|text: &str| {
         assert!(pattern.matches(text));
     }
     model::duration::parse(text);
+    let _ = VolumeDrop::parse_entry(text);
+    hosting_model::dump::with_pipefail(text);
+    hosting_model::dump::is_empty(text.as_bytes());
     let _ = hosting_model::service::domain::parse(text);
     let now = UnixMillis(1_800_000_000_000);
     if let Ok(schedule) = Schedule::parse(text, Some("Europe/Berlin")) {
