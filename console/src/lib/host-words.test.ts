@@ -37,7 +37,7 @@ test('the sentence of a host says since when, what works and how much is wrong',
 
 test('an agent on its machine that does not work keeps it from being called well', () => {
   expect(hostSentence(host(), NOW, 1)).toBe('Online for 1 h; 2 of 2 replicas ready; 1 agent on it needs attention.');
-  expect(hostSentence(host({ problems: ['a'] }), NOW, 2)).toBe('Online for 1 h; 2 of 2 replicas ready; 1 problem; 2 agents on it are unhealthy.');
+  expect(hostSentence(host({ problems: ['a'] }), NOW, 2)).toBe('Online for 1 h; 2 of 2 replicas ready; 1 problem; 2 agents on it need attention.');
 });
 
 test('the problems that are not told are counted', () => {
