@@ -124,8 +124,8 @@ def test_no_removal_rollback_label_or_restore_stops_a_pipeline_that_its_plan_did
 
     wait_for("both agents to be held", lambda: any("2 agents" in it["summary"] for it in holds()), 90, pause=0.3)
     fleet.until_running({"main", "extra"})
-    for hold in holds():
-        equal(stopped("\n".join(hold["effects"])), {"extra"}, f"the plan of {hold['id']}")
+    # The agents' effective configurations are stored up to a second after their hold.
+    wait_for("the plan of the hold", lambda: equal([stopped("\n".join(it["effects"])) for it in holds()], [{"extra"}], "its losses") or True)
     plan = Operator(world, server).cli("assignments create audit --layer --all --dry-run")
     equal(stopped(plan), {"extra"}, "the plan of a rollout after the restore")
 

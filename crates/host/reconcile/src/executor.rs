@@ -94,7 +94,7 @@ impl Executor<'_> {
 
     fn set_foreign(&mut self, id: &str, restart: &str, running: Option<bool>) -> Result<(), String> {
         let entry = self.actual.foreign.iter_mut().find(|it| it.id == id).ok_or("no such container")?;
-        restart.clone_into(&mut entry.compose.as_mut().unwrap().restart);
+        restart.clone_into(&mut entry.compose.as_mut().ok_or("not a Compose container")?.restart);
         entry.running = running.unwrap_or(entry.running);
         Ok(())
     }
@@ -134,7 +134,7 @@ impl Executor<'_> {
         for mount in &spec.mounts {
             let storage = match &mount.source {
                 MountSource::Volume { volume_id } => {
-                    Storage::volume(&self.desired.volume(volume_id).unwrap().name, None)
+                    Storage::volume(&self.desired.volume(volume_id).ok_or("no such volume")?.name, None)
                 }
                 MountSource::HostPath { path } => Storage::host_path(path),
                 MountSource::File { .. } | MountSource::Tmpfs { .. } => continue,
