@@ -12,6 +12,7 @@ use fleet_api::impact::Impact;
 use fleet_model::AssignmentState;
 use hosting_model::states::SourceState;
 use http::Method;
+use model::condition::Health;
 use model::{Scope, Selector};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -300,7 +301,9 @@ pub(super) async fn outcome(
             reasons.extend(
                 current.failure().map(|it| format!("{} See muster assignments show {id}", it.message)),
             );
-            let worst = current.conditions.first().filter(|it| !it.message.is_empty());
+            // Configurations are often committed before their agents exist, which the assignment itself says.
+            let worst =
+                current.conditions.first().filter(|it| Health::of(&it.health) > Some(Health::Inactive));
             caveats.extend(worst.map(|it| format!("when its rollout ended: {}", it.message)));
         } else if has_ended(&current) || state == Some(AssignmentState::Paused) {
             reasons.push(format!(

@@ -219,7 +219,7 @@ async fn a_scope_sees_the_conditions_of_its_own_assignments_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_git_source_is_synced_only_if_its_rollout_succeeds_and_warns_if_it_reached_nobody() {
+async fn a_git_source_is_synced_only_if_its_rollout_succeeds_and_warns_if_it_left_agents_out() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
     let (operator, api) = (first_admin(&server).await, Api::admin(&server).await);
@@ -228,7 +228,8 @@ async fn a_git_source_is_synced_only_if_its_rollout_succeeds_and_warns_if_it_rea
     let commit = repository.commit(&[("app/muster.yaml", manifest), ("app/web.yaml", GOOD)]);
     set_source(&api, &repository, "configs").await;
     let source = assert_outcome(&api, &commit, "synced", "").await;
-    assert!(source["warnings"].to_string().contains("No agent has web revision 1"), "{source}");
+    assert_eq!(source["warnings"], json!([]));
+    until_reason(&operator, ASSIGNMENT, "inactive", "no_agents").await;
 
     Poller::new(&server, 1, "amd64", &[]).poll().await;
     until_reason(&operator, ASSIGNMENT, "warning", "not_supported").await;
@@ -237,6 +238,9 @@ async fn a_git_source_is_synced_only_if_its_rollout_succeeds_and_warns_if_it_rea
 
     let _agent = agent(&server, &server.token(), 2);
     until_reason(&operator, ASSIGNMENT, "warning", "partly_supported").await;
+    let commit = repository.commit(&[("app/web.yaml", "receivers: {otlp: {}, jaeger: {}}\n")]);
+    let source = sync(&api, &commit, "synced", "").await;
+    assert!(source["warnings"].to_string().contains("is not accepted by 1 of 2 agents"), "{source}");
     let commit = repository.commit(&[("app/web.yaml", "receivers: {otlp: {}, zipkin: {}, broken: {}}\n")]);
     sync(&api, &commit, "failed", "is paused").await;
     server.stop().await;
