@@ -162,7 +162,8 @@ def until_held(group: Group) -> dict:
     def hold() -> dict | None:
         reason = group.agents()[0]["config"]["reason"]
         equal(reason, "held: a restart loses the data queued for otlp_http/held", "the agent's reason")
-        return next(it for it in group.server.api("GET", "/api/v1/holds")["items"] if "otlp_http/held" in it["effects"][0])
+        holds = group.server.api("GET", "/api/v1/holds")["items"]
+        return next((it for it in holds if "otlp_http/held" in it["effects"][0]), None)
 
     return wait_for("the hold", hold, pause=0.5)
 
