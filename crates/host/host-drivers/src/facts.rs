@@ -43,6 +43,7 @@ pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
         ingress: true,
         wait_for_server: true,
         telemetry: true,
+        published_format: false,
     }
 }
 

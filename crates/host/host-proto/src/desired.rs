@@ -21,7 +21,7 @@ pub use net::{
     Network, Peer, PortRange, Protocol, RecordType, Route, RouteKind, SERVICE_ADDRESSES, ServiceAddress,
     Upstream,
 };
-pub use overrides::{EngineOverrides, NAMESPACE_MODES, host_capabilities, is_time_zone_mount};
+pub use overrides::{EngineOverrides, NAMESPACE_MODES, compose_key, host_capabilities, is_time_zone_mount};
 pub use registry::registry_of;
 pub use replica::{
     Attachment, DesiredRun, Health, HealthCheck, Image, Kind, Logging, Mount, MountOptions, MountSource,

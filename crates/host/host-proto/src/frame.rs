@@ -40,8 +40,11 @@ pub trait Body: Sized {
     /// Returns the encoded `data`.
     fn data(&self) -> Result<Box<RawValue>, serde_json::Error>;
     /// Decodes a message from its `type` and `data`. Returns `None` for an unknown type.
-    fn read(kind: &str, data: &RawValue) -> Option<Result<Self, serde_json::Error>>;
+    fn read(kind: &str, data: &RawValue) -> Option<Result<Self, FieldError>>;
 }
+
+/// A decoding error with the path of its field.
+pub type FieldError = serde_path_to_error::Error<serde_json::Error>;
 
 /// An invalid frame. Never includes the received data, which could contain secrets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -67,16 +70,13 @@ pub enum DecodeError {
         id: Option<String>,
     },
     /// A known type with invalid `data`.
-    #[error("cannot decode `{kind}`: {reason} at line {line}, column {column} of its data")]
+    #[error("cannot decode `{kind}`: {reason}")]
     BadData {
         kind: String,
         /// The request id to respond to.
         id: Option<String>,
-        reason: &'static str,
-        /// 1-based.
-        line: usize,
-        /// 1-based.
-        column: usize,
+        /// Names the field.
+        reason: String,
     },
 }
 
@@ -147,13 +147,25 @@ impl<M: Body> Frame<M> {
             Some(Err(error)) => Err(DecodeError::BadData {
                 kind: sanitize_type_name(&head.kind),
                 id,
-                reason: reason(&error),
-                line: error.line(),
-                column: error.column(),
+                reason: describe(&error),
             }),
             None => Err(DecodeError::UnknownType { kind: sanitize_type_name(&head.kind), id }),
         }
     }
+}
+
+/// Names the invalid field, and never its value, which may be a secret.
+pub fn describe(error: &FieldError) -> String {
+    let path = error.path().iter().next().map(|_| error.path().to_string());
+    let message = error.inner().to_string();
+    let missing = message.strip_prefix("missing field `").and_then(|it| it.split('`').next());
+    let (field, problem) = match (path, missing) {
+        (Some(path), Some(name)) => (format!("{path}.{name}"), "is missing"),
+        (None, Some(name)) => (name.to_owned(), "is missing"),
+        (path, None) => (path.unwrap_or_else(|| "the payload".to_owned()), "has the wrong type or value"),
+    };
+    let field: String = field.chars().filter(|it| !it.is_control()).take(MAX_SHORT_TEXT_CHARS).collect();
+    format!("{field} {problem}")
 }
 
 /// Describes the error category, because serde's own message quotes values.

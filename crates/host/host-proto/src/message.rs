@@ -25,7 +25,7 @@ pub use session::{
 pub use state::{HostRemoved, NetSelftest, OrphanedVolume, ReplicaStatus, SectionResult, StateApplied};
 
 use crate::desired::DesiredState;
-use crate::frame::Body;
+use crate::frame::{Body, FieldError};
 use crate::image_check::{ImageCheck, ImageChecked};
 use crate::maintenance::{Maintenance, MaintenanceStatus};
 use crate::stream::{ExecOpen, TcpOpen};
@@ -50,9 +50,10 @@ macro_rules! messages {
                 match self { $(Self::$variant(body) => to_raw_value(body),)* }
             }
 
-            fn read(kind: &str, data: &RawValue) -> Option<Result<Self, serde_json::Error>> {
+            fn read(kind: &str, data: &RawValue) -> Option<Result<Self, FieldError>> {
+                let data = &mut serde_json::Deserializer::from_str(data.get());
                 match kind {
-                    $($kind => Some(serde_json::from_str::<$body>(data.get()).map(|body| Self::$variant(body.into()))),)*
+                    $($kind => Some(serde_path_to_error::deserialize(data).map(Self::$variant)),)*
                     _ => None,
                 }
             }

@@ -92,6 +92,8 @@ pub enum Source {
     Archive(Vec<String>),
     /// A URL for BuildKit to fetch; see [`is_remote`].
     Remote(String),
+    /// A directory of a tar archive, which a server of the published wire format serves to the host's token.
+    Tarball { url: String, directory: String },
 }
 
 impl Default for Source {

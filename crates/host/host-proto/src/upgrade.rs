@@ -19,12 +19,15 @@ pub struct Upgrade {
     pub upgrade_id: String,
     /// SHA-256 of the binary, in lowercase hexadecimal.
     pub sha256: String,
-    /// Its size in bytes.
+    /// Its size in bytes, or 0 if that is unknown.
     pub size: u64,
-    /// Its minisign signature file.
+    /// Its minisign signature file. If empty, it is fetched from `url` with `.minisig` appended.
     pub signature: String,
     /// How long the new agent has to connect, in milliseconds.
     pub confirm_timeout_ms: u64,
+    /// Where a server of the published wire format has the binary. By default it is under [`DOWNLOAD_PATH`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
 }
 
 /// Response to [`Upgrade`].

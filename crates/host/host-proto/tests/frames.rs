@@ -45,6 +45,16 @@ fn distinguishes_unknown_types_from_malformed_frames() {
 }
 
 #[test]
+fn an_invalid_message_names_its_field() {
+    let error = |text: &str| Frame::<ToAgent>::decode(text).unwrap_err().to_string();
+    assert_eq!(error(r#"{"type":"ping","data":{"t_us":1}}"#), "cannot decode `ping`: seq is missing");
+    assert_eq!(
+        error(r#"{"type":"desired_state","data":{"epoch":"e","generation":1,"dns":{"ttl_s":"hunter2"}}}"#),
+        "cannot decode `desired_state`: dns.ttl_s has the wrong type or value"
+    );
+}
+
+#[test]
 fn secret_is_serialized_but_never_printed() {
     let rotate =
         ToAgent::TokenRotate(TokenRotate { host_token: Secret::new("mst_host_x"), grace_ms: 600_000 });

@@ -103,6 +103,7 @@ async fn poll(context: &Context, upgrade: &Upgrade, host: &HostProgress) -> Opti
         size: binary.size,
         signature: binary.signature.clone(),
         confirm_timeout_ms: u64::from(upgrade.plan.timeout_seconds) * 1000,
+        url: None,
     });
     let (sender, mut responses) = mpsc::channel(64);
     context

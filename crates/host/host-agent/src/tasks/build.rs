@@ -180,7 +180,9 @@ fn options(build: &Build) -> Vec<String> {
 async fn context(task: &Task, source: &Source, directory: PathBuf) -> io::Result<String> {
     let chunks = match source {
         Source::Remote(url) if is_remote(url) => return Ok(url.clone()),
-        Source::Remote(_) => return Err(io::Error::other("the build context is not a supported URL")),
+        Source::Remote(_) | Source::Tarball { .. } => {
+            return Err(io::Error::other("the build context is not a supported URL"));
+        }
         Source::Archive(chunks) => chunks.clone(),
     };
     let identity = task.context.options.identity.clone();
@@ -238,7 +240,7 @@ fn secrets_to_mask(build: &Build, auth: &[RegistryAuth]) -> Vec<String> {
         Source::Remote(url) => {
             Some(url.split_once("://")?.1.split('/').next()?.rsplit_once('@')?.0.to_owned())
         }
-        Source::Archive(_) => None,
+        Source::Archive(_) | Source::Tarball { .. } => None,
     });
     let all: Vec<String> =
         files.chain(in_urls).chain(auth.iter().map(|it| it.password.expose().to_owned())).collect();

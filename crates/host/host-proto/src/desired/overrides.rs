@@ -135,6 +135,12 @@ fn is_confined(field: &str, value: &Value) -> bool {
 }
 
 fn describe(field: &str, value: &Value) -> String {
+    let key = compose_key(field);
+    value.as_str().map_or_else(|| key.clone(), |value| format!("{key}: {value}"))
+}
+
+/// The name in a Compose file of a field of the Engine API.
+pub fn compose_key(field: &str) -> String {
     let key = match field {
         "PidMode" => "pid",
         "IpcMode" => "ipc",
@@ -151,7 +157,7 @@ fn describe(field: &str, value: &Value) -> String {
         }
         text.push(letter.to_ascii_lowercase());
     }
-    value.as_str().map_or_else(|| text.clone(), |value| format!("{text}: {value}"))
+    text
 }
 
 /// The entries of `cap_add` that need host access, named as in a Compose file.

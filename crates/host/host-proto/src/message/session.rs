@@ -130,6 +130,9 @@ pub struct Facts {
     /// Whether the agent honours a replica's `telemetry` and the ingress's `exports`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub telemetry: bool,
+    /// Whether the agent speaks the published wire format, which has fewer features.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub published_format: bool,
 }
 
 /// A file system.

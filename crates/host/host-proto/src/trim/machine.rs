@@ -28,6 +28,7 @@ impl Trim for Facts {
             ingress: _,
             wait_for_server: _,
             telemetry: _,
+            published_format: _,
         } = self;
         [kernel, arch, virtualization].into_iter().for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
         [hostname, os_release].into_iter().for_each(|text| sanitize_line(text, MAX_NAME_CHARS));

@@ -60,7 +60,7 @@ async fn is_used_by_build(context: &Context, host: &HostId, repository: &str) ->
         let texts = [&image, &recipe.dockerfile].into_iter().chain(&recipe.cache_from).map(String::as_str);
         let contexts = recipe.sources().filter_map(|it| match it {
             host_proto::task::Source::Remote(url) => Some(url.as_str()),
-            host_proto::task::Source::Archive(_) => None,
+            host_proto::task::Source::Archive(_) | host_proto::task::Source::Tarball { .. } => None,
         });
         if texts
             .chain(contexts)
