@@ -16,7 +16,7 @@ REGENERATE = "python3 -B interop/tests/cli_reference.py"
 NOTICE = f"<!-- Generated from the binary's help. Do not edit; run `{REGENERATE}`. -->"
 # Described once in the index, as this command has them. Other commands only name them, unless their text differs.
 COMMON_FROM = "muster agents list"
-COMMON = ("--output", "--url", "--token", "--fingerprint")
+COMMON = ("--output", "--json", "--url", "--token", "--fingerprint")
 # Variables that the binary reads although no flag shows them: (names, readers, meaning).
 UNFLAGGED = (
     ("MUSTER_CONFIG_DIR", "CLI", "Directory of `contexts.json`, which holds the logins. Defaults to `$XDG_CONFIG_HOME/muster`, else `~/.config/muster`."),

@@ -19,6 +19,9 @@ def help_pages(flag: str, *command: str) -> Iterator[tuple[str, str]]:
     argv = ["muster", *command]
     text = subprocess.run([*argv, flag], executable=binary(), env={"COLUMNS": "1000"}, capture_output=True, text=True, check=True).stdout
     yield " ".join(argv), text
+    if not command and flag == "-h":
+        # The short help of the program itself describes only some commands.
+        text = next(help_pages("--help"))[1]
     for subcommand in re.findall(r"^  ([a-z][a-z-]*) ", text.partition("\nOptions:")[0], re.MULTILINE):
         if subcommand != "help":
             yield from help_pages(flag, *command, subcommand)

@@ -16,6 +16,7 @@ use hosting_cli::args::{builds, images, ingress, jobs, mesh, sources, streams, t
 use crate::logging::LogFormat;
 
 mod help;
+mod spellings;
 pub(crate) mod supervisor;
 
 pub(crate) use fleet_cli::args::agents::*;
@@ -41,13 +42,22 @@ pub(crate) struct Cli {
 impl Cli {
     /// Parses the command line. Exits on `--help` and usage errors.
     pub(crate) fn read() -> Self {
-        let matches = Self::full_command().get_matches();
+        let words: Vec<_> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+        let lists_all = words.iter().any(|word| word == "--help" || word == "help");
+        let matches = Self::command_with_help(lists_all)
+            .try_get_matches()
+            .unwrap_or_else(|error| spellings::explain(error, &Self::full_command(), &words).exit());
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     }
 
     /// The complete command definition, with grouped help.
     pub(crate) fn full_command() -> clap::Command {
-        help::grouped(with_negative_numbers(cli_base::args::with_trimmed_lists(Self::command())))
+        Self::command_with_help(true)
+    }
+
+    fn command_with_help(lists_all: bool) -> clap::Command {
+        let command = with_negative_numbers(cli_base::args::with_trimmed_lists(Self::command()));
+        help::grouped(spellings::with_synonyms(command), lists_all)
     }
 }
 
@@ -88,7 +98,7 @@ pub(crate) enum Command {
     /// Manage agents' connection settings and telemetry destinations, and rotate tokens
     #[command(subcommand)]
     Connections(ConnectionsVerb),
-    /// Assign configurations to agents and control rollouts
+    /// Assign configurations to agents and control their rollouts (also: rollouts)
     Assignments(AssignmentsArgs),
     /// Label agents in bulk
     Labels(LabelsArgs),
