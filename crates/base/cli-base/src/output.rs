@@ -6,6 +6,8 @@ use api_base::problem::ConfigProblem;
 use comfy_table::{ContentArrangement, Table};
 use serde::Serialize;
 use serde_json::Value;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use crate::args::Format;
 use crate::failure::{Failure, Kind};
@@ -77,11 +79,29 @@ pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> St
     }
     table.set_header(header.iter().map(|title| title.to_uppercase()).collect::<Vec<_>>());
     for row in rows {
-        table.add_row(row.iter().map(|cell| escape(cell)));
+        table.add_row(row.iter().map(|cell| escape(&abbreviate(cell))));
     }
     // Cells are padded on both sides; strip the padding before the first column.
     let lines = table.lines().map(|line| line.strip_prefix(' ').unwrap_or(&line).trim_end().to_owned());
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Drops what nobody reads in a table: fractions of seconds, and all but twelve digits of an image's digest.
+fn abbreviate(cell: &str) -> String {
+    let word = |word: &str| {
+        if let Some((whole, fraction)) = word.split_once('.').filter(|(whole, _)| whole.len() == 19)
+            && OffsetDateTime::parse(&format!("{whole}Z"), &Rfc3339).is_ok()
+        {
+            return format!("{whole}{}", fraction.trim_start_matches(|c: char| c.is_ascii_digit()));
+        }
+        match word.split_once("sha256:") {
+            Some((name, digits)) if digits.bytes().take_while(u8::is_ascii_hexdigit).count() == 64 => {
+                format!("{name}sha256:{}{}", &digits[..12], &digits[64..])
+            }
+            _ => word.to_owned(),
+        }
+    };
+    cell.split_inclusive([' ', '(', '\n']).map(word).collect()
 }
 
 /// Formats a problem in compiler style: `file:line:column: severity: message`.
@@ -205,6 +225,20 @@ mod tests {
         let parsed = model::document::yaml::parse(&as_yaml, 0, &mut Default::default()).unwrap();
         assert_eq!(model::document::typed::from_node::<Value>(&parsed.root.unwrap()).unwrap(), value);
         assert!(as_yaml.contains("\"NULL\":"), "{as_yaml}");
+    }
+
+    #[test]
+    fn tables_omit_fractions_of_seconds_and_most_of_a_digest() {
+        let image = format!("nginx:1.27@sha256:{} (pinned)", "0123abcd".repeat(8));
+        let cells = ["2026-11-30T03:04:05.678Z", "failed (2026-11-30T03:04:05.678901Z)", &image, "1.5 s"];
+        let expected = [
+            "2026-11-30T03:04:05Z",
+            "failed (2026-11-30T03:04:05Z)",
+            "nginx:1.27@sha256:0123abcd0123 (pinned)",
+            "1.5 s",
+        ];
+        let text = table(&["a"], cells.map(|cell| vec![cell.to_owned()]));
+        assert_eq!(Vec::from_iter(text.lines().skip(1)), expected);
     }
 
     #[test]

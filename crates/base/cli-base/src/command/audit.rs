@@ -1,5 +1,6 @@
 //! `muster audit`: lists or exports the audit log. `api_base::audit` defines the entries.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::time::SystemTime;
 
@@ -36,7 +37,7 @@ pub fn audit(args: AuditArgs, global: &Global) -> Result<(), Failure> {
                     if page.items.is_empty() {
                         return "No audit log entries match.".to_owned();
                     }
-                    let header = ["at", "actor", "address", "action", "object", "before", "after"];
+                    let header = ["at", "actor", "address", "action", "object", "changes"];
                     output::table(&header, page.items.iter().map(row))
                 };
                 output::value(output.format, &page, table, || {
@@ -79,30 +80,51 @@ async fn fetch_entries(
 }
 
 fn row(item: &AuditItem) -> Vec<String> {
-    let json = |value: &Option<Value>| {
-        value.as_ref().map_or(String::new(), |value| sanitize(&format_timestamps(value).to_string()))
-    };
     vec![
         item.at.clone(),
         sanitize(&item.actor.name),
         sanitize(&item.address),
         sanitize(&item.action),
         sanitize(&item.object),
-        json(&item.before),
-        json(&item.after),
+        sanitize(&changes(item.before.as_ref(), item.after.as_ref())),
     ]
 }
 
-/// Formats `*_at` fields, which are stored in milliseconds, as timestamps.
-fn format_timestamps(value: &Value) -> Value {
-    let Value::Object(fields) = value else { return value.clone() };
-    let formatted_fields = fields.iter().map(|(name, value)| {
-        let at = value.as_u64().filter(|at| name.ends_with("_at") && *at > 0);
-        let time = at.and_then(|at| OffsetDateTime::from_unix_timestamp(i64::try_from(at / 1000).ok()?).ok());
-        let formatted = time.and_then(|time| time.format(&Rfc3339).ok());
-        (name.clone(), formatted.map_or_else(|| value.clone(), Value::String))
-    });
-    Value::Object(formatted_fields.collect())
+/// The fields that differ, as `name: old -> new`. A created or deleted object has only one value for each.
+fn changes(before: Option<&Value>, after: Option<&Value>) -> String {
+    let [old, new] = [before, after].map(|value| value.map(|it| fields("", it)).unwrap_or_default());
+    let names: BTreeSet<_> = old.keys().chain(new.keys()).collect();
+    let describe = |name: &String| {
+        let text = match (old.get(name), new.get(name)) {
+            (old, new) if old == new => return None,
+            (Some(only), None) | (None, Some(only)) if old.is_empty() || new.is_empty() => only.clone(),
+            (old, new) => [old, new].map(|it| it.map_or("none", String::as_str)).join(" -> "),
+        };
+        Some(if name.is_empty() { text } else { format!("{name}: {text}") })
+    };
+    names.into_iter().filter_map(describe).collect::<Vec<_>>().join("; ")
+}
+
+/// The values in a document that are not empty, by their dotted path. Times are stored in milliseconds.
+fn fields(path: &str, value: &Value) -> BTreeMap<String, String> {
+    let child = |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
+    let plain = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
+    let seconds = value.as_i64().filter(|at| path.ends_with("_at") && *at > 0).map(|at| at / 1000);
+    let time = seconds.and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok()?.format(&Rfc3339).ok());
+    let text = match value {
+        Value::Null => String::new(),
+        Value::Object(all) => return all.iter().flat_map(|(name, it)| fields(&child(name), it)).collect(),
+        Value::Array(all) if all.iter().any(|it| it.is_object() || it.is_array()) => {
+            return all
+                .iter()
+                .zip(1..)
+                .flat_map(|(it, number)| fields(&child(&number.to_string()), it))
+                .collect();
+        }
+        Value::Array(all) => all.iter().map(plain).collect::<Vec<_>>().join(", "),
+        _ => time.unwrap_or_else(|| plain(value)),
+    };
+    (!text.is_empty()).then(|| (path.to_owned(), text)).into_iter().collect()
 }
 
 /// Why an export ended early. A closed pipe (`| head`) is not an error.
@@ -155,9 +177,15 @@ mod tests {
     fn formats_timestamp_fields_and_leaves_other_numbers() {
         let entry =
             serde_json::json!({"expires_at": 1_764_471_845_000_u64, "priority": 10, "revoked_at": null});
-        let expected =
-            serde_json::json!({"expires_at": "2025-11-30T03:04:05Z", "priority": 10, "revoked_at": null});
-        assert_eq!(format_timestamps(&entry), expected);
+        assert_eq!(changes(None, Some(&entry)), "expires_at: 2025-11-30T03:04:05Z; priority: 10");
+    }
+
+    #[test]
+    fn shows_only_what_changed() {
+        let before = serde_json::json!({"name": "ann", "role": "viewer", "scope": {"projects": ["a", "b"]}});
+        let after = serde_json::json!({"name": "ann", "role": "admin", "rules": [{"path": "/"}]});
+        let expected = "role: viewer -> admin; rules.1.path: none -> /; scope.projects: a, b -> none";
+        assert_eq!(changes(Some(&before), Some(&after)), expected);
     }
 
     #[test]

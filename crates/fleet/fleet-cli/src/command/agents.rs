@@ -136,6 +136,11 @@ fn row(agent: &AgentSummary) -> Vec<String> {
 
 /// Formats an agent's assigned configuration and its state.
 fn config_text(config: &AgentConfig) -> String {
+    let blamed = config.reason.as_deref().filter(|_| config.state == "failed");
+    let layers = blamed.and_then(|reason| reason.strip_prefix("layer ")?.split_once(": "));
+    if let Some((layers, _)) = layers {
+        return format!("layer {} failed", sanitize(layers));
+    }
     match (&config.config, config.revision) {
         (Some(name), Some(revision)) => format!("{} {revision} {}", sanitize(name), config.state),
         _ if config.state.is_empty() => "-".to_owned(),
@@ -283,4 +288,24 @@ fn attribute_line(attribute: &Attribute) -> String {
         other => other.to_string(),
     };
     format!("  {} = {value} ({})", sanitize(&attribute.key), attribute.kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_shown_against_the_layer_that_caused_it() {
+        let failed = |reason: &str| {
+            config_text(&AgentConfig {
+                state: "failed".to_owned(),
+                config: Some("base".to_owned()),
+                revision: Some(3),
+                reason: Some(reason.to_owned()),
+                ..AgentConfig::default()
+            })
+        };
+        assert_eq!(failed("layer shop: unknown type: x"), "layer shop failed");
+        assert_eq!(failed("unknown type: x"), "base 3 failed");
+    }
 }
