@@ -68,7 +68,7 @@ async fn an_alert_that_was_refused_five_times_is_sent_once_the_key_is_corrected(
     let destination = json!({"destination": {"url": corrected.url, "secret": "right-key"}});
     operator.call_ok("PATCH", "/alert-channels/pager", destination).await;
     let trigger = requests(&corrected, 1).await[0].json();
-    assert_eq!(trigger["payload"]["summary"], "[WARNING] channel_failing: webhook/ci");
+    assert_eq!(trigger["payload"]["summary"], "[WARNING] Channel failing: webhook/ci");
     assert_eq!(trigger["payload"]["custom_details"]["next_step"], "muster webhooks test ci");
 
     operator.call_ok("DELETE", "/webhooks/ci", Value::Null).await;
@@ -94,15 +94,15 @@ async fn a_refused_message_blocks_no_other_and_a_new_destination_gets_what_fires
     .await;
 
     // The refused message ends with its alert.
-    answer(&chat, 400, Reply { only_for: "[WARNING] channel_failing: webhook/refused", ..Reply::default() });
+    answer(&chat, 400, Reply { only_for: "[WARNING] Channel failing: webhook/refused", ..Reply::default() });
     operator.call_ok("DELETE", "/webhooks/refused", Value::Null).await;
     let channel =
         until_channel(&operator, "the recovery", |it| it["conditions"][0]["status"] == "true").await;
-    assert_eq!(channel["last_delivery"]["text"], "[RESOLVED] channel_failing: webhook/refused");
+    assert_eq!(channel["last_delivery"]["text"], "[RESOLVED] Channel failing: webhook/refused");
 
     let moved = Receiver::start(200).await;
     operator.call_ok("PATCH", "/alert-channels/chat", json!({"destination": {"url": moved.url}})).await;
-    assert_eq!(titles(&moved, 1).await, ["[WARNING] channel_failing: webhook/later"]);
+    assert_eq!(titles(&moved, 1).await, ["[WARNING] Channel failing: webhook/later"]);
     server.stop().await;
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::event::{Event, EventKind};
-use super::{Alert, Problem, Route, Rule, Rules, Silence, State};
+use super::{Alert, Owner, Problem, Route, Rule, Rules, Silence, State};
 use crate::{Scope, UnixMillis};
 
 /// Maximum time that a message waits for more alerts of its rule.
@@ -192,7 +192,7 @@ fn message(
     lines.extend((listed.len() > MAX_LINES).then(|| format!("And {} more.", listed.len() - MAX_LINES)));
     let others = if group.len() > 1 { format!(" and {} more", group.len() - 1) } else { String::new() };
     let state = if resolved { State::Resolved.as_str() } else { rule.severity().as_str() }.to_uppercase();
-    let title = sanitize_line(&format!("[{state}] {}: {}{others}", rule.as_str(), first.condition.subject));
+    let title = sanitize_line(&format!("[{state}] {}{others}", headline(&first.condition)));
     let firing = group.iter().filter(|_| !resolved);
     let sent = firing
         .map(|it| (it.id, SentNotification { thread: thread.clone(), count: it.condition.count }))
@@ -215,4 +215,14 @@ fn intact(text: &str) -> Option<String> {
 pub fn sanitize_line(text: &str) -> String {
     let is_break = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
     text.chars().take(MAX_LINE).map(|c| if is_break(c) { ' ' } else { c }).collect()
+}
+
+/// The rule and the subject in words, such as `Service down: shop/web`.
+fn headline(problem: &Problem) -> String {
+    let mut words = problem.rule.as_str().replace('_', " ");
+    words[..1].make_ascii_uppercase();
+    match &problem.owner {
+        Owner::Agents(labels) if labels.is_empty() => format!("{words}: {} without labels", problem.count),
+        _ => format!("{words}: {}", problem.subject),
+    }
 }

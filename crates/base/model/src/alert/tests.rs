@@ -119,9 +119,9 @@ fn a_problem_that_keeps_returning_is_one_alert_and_one_crash_is_none() {
     assert_eq!(sim.alerts, []);
     let titles: Vec<_> =
         (0..50).flat_map(|_| [sim.run(20, &[service("web")]), sim.run(40, &[])].concat()).collect();
-    assert_eq!(titles, ["[CRITICAL] service_down: shop/web"]);
-    assert_eq!(sim.run(3_600, &[]), ["[RESOLVED] service_down: shop/web"]);
-    assert_eq!(sim.run(3_600, &[service("web")]), ["[CRITICAL] service_down: shop/web"]);
+    assert_eq!(titles, ["[CRITICAL] Service down: shop/web"]);
+    assert_eq!(sim.run(3_600, &[]), ["[RESOLVED] Service down: shop/web"]);
+    assert_eq!(sim.run(3_600, &[service("web")]), ["[CRITICAL] Service down: shop/web"]);
 }
 
 #[test]
@@ -141,16 +141,16 @@ fn frequent_suppression_hides_neither_a_problem_nor_its_end() {
     let mut between_backups = |problems: &[Problem]| -> Vec<String> {
         (0..20).flat_map(|_| [sim.run(30, problems), sim.run(30, &backup)].concat()).collect()
     };
-    assert_eq!(between_backups(&[service("web")]), ["[CRITICAL] service_down: shop/web"]);
-    assert_eq!(between_backups(&[]), ["[RESOLVED] service_down: shop/web"]);
-    assert_eq!(between_backups(&[service("web")]), ["[CRITICAL] service_down: shop/web"]);
+    assert_eq!(between_backups(&[service("web")]), ["[CRITICAL] Service down: shop/web"]);
+    assert_eq!(between_backups(&[]), ["[RESOLVED] Service down: shop/web"]);
+    assert_eq!(between_backups(&[service("web")]), ["[CRITICAL] Service down: shop/web"]);
 }
 
 #[test]
 fn a_cause_younger_than_its_delay_inhibits_its_effects() {
     let mut sim = Sim::new();
     let outage = [Problem { since: Some(sim.now), ..host("h1") }, on_host("web")];
-    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] host_offline: h1"]);
+    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] Host offline: h1"]);
 }
 
 #[test]
@@ -172,17 +172,17 @@ fn downtime_and_unknown_subjects_neither_fire_nor_resolve() {
 #[test]
 fn a_host_and_its_services_are_one_message() {
     let (mut sim, outage) = (Sim::new(), [host("h1"), on_host("web"), on_host("db")]);
-    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] host_offline: h1"]);
+    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] Host offline: h1"]);
     assert_eq!(sim.messages[0].lines, ["h1 is offline", "db is down", "web is down"]);
     sim.assert_quiet(30, &[service("web"), service("db")]);
     // Only the service that does not come back gets its own message.
     assert_eq!(
         sim.run(3_600, &[service("db")]),
-        ["[CRITICAL] service_down: shop/db", "[RESOLVED] host_offline: h1"]
+        ["[CRITICAL] Service down: shop/db", "[RESOLVED] Host offline: h1"]
     );
 
     let mut sim = Sim { route: Route { scope: shop_scope(), ..ROUTE_ALL }, ..Sim::new() };
-    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] service_down: shop/db and 1 more"]);
+    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] Service down: shop/db and 1 more"]);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn agents_are_one_message_until_ten_times_as_many_are_affected() {
 fn an_incident_resolves_with_the_last_of_its_alerts() {
     let hosts: Vec<_> = (10..40).map(|it| host(&format!("h{it}"))).collect();
     let mut sim = Sim { tracks_incidents: true, ..Sim::new() };
-    assert_eq!(sim.run(600, &hosts), ["[CRITICAL] host_offline: h10 and 29 more"]);
+    assert_eq!(sim.run(600, &hosts), ["[CRITICAL] Host offline: h10 and 29 more"]);
     assert_eq!(sim.messages[0].lines[19..], ["h29 is offline", "And 10 more."]);
     sim.assert_quiet(600, &hosts[29..]);
     assert_eq!(sim.run(600, &[]).len(), 1);
@@ -215,9 +215,9 @@ fn an_incident_resolves_with_the_last_of_its_alerts() {
 fn a_silence_delays_what_still_fires_and_stays_in_its_scope() {
     let silence = Silence { scope: shop_scope(), until: UnixMillis(3_600_000), ..Silence::default() };
     let mut sim = Sim { silences: vec![silence], ..Sim::new() };
-    assert_eq!(sim.run(600, &[service("web"), service("db"), host("h1")]), ["[CRITICAL] host_offline: h1"]);
+    assert_eq!(sim.run(600, &[service("web"), service("db"), host("h1")]), ["[CRITICAL] Host offline: h1"]);
     sim.assert_quiet(2_990, &[service("web"), host("h1")]);
-    assert_eq!(sim.run(600, &[service("web"), host("h1")]), ["[CRITICAL] service_down: shop/web"]);
+    assert_eq!(sim.run(600, &[service("web"), host("h1")]), ["[CRITICAL] Service down: shop/web"]);
 }
 
 #[test]
@@ -228,8 +228,8 @@ fn a_teams_silence_of_a_shared_host_hides_nothing_from_another_team() {
         let route = Route { scope: receiver, ..ROUTE_ALL };
         Sim { silences: vec![silence], route, ..Sim::new() }.run(600, &[host("h1"), on_host("web")])
     };
-    assert_eq!(titles(team("blog"), None), ["[CRITICAL] service_down: shop/web"]);
-    assert_eq!(titles(team("blog"), team("shop")), ["[CRITICAL] host_offline: h1"]);
+    assert_eq!(titles(team("blog"), None), ["[CRITICAL] Service down: shop/web"]);
+    assert_eq!(titles(team("blog"), team("shop")), ["[CRITICAL] Host offline: h1"]);
     assert_eq!(titles(team("shop"), team("shop")), [""; 0]);
     assert_eq!(titles(None, team("shop")), [""; 0]);
 }
@@ -238,8 +238,8 @@ fn a_teams_silence_of_a_shared_host_hides_nothing_from_another_team() {
 fn a_route_has_a_lowest_severity_and_a_disabled_rule_ends_its_alerts() {
     let mut sim = Sim { route: Route { min_severity: Severity::Critical, ..ROUTE_ALL }, ..Sim::new() };
     let conditions = [agents_gone(1, sim.now), service("web")];
-    assert_eq!(sim.run(3_600, &conditions), ["[CRITICAL] service_down: shop/web"]);
+    assert_eq!(sim.run(3_600, &conditions), ["[CRITICAL] Service down: shop/web"]);
     sim.rules.0.insert(Rule::ServiceDown, RuleSettings { disabled: true, ..RuleSettings::default() });
-    assert_eq!(sim.run(3_600, &conditions), ["[RESOLVED] service_down: shop/web"]);
+    assert_eq!(sim.run(3_600, &conditions), ["[RESOLVED] Service down: shop/web"]);
     assert_eq!(sim.messages[1].lines, ["Was: web is down The rule was disabled."]);
 }

@@ -80,7 +80,7 @@ async fn an_offline_host_is_one_message_with_its_services_across_a_restart() {
         (&message["type"], &message["data"]["lines"][2]),
         (&json!("alert.firing"), &json!("Service shop/web is down: host h1 is unavailable."))
     );
-    assert_eq!(titles(&shop, 1).await, ["[CRITICAL] service_down: shop/db and 1 more"]);
+    assert_eq!(titles(&shop, 1).await, ["[CRITICAL] Service down: shop/db and 1 more"]);
     let is_delivered = |list: &Value| list["items"].as_array().unwrap().iter().all(|it| it["pending"] == 0);
     operator.poll_until("the deliveries", "/alert-channels", is_delivered).await;
     server.stop().await;
@@ -101,8 +101,8 @@ async fn an_offline_host_is_one_message_with_its_services_across_a_restart() {
         Some(titles.filter(|it| it.contains("host_offline")).collect::<Vec<_>>()).filter(|it| it.len() > 1)
     };
     let sent = until_some("the resolution", async || about_host()).await;
-    assert_eq!(sent, ["[CRITICAL] host_offline: h1", "[RESOLVED] host_offline: h1"]);
-    assert!(titles(&shop, 2).await[1].as_str().unwrap().starts_with("[RESOLVED] service_down"));
+    assert_eq!(sent, ["[CRITICAL] Host offline: h1", "[RESOLVED] Host offline: h1"]);
+    assert!(titles(&shop, 2).await[1].as_str().unwrap().starts_with("[RESOLVED] Service down"));
     assert!(events.received().iter().all(|it| it.json()["type"] == "host.offline"));
     assert_eq!(admin.webhooks().await.unwrap().items.len(), 1);
     server.stop().await;
@@ -158,9 +158,9 @@ async fn agents_gone_counts_only_unexpected_disconnects_and_scopes_limit_alerts_
         [("team=a", true)]
     );
     let receiver = create_channel(&operator, "ops", "slack", json!({})).await;
-    assert_eq!(titles(&receiver, 1).await, ["[WARNING] agents_gone: unlabelled"]);
+    assert_eq!(titles(&receiver, 1).await, ["[WARNING] Agents gone: 1 without labels"]);
     scoped.delete_silence(own.id).await.unwrap();
-    assert_eq!(titles(&receiver, 2).await[1], "[WARNING] agents_gone: team=a");
+    assert_eq!(titles(&receiver, 2).await[1], "[WARNING] Agents gone: team=a");
 
     let mut agent = server.websocket().await;
     agent.round_trip(&full_report(1)).await;

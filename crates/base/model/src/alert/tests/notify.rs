@@ -2,7 +2,7 @@
 
 use super::*;
 
-const DOWN: [&str; 1] = ["[CRITICAL] service_down: shop/web"];
+const DOWN: [&str; 1] = ["[CRITICAL] Service down: shop/web"];
 
 #[test]
 fn a_silence_of_a_host_does_not_cover_its_services() {
@@ -10,7 +10,7 @@ fn a_silence_of_a_host_does_not_cover_its_services() {
         Silence { subject: Some("h1".to_owned()), until: UnixMillis(3_600_000), ..Silence::default() };
     let (mut sim, outage) = (Sim { silences: vec![silence], ..Sim::new() }, [host("h1"), on_host("web")]);
     assert_eq!(sim.run(3_000, &outage), DOWN);
-    assert_eq!(sim.run(3_000, &outage), ["[CRITICAL] host_offline: h1"]);
+    assert_eq!(sim.run(3_000, &outage), ["[CRITICAL] Host offline: h1"]);
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_channel_hears_of_other_failing_channels_but_not_of_itself() {
     };
     let mut sim = Sim::new();
     let titles = sim.run(3_600, &[failing("channel/ops"), failing("webhook/ops")]);
-    assert_eq!(titles, ["[WARNING] channel_failing: webhook/ops"]);
+    assert_eq!(titles, ["[WARNING] Channel failing: webhook/ops"]);
     let Message { next_step, path, .. } = &sim.messages[0];
     assert_eq!(
         (next_step.as_deref(), path.as_deref()),
