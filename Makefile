@@ -131,6 +131,8 @@ clean: ## Remove build output and downloaded tools
 
 # The console's files are compiled into the binary, so they come first.
 CONSOLE_SOURCES := $(shell find console -type f -not -path '*/node_modules/*' -not -path 'console/dist/*' 2>/dev/null)
+# The console includes the manual. The directories change when a page is removed.
+CONSOLE_SOURCES += docs/README.md $(shell find docs/guide docs/reference -type d -o -name '*.md')
 
 console/node_modules/.package-lock.json: console/package-lock.json
 	@cd console && npm ci --no-audit --no-fund --loglevel=error

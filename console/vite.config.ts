@@ -2,11 +2,12 @@
 // content security policy that allows nothing inline, so nothing may be turned into a data: address here.
 import { svelte } from '@sveltejs/vite-plugin-svelte';
 import { defineConfig } from 'vitest/config';
+import { manual } from './scripts/manual.mjs';
 
 const server = process.env.MUSTER_URL ?? 'http://127.0.0.1:5050';
 
 export default defineConfig(({ mode }) => ({
-  plugins: [svelte()],
+  plugins: [svelte(), manual()],
   build: {
     target: ['chrome123', 'firefox121', 'safari17.5'],
     assetsInlineLimit: 0,
@@ -17,7 +18,7 @@ export default defineConfig(({ mode }) => ({
         codeSplitting: {
           groups: [
             { name: 'app', tags: ['$initial'], priority: 1 },
-            { name: 'shared', test: /src\/(components|lib)\/(?!.*(editor|chart|graph|pipelines|projectmap|checklist\.svelte$|starter|draft-yaml|vocabulary))/i, minShareCount: 2 },
+            { name: 'shared', test: /src\/(components|lib)\/(?!.*(editor|chart|graph|pipelines|projectmap|checklist\.svelte$|starter|draft-yaml|vocabulary|manual(-topics)?\.ts$))/i, minShareCount: 2 },
           ],
         },
       },

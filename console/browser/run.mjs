@@ -19,6 +19,7 @@ import { domainCases } from './cases-domains.mjs';
 import { hostCases } from './cases-hosts.mjs';
 import { labCases } from './cases-lab.mjs';
 import { lookCases } from './cases-looks.mjs';
+import { manualCases } from './cases-manual.mjs';
 import { meshCases } from './cases-mesh.mjs';
 import { navigationCases } from './cases-navigation.mjs';
 import { offerCases } from './cases-offers.mjs';
@@ -42,7 +43,7 @@ import { FULL } from './steps.mjs';
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
   lookCases, alertCases, taskCases, sampleCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, sourceCases, offerCases, trustCases, domainCases, meshCases, releaseCases,
-  configCases, agentCases, accessCases, signInCases, hostCases, consoleCases, navigationCases, webhookCases,
+  configCases, agentCases, accessCases, signInCases, hostCases, consoleCases, navigationCases, manualCases, webhookCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 /** Playwright limits each wait, but not page.evaluate() or a case's own requests and loops. */

@@ -60,6 +60,7 @@
     sources: () => import('./pages/Sources.svelte'),
     upgrades: () => import('./pages/Upgrades.svelte'),
     terminal: () => import('./pages/Terminal.svelte'),
+    manual: () => import('./pages/Manual.svelte'),
     mesh: () => import('./pages/Mesh.svelte'),
     'new-config': () => import('./pages/ConfigNew.svelte'),
   };

@@ -1,4 +1,4 @@
-<!-- Ctrl-K: finds a page, action, agent, configuration, host or service by name. -->
+<!-- Ctrl-K: finds a page, an action or an object by name, and searches the manual. -->
 <script lang="ts">
   import { find, type Hit } from '../lib/palette';
   import { router } from '../lib/router.svelte';
@@ -47,9 +47,9 @@
   <!-- svelte-ignore a11y_autofocus -->
   <input
     class="field" role="combobox" aria-label="Name" aria-expanded={hits.length > 0} aria-controls={id} aria-activedescendant={hits.length > 0 ? `${id}-${chosen}` : undefined}
-    placeholder="Agent, host, service, page or action" autofocus autocomplete="off" spellcheck="false" bind:value={text} onkeydown={pressed} />
+    placeholder="Agent, service, domain, action or help topic" autofocus autocomplete="off" spellcheck="false" bind:value={text} onkeydown={pressed} />
   <ul {id} role="listbox" aria-label="Results" hidden={hits.length === 0}>
-    {#each hits as hit, at (hit.kind + hit.href)}
+    {#each hits as hit, at (at)}
       <!-- svelte-ignore a11y_click_events_have_key_events -->
       <li id="{id}-{at}" role="option" aria-selected={at === chosen} onclick={() => go(hit)}>
         <span class="name"><bdi>{oneLine(hit.name, 80)}</bdi> <bdi class="muted small">{oneLine(hit.detail ?? '', 80)}</bdi></span> <span class="muted small">{hit.kind}</span>

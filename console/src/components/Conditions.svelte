@@ -3,6 +3,7 @@
   import { concerns, type Condition } from '../lib/conditions';
   import Age from './Age.svelte';
   import ConditionText from './ConditionText.svelte';
+  import ManualLink from './ManualLink.svelte';
   import Notice from './Notice.svelte';
 
   /** `all` also shows what is inactive or under way. */
@@ -13,5 +14,6 @@
   <Notice tone={condition.health === 'critical' ? 'bad' : condition.health === 'warning' ? 'warn' : 'info'} title={condition.message}>
     {#if condition.since}<p class="muted small">Began <Age time={condition.since} /></p>{/if}
     <ConditionText {condition} />
+    <ManualLink about={{ rule: condition.rule }} />
   </Notice>
 {/each}

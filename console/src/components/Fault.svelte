@@ -4,6 +4,7 @@
   import type { Snippet } from 'svelte';
   import type { ApiError } from '../lib/api';
   import { visible } from '../lib/text';
+  import ManualLink from './ManualLink.svelte';
   import Notice from './Notice.svelte';
 
   interface Props {
@@ -21,6 +22,8 @@
 {#if error}
   <Notice tone="bad" title={reason ? `${what}: ${reason}` : what}>
     {#if error.status === 412}The latest version has been loaded. Review it and try again.{:else}<bdi>{visible(error.message)}</bdi>{/if}
+    <!-- The manual is on the server too. -->
+    {#if error.status !== 0 && error.status !== 412}<ManualLink about={{ status: String(error.status) }} />{/if}
     {#if children}{@render children()}{/if}
   </Notice>
 {/if}

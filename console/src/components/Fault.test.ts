@@ -13,5 +13,5 @@ test('what somebody else changed is told as that', async () => {
 
 test("a refusal shows the server's reason, not the name of its status", () => {
   const { container } = render(Fault, { what: 'Action failed', error: new ApiError(422, 'Unprocessable Entity', 'the name is too long') });
-  expect(container.textContent.trim()).toBe('Action failed the name is too long');
+  expect(container.textContent.trim()).toBe('Action failed the name is too long Learn more');
 });

@@ -1,31 +1,77 @@
 // What the command palette finds. Agents and configurations are searched on the server; the other lists are short.
+import { access } from './access';
 import { api } from './api';
 import { configs } from './configs';
 import { hosts } from './hosts';
+import { ingress, routeName } from './ingress';
+import { searchManual } from './manual';
 import { isOutOfScope, SECTIONS } from './navigation';
+import { packages } from './packages';
 import { agentHref, configHref, hostHref, projectHref, serviceHref } from './router.svelte';
 import { services } from './services';
+import { session } from './session.svelte';
+import { sources } from './sources';
+import { volumes } from './volumes';
 
 export interface Hit {
   kind: string;
   name: string;
   href: string;
   detail?: string;
+  /** Other words that find it. */
+  keywords?: string;
 }
 
 const EACH = 6;
-const ACTIONS = {
-  '/connect': 'Connect a Collector', '/new-config': 'New configuration', '/new-assignment': 'New assignment', '/deploy': 'Deploy a Compose file', '/hosts/add': 'Add host',
-  '/settings/account': 'Change password',
-};
+/** Name, address and keywords. */
+const ACTIONS: [string, string, string][] = [
+  ['Connect a Collector', '/connect', 'add install agent supervisor'],
+  ['New configuration', '/new-config', 'add create config backend exporter'],
+  ['New assignment', '/new-assignment', 'add create start rollout roll out'],
+  ['Deploy a Compose file', '/deploy', 'add create app service'],
+  ['Add host', '/hosts/add', 'new join machine server node'],
+  ['Add domain', '/domains', 'new create https tls certificate dns'],
+  ['Back up or restore a volume', '/volumes', 'backups schedule database snapshot s3 target'],
+  ['Restore from the trash', '/volumes', 'undelete deleted'],
+  ['Add Git source', '/sources', 'new create repository github gitlab'],
+  ['Add secret', '/secrets', 'new create api key'],
+  ['Upload a package', '/packages', 'add new upgrade collector'],
+  ['Approve agents', '/certificates', 'approval pending revoke'],
+  ['Add alert channel', '/alerts/channels', 'new create notification slack email teams discord ntfy pagerduty'],
+  ['Silence an alert', '/alerts', 'add mute'],
+  ['Add user', '/settings', 'new create invite users roles scopes team'],
+  ['Create a token', '/settings/tokens', 'add new api enrolment enrollment ci'],
+  ['Set up single sign-on', '/settings/sign-in', 'sso oidc login'],
+  ['Add registry credentials', '/settings/registries', 'new docker login private'],
+  ['Add webhook', '/settings/webhooks', 'new create'],
+  ['Read the audit log', '/activity', 'history who'],
+  ['Change password', '/settings/account', 'two-factor 2fa totp'],
+  ['Open the manual', '/manual/README', 'help docs documentation guide'],
+];
 const FIXED: Hit[] = [
-  ...Object.entries(ACTIONS).map(([href, name]) => ({ kind: 'Action', name, href })),
+  ...ACTIONS.map(([name, href, keywords]) => ({ kind: 'Action', name, href, keywords })),
   ...SECTIONS.flatMap(({ label, tabs }) => Object.entries(tabs).map(([href, name]) => ({ kind: 'Page', name, href, detail: name === label ? '' : label }))),
 ];
 
 function matching(hits: Hit[], text: string): Hit[] {
   const words = text.toLowerCase().split(/\s+/);
-  return hits.filter(({ name, detail = '' }) => words.every((word) => `${name} ${detail}`.toLowerCase().includes(word))).slice(0, EACH);
+  const has = (all: string): boolean => words.every((word) => all.toLowerCase().includes(word));
+  const named = hits.filter(({ name, detail = '' }) => has(`${name} ${detail}`));
+  return [...new Set([...named, ...hits.filter(({ name, keywords = '' }) => has(`${name} ${keywords}`))])].slice(0, EACH);
+}
+
+/** Objects that have no page of their own lead to their list. Lists that the server would refuse the user are left out. */
+function listed(): Promise<Hit[]>[] {
+  const within = (path: string, project: string): string => `${path}?${new URLSearchParams({ project })}`;
+  return [
+    ingress.domains().then((all) => all.map((domain) => ({ kind: 'Domain', name: routeName(domain), href: within('/domains', domain.project) }))),
+    volumes.list().then(({ items }) => items.map(({ project, name }) => ({ kind: 'Volume', name: `${project}/${name}`, href: within('/volumes', project) }))),
+    ...(session.scope ? [] : [
+      packages.list().then(({ items }) => items.map(({ name }) => ({ kind: 'Package', name, href: configHref(`package/${name}`) }))),
+      sources.list().then((all) => all.map(({ name }) => ({ kind: 'Git source', name, href: '/sources' }))),
+    ]),
+    ...(session.whyNot('admin') ? [] : [access.users().then(({ items }) => items.map(({ name }) => ({ kind: 'User', name, href: '/settings' })))]),
+  ];
 }
 
 /** `complete` is false if a list could not be loaded. */
@@ -39,6 +85,8 @@ export async function find(text: string): Promise<{ hits: Hit[]; complete: boole
     configs.list(text, '').then(({ items }) => items.slice(0, EACH).map(({ name }) => ({ kind: 'Configuration', name, href: configHref(name) }))),
     api.agents(String(new URLSearchParams({ q: text, limit: String(EACH) })))
       .then(({ items }) => items.map(({ instance_uid, name, host }) => ({ kind: 'Agent', name: name ?? instance_uid, href: agentHref(instance_uid), detail: host ?? '' }))),
+    ...listed().map(async (list) => matching(await list, text)),
+    searchManual(text).then((found) => found.slice(0, EACH).map(({ href, title, page }) => ({ kind: 'Manual', name: title, href, detail: page === title ? '' : page }))),
   ]);
   const found = lists.flatMap((list) => (list.status === 'fulfilled' ? list.value : []));
   return { hits: [...matching(FIXED.filter(({ href }) => !isOutOfScope(href)), text), ...found], complete: lists.every(({ status }) => status === 'fulfilled') };

@@ -7,7 +7,7 @@ export type Route =
   | { page: 'builds' | 'jobs' | 'images' | 'volumes' | 'upgrades' | 'sources' }
   | { page: 'settings' | 'alerts'; tab?: string }
   | { page: 'agent'; uid: string }
-  | { page: 'config' | 'edit' | 'package'; name: string }
+  | { page: 'config' | 'edit' | 'package' | 'manual'; name: string }
   | { page: 'connection'; name: string; number?: number }
   | { page: 'revision'; name: string; number: number }
   | { page: 'assignment' | 'deployment' | 'task'; id: string }
@@ -18,6 +18,7 @@ export type Route =
 class Router {
   path = $state(window.location.pathname);
   search = $state(window.location.search);
+  hash = $state(window.location.hash);
 
   constructor() {
     window.addEventListener('popstate', () => this.#read());
@@ -33,6 +34,7 @@ class Router {
   #read(): void {
     this.path = window.location.pathname;
     this.search = window.location.search;
+    this.hash = window.location.hash;
   }
 }
 
@@ -77,6 +79,7 @@ export function routeOf(path: string): Route {
   const [first, second, third, fourth, ...rest] = parts;
   if (first === undefined) return { page: 'overview' };
   if (first === null || rest.length > 0 || parts.includes(null)) return { page: 'missing' };
+  if (first === 'manual') return { page: 'manual', name: parts.slice(1).join('/') };
   if (!second) return PLAIN[first] ?? { page: 'missing' };
   if (first === 'configs' && third === 'revisions' && /^\d{1,9}$/.test(fourth ?? '')) return { page: 'revision', name: second, number: Number(fourth) };
   if (first === 'connections' && third === 'revisions' && /^\d{1,9}$/.test(fourth ?? '')) return { page: 'connection', name: second, number: Number(fourth) };
@@ -154,7 +157,7 @@ export function followLink(event: MouseEvent): void {
   if (!link || link.target || link.origin !== window.location.origin) return;
   if (link.pathname.startsWith('/api/') || link.getAttribute('href')?.startsWith('#')) return;
   event.preventDefault();
-  router.go(link.pathname + link.search);
+  router.go(link.pathname + link.search + link.hash);
 }
 
 function decoded(part: string): string | null {

@@ -1,7 +1,8 @@
 //! Finds or builds the console that this crate embeds, and passes its directory on as `CONSOLE_DIST`.
 //!
 //! It is `MUSTER_CONSOLE_DIR` if set, else `console/dist` if that has been built. Otherwise npm builds a copy of the
-//! sources in `OUT_DIR`, as under `cargo install`. A binary is never built without a console.
+//! sources in `OUT_DIR`, as under `cargo install`. A binary is never built without a console, which
+//! includes the manual.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -9,6 +10,9 @@ use std::process::Command;
 use std::{env, fs, io};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+/// What the console's build reads in `docs/`.
+const MANUAL: [&str; 3] = ["README.md", "guide", "reference"];
 
 fn main() {
     println!("cargo::rerun-if-env-changed=MUSTER_CONSOLE_DIR");
@@ -51,8 +55,12 @@ fn build(sources: &Path) -> Result<PathBuf> {
             copy(&entry.path(), &work.join(entry.file_name()))?;
         }
     }
-    npm(&work, &["ci", "--include=dev", "--prefer-offline"])?;
-    npm(&work, &["run", "build"])?;
+    let docs = sources.join("../docs");
+    for part in MANUAL {
+        println!("cargo::rerun-if-changed={}", docs.join(part).display());
+    }
+    npm(&work, &docs, &["ci", "--include=dev", "--prefer-offline"])?;
+    npm(&work, &docs, &["run", "build"])?;
     fs::remove_dir_all(work.join("node_modules"))?;
     Ok(work.join("dist"))
 }
@@ -69,8 +77,9 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn npm(directory: &Path, arguments: &[&str]) -> Result<()> {
-    let output = Command::new("npm").args(arguments).current_dir(directory).output();
+fn npm(directory: &Path, docs: &Path, arguments: &[&str]) -> Result<()> {
+    let output =
+        Command::new("npm").args(arguments).current_dir(directory).env("MUSTER_DOCS_DIR", docs).output();
     let output = output.map_err(|error| format!("cannot run npm: {error}"))?;
     if output.status.success() {
         return Ok(());
