@@ -101,10 +101,14 @@ impl Configs {
             uids.iter().filter_map(|uid| Some((*uid, ledger.outline(*uid)?))).collect()
         };
         let mut kept = HashMap::new();
-        if self.recovery().lost_at.is_some() {
+        if let Some(lost_at) = self.recovery().lost_at {
+            // An agent whose assignment was lost is offered nothing, so it is not marked as kept.
+            let mut differing = BTreeSet::from_iter(self.store.uncompared_agents(lost_at).await?);
             let placements = self.store.agent_placements(uids.clone()).await?.into_iter();
-            let uids = placements.filter(|(_, placement)| placement.is_kept()).map(|(uid, _)| uid);
-            kept = self.effective_outlines(uids.collect()).await?;
+            differing.extend(placements.filter(|(_, placement)| placement.is_kept()).map(|(uid, _)| uid));
+            kept = self
+                .effective_outlines(uids.iter().copied().filter(|uid| differing.contains(uid)).collect())
+                .await?;
         }
         let mut stored = self.stored_agents(uids).await?;
         let agents =
