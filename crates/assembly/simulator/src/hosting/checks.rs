@@ -318,6 +318,15 @@ async fn overdue_job(world: &World, project: &str) -> Option<Suspicion> {
 pub(super) async fn settle(world: &World, project: &'static str) {
     let model = &world.hosting;
     let is_watched = model.shown.deployments.get(project).is_some_and(|it| !it["watched_until"].is_null());
+    if is_watched {
+        model.ledger(project).watched_at = Some(Instant::now());
+    }
+    // A failure that began during the watch is still judged after it.
+    let is_bad =
+        |it: &Value| it["project"] == project && model.replicas(project, text(&it["name"])).has_bad_image;
+    let is_in_overtime =
+        model.ledger(project).watched_at.is_some_and(|at| at.elapsed() < scheduler::watch::OVERTIME);
+    let is_watched = is_watched || (is_in_overtime && model.shown.services.iter().any(is_bad));
     let is_behind = |host: &Value| project_of(text(&host["name"])) == project && host["in_sync"] != true;
     if !model.is_under_control(project)
         || model.shown.is_deploying(project)

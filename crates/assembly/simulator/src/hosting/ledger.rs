@@ -56,6 +56,8 @@ pub(super) struct Ledger {
     pub(super) jobs: BTreeMap<String, Instant>,
     /// The repositories of the images that have served, and that nobody has asked to stop since.
     pub(super) established: BTreeSet<String>,
+    /// When its latest deployment was last shown as watched.
+    pub(super) watched_at: Option<Instant>,
     /// The replica counts that a person has given services of a Git source, which hold until a commit changes those.
     pub(super) overrides: BTreeMap<String, u64>,
 }
