@@ -177,10 +177,10 @@ def join_with(host, command):
     return said
 
 
-def join(plane, host):
+def join(plane, host, flags=""):
     """Joins the machine with the command that an operator would paste. A debug build needs seconds to serve its own binary,
     so the machine gets a copy first. Tests of the download call `join_with`."""
     host.run("sh", "-c", '[ -e "$2" ] || cp "$1" "$2"', "sh", binary(), "/usr/local/bin/muster")
-    said = join_with(host, plane.join_command(host.name))
+    said = join_with(host, f"{plane.join_command(host.name)} {flags}")
     plane.until_host(host.name, "online")
     return said
