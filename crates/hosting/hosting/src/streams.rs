@@ -26,7 +26,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 
 /// Opens a WebSocket for one exec session or TCP connection. Requires the operator role.
 ///
-/// The client sends `{"type":"exec"}` or `{"type":"tcp"}` with the request's fields. docs/guide/exec.md describes the
+/// The client sends `{"type":"exec"}` or `{"type":"tcp"}` with the request's fields. docs/reference/http-api.md has the
 /// messages.
 #[utoipa::path(get, path = "/services/{project}/{service}/stream", operation_id = "open_stream", tag = "services",
     params(("project" = String, Path, description = "The project's name."),
