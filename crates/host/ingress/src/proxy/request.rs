@@ -152,8 +152,12 @@ fn decide(
     let host = host(request).ok_or(BAD_HOST)?;
     let name = host_name(&host).ok_or(BAD_HOST)?;
     let (routes, path) = (table.routes(&name), request.uri().path());
+    // A host without the ACME account may have a route that passes challenges to the host that has it.
+    let relays = |route: &Arc<Route>| route.domain.path == CHALLENGE_PATH.trim_end_matches('/');
+    // A name without routes may be that of a server on this machine, which shares the ACME account.
     if let Some(token) = challenge_token(path)
-        && routes.iter().any(|route| route.domain.https)
+        && (routes.is_empty() || routes.iter().any(|route| route.domain.https))
+        && !(table.thumbprint.is_empty() && routes.iter().any(relays))
     {
         return Ok(Action::Challenge(format!("{token}.{}", table.thumbprint)));
     }
