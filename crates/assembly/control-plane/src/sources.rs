@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use axum::Router;
 pub(crate) use holds::{decide, list};
+use hosting_api::services::apps::App;
 use hosting_api::services::git::SourceSettings;
 use hosting_model::states::SourceState;
 use hosting_store::git_sources::GitSourceRow;
@@ -142,6 +143,8 @@ impl Status {
 struct StoredSource {
     row: GitSourceRow,
     settings: SourceSettings,
+    /// Stored among the settings, but apart from them in the API, whose clients reject unknown settings.
+    app: App,
     status: Status,
     owner: Option<owners::Owner>,
 }
@@ -240,8 +243,17 @@ impl Sources {
 impl StoredSource {
     fn parse(owner: Option<owners::Owner>, row: GitSourceRow) -> Result<Self, StoreError> {
         let corrupt = |_| StoreError::Corrupt("Git source");
-        let settings = serde_json::from_str(&row.settings).map_err(corrupt)?;
-        Ok(Self { settings, status: serde_json::from_str(&row.status).map_err(corrupt)?, row, owner })
+        let mut fields: serde_json::Map<String, serde_json::Value> =
+            serde_json::from_str(&row.settings).map_err(corrupt)?;
+        let app = fields.remove("app").map(serde_json::from_value).transpose().map_err(corrupt)?;
+        let settings = serde_json::from_value(fields.into()).map_err(corrupt)?;
+        Ok(Self {
+            settings,
+            app: app.unwrap_or_default(),
+            status: serde_json::from_str(&row.status).map_err(corrupt)?,
+            row,
+            owner,
+        })
     }
 
     fn state(&self) -> SourceState {

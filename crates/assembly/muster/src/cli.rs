@@ -114,6 +114,8 @@ pub(crate) enum Command {
     Mesh(mesh::MeshArgs),
     /// Deploy a Compose project
     Deploy(DeployArgs),
+    /// Write a Compose file for the Dockerfile in this directory
+    Init(hosting_cli::args::apps::InitArgs),
     /// Show the plan for a Compose project
     Diff(DiffArgs),
     /// Take over a project that Docker Compose runs on a host, with its data in place

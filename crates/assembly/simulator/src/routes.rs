@@ -32,6 +32,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("/backup-key", NO_EFFECT),
     ("/configs/diff", NO_EFFECT),
     ("/views", NO_EFFECT),
+    ("/projects/{project}/app-files", NO_EFFECT),
     ("DELETE /agents/{uid}", "it has the effect of POST /agents/forget"),
     ("PUT /agents/{uid}/labels", "it has the effect of POST /labels"),
     ("DELETE /config-secrets/{name}", SAME_CONFIGS),

@@ -7,6 +7,7 @@ use std::io::{self, Read as _, Write};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
+use compose::dockerfile::Dockerfile;
 use compose::dockerignore::Ignore;
 use host_proto::limits::MAX_BLOB;
 use host_proto::task::is_remote;
@@ -14,7 +15,7 @@ use hosting_api::builds::BuildFiles;
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
-use crate::{Blobs, Origin};
+use crate::{Blobs, Error, Kind, Origin};
 
 /// Maximum context size, in bytes.
 const MAX_CONTEXT_BYTES: u64 = 1 << 30;
@@ -46,6 +47,19 @@ pub(crate) fn dockerfile(origin: &Origin, project: &Path, build: &compose::Build
         .or(lower)
         .unwrap_or_else(|| context.join("Dockerfile"));
     (build.dockerfile_inline.is_none() && !is_remote(&build.context)).then(|| path.components().collect())
+}
+
+/// Reads the Dockerfile of a directory, if it has one.
+pub fn read_dockerfile(origin: &Origin, directory: &Path) -> Result<Option<Dockerfile>, Error> {
+    let mut paths = ["Dockerfile", "dockerfile"].into_iter().map(|it| directory.join(it));
+    let text = paths.find(|it| origin.has_file(it)).map(|it| read_text(origin, &it)).transpose();
+    Ok(text.map_err(|error| Error::new(Kind::Content, error.to_string()))?.as_deref().map(Dockerfile::parse))
+}
+
+/// The port in a service's Dockerfile. Packing the build reports a file that cannot be read.
+pub(crate) fn port_of(origin: &Origin, project: &Path, service: &compose::Service) -> Option<u16> {
+    let path = dockerfile(origin, project, service.build.as_ref()?)?;
+    Dockerfile::parse(&read_text(origin, &path).ok()?).port
 }
 
 impl Packer {

@@ -7,14 +7,15 @@ use std::path::{Component, Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use compose::app::{GENERATED_FILE, OVERRIDE_FILE, Workload};
 use compose::{Input, Lookup, ReferenceKind, SecretSource, SourceFile, dotenv};
 use hosting_api::services::{Deploy, TextFile};
 use model::text::InvalidText;
 
-use crate::{Error, Kind, Options, Origin};
+use crate::{Error, Kind, Options, Origin, build_context};
 
 /// Default file names, in Docker Compose's order of precedence.
-const DEFAULT_FILE_NAMES: [&str; 4] =
+pub const DEFAULT_FILE_NAMES: [&str; 4] =
     ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 /// Names of the override file that is merged over the default file.
 const OVERRIDE_FILE_NAMES: [&str; 4] = [
@@ -31,6 +32,8 @@ pub struct Sources {
     pub project: String,
     /// The sources of relative bind mounts, from the project directory.
     pub binds: BTreeSet<String>,
+    /// What the generated files assume or leave out.
+    pub warnings: Vec<String>,
     pub(crate) deploy: Deploy,
     pub(crate) directory: PathBuf,
     /// The services that are built.
@@ -43,10 +46,12 @@ pub struct Project<'a> {
     variables: Variables<'a>,
     files: Vec<TextFile>,
     directory: PathBuf,
+    warnings: Vec<String>,
 }
 
 impl<'a> Project<'a> {
-    /// Reads the Compose files and `.env`. If the options name no files, searches from `start`.
+    /// Reads the Compose files and `.env`. If the options name no files, searches from `start`, and failing
+    /// that generates a file for the Dockerfile there.
     pub fn open(origin: &'a Origin, start: &Path, options: &'a Options) -> Result<Self, Error> {
         let mut variables = Variables {
             origin,
@@ -58,13 +63,20 @@ impl<'a> Project<'a> {
         let first = if options.files.is_empty() { start.to_owned() } else { directory_of(&options.files) };
         variables.load(options, &first)?;
         let paths = compose_files(start, options, &variables)?;
-        let directory = directory_of(&paths);
-        if directory != first {
-            variables.load(options, &directory)?;
-        }
-        let files =
-            paths.iter().map(|path| read_compose_file(origin, path)).collect::<Result<Vec<_>, _>>()?;
-        let project = Self { options, variables, files, directory };
+        let project = if paths.is_empty() {
+            let dockerfile = build_context::read_dockerfile(origin, start)?;
+            let workload = Workload::Build(dockerfile.ok_or_else(|| nothing_to_deploy(origin, start))?);
+            let generated = options.app.service_file(&workload);
+            let files = vec![TextFile { name: GENERATED_FILE.to_owned(), text: generated.text }];
+            Self { options, variables, files, directory: first, warnings: generated.warnings }
+        } else {
+            let directory = directory_of(&paths);
+            if directory != first {
+                variables.load(options, &directory)?;
+            }
+            let files = paths.iter().map(|path| read_compose_file(origin, path)).collect::<Result<_, _>>()?;
+            Self { options, variables, files, directory, warnings: Vec::new() }
+        };
         if let Some(name) = project.requested_name().filter(|name| !hosting_model::service::is_name(name)) {
             return Err(Error::new(Kind::Usage, format!("--project: invalid project name {name:?}"))
                 .hint("Use at most 55 lowercase letters and digits, with _ and - allowed in between."));
@@ -93,7 +105,17 @@ impl<'a> Project<'a> {
         {
             reader.profiles = reader.profiles_from_env(project.as_deref(), &list);
         }
-        reader.finish(project.as_deref(), self.options)
+        let image_port =
+            |service: &_| build_context::port_of(self.variables.origin, &self.directory, service);
+        let added = reader
+            .with_input(project.as_deref(), |input| self.options.app.override_file(input, image_port))
+            .map_err(|text| Error::new(Kind::Content, text))?;
+        let mut files = self.files.clone();
+        if !added.text.is_empty() {
+            files.push(TextFile { name: OVERRIDE_FILE.to_owned(), text: added.text });
+        }
+        let sources = ProjectReader { files: &files, ..reader }.finish(project.as_deref(), self.options)?;
+        Ok(Sources { warnings: [self.warnings.clone(), added.warnings].concat(), ..sources })
     }
 
     fn requested_name(&self) -> Option<String> {
@@ -138,18 +160,20 @@ fn find_default_files(origin: &Origin, start: &Path) -> Result<Vec<PathBuf>, Err
             return Ok([name].into_iter().chain(override_file).map(|name| prefix.join(name)).collect());
         }
         if let Origin::Checkout(_) = origin {
-            return Err(Error::new(
-                Kind::NotFound,
-                format!("no {} found in /{}", DEFAULT_FILE_NAMES[0], origin.display_path(start)),
-            ));
+            break;
         }
         prefix.push("..");
     }
-    Err(Error::new(
-        Kind::NotFound,
-        format!("no {} found in this directory or its parents", DEFAULT_FILE_NAMES[0]),
-    )
-    .hint("Specify the Compose file with --file."))
+    Ok(Vec::new())
+}
+
+fn nothing_to_deploy(origin: &Origin, start: &Path) -> Error {
+    let place = match origin {
+        Origin::Checkout(_) => format!("/{}", origin.display_path(start)),
+        Origin::Local(_) => "this directory or its parents".to_owned(),
+    };
+    Error::new(Kind::NotFound, format!("no {} found in {place}, and no Dockerfile", DEFAULT_FILE_NAMES[0]))
+        .hint("Specify the Compose file with --file, or write one with muster init --image IMAGE.")
 }
 
 /// The project directory, against which paths in Compose files are resolved.
@@ -356,6 +380,7 @@ impl ProjectReader<'_> {
             .collect();
         Ok(Sources {
             project: parsed.name,
+            warnings: Vec::new(),
             deploy,
             directory: self.texts.directory.to_owned(),
             binds,
@@ -367,7 +392,7 @@ impl ProjectReader<'_> {
     fn builds(&self, services: &[compose::Service], options: &Options) -> BTreeMap<String, compose::Build> {
         let has_source = |it: &compose::Build| {
             let origin = self.texts.origin;
-            crate::build_context::dockerfile(origin, self.texts.directory, it)
+            build_context::dockerfile(origin, self.texts.directory, it)
                 .is_none_or(|path| origin.exists(&path))
         };
         let should_build = |it: &compose::Build| {

@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-pub use files::{Project, Sources};
+pub use build_context::read_dockerfile;
+pub use files::{DEFAULT_FILE_NAMES, Project, Sources};
 use hosting_api::services::Deploy;
 use hosting_model::service::bind;
 pub use origin::Origin;
@@ -39,6 +40,8 @@ pub struct Options {
     pub build: bool,
     /// Build no service that has `image:`.
     pub no_build: bool,
+    /// What to add to the files. Only a Git source has any.
+    pub app: compose::app::Settings,
 }
 
 /// The category of an `Error`.

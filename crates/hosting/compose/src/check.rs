@@ -59,6 +59,7 @@ pub(super) fn project(
             name,
             spec,
             build: None,
+            project_variables: false,
             allow_host_paths,
             explicit_order,
             restart_with,

@@ -9,11 +9,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use hosting_model::service::{NetworkSpec, ServiceSpec, VolumeSpec};
 
+pub mod app;
 mod backup;
 mod build;
 mod canary;
 mod check;
 mod deploy;
+pub mod dockerfile;
 pub mod dockerignore;
 mod domains;
 pub mod dotenv;
@@ -142,6 +144,8 @@ pub struct Service {
     pub build: Option<Build>,
     /// Whether `x-muster.allow_host_paths` is set for it or for the project.
     pub allow_host_paths: bool,
+    /// Whether the server adds the project's variables to its environment (`x-muster.project_variables`).
+    pub project_variables: bool,
     /// Whether its update order is fixed. Otherwise it is [`ServiceSpec::default_order`].
     pub explicit_order: bool,
     /// The dependencies whose update restarts it (`depends_on.restart`).

@@ -10,7 +10,7 @@ use super::problem::Problems;
 use super::service::{Draft, unsupported};
 use super::walk::{Cursor, quoted};
 
-const SERVICE_KEYS: [&str; 17] = [
+const SERVICE_KEYS: [&str; 18] = [
     "backup",
     "backup_before_deploy",
     "major_upgrade",
@@ -28,6 +28,7 @@ const SERVICE_KEYS: [&str; 17] = [
     "image_updates",
     "telemetry",
     "rehearse",
+    "project_variables",
 ];
 
 /// Whether host paths are allowed. Must be read before mounts.
@@ -45,9 +46,9 @@ pub(super) fn check_top_level(cursor: &Cursor, problems: &mut Problems<'_>) {
     }
 }
 
-/// `x-muster.telemetry` of the project or of a service, if it is set.
-pub(super) fn telemetry(owner: &Cursor, problems: &mut Problems<'_>) -> Option<bool> {
-    owner.get("x-muster")?.get("telemetry").filter(|it| !it.is_null())?.boolean(problems)
+/// A boolean in `x-muster` of the project or of a service, if it is set.
+pub(super) fn flag(owner: &Cursor, key: &str, problems: &mut Problems<'_>) -> Option<bool> {
+    owner.get("x-muster")?.get(key).filter(|it| !it.is_null())?.boolean(problems)
 }
 
 /// `x-muster.rehearse` of the project or of a service, each of which has one alternative to the default.
@@ -93,7 +94,7 @@ pub(super) fn service(cursor: &Cursor, draft: &mut Draft, problems: &mut Problem
                 draft.agent_health = health::read_agent_check(&value, problems).map(|health| (health, value))
             }
             "allow_host_paths" | "backup" | "domains" | "jobs" | "canary" | "image_updates" | "telemetry"
-            | "rehearse" => {}
+            | "rehearse" | "project_variables" => {}
             _ => unsupported(&value, &key, &[], &SERVICE_KEYS, problems),
         }
     }

@@ -57,14 +57,17 @@ pub(super) fn project(
     super::link::services(name.as_deref().unwrap_or_default(), &mut services, &mut declarations, problems);
     let mut project = check::project(name?, services, declarations, problems)?;
     project.builder = build::builder(extension.and_then(|it| it.get("build")), problems);
-    let telemetry = crate::muster::telemetry(&root, problems).unwrap_or(false);
+    let telemetry = crate::muster::flag(&root, "telemetry", problems).unwrap_or(false);
     let rehearse = crate::muster::rehearse(&root, Rehearse::Required, problems).unwrap_or_default();
     for service in &mut project.services {
         let cursor = sections.services.as_ref()?.get(&service.name)?;
         service.spec.rehearse =
             crate::muster::rehearse(&cursor, Rehearse::Skip, problems).unwrap_or(rehearse);
-        service.spec.container.telemetry =
-            crate::muster::telemetry(&cursor, problems).unwrap_or(telemetry).then_some(TelemetryRole::Source);
+        service.spec.container.telemetry = crate::muster::flag(&cursor, "telemetry", problems)
+            .unwrap_or(telemetry)
+            .then_some(TelemetryRole::Source);
+        service.project_variables =
+            crate::muster::flag(&cursor, "project_variables", problems).unwrap_or(false);
         service.build = build::read(&cursor, sections.secrets.as_ref(), &context, problems);
         let default_name = format!("{}-{}", project.name, service.name).to_ascii_lowercase().parse();
         if let (Some(Build { has_image: false, .. }), Ok(image)) = (&service.build, default_name) {

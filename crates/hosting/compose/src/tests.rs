@@ -6,6 +6,7 @@ use hosting_model::service::ContainerSpec;
 
 use super::*;
 
+mod apps;
 mod building;
 mod examples;
 mod features;

@@ -1,5 +1,6 @@
 //! /api/v1/projects, /services, /deployments and related resources: the workloads that run on hosts.
 
+pub mod apps;
 pub mod canary;
 pub mod git;
 pub mod image_updates;

@@ -1,5 +1,6 @@
 //! Arguments of the hosting commands.
 
+pub mod apps;
 pub mod builds;
 pub mod deploy;
 pub mod hosts;

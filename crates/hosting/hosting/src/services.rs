@@ -2,6 +2,7 @@
 
 pub(crate) mod actions;
 mod adoption;
+pub mod apps;
 mod canary;
 mod project_files;
 mod project_source;
@@ -25,6 +26,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .merge(with_plan(routes!(projects::remove)))
         .routes(routes!(projects::plan))
         .routes(routes!(projects::deploy))
+        .routes(routes!(apps::write))
         .routes(routes!(adoption::show))
         .routes(routes!(adoption::compose_projects))
         .routes(routes!(projects::deployments))

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use host_proto::desired::{AccessRules, HttpRoute};
+use host_proto::desired::{AccessRules, Domain, HttpRoute};
 use hosting_model::hosting::ingress::{Claim, Rules, name_covers};
+use hosting_model::service::{Protocol, ServiceSpec};
 
 /// Attaches to each route the rules for its name and project. A name that has rules but is served only by a wildcard
 /// gets copies of the wildcard's routes, so that a host without support for rules does not serve it through the wildcard.
@@ -57,6 +58,30 @@ fn inherit(mut parent: AccessRules, own: AccessRules) -> AccessRules {
 
 fn is_under(path: &str, prefix: &str) -> bool {
     path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
+}
+
+/// Whether rules turn some clients away.
+pub fn restricts(access: &AccessRules) -> bool {
+    !access.users.is_empty() || !access.allow.is_empty() || access.forward_auth.is_some()
+}
+
+/// Warns if a service publishes the port behind a domain that has restrictions, because only the ingress enforces them.
+pub fn port_bypass(project: &str, spec: &ServiceSpec, domain: &Domain, rules: &[Rules]) -> Option<String> {
+    let port = spec.ports.iter().find(|it| {
+        (it.container, it.protocol) == (domain.port, Protocol::Tcp)
+            && !it.host_ip.is_some_and(|it| it.is_loopback())
+    })?;
+    let applying = rules.iter().filter(|it| name_covers(&it.name, &domain.name) && it.applies_to(project));
+    let all = effective(&applying.cloned().collect::<Vec<_>>(), &domain.name);
+    let own = all.iter().rfind(|it| is_under(&domain.path, &it.path));
+    let below = all.iter().filter(|it| is_under(&it.path, &domain.path));
+    let access = own.into_iter().chain(below).find(|it| restricts(it))?;
+    let rule = if access.users.is_empty() { "access rules" } else { "password" };
+    let number = if port.host == 0 { port.container } else { port.host };
+    Some(format!(
+        "the published port {number} bypasses the {rule} of {domain}; move it from ports to expose, or publish it \
+         on 127.0.0.1"
+    ))
 }
 
 /// Explains why the forward authentication of `access` would reject every request, if it would.

@@ -6,7 +6,6 @@ use std::time::Duration;
 use api_base::blobs::BlobList;
 use bundle::{Blobs, Options, Origin};
 use hosting_api::adoption::Adoption;
-use hosting_api::services::git::SourceSettings;
 use hosting_api::services::source::ProjectVariableList;
 use hosting_api::services::{Deploy, Deployment, Plan};
 use hosting_api::tasks::{Task, TaskList};
@@ -27,6 +26,16 @@ pub(super) struct Packed {
     empty_binds: Vec<String>,
     /// The project's variables.
     variables: BTreeMap<String, String>,
+    warnings: Vec<String>,
+}
+
+impl Packed {
+    /// The request with the project's variables, without which a file that requires one cannot be read.
+    fn effective(&self) -> Deploy {
+        let mut request = self.request.clone();
+        request.variables.extend(self.variables.clone());
+        request
+    }
 }
 
 fn project_name(source: &StoredSource) -> &str {
@@ -42,9 +51,17 @@ async fn read(api: &LocalApi, source: &StoredSource, checkout: Checkout) -> Resu
     let variables: ProjectVariableList = api.get(&format!("{base}/variables")).await?.unwrap_or_default();
     let variables = variables.items.into_iter().filter_map(|it| Some((it.name, it.value?))).collect();
     let adoption: Adoption = api.get(&format!("{base}/adoption")).await?.unwrap_or_default();
+    let options = Options {
+        files: settings.files.iter().map(|it| checkout.root.join(&settings.path).join(it)).collect(),
+        project: settings.project,
+        profile: settings.profiles,
+        app: hosting::services::apps::settings(&source.app).map_err(SyncError::Permanent)?,
+        ..Options::default()
+    };
     let packed = tokio::task::spawn_blocking(move || {
         let root = format!("{}/", checkout.root.display());
-        pack(&checkout, &settings, variables, &adoption.paths).map_err(|it| it.to_string().replace(&root, ""))
+        pack(&checkout, &settings.path, &options, variables, &adoption.paths)
+            .map_err(|it| it.to_string().replace(&root, ""))
     });
     packed.await.map_err(temporary)?.map_err(SyncError::Permanent)
 }
@@ -59,7 +76,12 @@ pub(super) async fn describe_applied(
     let (project, packed) = (project_name(source), read(api, source, checkout).await?);
     let started = deployment(api, source.status.deployment.as_deref()).await?;
     let releases = running_releases(api, project).await?;
-    AppliedServices::default().after(&sources.sealer, (project, &packed.request), releases, started.as_ref())
+    AppliedServices::default().after(
+        &sources.sealer,
+        (project, &packed.effective()),
+        releases,
+        started.as_ref(),
+    )
 }
 
 pub(super) async fn deployment(api: &LocalApi, id: Option<&str>) -> Result<Option<Deployment>, SyncError> {
@@ -89,7 +111,7 @@ pub(super) async fn prepare(
         emptied.map(|it| format!("{it} is still mounted, but has no files in the repository any more")),
     );
     reasons.extend(plan.destructive);
-    attempt.status.warnings = plan.warnings;
+    attempt.status.warnings = [packed.warnings.clone(), plan.warnings].concat();
     attempt.require_approval(reasons)?;
 
     let (api, mut blobs) = (&attempt.api, std::mem::take(&mut packed.blobs));
@@ -124,7 +146,7 @@ async fn keep_overrides(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Resul
     applied.mark_deployed(&attempt.sources.store, project).await.map_err(temporary)?;
     let running = running_releases(&attempt.api, project).await?;
     let comparison =
-        applied.compare(&attempt.sources.sealer, (project, &packed.request), &packed.variables, &running);
+        applied.compare(&attempt.sources.sealer, (project, &packed.effective()), &packed.variables, &running);
     if comparison.is_same
         && !is_repeated
         && matches!(state, Some(Running | RollingBack | RolledBack | Failed))
@@ -185,24 +207,20 @@ async fn plan_with_rights(
 
 fn pack(
     checkout: &Checkout,
-    settings: &SourceSettings,
+    path: &str,
+    options: &Options,
     variables: BTreeMap<String, String>,
     adopted: &[String],
 ) -> Result<Packed, bundle::Error> {
-    let (origin, start) = (Origin::Checkout(checkout.root.clone()), checkout.root.join(&settings.path));
-    let options = Options {
-        files: settings.files.iter().map(|it| start.join(it)).collect(),
-        project: settings.project.clone(),
-        profile: settings.profiles.clone(),
-        ..Options::default()
-    };
-    let sources = bundle::Project::open(&origin, &start, &options)?.read(variables.clone())?;
-    let (in_place, binds) = (sources.in_place(adopted), sources.binds.clone());
-    let (request, blobs) = sources.pack(&origin, &options, &in_place)?;
+    let (origin, start) = (Origin::Checkout(checkout.root.clone()), checkout.root.join(path));
+    let sources = bundle::Project::open(&origin, &start, options)?.read(variables.clone())?;
+    let (in_place, binds, warnings) =
+        (sources.in_place(adopted), sources.binds.clone(), sources.warnings.clone());
+    let (request, blobs) = sources.pack(&origin, options, &in_place)?;
     let is_empty =
         |path: &String| !in_place.contains(path) && request.uploads.get(path).is_none_or(|it| it.files == 0);
     let empty_binds = binds.into_iter().filter(is_empty).collect();
-    Ok(Packed { request, blobs, empty_binds, variables })
+    Ok(Packed { request, blobs, empty_binds, variables, warnings })
 }
 
 /// Runs the request's builds.
@@ -225,17 +243,16 @@ pub(super) async fn build(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Res
 }
 
 /// Starts the request's deployment.
-pub(super) async fn deploy(
-    attempt: &mut Attempt<'_>,
-    Packed { request, .. }: Packed,
-) -> Result<(), SyncError> {
+pub(super) async fn deploy(attempt: &mut Attempt<'_>, packed: Packed) -> Result<(), SyncError> {
+    let (effective, request) = (packed.effective(), packed.request);
     let (api, project) = (&attempt.api, project_name(attempt.source));
     let releases = running_releases(api, project).await?;
     let started: Option<Deployment> = api.post(&format!("/projects/{project}/deployments"), &request).await?;
     let before = attempt.status.services.take().unwrap_or_default();
     // A commit that changes no service shares the fate of the deployment before it.
     let previous = deployment(api, before.deployment.as_deref().filter(|_| started.is_none())).await?;
-    let mut after = before.after(&attempt.sources.sealer, (project, &request), releases, started.as_ref())?;
+    let mut after =
+        before.after(&attempt.sources.sealer, (project, &effective), releases, started.as_ref())?;
     after.deployment = after.deployment.or(previous.filter(can_change).map(|it| it.id));
     attempt.status.services = Some(after);
     attempt.status.deployment = started.map(|it| it.id);

@@ -3,6 +3,8 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use hosting::services::apps;
+use hosting_api::services::apps::App;
 use hosting_api::services::git::{ApproveCommit, SavedSource, SetSource, Source, SourceList};
 use hosting_model::states::SourceState;
 use hosting_store::git_sources::GitSourceRow;
@@ -105,17 +107,23 @@ async fn set(
     let version = old.as_ref().map_or(0, |it| it.row.version + 1).max(clock::now().0);
     let old = old.filter(|it| it.settings.project == *project);
     let scope = scope::choose(&sources, &new, old.as_ref()).await?;
+    let app = new.app.take().or_else(|| Some(old.as_ref()?.app.clone())).filter(|it| *it != App::default());
+    let mut stored_settings = json!(new.settings);
+    if let Some(app) = &app {
+        prepare_app(&sources, &caller, new.settings.project.as_deref(), app).await?;
+        stored_settings["app"] = json!(app);
+    }
     let (settings, status) = (new.settings, old.map(|it| it.status.carried_over()).unwrap_or_default());
     let row = GitSourceRow {
         sealed: credentials.seal(&sources.sealer, &name)?,
-        settings: json!(settings).to_string(),
+        settings: stored_settings.to_string(),
         status: json!(status).to_string(),
         scope,
         name: name.clone(),
         version,
     };
     let details = json!({ "url": settings.url, "branch": settings.branch, "path": settings.path, "kind": settings.kind,
-        "project": settings.project, "scope": row.scope });
+        "project": settings.project, "scope": row.scope, "app": app });
     let entry = caller.entry("source.set", format!("source/{}", row.name)).with(None, Some(details));
     sources.store.put_git_source(row, entry).await?;
     sources.shared.changed.notify_one();
@@ -129,6 +137,19 @@ async fn set(
         saved.source.warnings.push(warning.to_owned());
     }
     Ok(Json(saved))
+}
+
+/// Validates what a source adds to its commits, and generates the passwords that they will need.
+async fn prepare_app(
+    sources: &Sources,
+    caller: &Caller,
+    project: Option<&str>,
+    app: &App,
+) -> Result<(), ApiError> {
+    let invalid = |text: String| ApiError::unprocessable(Some("app".to_owned()), text);
+    let project =
+        project.ok_or_else(|| invalid("only a project can have a domain or a database".to_owned()))?;
+    apps::generate_passwords(&sources.store, caller, project, &apps::settings(app).map_err(invalid)?).await
 }
 
 /// Removes a Git source. What it deployed keeps running. Requires the admin role.
@@ -235,6 +256,7 @@ fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source
     let conditions = super::conditions::conditions(source, sources.history.frozen_since().is_some());
     response.conditions = sources.status.json(&response.name, conditions);
     response.settings = source.settings.clone();
+    response.app = Some(source.app.clone()).filter(|it| *it != App::default());
     response.owner = source.owner.as_ref().map(|it| it.name.clone());
     response.scope = source.row.scope.as_ref().map(scope_to_api);
     response.commit = status.commit;

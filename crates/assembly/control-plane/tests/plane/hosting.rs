@@ -2,6 +2,7 @@
 
 mod adoption;
 mod app_telemetry;
+mod apps;
 mod checkouts;
 mod compose;
 mod compose_parity;

@@ -368,6 +368,7 @@ fn domain_rules() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
 /// Rows for stored sources and Git sources.
 fn sources() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
+        ("POST", "/projects/{project}/app-files", Operator, json!({ "image": "web:1" })),
         ("GET", "/projects/{project}/source", Operator, Value::Null),
         ("GET", "/projects/{project}/variables", Viewer, Value::Null),
         ("PATCH", "/projects/{project}/variables", Operator, json!({ "variables": { "A": "b" } })),

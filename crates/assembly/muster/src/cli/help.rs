@@ -8,8 +8,8 @@ const GROUPS: [(&str, &str); 6] = [
     ("Fleet", "packages connections labels views tokens certificates supervisor"),
     (
         "Hosts",
-        "adopt port-forward projects sources deployments rehearsals builds jobs volumes trash domains ingress \
-         telemetry secrets images registries mesh agent",
+        "init adopt port-forward projects sources deployments rehearsals builds jobs volumes trash domains \
+         ingress telemetry secrets images registries mesh agent",
     ),
     ("Access", "logout whoami context passwd users api-tokens sso totp ci-rules audit"),
     ("Server", "server dev cluster backup restore doctor alerts holds webhooks admin bench"),

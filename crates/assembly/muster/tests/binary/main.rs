@@ -17,6 +17,7 @@ mod dev;
 mod first_start;
 mod flags;
 mod hosting;
+mod init;
 mod operations;
 mod operator;
 mod pasted_input;

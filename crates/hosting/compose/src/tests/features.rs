@@ -60,6 +60,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
             file,
             line: 2,
             allow_host_paths: false,
+            project_variables: false,
             explicit_order: false,
             restart_with: Vec::new(),
             build: None,

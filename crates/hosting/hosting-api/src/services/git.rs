@@ -6,6 +6,7 @@ use api_base::scopes::Scope;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::apps::App;
 use crate::states;
 
 /// The location and kind of a source's files.
@@ -77,6 +78,9 @@ pub struct SetSource {
     /// `true` lets the source deploy whatever an operator without a scope can.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unscoped: bool,
+    /// What to add to every commit. Omitted: an existing source of the same project keeps what it adds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<App>,
 }
 
 impl fmt::Debug for SetSource {
@@ -128,6 +132,9 @@ pub struct Source {
     /// What it may deploy; omitted: everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
+    /// What it adds to every commit; omitted: nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<App>,
 }
 
 /// Response of `PUT /sources/{name}`.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use cli_base::args::{ConfirmFlags, Connection, Output};
 
+use super::apps::AppFlags;
 use super::deploy::DeployWaitArgs;
 
 /// `muster sources`.
@@ -84,7 +85,7 @@ pub(crate) struct SourcesSet {
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) path: Option<String>,
     /// The directory holds agent configurations, listed in muster.yaml, instead of a Compose project
-    #[arg(long, conflicts_with_all = ["project", "files", "profile"])]
+    #[arg(long, conflicts_with_all = ["project", "files", "profile", "AppFlags"])]
     pub(crate) configs: bool,
     /// Project to deploy [default: the source's name]
     #[arg(long, short = 'p', value_name = "NAME")]
@@ -95,6 +96,8 @@ pub(crate) struct SourcesSet {
     /// Enable a Compose profile (repeatable)
     #[arg(long, value_name = "NAME")]
     pub(crate) profile: Vec<String>,
+    #[command(flatten)]
+    pub(crate) app: AppFlags,
     /// How often to look for a new commit, or off to rely on the push hook
     #[arg(long, value_name = "DURATION", default_value = "60s")]
     pub(crate) poll: String,

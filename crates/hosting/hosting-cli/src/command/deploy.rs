@@ -9,6 +9,7 @@ use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
+use compose::app::GENERATED_FILE;
 use hosting_api::Client;
 use hosting_api::adoption::Adopt;
 use hosting_api::services::{Deploy, Plan};
@@ -70,6 +71,12 @@ pub(super) async fn plan_and_deploy(
             print_plan(format, &plan)?;
         }
         return Err(refusal_failure(&plan));
+    }
+    // A script whose Compose file has gone missing did not mean to confirm this.
+    let is_scripted = confirmation.yes && !confirmation.dry_run && deploy.redeploy.is_none();
+    if let Some(line) = plan.destructive.iter().find(|it| is_scripted && it.contains(GENERATED_FILE)) {
+        return Err(Failure::new(Kind::Conflict, sanitize(&format!("nothing was changed: {line}")))
+            .hint("Restore the Compose file, write one with muster init, or deploy without --yes."));
     }
     let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
     if is_unchanged && !confirmation.dry_run {
@@ -138,7 +145,8 @@ async fn build_request(
     adopt: Option<Adopt>,
 ) -> Result<(String, Deploy, Blobs), Failure> {
     let ComposeArgs { files, project, env_file, profile, no_upload, build, no_build, .. } = args.clone();
-    let options = bundle::Options { files, project, env_file, profile, no_upload, build, no_build };
+    let app = compose::app::Settings::default();
+    let options = bundle::Options { files, project, env_file, profile, no_upload, build, no_build, app };
     let origin = bundle::Origin::Local(|text| output::warning(&sanitize(text)));
     let opened = bundle::Project::open(&origin, Path::new("."), &options).map_err(bundle_failure)?;
     // A new project or an older server has no stored variables. Any other error recurs when planning, after errors in
@@ -150,6 +158,7 @@ async fn build_request(
     let sources = opened
         .read(stored.into_iter().filter_map(|it| Some((it.name, it.value?))).collect())
         .map_err(bundle_failure)?;
+    sources.warnings.iter().for_each(|it| output::warning(&sanitize(it)));
     let project = sources.project.clone();
     // Absent for a new project, and on a server that predates adoption.
     let adoption = match sources.binds.is_empty() || adopt.is_some() {
@@ -170,6 +179,11 @@ async fn build_request(
     let (mut request, blobs) = sources.pack(&origin, &options, &in_place).map_err(bundle_failure)?;
     if adoption.is_none() {
         request.upload_files.clear();
+    }
+    if request.files.iter().any(|it| it.name == GENERATED_FILE) {
+        output::note(
+            "No Compose file: using the Dockerfile. To change its settings, write one with muster init.",
+        );
     }
     request.adopt = adopt;
     request.force = args.force;

@@ -12,10 +12,12 @@ use cli_base::output::sanitize;
 use cli_base::runtime::runtime;
 use cli_base::{conditions, output};
 use hosting_api::Client;
+use hosting_api::services::apps::App;
 use hosting_api::services::git::{ApproveCommit, SetSource, Source};
 use tokio::time::Instant;
 
-use super::{key_value_lines, or_dash, wait_limit};
+use super::{key_value_lines, optional, or_dash, wait_limit};
+use crate::args::apps::AppFlags;
 use crate::args::sources::{NamedSource, SourcesArgs, SourcesSet, SourcesVerb};
 use crate::client;
 
@@ -121,7 +123,14 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
     };
     new.scope = Some(scope).filter(|it| *it != Scope::default());
     new.unscoped = args.unscoped;
-    let saved = client(&connection, global)?.set_source(&name, &new).await?;
+    let client = client(&connection, global)?;
+    if args.app != AppFlags::default() {
+        let project = new.settings.project.as_ref().unwrap_or(&name);
+        let old =
+            optional(client.source(&name).await)?.filter(|it| it.settings.project.as_ref() == Some(project));
+        new.app = Some(changed_app(old.and_then(|it| it.app).unwrap_or_default(), args.app));
+    }
+    let saved = client.set_source(&name, &new).await?;
     for warning in &saved.source.warnings {
         output::warning(&sanitize(warning));
     }
@@ -133,6 +142,24 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
         format!("source/{name} set and syncing; see muster sources show {name}{}", hook.unwrap_or_default())
     };
     output::value(output.format, &saved, text, || vec![name.clone()])
+}
+
+/// An omitted flag keeps its value, and databases add up, so that only `none` removes a domain or a database.
+fn changed_app(mut app: App, flags: AppFlags) -> App {
+    for name in flags.database {
+        if name == "none" {
+            app.databases.clear();
+        } else if !app.databases.contains(&name) {
+            app.databases.push(name);
+        }
+    }
+    App {
+        service: flags.service.or(app.service),
+        port: flags.port.or(app.port),
+        domain: flags.domain.or(app.domain).filter(|it| it != "none"),
+        databases: app.databases,
+        backup_target: flags.backup_target.or(app.backup_target),
+    }
 }
 
 fn read(path: Option<PathBuf>) -> Result<Option<String>, Failure> {
@@ -222,6 +249,8 @@ fn show(format: Format, source: &Source) -> Result<(), Failure> {
             ("last checked", or_dash(source.checked_at.as_deref())),
             ("hook", sanitize(&source.hook_url)),
         ];
+        lines.extend(source.app.iter().flat_map(|it| &it.domain).map(|it| ("domain", sanitize(it))));
+        lines.extend(source.app.iter().flat_map(|it| &it.databases).map(|it| ("database", sanitize(it))));
         lines.extend(source.deployment.iter().map(|it| ("deployment", sanitize(it))));
         lines.extend(source.assignments.iter().map(|it| ("assignment", sanitize(it))));
         lines.extend(source.reasons.iter().map(|it| ("reason", sanitize(it))));

@@ -216,6 +216,8 @@ impl Services {
         add_stored_secrets(validated, &known, &mut files)?;
         let mut plan = self.build_plan(snapshot, project, validated, &files).await?;
         plan.warnings.extend_from_slice(&validated.warnings);
+        let lost = self.lost_files(&plan, &validated.source).await?;
+        plan.destructive.extend(lost);
         Ok(self.warn_about_credentials(plan).await?)
     }
 
@@ -290,7 +292,10 @@ impl Services {
         let known = self.store.files_of(id).await?;
         add_stored_secrets(validated, &known, &mut files)?;
         let snapshot = self.store.project(project).await?;
-        self.build_plan(snapshot, project, validated, &files).await
+        let mut plan = self.build_plan(snapshot, project, validated, &files).await?;
+        let lost = self.lost_files(&plan, &validated.source).await?;
+        plan.destructive.extend(lost);
+        Ok(plan)
     }
 
     /// Persists a plan as a deployment and queues the project for reconciliation.

@@ -266,6 +266,14 @@ fn with_warnings(ingress: &Ingress, snapshot: &Snapshot, claims: &[Claim<'_>], r
     if !rules.access.users.is_empty() && affected.iter().any(|it| !it.domain.https) {
         warnings.push("the domain is served without HTTPS, so passwords travel unencrypted".to_owned());
     }
+    for claim in affected.iter().filter(|_| scheduler::access::restricts(&rules.access)) {
+        let Some(release) = claim.project.desired(claim.service).release else { continue };
+        let (project, all) = (&claim.project.project.name, &snapshot.rows.rules);
+        let bypass = scheduler::access::port_bypass(project, &release.spec, claim.domain, all);
+        let bypass = bypass.map(|it| format!("{}: {it}", claim.owner()));
+        let new = bypass.filter(|it| !warnings.contains(it));
+        warnings.extend(new);
+    }
     warnings.extend(scheduler::access::forward_auth_problem(&rules.access, claims, &snapshot.rows.rules));
     view
 }

@@ -57,6 +57,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("GET", "/projects", Filtered),
     ("GET DELETE", "/projects/{project}", InScope(Project)),
     ("GET", "/projects/{project}/adoption", InScope(Project)),
+    ("POST", "/projects/{project}/app-files", InScope(Project)),
     ("POST", "/projects/{project}/builds", InScope(Project)),
     ("POST", "/projects/{project}/deployments", InScope(Project)),
     ("GET POST", "/projects/{project}/image-updates", InScope(Project)),

@@ -2,6 +2,7 @@
 
 use host_proto::desired::Domain;
 use hosting_model::hosting::ingress::{Rules, Settings, name_covers};
+use scheduler::access::port_bypass;
 use scheduler::certificates::{best, lacks_wildcard, unobtainable};
 use server_base::clock;
 use store::StoreError;
@@ -78,6 +79,14 @@ pub(super) async fn check(
                 ));
             }
         }
+    }
+    for planned in &plan.planned {
+        let Some(release) = &planned.release else { continue };
+        let added = claims.iter().filter(|it| it.manual && it.service.id == planned.service.id);
+        let domains = release.spec.domains.iter().chain(added.map(|it| it.domain));
+        let bypasses =
+            domains.filter_map(|it| port_bypass(&plan.project.name, &release.spec, it, &rows.rules));
+        plan.warnings.extend(bypasses.map(|it| format!("{}: {it}", planned.service.name)));
     }
     if !owners.is_empty() {
         let refusals = port_conflicts(services, &plan, &rows.settings, adds_domain).await?;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use compose::SecretSource;
+use compose::app::GENERATED_FILE;
 use hosting_api::services::source::{ProjectSource, Redeploy};
 use hosting_api::services::{Deploy, TextFile};
 use hosting_model::hosting::DeploymentId;
@@ -11,7 +12,7 @@ use hosting_store::project_sources::{NewSource, StoredSource, VariableChanges};
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 
-use super::{DeployError, Services, ValidatedDeployment, host_access};
+use super::{DeployError, DeploymentPlan, Services, ValidatedDeployment, host_access};
 
 /// Maximum number of variables per project.
 const MAX_VARIABLES: usize = 1000;
@@ -104,7 +105,7 @@ impl Source {
         }
     }
 
-    fn warnings(&self, is_redeploy: bool) -> Vec<String> {
+    fn warnings(&self, is_redeploy: bool, uses_all: bool) -> Vec<String> {
         let request = &self.request;
         let overridden = request.variables.iter().filter(|(name, value)| {
             !is_redeploy
@@ -114,7 +115,7 @@ impl Source {
         let unused = self
             .changes
             .iter()
-            .filter(|(name, value)| value.is_some() && !texts().any(|it| it.contains(*name)));
+            .filter(|(name, value)| value.is_some() && !uses_all && !texts().any(|it| it.contains(*name)));
         let overridden = overridden
             .map(|(name, _)| format!("the project variable {name} overrides the value sent with the files"));
         let unused = unused.map(|(name, _)| {
@@ -157,9 +158,38 @@ impl Services {
                 source.secret_variables.push(name.clone());
             }
         }
-        validated.warnings = source.warnings(body.redeploy.is_some());
+        let mut uses_all = false;
+        for service in validated.compose.services.iter_mut().filter(|it| it.project_variables) {
+            uses_all = true;
+            for (name, value) in &source.project_variables {
+                service.spec.container.env.entry(name.clone()).or_insert_with(|| value.clone());
+            }
+        }
+        validated.warnings = source.warnings(body.redeploy.is_some(), uses_all);
         validated.source = source;
         Ok(validated)
+    }
+
+    /// The destructive line of a plan in which a generated file stands in for files that the project runs from. Those
+    /// may have been deleted or left behind by mistake, and their settings would end without any other effect.
+    pub(super) async fn lost_files(
+        &self,
+        plan: &DeploymentPlan,
+        source: &Source,
+    ) -> Result<Option<String>, StoreError> {
+        let has = |name: &str| source.request.files.iter().any(|it| it.name == name);
+        if !has(GENERATED_FILE) || plan.is_noop() || plan.planned.iter().all(|it| it.is_new_service) {
+            return Ok(None);
+        }
+        let Some(stored) = self.store.project_source(plan.project.id.clone(), None).await? else {
+            return Ok(None);
+        };
+        let files = Source::parse(&stored)?.request.files.into_iter();
+        let lost: Vec<String> = files.map(|it| it.name).filter(|it| !has(it)).collect();
+        Ok((!lost.is_empty()).then(|| {
+            let (project, lost) = (&plan.project.name, lost.join(", "));
+            format!("{project} was deployed from {lost}, whose settings end; {GENERATED_FILE} only runs the Dockerfile")
+        }))
     }
 
     async fn redeploy_source(

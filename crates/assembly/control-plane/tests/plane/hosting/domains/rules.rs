@@ -69,6 +69,30 @@ async fn rules_outlast_deployments_and_cover_longer_paths() {
     server.stop().await;
 }
 
+#[tokio::test]
+async fn a_published_port_that_bypasses_a_password_is_named_by_the_rules_and_by_plans() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
+    let status = IngressStatus { access_rules: true, ..IngressStatus::default() };
+    host.outbox.send(ToServer::IngressStatus(status)).unwrap();
+    let compose = |port| format!("services: {{web: {{image: 'web:1', ports: ['{port}']}}}}");
+    deploy_ok(&api, &compose("8080:80")).await;
+    let domain = json!({"name": NAME, "project": "shop", "service": "web"});
+    let rules = json!({"users": [{"name": "ann", "password": "open sesame"}]});
+    api.call("POST", "/domain-rules", Some(json!({"domain": domain, "rules": rules}))).await;
+    let warning = "port 8080 bypasses the password of shop.test";
+    until_response_contains(&api, "/domain-rules", warning).await;
+    for (port, is_bypass) in [("8080:80", true), ("127.0.0.1:8080:80", false), ("8080:22", false)] {
+        let files = json!({"files": [{"name": "compose.yaml", "text": compose(port)}]});
+        let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files)).await;
+        assert_eq!(plan["warnings"].to_string().contains(warning), is_bypass, "{plan}");
+    }
+    server.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_host_gets_no_backends_for_a_name_with_rules_and_is_named() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,0 +1,278 @@
+//! Writes Compose files for people who have none: a service for a Dockerfile or an image, and an override file that
+//! adds a domain and databases to any project. Everything after this module treats them as ordinary files.
+
+mod database;
+
+use std::cell::RefCell;
+
+pub use database::Database;
+use hosting_model::ImageRef;
+use hosting_model::service::{domain, is_resource_name};
+use serde_json::{Value, json};
+
+use super::dockerfile::{Dockerfile, port_of_web_server};
+use super::environment::EnvFiles;
+use super::problem::Problems;
+use super::{Input, Service, Severity, project};
+
+/// The name of the file that stands in for a missing Compose file.
+pub const GENERATED_FILE: &str = "compose.generated.yaml";
+/// The name of the override file.
+pub const OVERRIDE_FILE: &str = "compose.app.yaml";
+/// The name of a generated service.
+const SERVICE: &str = "web";
+
+/// What to add to a project.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// The service that gets the domain and the connection variables.
+    pub service: Option<String>,
+    /// Its HTTP port.
+    pub port: Option<u16>,
+    pub domain: Option<String>,
+    pub databases: Vec<Database>,
+    /// Where the backups of the databases go.
+    pub backup_target: Option<String>,
+}
+
+/// What a generated service runs.
+#[derive(Debug, Clone)]
+pub enum Workload {
+    Build(Dockerfile),
+    Image(ImageRef),
+}
+
+/// A generated file.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Generated {
+    /// Empty if there is nothing to add.
+    pub text: String,
+    pub warnings: Vec<String>,
+}
+
+/// The lines of a service, by the mapping that they belong to.
+#[derive(Default)]
+struct Lines {
+    keys: Vec<String>,
+    environment: Vec<String>,
+    depends_on: Vec<String>,
+    extension: Vec<String>,
+}
+
+impl Settings {
+    /// Adds a database by its name.
+    pub fn add_database(&mut self, name: &str) -> Result<(), String> {
+        let found = Database::ALL.into_iter().find(|it| it.name() == name);
+        let unknown = || format!("unknown database \"{name:.40}\"; use postgres, mariadb or valkey");
+        self.databases.push(found.ok_or_else(unknown)?);
+        self.databases.sort();
+        self.databases.dedup();
+        Ok(())
+    }
+
+    /// Returns why these settings cannot be written, if they cannot.
+    pub fn validate(&self) -> Result<(), String> {
+        if let Some(name) = &self.domain {
+            domain::parse(name)?;
+        }
+        if self.port == Some(0) {
+            return Err("the port must be between 1 and 65535".to_owned());
+        }
+        if let Some(name) = self.service.iter().chain(&self.backup_target).find(|it| !is_resource_name(it)) {
+            return Err(format!(
+                "invalid name \"{name:.40}\"; use letters, digits, dots, underscores and hyphens"
+            ));
+        }
+        if self.databases.contains(&Database::Postgres) && self.databases.contains(&Database::MariaDb) {
+            return Err("postgres and mariadb both set DATABASE_URL; choose one".to_owned());
+        }
+        Ok(())
+    }
+
+    /// A whole project in one file.
+    pub fn project_file(&self, workload: &Workload) -> Generated {
+        let (mut lines, warnings) = self.workload_lines(workload);
+        lines.extension.extend(self.domain.iter().map(|it| format!("domains: {}", quote(&json!(it)))));
+        Generated { text: self.write(self.service_name(), lines, &self.databases, &[]), warnings }
+    }
+
+    /// The service alone, to be followed by [`Self::override_file`].
+    pub fn service_file(&self, workload: &Workload) -> Generated {
+        let (lines, warnings) = self.workload_lines(workload);
+        Generated { text: self.write(self.service_name(), lines, &[], &[]), warnings }
+    }
+
+    /// A file that adds the domain and the databases to the files of `input`. `image_port` finds the port of a service
+    /// that declares none. A database that the files define themselves is left to them.
+    pub fn override_file(
+        &self,
+        input: &Input<'_>,
+        image_port: impl FnOnce(&Service) -> Option<u16>,
+    ) -> Result<Generated, String> {
+        if self.domain.is_none() && self.databases.is_empty() {
+            return Ok(Generated::default());
+        }
+        let services = services_of(input)?;
+        let app = self.choose_service(&services)?;
+        let (defined, added): (Vec<Database>, Vec<Database>) =
+            self.databases.iter().partition(|it| services.iter().any(|service| service.name == it.name()));
+        let warnings = defined.iter().map(|it| {
+            format!(
+                "the Compose files define {} themselves, so Muster adds no database or backup for it",
+                it.name()
+            )
+        });
+        let mut lines = Lines::default();
+        lines
+            .extension
+            .extend(self.domains_of(app, image_port)?.map(|it| format!("domains: {}", quote(&it))));
+        let networks = app.spec.shared.networks.iter().filter(|it| !it.external);
+        let networks: Vec<&str> = networks.map(|it| it.name.as_str()).collect();
+        if networks.is_empty() && !added.is_empty() {
+            return Err(format!(
+                "{} is on no network of its project, so it cannot reach a database",
+                app.name
+            ));
+        }
+        let is_empty = lines.extension.is_empty() && added.is_empty();
+        let text = if is_empty { String::new() } else { self.write(&app.name, lines, &added, &networks) };
+        Ok(Generated { text, warnings: warnings.collect() })
+    }
+
+    fn service_name(&self) -> &str {
+        self.service.as_deref().unwrap_or(SERVICE)
+    }
+
+    fn workload_lines(&self, workload: &Workload) -> (Lines, Vec<String>) {
+        let (source, detected, has_health_check) = match workload {
+            Workload::Build(it) => ("build: .".to_owned(), it.port, it.has_health_check),
+            Workload::Image(image) => {
+                let image = image.to_string();
+                (format!("image: {}", quote(&json!(image))), port_of_web_server(&image), false)
+            }
+        };
+        let mut lines = Lines { keys: vec![source], ..Lines::default() };
+        lines.extension.push("project_variables: true".to_owned());
+        let known = self.port.or(detected);
+        let Some(port) = known.or_else(|| self.domain.as_ref().map(|_| 80)) else {
+            let warning =
+                "no HTTP port is known, so none is published; to serve one, add EXPOSE or give the port";
+            return (lines, vec![warning.to_owned()]);
+        };
+        // A published port would be a way around the domain's certificate and password.
+        lines.keys.push(format!("{}: [\"{port}\"]", if self.domain.is_some() { "expose" } else { "ports" }));
+        if detected != Some(port) {
+            lines.environment.push(format!("PORT: \"{port}\""));
+        }
+        if !has_health_check {
+            lines.extension.push(format!("health: {{tcp: {port}, interval: 3s, start_period: 60s}}"));
+        }
+        let assumed = "no HTTP port is known, so the domain goes to port 80; add EXPOSE or give the port";
+        (lines, known.is_none().then(|| assumed.to_owned()).into_iter().collect())
+    }
+
+    fn choose_service<'a>(&self, services: &'a [Service]) -> Result<&'a Service, String> {
+        let only = |matches: &dyn Fn(&Service) -> bool| {
+            let mut found = services.iter().filter(|it| matches(it));
+            found.next().filter(|_| found.next().is_none())
+        };
+        let guess = || {
+            only(&|_| true)
+                .or_else(|| only(&|it| it.build.is_some() && !it.spec.one_shot))
+                .or_else(|| only(&|it| !it.spec.domains.is_empty()))
+                .or_else(|| only(&|it| !it.spec.ports.is_empty()))
+        };
+        let named = only(&|it| it.name == self.service_name());
+        named.or_else(|| self.service.is_none().then(guess)?).ok_or_else(|| {
+            let names: Vec<&str> = services.iter().map(|it| it.name.as_str()).collect();
+            format!("choose the service that gets the domain and the database: {}", names.join(", "))
+        })
+    }
+
+    /// The service's own domains and the new one, because an override file replaces the whole list.
+    fn domains_of(
+        &self,
+        app: &Service,
+        image_port: impl FnOnce(&Service) -> Option<u16>,
+    ) -> Result<Option<Value>, String> {
+        let Some(name) = &self.domain else { return Ok(None) };
+        let (new, spec) = (domain::parse(name)?, &app.spec);
+        if spec.domains.iter().any(|it| it.key() == new.key()) {
+            return Ok(None);
+        }
+        let has_ports = !spec.ports.is_empty() || spec.container.engine.config.contains_key("ExposedPorts");
+        let port = self.port.or(spec.domains.first().map(|it| it.port));
+        let port = port.or_else(|| (!has_ports).then(|| image_port(app))?);
+        let own = spec.domains.iter().map(|it| {
+            json!({
+                "name": it.to_string(), "port": it.port, "https": it.https, "strip_path": it.strip_path,
+                "protocol": if it.h2c { "h2c" } else { "http" },
+                "timeout": format!("{}ms", it.timeout_ms), "max_body_size": it.max_body_bytes,
+            })
+        });
+        let new = domain::bind(new, port, spec)?;
+        Ok(Some(own.chain([json!({ "name": new.to_string(), "port": new.port })]).collect()))
+    }
+
+    fn write(&self, service: &str, mut lines: Lines, databases: &[Database], networks: &[&str]) -> String {
+        for database in databases {
+            lines.environment.push(database.connection());
+            lines.depends_on.push(format!("{}: {{condition: service_healthy}}", database.name()));
+        }
+        let is_plain = service == SERVICE;
+        let mut text =
+            format!("services:\n  {}:\n", if is_plain { service.to_owned() } else { quote(&json!(service)) });
+        text.extend(lines.keys.iter().map(|it| format!("    {it}\n")));
+        let Lines { environment, depends_on, extension, .. } = lines;
+        for (key, entries) in
+            [("environment", environment), ("depends_on", depends_on), ("x-muster", extension)]
+        {
+            text.extend(
+                (!entries.is_empty()).then(|| format!("    {key}:\n      {}\n", entries.join("\n      "))),
+            );
+        }
+        text.extend(databases.iter().map(|it| self.database_service(*it, networks)));
+        if !databases.is_empty() {
+            text.push_str("\nvolumes:\n");
+            text.extend(databases.iter().map(|it| format!("  {}-data:\n", it.name())));
+            text.push_str("\nsecrets:\n");
+            let secret = |it: &Database| {
+                format!("  {}-password: {{environment: {}}}\n", it.name(), it.password_variable())
+            };
+            text.extend(databases.iter().map(secret));
+        }
+        text
+    }
+
+    fn database_service(&self, database: Database, networks: &[&str]) -> String {
+        let (name, keys) = (database.name(), database.keys());
+        let networks = match networks {
+            [] | ["default"] => String::new(),
+            _ => format!("    networks: {}\n", quote(&json!(networks))),
+        };
+        let backup = self.backup_target.as_ref().map_or_else(
+            || "daily".to_owned(),
+            |target| format!("{{schedule: daily, target: {}}}", quote(&json!(target))),
+        );
+        format!(
+            "\n  {name}:\n{keys}      interval: 5s\n      start_period: 2m\n    restart: unless-stopped\n    \
+             secrets: [{name}-password]\n{networks}    x-muster:\n      backup: {backup}\n"
+        )
+    }
+}
+
+/// The services of a project whose env files need not be at hand.
+fn services_of(input: &Input<'_>) -> Result<Vec<Service>, String> {
+    let mut problems = Problems::new(input.files);
+    let project = project::project(input, &EnvFiles::Recording(RefCell::default()), &mut problems);
+    let problems = problems.into_list();
+    match problems.iter().find(|it| it.severity == Severity::Error) {
+        Some(error) => Err(error.to_string()),
+        None => Ok(project.map(|it| it.services).unwrap_or_default()),
+    }
+}
+
+/// JSON is YAML. Doubling `$` keeps Compose from reading a variable.
+fn quote(value: &Value) -> String {
+    value.to_string().replace('$', "$$")
+}

@@ -1,0 +1,178 @@
+//! Reads from a Dockerfile what a generated Compose file needs: the port that its last stage serves, and whether it has
+//! a health check. Base images are not read, and invalid instructions are left to the builder to report.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::interpolate::Interpolator;
+use super::{Fallback, Lookup, shell};
+
+/// Limits on what is remembered, because each stage can start as a copy of another.
+const MAX_STAGES: usize = 256;
+const MAX_ENTRIES: usize = 256;
+const MAX_VALUE_BYTES: usize = 1024;
+/// Among several ports, these are preferred, in this order.
+const HTTP_PORTS: [u16; 7] = [80, 8080, 3000, 8000, 5000, 4000, 8888];
+/// SSH, TLS, databases and debuggers, which must not be published by accident.
+const OTHER_PORTS: [u16; 14] =
+    [22, 443, 2019, 2345, 3306, 5005, 5432, 5678, 5858, 6379, 8443, 9229, 11211, 27017];
+
+/// What a Dockerfile says about its image.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Dockerfile {
+    /// The TCP port that most likely serves HTTP.
+    pub port: Option<u16>,
+    /// Whether it has a `HEALTHCHECK`, which may be `NONE`.
+    pub has_health_check: bool,
+}
+
+#[derive(Clone, Default)]
+struct Stage {
+    image: String,
+    args: BTreeMap<String, String>,
+    env: BTreeMap<String, String>,
+    ports: Vec<u16>,
+    has_health_check: bool,
+}
+
+impl Dockerfile {
+    pub fn parse(text: &str) -> Self {
+        let (mut stage, mut name) = (Stage::default(), None);
+        let (mut global_args, mut named) = (None, BTreeMap::new());
+        let mut stages = 0;
+        for instruction in instructions(text) {
+            let (keyword, rest) = instruction.split_once(char::is_whitespace).unwrap_or((&instruction, ""));
+            match keyword.to_ascii_uppercase().as_str() {
+                "FROM" if stages == MAX_STAGES => return Self::default(),
+                "FROM" => {
+                    stages += 1;
+                    let args = &*global_args.get_or_insert_with(|| stage.args.clone());
+                    named.extend(name.map(|name| (name, std::mem::take(&mut stage))));
+                    let mut words = rest.split_whitespace().filter(|it| !it.starts_with("--"));
+                    let image = expand(words.next().unwrap_or_default(), args).to_ascii_lowercase();
+                    name = words.nth(1).map(str::to_ascii_lowercase);
+                    stage = named.get(&image).cloned().unwrap_or_else(|| Stage { image, ..Stage::default() });
+                }
+                "ARG" => stage.declare_args(rest, global_args.as_ref()),
+                "ENV" => stage.set_env(rest),
+                "EXPOSE" => stage.expose(rest),
+                "HEALTHCHECK" => stage.has_health_check = true,
+                _ => {}
+            }
+        }
+        Self { port: stage.port(), has_health_check: stage.has_health_check }
+    }
+}
+
+impl Stage {
+    /// The words of an instruction, with their variables expanded.
+    fn words(&self, text: &str) -> Vec<String> {
+        let words = shell::words(text).map(|(words, _)| words).unwrap_or_default();
+        words.iter().take(MAX_ENTRIES).map(|it| expand(it, &Fallback(&self.env, &self.args))).collect()
+    }
+
+    fn declare_args(&mut self, text: &str, global: Option<&BTreeMap<String, String>>) {
+        for word in self.words(text) {
+            let inherited = || Some((word.as_str(), global?.get(&word)?.as_str()));
+            if let Some((name, value)) = word.split_once('=').or_else(inherited) {
+                remember(&mut self.args, name, value);
+            }
+        }
+    }
+
+    fn set_env(&mut self, text: &str) {
+        match self.words(text).as_slice() {
+            [name, value @ ..] if !name.contains('=') => remember(&mut self.env, name, &value.join(" ")),
+            pairs => {
+                for (name, value) in pairs.iter().filter_map(|it| it.split_once('=')) {
+                    remember(&mut self.env, name, value);
+                }
+            }
+        }
+    }
+
+    fn expose(&mut self, text: &str) {
+        let words = self.words(text).join(" ").to_ascii_lowercase();
+        // A word is PORT, FIRST-LAST or the obsolete HOST:PORT, with an optional protocol.
+        let ports = words.split_whitespace().filter_map(|word| {
+            let (ports, protocol) = word.split_once('/').unwrap_or((word, "tcp"));
+            let port: u16 = ports.rsplit(':').next()?.split('-').next()?.parse().ok()?;
+            (protocol == "tcp" && port != 0).then_some(port)
+        });
+        self.ports.extend(ports);
+        self.ports.truncate(MAX_ENTRIES);
+    }
+
+    fn port(&self) -> Option<u16> {
+        let configured = self.env.get("PORT").and_then(|it| it.parse::<u16>().ok()).filter(|it| *it != 0);
+        let exposed: Vec<u16> = self.ports.iter().copied().filter(|it| !OTHER_PORTS.contains(it)).collect();
+        configured
+            .filter(|it| exposed.is_empty() || exposed.contains(it))
+            .or_else(|| HTTP_PORTS.into_iter().find(|it| exposed.contains(it)))
+            .or_else(|| exposed.first().copied())
+            .or_else(|| port_of_web_server(&self.image))
+    }
+}
+
+/// The port of a stock web server. A Dockerfile that only adds files to one rarely repeats its `EXPOSE`.
+pub fn port_of_web_server(image: &str) -> Option<u16> {
+    let name = image.split('@').next()?.rsplit('/').next()?;
+    match name.split_once(':').unwrap_or((name, "")) {
+        ("nginx" | "httpd" | "caddy", _) => Some(80),
+        ("php", tag) if tag.contains("apache") => Some(80),
+        ("nginx-unprivileged" | "tomcat" | "jetty", _) => Some(8080),
+        _ => None,
+    }
+}
+
+fn remember(values: &mut BTreeMap<String, String>, name: &str, value: &str) {
+    if values.len() < MAX_ENTRIES || values.contains_key(name) {
+        values.insert(name.to_owned(), value.to_owned());
+    }
+}
+
+/// Dockerfiles write variables as Compose does. A word that is invalid or too long is empty.
+fn expand(word: &str, env: &dyn Lookup) -> String {
+    Interpolator { env, unset: BTreeSet::new(), budget: MAX_VALUE_BYTES }.expand(word).unwrap_or_default()
+}
+
+/// The instructions, each on one line, without comments and the bodies of here-documents.
+fn instructions(text: &str) -> Vec<String> {
+    let text = text.trim_start_matches('\u{feff}');
+    let directives = text.lines().map_while(|it| it.trim().strip_prefix('#')?.split_once('='));
+    let mut escapes = directives.filter(|(name, _)| name.trim().eq_ignore_ascii_case("escape"));
+    let escape = if escapes.any(|(_, value)| value.trim() == "`") { '`' } else { '\\' };
+    let (mut all, mut current, mut delimiters) = (Vec::new(), String::new(), VecDeque::<String>::new());
+    for line in text.lines().map(str::trim_end) {
+        if let Some(delimiter) = delimiters.front() {
+            if line.trim_start_matches('\t') == delimiter {
+                delimiters.pop_front();
+            }
+        } else if !line.is_empty() && !line.trim_start().starts_with('#') {
+            current.push_str(line.strip_suffix(escape).unwrap_or(line));
+            if !line.ends_with(escape) {
+                delimiters = here_documents(&current);
+                all.push(std::mem::take(&mut current).trim().to_owned());
+            }
+        }
+    }
+    all.push(current.trim().to_owned());
+    all
+}
+
+/// The delimiters of the here-documents that an instruction opens.
+fn here_documents(instruction: &str) -> VecDeque<String> {
+    let mut words = instruction.split_whitespace();
+    let keyword = words.next().unwrap_or_default().to_ascii_uppercase();
+    let (mut delimiters, mut quote) = (VecDeque::new(), None);
+    for word in words.filter(|_| matches!(keyword.as_str(), "RUN" | "COPY" | "ADD")) {
+        let name = word.trim_start_matches(|it: char| it.is_ascii_digit()).strip_prefix("<<");
+        let name = name.map(|it| it.trim_start_matches('-').trim_matches(['"', '\'']));
+        let name =
+            name.filter(|it| quote.is_none() && it.starts_with(|it: char| it.is_alphabetic() || it == '_'));
+        delimiters.extend(name.map(str::to_owned));
+        for mark in word.chars().filter(|it| matches!(it, '"' | '\'')) {
+            quote = if quote == Some(mark) { None } else { quote.or(Some(mark)) };
+        }
+    }
+    delimiters
+}

@@ -1,0 +1,116 @@
+//! Dockerfiles, and the Compose files that are generated for them.
+
+use super::*;
+use crate::app::{Database, Generated, Settings, Workload};
+use crate::dockerfile::Dockerfile;
+
+fn with_input<T>(texts: &[&str], callback: impl FnOnce(&Input<'_>) -> T) -> T {
+    let files: Vec<_> = texts.iter().map(|text| SourceFile { name: "compose.yaml", text }).collect();
+    let env: BTreeMap<_, _> = Database::ALL.map(|it| (it.password_variable(), "pw".to_owned())).into();
+    callback(&Input { files: &files, env: &env, profiles: &[], project: Some("shop"), env_files: &env })
+}
+
+fn load(texts: &[&str]) -> BTreeMap<String, Service> {
+    let project = with_input(texts, parse).unwrap_or_else(|it| panic!("{it:?} in {}", texts.concat()));
+    assert_eq!(project.warnings, [], "{}", texts.concat());
+    project.services.into_iter().map(|it| (it.name.clone(), it)).collect()
+}
+
+fn override_of(settings: &Settings, text: &str) -> Result<Generated, String> {
+    with_input(&[text], |input| settings.override_file(input, |_| Some(4000)))
+}
+
+fn with_postgres() -> Settings {
+    Settings {
+        domain: Some("shop.test".to_owned()),
+        databases: vec![Database::Postgres],
+        ..Settings::default()
+    }
+}
+
+#[test]
+fn the_port_is_the_one_that_the_last_stage_serves() {
+    for (text, port) in [
+        ("FROM node\nEXPOSE 3000", Some(3000)),
+        ("\u{feff}from node\r\nexpose\t3000/TCP\r\n", Some(3000)),
+        ("FROM node AS build\nEXPOSE 3000\nFROM alpine\nCOPY --from=build /a /a", None),
+        ("FROM --platform=$BUILDPLATFORM node AS Base\nEXPOSE 81\nFROM go\nEXPOSE 82\nFROM base", Some(81)),
+        ("FROM a\nEXPOSE 22 9229 53/udp \\\r\n# comment\n\n  7000 8080", Some(8080)),
+        ("FROM a\nEXPOSE 7001-7003 7000", Some(7001)),
+        ("FROM postgres\nEXPOSE 5432", None),
+        ("ARG P=81\nFROM a\nEXPOSE $P", None),
+        ("ARG P=81\nFROM a\nARG P\nEXPOSE ${P}/tcp", Some(81)),
+        ("FROM a\nEXPOSE ${P:-82}", Some(82)),
+        ("FROM a\nENV A=\"x y\" \\\n  P='83'\nARG P=1\nEXPOSE \"$P\"", Some(83)),
+        ("FROM a\nENV PORT 84", Some(84)),
+        ("FROM a\nENV PORT=85\nEXPOSE 80 85", Some(85)),
+        ("# escape=`\nFROM a\nWORKDIR C:\\\nEXPOSE `\n 86", Some(86)),
+        ("FROM a\nRUN echo \\\nEXPOSE 80", None),
+        ("FROM a\nCOPY <<-'EOF' /f\nEXPOSE 80\nFROM b\n\tEOF\nEXPOSE 87", Some(87)),
+        ("FROM a\nRUN echo 'a <<EOF' $((1 <<2))\nEXPOSE 88", Some(88)),
+        ("ARG BASE=nginx\nFROM ${BASE}:1-alpine\nCOPY . /usr/share/nginx/html", Some(80)),
+        ("FROM a\nEXPOSE 0 70000 x ${", None),
+        ("", None),
+    ] {
+        assert_eq!(Dockerfile::parse(text).port, port, "{text}");
+    }
+}
+
+#[test]
+fn a_port_is_published_only_without_a_domain_and_checked_only_without_a_healthcheck() {
+    let web = |settings: &Settings, dockerfile| {
+        let file = settings.project_file(&Workload::Build(Dockerfile::parse(dockerfile)));
+        (load(&[&file.text]).remove("web").unwrap().spec, file.warnings.len())
+    };
+    let (open, _) = web(&Settings::default(), "FROM a\nEXPOSE 3000 9229");
+    assert_eq!(open.ports.iter().map(|it| (it.host, it.container)).collect::<Vec<_>>(), [(0, 3000)]);
+    assert!(open.container.health.is_some());
+    let (served, _) = web(&with_postgres(), "FROM a\nEXPOSE 3000\nHEALTHCHECK CMD true");
+    assert_eq!((served.ports.len(), served.domains[0].port, served.container.health), (0, 3000, None));
+    let (worker, warnings) = web(&Settings::default(), "FROM a");
+    assert_eq!((worker.ports.len(), warnings), (0, 1));
+    let (assumed, warnings) = web(&with_postgres(), "FROM a");
+    assert_eq!((assumed.container.env["PORT"].as_str(), warnings), ("80", 1));
+}
+
+#[test]
+fn each_database_has_a_secret_a_check_a_volume_a_backup_and_a_connection_variable() {
+    for (database, variable, url, directory) in [
+        (Database::Postgres, "DATABASE_URL", "postgresql://app:pw@postgres:5432/app", "/var/lib/postgresql"),
+        (Database::MariaDb, "DATABASE_URL", "mysql://app:pw@mariadb:3306/app", "/var/lib/mysql"),
+        (Database::Valkey, "REDIS_URL", "redis://default:pw@valkey:6379", "/data"),
+    ] {
+        let settings = Settings {
+            databases: vec![database],
+            backup_target: Some("s3".to_owned()),
+            ..Settings::default()
+        };
+        let services = load(&[&settings.project_file(&Workload::Image("nginx".parse().unwrap())).text]);
+        assert_eq!(services["web"].spec.container.env[variable], url);
+        let spec = &services[database.name()].spec;
+        assert!(spec.container.mounts.iter().any(|it| it.target == directory));
+        assert!(spec.container.health.is_some() && spec.ports.is_empty());
+        assert_eq!(spec.backup_schedule().unwrap().target.as_deref(), Some("s3"));
+        assert!(!spec.to_json().unwrap().contains("\"pw\""));
+    }
+}
+
+#[test]
+fn an_override_file_keeps_the_domains_of_the_app_and_joins_its_networks() {
+    let own = "{networks: {back: }, services: {cache: {image: c}, api: {build: ., networks: [back], \
+               environment: [A=1], depends_on: [cache], x-muster: {domains: {name: a.test/x, port: 81, timeout: 5s}}}}}";
+    let services = load(&[own, &override_of(&with_postgres(), own).unwrap().text]);
+    let api = &services["api"].spec;
+    assert_eq!(api.domains[0], load(&[own])["api"].spec.domains[0]);
+    assert_eq!((api.domains[1].port, api.container.env.len(), api.depends_on.len()), (81, 2, 2));
+    assert_eq!(services["postgres"].spec.shared.networks[0].name, "back");
+
+    let own = "services: {app: {build: .}, postgres: {image: 'postgres:16'}}";
+    let file = override_of(&with_postgres(), own).unwrap();
+    let services = load(&[own, &file.text]);
+    assert_eq!(services["postgres"].spec, load(&[own])["postgres"].spec);
+    assert_eq!((services["app"].spec.domains[0].port, file.warnings.len()), (4000, 1));
+
+    let error = override_of(&with_postgres(), "services: {a: {image: a}, b: {image: b}}").unwrap_err();
+    assert!(error.ends_with("a, b"), "{error}");
+}

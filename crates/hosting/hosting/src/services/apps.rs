@@ -1,0 +1,99 @@
+//! Writes the Compose files of a new app, and generates the passwords of its databases. Git sources use the same
+//! settings and passwords.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::State;
+use compose::app::{OVERRIDE_FILE, Settings, Workload};
+use host_proto::id::ProjectId;
+use hosting_api::services::TextFile;
+use hosting_api::services::apps::{App, AppFiles, NewApp};
+use hosting_core::services::allocate::{random, unsigned_millis};
+use hosting_model::ImageRef;
+use hosting_store::Store;
+use model::Role;
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{LargeBody, PathParam};
+
+use super::projects::project_name;
+use crate::context::Context;
+
+/// Validates an app.
+pub fn settings(app: &App) -> Result<Settings, String> {
+    let App { service, port, domain, databases, backup_target } = app.clone();
+    let mut settings = Settings { service, port, domain, databases: Vec::new(), backup_target };
+    databases.iter().try_for_each(|it| settings.add_database(it))?;
+    settings.validate().map(|()| settings)
+}
+
+/// Gives each database a password. One that is set stays, because a volume may have been set up with it.
+pub async fn generate_passwords(
+    store: &Store,
+    caller: &Caller,
+    project: &str,
+    settings: &Settings,
+) -> Result<(), ApiError> {
+    let stored = store.project_variables(project.to_owned()).await?;
+    let names = settings.databases.iter().map(|it| it.password_variable());
+    let mut changes = BTreeMap::new();
+    for name in names.filter(|name| !stored.iter().any(|it| it.name == *name)) {
+        let bytes = server_base::random::bytes::<24>().map_err(|it| ApiError::internal(&it))?;
+        changes.insert(name, Some(hex::encode(bytes)));
+    }
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let now = clock::now();
+    let id = ProjectId::generate(unsigned_millis(now), random()?);
+    let id = store.reserve_project(id, project.to_owned(), now).await?;
+    let entry = caller.entry("project.set-variables", format!("project/{project}"));
+    Ok(store.change_project_variables(id, changes, entry).await?)
+}
+
+/// Returns the Compose files for an image, or adds to given ones, and stores the passwords of new databases as project
+/// variables. It deploys nothing. Requires the operator role.
+#[utoipa::path(post, path = "/projects/{project}/app-files", operation_id = "write_app_files", tag = "services",
+    request_body = NewApp,
+    params(("project" = String, Path, description = "The project's name; it need not be deployed yet.")),
+    responses((status = OK, description = "The files.", body = AppFiles)))]
+pub(super) async fn write(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParam(project): PathParam,
+    LargeBody(body): LargeBody<NewApp>,
+) -> Result<Json<AppFiles>, ApiError> {
+    caller.require(Role::Operator)?;
+    let project = project_name(&project)?;
+    let invalid = |field: &str, text: String| ApiError::unprocessable(Some(field.to_owned()), text);
+    let settings = settings(&body.app).map_err(|it| invalid("app", it))?;
+    let variables = context.services.variables_after(&project, &BTreeMap::new()).await?;
+    let mut files = body.files;
+    let (name, generated) = match body.image {
+        Some(image) if files.is_empty() => {
+            let image = image.trim().parse::<ImageRef>().map_err(|it| invalid("image", it.to_string()))?;
+            ("compose.yaml", settings.project_file(&Workload::Image(image)))
+        }
+        None if !files.is_empty() => {
+            let sources: Vec<_> =
+                files.iter().map(|it| compose::SourceFile { name: &it.name, text: &it.text }).collect();
+            let input = compose::Input {
+                files: &sources,
+                env: &variables,
+                profiles: &[],
+                project: Some(&project),
+                env_files: &BTreeMap::<String, String>::new(),
+            };
+            (OVERRIDE_FILE, settings.override_file(&input, |_| None).map_err(|it| invalid("files", it))?)
+        }
+        _ => return Err(invalid("image", "give either image or files".to_owned())),
+    };
+    if !generated.text.is_empty() {
+        files.push(TextFile { name: name.to_owned(), text: generated.text });
+    }
+    generate_passwords(&context.store, &caller, &project, &settings).await?;
+    context.hub.projects_changed([project]);
+    Ok(Json(AppFiles { files, warnings: generated.warnings }))
+}
