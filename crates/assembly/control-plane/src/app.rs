@@ -29,6 +29,7 @@ use tokio::time::Instant;
 
 use crate::cluster::{Dispatcher, advertised_address};
 use crate::config::{Config, TlsMode};
+use crate::dev::Dev;
 use crate::http::{Context, router};
 use crate::listen::Listeners;
 use crate::setup::{self, Prepared};
@@ -58,6 +59,7 @@ pub struct App {
     hosting: Option<hosting_data::Runtime>,
     first_start: FirstStart,
     restored_at: Option<String>,
+    dev: Option<Dev>,
 }
 
 /// An error that stops the server.
@@ -133,6 +135,7 @@ impl App {
             hosting: None,
             first_start,
             restored_at,
+            dev: None,
         };
         if !app.cluster.is_shared() {
             app.hosting = Some(app.load_hosting().await?);
@@ -156,6 +159,11 @@ impl App {
 
     pub fn config(&self) -> &Config {
         &self.config
+    }
+
+    /// Adds the routes of `muster dev`.
+    pub fn enable_dev(&mut self) -> Dev {
+        self.dev.get_or_insert_default().clone()
     }
 
     /// Supervises the server's background tasks.
@@ -289,7 +297,8 @@ impl App {
                 (start_leader(&context), None)
             }
         };
-        let console = accept(public, stopping);
+        let dev = self.dev.as_ref().map(|dev| dev.router(&context.base));
+        let console = accept(public.merge(dev.unwrap_or_default()), stopping);
 
         let readiness = context.readiness.clone();
         let drained = async {
@@ -400,6 +409,7 @@ impl App {
             restored_at: self.restored_at.clone(),
             ca_fingerprint: self.ca_fingerprint(),
             ca_pem: self.ca_file().and_then(|path| std::fs::read_to_string(path).ok()),
+            development: self.dev.is_some(),
             opamp_endpoint: opamp,
             public_url: console,
             secure: self.certificates.is_some(),

@@ -6,6 +6,7 @@ pub mod app;
 pub mod archive;
 mod cluster;
 pub mod config;
+pub mod dev;
 pub mod doctor;
 mod holds;
 mod http;

@@ -13,6 +13,7 @@ use cli_base::args::{
 use fleet_cli::args::certificates;
 use hosting_cli::args::{builds, images, ingress, jobs, mesh, sources, streams, telemetry, volumes};
 
+use crate::dev::DevArgs;
 use crate::logging::LogFormat;
 
 mod help;
@@ -75,7 +76,7 @@ fn with_negative_numbers(command: clap::Command) -> clap::Command {
 pub(crate) enum Command {
     /// Run the server
     Server(Box<ServerArgs>),
-    /// Run a local development server with a demo agent
+    /// Run a local development server with a demo fleet
     Dev(DevArgs),
     /// Log in to a server and save it as a context
     ///
@@ -305,28 +306,6 @@ pub(crate) struct CommonArgs {
     /// Log format
     #[arg(long, env = "MUSTER_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log_format: LogFormat,
-}
-
-/// `muster dev`.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct DevArgs {
-    /// Data directory
-    #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./var/dev")]
-    pub(crate) data_dir: PathBuf,
-    /// Listen address for OpAMP agents; falls back to a free port if in use
-    #[arg(long, env = "MUSTER_OPAMP_LISTEN", default_value = "127.0.0.1:4320", value_name = "ADDRESS")]
-    pub(crate) opamp_listen: String,
-    /// Listen address for the console and API; falls back to a free port if in use
-    #[arg(long, env = "MUSTER_LISTEN", default_value = "127.0.0.1:5050", value_name = "ADDRESS")]
-    pub(crate) listen: String,
-    /// Do not start the demo agent
-    #[arg(long, env = "MUSTER_NO_DEMO_AGENT")]
-    pub(crate) no_demo_agent: bool,
-    /// Do not add this machine as a host, even if it has a container engine (DOCKER_HOST or the default socket)
-    #[arg(long, env = "MUSTER_NO_DEMO_HOST")]
-    pub(crate) no_demo_host: bool,
-    #[command(flatten)]
-    pub(crate) common: CommonArgs,
 }
 
 /// `muster admin`.

@@ -1,101 +1,196 @@
-//! `muster dev`: a one-command trial setup. Runs a loopback server without TLS and an in-process demo agent, adds this
-//! machine as a host if it has a container engine, and logs in the CLI.
+//! `muster dev`: a one-command trial setup. Runs a loopback server without TLS and demo agents, adds this machine as a
+//! host if it has a container engine, logs in the CLI and prints a link that logs in the browser.
 
 mod agent;
+mod args;
+mod bad_rollout;
+mod banner;
+mod collector;
 mod demo_health;
+mod fleet;
 #[cfg_attr(not(target_os = "linux"), path = "dev/host_unsupported.rs")]
 mod host;
+mod login;
 #[cfg(target_os = "linux")]
 mod tls_proxy;
+mod traffic;
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cli_base::context::{Context, Contexts, MakeCurrent};
+use anyhow::Context as _;
+use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::runtime::stop_signal;
-use control_plane::{Config, RawConfig};
+use control_plane::dev::{Dev, demo};
+use control_plane::{Addresses, Config, RawConfig};
 use tokio::sync::watch;
 
-use crate::cli::DevArgs;
+pub(crate) use self::args::DevArgs;
+use self::args::DevVerb;
 use crate::logging;
 use crate::server::{BoundServer, config_failure, runtime, with_common};
 
-/// The context name that `muster dev` writes, and the fallback if that name belongs to another server.
-const CONTEXT_NAMES: [&str; 2] = ["dev", "muster-dev"];
+/// Timeout for the graceful shutdown of the demo's host and agents.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Timeout for the demo host's graceful shutdown.
-const HOST_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
-
-/// Runs the server with its demo agent.
-pub(crate) fn run(args: DevArgs, debug: bool) -> Result<(), Failure> {
-    logging::start(args.common.log_format, debug);
+/// Runs the server with its demo, or the subcommand.
+pub(crate) fn run(args: DevArgs, global: &Global) -> Result<(), Failure> {
+    if let Some(DevVerb::BadRollout(connection)) = &args.verb {
+        return bad_rollout::run(connection, global);
+    }
+    // Each demo agent would log its connection.
+    logging::start_with(args.common.log_format, global.debug, ",opamp_client=warn");
     runtime()?.block_on(dev(args))
 }
 
 async fn dev(args: DevArgs) -> Result<(), Failure> {
     let config = config(&args)?;
-    let started = BoundServer::new(config, &args.common).await?;
-    let token = demo_token(&args.data_dir, &started)?;
-    let admin_password = started.app.first_start().admin_password.clone();
+    let mut started = BoundServer::new(config, &args.common).await?;
     let stop = stop_signal()?;
-    let (opamp, console) = (started.addresses.opamp.clone(), started.addresses.console.clone());
-    let host = match args.no_demo_host {
-        true => Err("disabled by --no-demo-host".to_owned()),
-        false => host::options(&args.data_dir),
+    let host = match (args.no_demo, args.no_demo_host) {
+        (true, _) => Err("disabled by --no-demo".to_owned()),
+        (_, true) => Err("disabled by --no-demo-host".to_owned()),
+        _ => host::options(&args.data_dir),
     };
-    let banner_text = banner(&started, &args.data_dir, &host);
-    let server = started.listeners.console.local_addr().map_err(|error| Failure::of(&error))?;
+    let with_agent = !args.no_demo && !args.no_demo_agent;
+    let (stopping, stopped) = watch::channel(false);
+    let trial = Trial {
+        dev: started.app.enable_dev(),
+        token: demo_token(&args.data_dir, &started)?,
+        banner: banner::addresses(&started, &args.data_dir, &host),
+        server: started.listeners.console.local_addr().map_err(|error| Failure::of(&error))?,
+        addresses: started.addresses.clone(),
+        data_dir: args.data_dir.clone(),
+        with_agent,
+        with_fleet: with_agent && !args.no_demo_fleet,
+    };
     let (ready_tx, ready_rx) = tokio::sync::oneshot::channel();
-    let (stopping, stopped) = tokio::sync::watch::channel(false);
-    let demo = {
-        let (data_dir, with_agent) = (args.data_dir.clone(), !args.no_demo_agent);
-        tokio::spawn(async move {
-            if ready_rx.await.is_err() {
-                return;
-            }
-            let context = log_in_cli(&console, admin_password).await;
-            let next = context.as_ref().map_or("Next: open the console.", |cli| cli.next.as_str());
-            let stop_hint = if host.is_ok() {
-                "Ctrl-C stops the server; deployed containers keep running."
-            } else {
-                "Ctrl-C stops the server."
-            };
-            let _ = output::line(&format!("{banner_text}\n{next}\n{stop_hint}"));
-            if let Err(error) = &context {
-                tracing::warn!("cannot log in the CLI: {error}");
-            }
-            let client = context.ok().and_then(|cli| cli.client);
-            let host = run_demo_host(host.ok(), server, client, stopped);
-            let agent = async {
-                match (with_agent, token) {
-                    (true, Some(token)) => agent::run(&opamp, &token, &data_dir.join("demo-agent")).await,
-                    (true, None) => {
-                        tracing::warn!(
-                            "the demo agent's token file is missing; create a token in the console"
-                        );
-                    }
-                    (false, _) => {}
-                }
-            };
-            tokio::join!(host, agent);
-        })
-    };
+    let trial = tokio::spawn(async move {
+        if ready_rx.await.is_ok() {
+            trial.run(host.ok(), stopped).await;
+        }
+    });
     let stop = async move {
         stop.await;
-        // Let the host disconnect before the server stops.
+        // Let the host and the agents disconnect before the server stops.
         let _ = stopping.send(true);
-        let _ = tokio::time::timeout(HOST_SHUTDOWN_TIMEOUT, stopping.closed()).await;
+        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, stopping.closed()).await;
     };
     let served = started
         .serve(&args.common, stop, move || {
             let _ = ready_tx.send(());
         })
         .await;
-    demo.abort();
+    trial.abort();
     served
+}
+
+/// Everything that runs beside the server.
+struct Trial {
+    dev: Dev,
+    /// `None` if `muster dev` did not create the data directory. It may then be a real server's, which gets no demo
+    /// agents and no login without a password.
+    token: Option<String>,
+    banner: String,
+    server: SocketAddr,
+    addresses: Addresses,
+    data_dir: PathBuf,
+    with_agent: bool,
+    with_fleet: bool,
+}
+
+impl Trial {
+    async fn run(self, host: Option<host::Options>, stopped: watch::Receiver<bool>) {
+        let dev = self.token.as_ref().map(|_| &self.dev);
+        let login = login::log_in(&self.addresses.console, dev).await;
+        let mut lines = vec![self.banner.clone()];
+        let mut has_fleet = false;
+        if let Some(client) = login.client.clone().filter(|_| self.with_fleet && dev.is_some()) {
+            let client = fleet_api::Client::from(client);
+            let collector = self.start_collector(&client, &stopped).await;
+            let fleet = self.start_fleet(&client, &stopped).await;
+            has_fleet = fleet.is_ok();
+            for (name, result) in [("demo", fleet), ("collector", collector)] {
+                lines.push(format!("{name:10}{}", result.unwrap_or_else(|error| format!("none: {error:#}"))));
+            }
+        }
+        lines.push(
+            "\nTo accept connections from other machines, run  muster server --public-url https://NAME:5050"
+                .to_owned(),
+        );
+        lines.push(login.next);
+        if has_fleet {
+            lines.push(format!(
+                "To watch a bad revision roll back, run  {} dev bad-rollout",
+                banner::program()
+            ));
+        }
+        if let Some(dev) = dev
+            && let Some(link) = dev.login_link().await
+        {
+            lines.push(format!("\nopen      {link}   (logs in once)\n"));
+        }
+        lines.push(match host {
+            Some(_) => "Ctrl-C stops the server; deployed containers keep running.".to_owned(),
+            None => "Ctrl-C stops the server.".to_owned(),
+        });
+        let _ = output::line(&lines.join("\n"));
+        let host = run_demo_host(host, self.server, login.client.map(Into::into), stopped);
+        tokio::join!(host, self.run_agent());
+    }
+
+    async fn run_agent(&self) {
+        match (self.with_agent, &self.token) {
+            (true, Some(token)) => {
+                agent::run(&self.addresses.opamp, token, &self.data_dir.join("demo-agent")).await;
+            }
+            (true, None) => {
+                tracing::warn!("the demo agent's token file is missing; create a token in the console");
+            }
+            (false, _) => {}
+        }
+    }
+
+    /// Returns the text for the banner.
+    async fn start_fleet(
+        &self,
+        client: &fleet_api::Client,
+        stopped: &watch::Receiver<bool>,
+    ) -> anyhow::Result<String> {
+        let token = self.prepare(&demo::FLEET, client).await?;
+        let agents = fleet::start(&self.addresses.opamp, &token, stopped).await?;
+        let text = format!("{} simulated Collectors; --no-demo starts an empty server", agents.len());
+        self.dev.offer_demo(agents);
+        Ok(text)
+    }
+
+    /// Returns the text for the banner.
+    async fn start_collector(
+        &self,
+        client: &fleet_api::Client,
+        stopped: &watch::Receiver<bool>,
+    ) -> anyhow::Result<String> {
+        let executable = collector::find().context("no otelcol-contrib or otelcol in PATH")?;
+        let token = self.prepare(&demo::COLLECTOR, client).await?;
+        let dir = self.data_dir.join(demo::COLLECTOR.name);
+        collector::start(&executable, (&self.addresses.opamp, &token), &dir, stopped.clone())?;
+        Ok(format!("{}, as the agent {}", executable.display(), demo::COLLECTOR.name))
+    }
+
+    /// Assigns a group its configuration, and returns its enrolment token, which is saved for later runs.
+    async fn prepare(&self, group: &demo::Group, client: &fleet_api::Client) -> anyhow::Result<String> {
+        group.assign(client).await?;
+        let path = self.data_dir.join(format!("{}-token", group.name));
+        if let Some(token) = read_secret(&path) {
+            return Ok(token);
+        }
+        let token = group.create_token(client).await?;
+        write_secret(&path, &token).with_context(|| format!("cannot write {}", path.display()))?;
+        Ok(token)
+    }
 }
 
 /// Runs the demo host, if there is one, until `stopped` is set.
@@ -148,8 +243,12 @@ fn demo_token(data_dir: &Path, started: &BoundServer) -> Result<Option<String>, 
             })?;
             Ok(Some(token.clone()))
         }
-        None => Ok(std::fs::read_to_string(&path).ok().map(|text| text.trim().to_owned())),
+        None => Ok(read_secret(&path)),
     }
+}
+
+fn read_secret(path: &Path) -> Option<String> {
+    std::fs::read_to_string(path).ok().map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
 }
 
 fn write_secret(path: &Path, text: &str) -> std::io::Result<()> {
@@ -158,135 +257,4 @@ fn write_secret(path: &Path, text: &str) -> std::io::Result<()> {
     let _ = std::fs::remove_file(path);
     let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     file.write_all(text.as_bytes())
-}
-
-/// Logs in the CLI on first start, under a dedicated context, and returns usage instructions. The user's current
-/// context stays current.
-async fn log_in_cli(console: &str, password: Option<String>) -> Result<CliLogin, String> {
-    let mut contexts = Contexts::load().map_err(|failure| failure.to_string())?;
-    let is_free =
-        |name: &&str| contexts.contexts.get(*name).is_none_or(|existing| is_loopback(&existing.url));
-    let name = CONTEXT_NAMES.into_iter().find(is_free).unwrap_or(CONTEXT_NAMES[1]);
-    let token = match password {
-        Some(password) => {
-            let client = api_base::Client::new(console, &api_base::Trust::System, None)
-                .map_err(|error| error.to_string())?;
-            let login = api_base::session::Login { username: "admin".to_owned(), password, want_token: true };
-            client.login(&login).await.map_err(|error| error.to_string())?.token
-        }
-        None => contexts.contexts.get(name).and_then(|context| context.token.clone()),
-    };
-    let mut client = match &token {
-        Some(token) => api_base::Client::new(console, &api_base::Trust::System, Some(token.clone()))
-            .ok()
-            .map(hosting_api::Client::from),
-        None => None,
-    };
-    // The stored token may have expired or belong to another data directory.
-    if let Some(candidate) = &client
-        && candidate.hosts().await.is_err()
-    {
-        client = None;
-    }
-    let context = Context { url: console.to_owned(), token, spki_sha256: None };
-    let is_current = contexts.put(name, context, MakeCurrent::IfUnset);
-    contexts.save().map_err(|failure| failure.to_string())?;
-    let program = program();
-    let next = match (is_current, &contexts.current) {
-        _ if client.is_none() => {
-            format!("Next: open the console, or log in the CLI:  {program} login {console} --context {name}")
-        }
-        (false, Some(current)) => format!(
-            "Next: open the console, or run  {program} agents list --context {name}   (already logged in; \
-             your current context stays {current})."
-        ),
-        _ => format!("Next: open the console, or run  {program} agents list   (already logged in)."),
-    };
-    Ok(CliLogin { next, client })
-}
-
-/// The CLI's login to the development server.
-struct CliLogin {
-    /// Next steps to print.
-    next: String,
-    /// `None` if the CLI is not logged in.
-    client: Option<hosting_api::Client>,
-}
-
-/// Whether a URL is a loopback HTTP URL, as every `muster dev` URL is.
-fn is_loopback(url: &str) -> bool {
-    ["http://127.", "http://localhost:", "http://[::1]"].iter().any(|start| url.starts_with(start))
-}
-
-fn banner(started: &BoundServer, data_dir: &Path, host: &Result<host::Options, String>) -> String {
-    let first_start = started.app.first_start();
-    let mut lines = vec![
-        format!("Muster {} in development mode, on this machine only", env!("CARGO_PKG_VERSION")),
-        format!("console   {}", started.addresses.console),
-        format!("agents    {}", started.addresses.opamp),
-    ];
-    lines.push(match host {
-        #[cfg(not(target_os = "linux"))]
-        Ok(options) => match *options {},
-        #[cfg(target_os = "linux")]
-        Ok(options) => format!("host      this machine, with the engine at {}", options.docker.display()),
-        Err(reason) => format!("host      none: {reason}"),
-    });
-    match &first_start.admin_password {
-        Some(password) => {
-            lines.push(format!("login     admin / {password}   (shown once)"));
-        }
-        None => lines.push(format!(
-            "login     admin, as before; {} admin reset-login --data-dir {} resets the password",
-            program(),
-            data_dir.display()
-        )),
-    }
-    if let Some(token) = &first_start.enrolment_token {
-        lines.push(format!("token     {token}   (shown once; agents connect with it)"));
-    }
-    lines.push(String::new());
-    lines.push(
-        "To accept connections from other machines, run  muster server --public-url https://NAME:5050"
-            .to_owned(),
-    );
-    lines.join("\n")
-}
-
-/// The command that runs this binary from the current directory.
-fn program() -> String {
-    let Ok(program) = std::env::current_exe() else { return "muster".to_owned() };
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let cwd = std::env::current_dir().unwrap_or_default();
-    invocation(&program, &cwd, std::env::split_paths(&path))
-}
-
-/// The binary's name if `PATH` resolves to it, otherwise its path.
-fn invocation(program: &Path, cwd: &Path, mut path: impl Iterator<Item = PathBuf>) -> String {
-    // A shell runs the first match.
-    let first = path.find_map(|dir| dir.join("muster").canonicalize().ok());
-    match first {
-        Some(first) if first == program => "muster".to_owned(),
-        _ => program.strip_prefix(cwd).unwrap_or(program).display().to_string(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn binary_name_is_used_only_if_path_resolves_to_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let cwd = dir.path().canonicalize().unwrap();
-        let (built, path) = (cwd.join("target/quick/muster"), cwd.join("bin"));
-        std::fs::create_dir_all(&path).unwrap();
-        let command_for = |program: &Path, cwd: &Path| invocation(program, cwd, [path.clone()].into_iter());
-        assert_eq!(command_for(&built, &cwd), "target/quick/muster");
-        assert_eq!(command_for(&built, Path::new("/nowhere")), built.display().to_string());
-        let installed = path.join("muster");
-        std::fs::write(&installed, "").unwrap();
-        assert_eq!(command_for(&installed, &cwd), "muster");
-        assert_eq!(command_for(&built, &cwd), "target/quick/muster", "another one is installed");
-    }
 }

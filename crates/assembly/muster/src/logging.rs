@@ -15,6 +15,11 @@ pub(crate) enum LogFormat {
 
 /// Initialises logging. Later calls do nothing.
 pub(crate) fn start(format: LogFormat, debug: bool) {
+    start_with(format, debug, "");
+}
+
+/// Like [`start`], with more directives for the default filter, each after a comma.
+pub(crate) fn start_with(format: LogFormat, debug: bool, directives: &str) {
     let default = if debug {
         "info,gotatun=warn,control_plane=debug,opamp_server=debug,store=debug,muster=debug,host_agent=debug,host_drivers=debug"
     } else {
@@ -22,7 +27,7 @@ pub(crate) fn start(format: LogFormat, debug: bool) {
     };
     let from_env = std::env::var(EnvFilter::DEFAULT_ENV).ok();
     let from_env = from_env.and_then(|directives| EnvFilter::try_new(expand(&directives)).ok());
-    let filter = without_bodies(from_env.unwrap_or_else(|| EnvFilter::new(expand(default))));
+    let filter = without_bodies(from_env.unwrap_or_else(|| EnvFilter::new(expand(default) + directives)));
     // A write error, such as a full disk, must not panic the logging thread.
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -34,7 +34,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
     let global = &cli.global;
     match cli.command {
         Command::Server(args) => server::run(*args, global.debug),
-        Command::Dev(args) => dev::run(args, global.debug),
+        Command::Dev(args) => dev::run(args, global),
         Command::Login(args) => cli_base::command::login(args, global),
         Command::Whoami(args) => cli_base::command::whoami(&args, global),
         Command::Logout(args) => cli_base::command::logout(&args, global),

@@ -71,7 +71,8 @@ pub fn from_effective(config: &AgentConfigMap) -> Vec<Pipeline> {
     graph(&side, &side)
 }
 
-fn effective_root(config: &AgentConfigMap) -> Option<Arc<Node>> {
+/// The files of an effective configuration, merged.
+pub fn effective_root(config: &AgentConfigMap) -> Option<Arc<Node>> {
     let mut budget = Budget::default();
     let files = config.config_map.iter().filter(|(name, _)| *name != "raw" || config.config_map.len() == 1);
     document::merge(files.filter_map(|(name, file)| drift::read_effective(name, file, &mut budget)?))

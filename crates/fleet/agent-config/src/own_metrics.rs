@@ -1,4 +1,5 @@
 //! Picks the Collector's per-component item counts out of an OTLP metrics export. Everything else is ignored.
+//! Also writes such an export, for simulated Collectors.
 
 use fleet_model::assignment::delivery::{Counts, MAX_STREAMS, Report, Role, Signal};
 use prost::Message;
@@ -7,6 +8,7 @@ use prost::Message;
 const MAX_ID: usize = 128;
 /// OTLP's `AGGREGATION_TEMPORALITY_DELTA`.
 const DELTA: i32 = 1;
+const CUMULATIVE: i32 = 2;
 
 /// The item names used in metric names, in the order of [`Signal::ALL`].
 const ITEMS: [&str; 4] = ["spans", "metric_points", "log_records", "profile_samples"];
@@ -34,6 +36,38 @@ pub fn decode(body: &[u8]) -> Option<Report> {
     let mut report = Report { start: u64::MAX, ..Report::default() };
     scopes.flat_map(|scope| &scope.metrics).for_each(|metric| add(&mut report, metric));
     Some(report)
+}
+
+/// Encodes the item counters of a cumulative report. As a Collector does, it omits those that are 0.
+pub fn encode(report: &Report) -> Vec<u8> {
+    let attribute = |key: &str, text: &str| KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue { text: Some(text.to_owned()) }),
+    };
+    let mut metrics = Vec::new();
+    for ((role, id, signal), mut counts) in report.series.iter().map(|(key, counts)| (key, *counts)) {
+        for (prefix, _, field) in NAMES.iter().filter(|(name, of, _)| of == role && name.ends_with('_')) {
+            // Taken, because two names can share a field.
+            let value = std::mem::take(field(&mut counts));
+            if value == 0 {
+                continue;
+            }
+            let point = Point {
+                start: report.start,
+                time: report.time,
+                as_double: 0.0,
+                as_int: i64::try_from(value).unwrap_or(i64::MAX),
+                attributes: vec![attribute(role.as_str(), id)],
+            };
+            let sum = Some(Points { points: vec![point], temporality: CUMULATIVE });
+            metrics.push(Metric {
+                name: format!("otelcol_{prefix}{}", ITEMS[*signal as usize]),
+                gauge: None,
+                sum,
+            });
+        }
+    }
+    Export { resources: vec![ResourceMetrics { scopes: vec![ScopeMetrics { metrics }] }] }.encode_to_vec()
 }
 
 fn add(report: &mut Report, metric: &Metric) {

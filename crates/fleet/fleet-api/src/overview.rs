@@ -47,6 +47,9 @@ pub struct Overview {
     #[serde(default)]
     #[schema(required)]
     pub attention: Attention,
+    /// Present and true if the server is `muster dev`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub development: bool,
 }
 
 /// The agents whose conditions need attention.

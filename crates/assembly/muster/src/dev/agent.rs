@@ -106,16 +106,7 @@ fn handle_event(client: &Client, event: Event) {
 /// Applies a valid configuration, and otherwise keeps the current one. An empty configuration restores the built-in
 /// one.
 fn apply(client: &Client, hash: Bytes, offered: AgentConfigMap) {
-    let rejection = offered.config_map.iter().find_map(|(name, file)| {
-        let text = std::str::from_utf8(&file.body).map_err(|_| "invalid UTF-8".to_owned());
-        text.and_then(|text| check(Format::of(name, &file.content_type), text)).err().map(
-            |reason| match &name[..] {
-                "" => reason,
-                name => format!("{name}: {reason}"),
-            },
-        )
-    });
-    match rejection {
+    match rejection(&offered) {
         Some(reason) => client.config_failed(hash, reason),
         None => {
             let is_empty = offered.config_map.is_empty();
@@ -123,6 +114,19 @@ fn apply(client: &Client, hash: Bytes, offered: AgentConfigMap) {
             client.config_applied(hash);
         }
     }
+}
+
+/// Why a Collector would not start with these files.
+pub(super) fn rejection(offered: &AgentConfigMap) -> Option<String> {
+    offered.config_map.iter().find_map(|(name, file)| {
+        let text = std::str::from_utf8(&file.body).map_err(|_| "invalid UTF-8".to_owned());
+        text.and_then(|text| check(Format::of(name, &file.content_type), text)).err().map(
+            |reason| match &name[..] {
+                "" => reason,
+                name => format!("{name}: {reason}"),
+            },
+        )
+    })
 }
 
 /// Rejects what a Collector with `COMPONENTS` would reject.
@@ -148,7 +152,7 @@ fn check(format: Format, text: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn config(text: &str) -> AgentConfigMap {
+pub(super) fn config(text: &str) -> AgentConfigMap {
     let body = Bytes::copy_from_slice(text.as_bytes());
     let file = AgentConfigFile { body, content_type: "text/yaml".to_owned(), ..Default::default() };
     AgentConfigMap { config_map: [("agent.yaml".to_owned(), file)].into_iter().collect() }

@@ -37,7 +37,7 @@ pub(crate) fn json(sandbox: &Sandbox, args: &[&str]) -> Json {
 
 /// Starts `muster dev` and waits for the demo agent. Returns the server and the agent's `instance_uid`.
 pub(crate) fn start_with_demo_agent(sandbox: &Sandbox) -> (Server, String) {
-    let args = ["dev", "--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
+    let args = ["dev", "--no-demo-fleet", "--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
     let server = sandbox.start(sandbox.command(&args));
     let uid = wait_until_some(
         || server.log(),

@@ -1,12 +1,19 @@
-//! `muster dev`: a live demo agent and a logged-in CLI from one command.
+//! `muster dev`: live demo agents and a logged-in CLI from one command.
 
 use serde_json::Value as Json;
 
-use crate::configs::{BASE_CONFIG, json, run_ok, write};
+use crate::configs::{BASE_CONFIG, json, run_err, run_ok, write};
 use crate::process::{Sandbox, Server, wait_until_some};
 
 fn start(sandbox: &Sandbox) -> Server {
-    sandbox.start(sandbox.command(&["dev", "--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0"]))
+    sandbox.start(sandbox.command(&[
+        "dev",
+        "--no-demo-fleet",
+        "--opamp-listen",
+        "127.0.0.1:0",
+        "--listen",
+        "127.0.0.1:0",
+    ]))
 }
 
 /// Waits for the demo agent to connect and returns it as the CLI lists it.
@@ -85,4 +92,60 @@ fn demo_agent_reapplies_its_configuration_after_a_restart() {
     });
     assert_eq!(agent["drift"].as_array().map_or(0, Vec::len), 0, "{agent}");
     server.stop();
+}
+
+/// Starts `muster dev` with more flags, and waits for its last line.
+fn start_with(sandbox: &Sandbox, flags: &[&str]) -> Server {
+    let args = [&["dev", "--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0"], flags].concat();
+    let mut command = sandbox.command(&args);
+    // Keeps an installed Collector out of the test.
+    command.env("PATH", "");
+    let server = sandbox.start(command);
+    wait_until_some(|| server.log(), || server.out().contains("Ctrl-C stops").then_some(()));
+    server
+}
+
+#[test]
+fn demo_fleet_survives_a_restart_and_no_demo_is_empty() {
+    let sandbox = Sandbox::new();
+    let in_sync = || {
+        let list = || json(&sandbox, &["agents", "list", "-l", "label:demo=simulated"]);
+        wait_until_some(
+            || list().to_string(),
+            || {
+                let agents = list()["items"].as_array()?.clone();
+                let is_ready = |it: &Json| it["state"] == "connected" && it["config"]["state"] == "in sync";
+                (agents.len() >= 36 && agents.iter().all(is_ready)).then_some(agents.len())
+            },
+        )
+    };
+    let server = start_with(&sandbox, &[]);
+    assert_eq!(in_sync(), 36);
+    let (_, out) = server.stop();
+    assert!(out.contains("36 simulated Collectors") && out.contains("collector none: no otelcol"), "{out}");
+
+    let server = start_with(&sandbox, &["--no-demo"]);
+    for noun in ["agents", "configs", "assignments"] {
+        assert_eq!(json(&sandbox, &[noun, "list"])["total"], 0, "{noun}");
+    }
+    assert!(run_err(&sandbox, &["dev", "bad-rollout"], 1).contains("no demo fleet"));
+    server.stop();
+
+    let server = start_with(&sandbox, &[]);
+    assert_eq!(in_sync(), 36, "the agents kept their identities");
+    assert_eq!(json(&sandbox, &["assignments", "list"])["total"], 1);
+    server.stop();
+}
+
+#[test]
+fn real_server_and_its_data_get_no_demo() {
+    let sandbox = Sandbox::new();
+    let server = sandbox.server(&["--insecure-http"]);
+    assert!(sandbox.log_in(&server, &[]).status.success());
+    let error = run_err(&sandbox, &["dev", "bad-rollout", "--url", &server.ready.console], 1);
+    assert!(error.contains("is not a demo server"), "{error}");
+    server.stop();
+
+    let (_, out) = start_with(&sandbox, &["--data-dir", "data"]).stop();
+    assert!(!out.contains("simulated") && !out.contains("/login#"), "{out}");
 }

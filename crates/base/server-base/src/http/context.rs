@@ -67,6 +67,8 @@ pub struct ServerMetadata {
     pub ca_fingerprint: Option<String>,
     /// The built-in CA's certificate.
     pub ca_pem: Option<String>,
+    /// Whether this is `muster dev`.
+    pub development: bool,
     /// The URL that agents connect to.
     pub opamp_endpoint: String,
     /// The URL of the console and API.

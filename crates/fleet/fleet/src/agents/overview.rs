@@ -27,6 +27,7 @@ pub(super) async fn show(State(context): State<Context>, caller: Caller) -> Resu
         ca_fingerprint,
         opamp_endpoint,
         public_url,
+        development,
         secure: _,
         ca_pem: _,
     } = context.info.clone();
@@ -57,6 +58,7 @@ pub(super) async fn show(State(context): State<Context>, caller: Caller) -> Resu
         versions: stats.versions.into_iter().take(MAX_LISTED as usize).map(version_count).collect(),
         failures: failures.into_iter().map(failure).collect(),
         attention,
+        development,
     }))
 }
 

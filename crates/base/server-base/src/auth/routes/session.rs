@@ -73,7 +73,7 @@ pub(crate) async fn log_in_locally(
 }
 
 /// Starts a session for an authenticated user. Returns the cookie header unless a token was requested.
-pub(crate) async fn begin_session(
+pub async fn begin_session(
     context: &Context,
     client: Client,
     user: model::User,
