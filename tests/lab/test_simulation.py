@@ -27,7 +27,9 @@ def neutral(line: str) -> str:
 
 
 def problems(item: Json) -> str:
-    return " ".join(sorted(f"{it['type']}={it['status']}" for it in item.get("conditions", ()) if it["status"] != "true"))
+    """A round also waits until delivery is measured, because the gates of the next one compare with that."""
+    listed = (it for it in item.get("conditions", ()) if it["status"] != "true" or it["type"] == "Delivering")
+    return " ".join(sorted(f"{it['type']}={it['status']}" for it in listed))
 
 
 VIEWS: dict[str, Callable[[Json], object]] = {
