@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { scan } from './axe.mjs';
 import { signIn, signInTo } from './chromium.mjs';
-import { editResponses, open, rejected, rowOf, signedIn, summary, uidOf } from './steps.mjs';
+import { editResponses, open, rejected, rowOf, signedIn, summary, uidOf, unfold } from './steps.mjs';
 
 const focusedRow = (page) => page.evaluate(() => document.activeElement?.closest('tr')?.dataset.key ?? null);
 
@@ -153,7 +153,7 @@ const live = [
 
   ['an empty fleet teaches, and the first agent turns up by itself', async (page, server) => {
     await signIn(page, server);
-    await summary(page, 'No agents yet');
+    await page.getByRole('button', { name: 'Connect a Collector' }).click();
     await page.getByText('Waiting for an agent.').waitFor();
     await page.getByRole('region', { name: 'install command' }).waitFor();
     await page.getByRole('tab', { name: 'Upstream supervisor' }).click();
@@ -182,10 +182,11 @@ const live = [
 const overview = [
   ['the overview says what is true of configurations and leads to the agents that it counts', async (page, server) => {
     await signIn(page, server);
-    await summary(page, '10 agents: 9 connected, 1 disconnected. 1 unhealthy.');
+    await summary(page, /^\d+ problems need attention/);
+    await page.getByRole('link', { name: 'Agents connected 9 of 10' }).waitFor();
     await page.getByText('2 of 5 agents with an assigned configuration in sync; 1 failed, 1 drifted, 1 applying.').waitFor();
     await page.getByRole('listitem').filter({ hasText: /otelcol-batch on .* could not apply/ }).getByText('Agent exited unexpectedly with exit code 1').waitFor();
-    await page.getByRole('link', { name: '1 drifted' }).click();
+    await (await unfold(page, 'Agents by configuration')).getByRole('link', { name: '1 drifted' }).click();
     await page.waitForURL(/config_state=drifted/);
   }],
 ];

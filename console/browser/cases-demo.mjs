@@ -16,7 +16,7 @@ async function arrive(page, server) {
   await page.getByLabel('Username').fill(server.user);
   await page.getByLabel('Password').fill(server.password);
   await page.getByRole('button', { name: 'Sign in' }).click();
-  await summary(page, /^1 agent: 1 connected/);
+  await page.getByRole('link', { name: 'Agents connected 1 of 1' }).waitFor();
   await page.getByText('live', { exact: true }).waitFor();
 }
 

@@ -46,6 +46,7 @@ const withCollector = (body) => inTurn(async (page, server) => {
   const [backend, port] = await Promise.all([startBackend(), freePort()]);
   const send = (json) => fetch(`http://127.0.0.1:${port}/v1/logs`, { method: 'POST', headers: { 'content-type': 'application/json', connection: 'close' }, body: json }).then(({ ok }) => ok, () => false);
   await signInTo(page, server, '/');
+  await press(page, 'Connect a Collector');
   await press(page, 'Create token');
   const [, token] = /OPAMP_TOKEN=(\S+)/.exec(await page.getByText('OPAMP_TOKEN=').innerText());
   const collector = await onLinux(page, token);

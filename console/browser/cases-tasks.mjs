@@ -16,6 +16,7 @@ const editorText = (page) => page.getByRole('textbox', { name: 'File contents' }
 /** `connect` starts a Collector with the token. It returns its data directory, or what makes it report throughput. */
 async function firstCollector(page, server, endpoint, connect) {
   await signInTo(page, server, '/');
+  await press(page, 'Connect a Collector');
   await press(page, 'Create token');
   const command = await panel(page, 'install command').getByText('OPAMP_TOKEN=').innerText();
   assert.match(command, server.server.ca ? /--server 'wss:/ : /--server 'ws:/);
@@ -146,13 +147,14 @@ async function typos(page, server) {
 
 async function certificate(page, server) {
   await signInTo(page, server, '/');
+  await press(page, 'Connect a Collector');
   const [file] = await Promise.all([page.waitForEvent('download'), follow(page, 'Download CA certificate')]);
   assert.equal((await text(await file.createReadStream())).trim(), server.server.ca.toString().trim());
   await page.getByLabel('Also install the Collector').check();
   await panel(page, 'install command').getByText(/--server 'wss:.* --collector=0\./).waitFor();
   await press(page, 'Hide checklist');
   await page.reload();
-  await page.getByRole('link', { name: 'Connect a Collector' }).waitFor();
+  await page.getByRole('button', { name: 'Connect a Collector' }).waitFor();
 }
 
 async function allIsWell(page, server) {

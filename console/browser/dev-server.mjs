@@ -1,4 +1,4 @@
-// The real binary, started as `make run` starts it: `muster dev` with its demo agent, in a folder of its own and on
+// The real binary, started as `make run` starts it: `muster dev` with its demo, in a folder of its own and on
 // ports that the kernel chooses. Its address and login are read from what it prints, as a newcomer reads them.
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
@@ -20,12 +20,12 @@ function greeting(child) {
     const timer = setTimeout(give, START_MS, 'was not ready in time');
     const read = (line) => {
       lines.push(line);
-      const [, word, rest] = /^(console|login)\s+(.*)$/.exec(line) ?? [];
+      const [, word, rest] = /^(console|login|open)\s+(.*)$/.exec(line) ?? [];
       if (word) found[word] = rest;
       if (!line.startsWith('Ctrl-C')) return;
       clearTimeout(timer);
       const [, user, password] = /^(\S+) \/ (\S+)/.exec(found.login ?? '') ?? [];
-      if (found.console && password) resolve({ url: found.console.replace(/\/$/, ''), user, password });
+      if (found.console && password) resolve({ url: found.console.replace(/\/$/, ''), user, password, link: found.open?.split(' ')[0], readyAt: Date.now() });
       else give('printed no console or no login');
     };
     createInterface(child.stdout).on('line', read);
@@ -36,11 +36,11 @@ function greeting(child) {
 }
 
 /** Starts `binary dev`; gives where to sign in, a command line that is logged in, and a way to end it. */
-export async function startDev(binary) {
+export async function startDev(binary, flags) {
   const folder = await mkdtemp(join(tmpdir(), 'muster-browser-'));
   // Nothing of the person's own settings: the command line knows this server because `muster dev` logged it in.
   const env = { PATH: process.env.PATH, HOME: folder, NO_COLOR: '1' };
-  const child = spawn(binary, ['dev', '--no-demo-host', '--data-dir', join(folder, 'data'), '--listen', '127.0.0.1:0', '--opamp-listen', '127.0.0.1:0'], { env, stdio: ['ignore', 'pipe', 'pipe'] });
+  const child = spawn(binary, ['dev', ...flags, '--no-demo-host', '--data-dir', join(folder, 'data'), '--listen', '127.0.0.1:0', '--opamp-listen', '127.0.0.1:0'], { env, stdio: ['ignore', 'pipe', 'pipe'] });
   process.on('exit', () => child.kill('SIGKILL'));
   const ended = new Promise((done) => child.once('close', done));
   const close = async () => {

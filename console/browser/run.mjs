@@ -16,6 +16,7 @@ import { crowdCases } from './cases-crowd.mjs';
 import { demoHostCases } from './cases-demo-hosts.mjs';
 import { demoCases } from './cases-demo.mjs';
 import { domainCases } from './cases-domains.mjs';
+import { firstMinuteCases } from './cases-first-minute.mjs';
 import { hostCases } from './cases-hosts.mjs';
 import { labCases } from './cases-lab.mjs';
 import { lookCases } from './cases-looks.mjs';
@@ -42,7 +43,7 @@ import { FULL } from './steps.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
-  lookCases, alertCases, taskCases, sampleCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, sourceCases, offerCases, trustCases, domainCases, meshCases, releaseCases,
+  lookCases, firstMinuteCases, alertCases, taskCases, sampleCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, sourceCases, offerCases, trustCases, domainCases, meshCases, releaseCases,
   configCases, agentCases, accessCases, signInCases, hostCases, consoleCases, navigationCases, manualCases, webhookCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
@@ -95,19 +96,23 @@ async function runInOrder(browser, cases, server) {
   }
 }
 
-/** Tests the console that is embedded in the binary, or dist/ if CONSOLE_DIST is set. */
+/** Serves the console that is embedded in the binary, or dist/ if CONSOLE_DIST is set. */
+async function startDevServer(flags) {
+  const dev = await startDev(BINARY, flags);
+  if (!process.env.CONSOLE_DIST) return dev;
+  const proxy = await startProxy(() => dev);
+  return { ...dev, url: proxy.url, link: dev.link.replace(dev.url, proxy.url), close: () => (proxy.close(), dev.close()) };
+}
+
 async function runOnDevServer(browser) {
-  const dev = await startDev(BINARY);
-  const proxy = process.env.CONSOLE_DIST ? await startProxy(() => dev) : null;
   // `make test` runs realCases separately, with an agent on opamp-go.
-  await runInOrder(browser, [...demoCases, ...demoHostCases, ...(FULL ? realCases : []), ...realPeopleCases], { ...dev, url: (proxy ?? dev).url });
-  proxy?.close();
+  await runInOrder(browser, [...demoCases, ...demoHostCases, ...(FULL ? realCases : []), ...realPeopleCases], await startDevServer(['--no-demo-fleet']));
 }
 
 async function runInSandboxes(browser, queue) {
   for (let one = queue.shift(); one; one = queue.shift()) {
     const [, , options = {}] = one;
-    const sandbox = await (options.empty ? Sandbox.empty(options) : Sandbox.sample());
+    const sandbox = await (options.dev ? startDevServer(options.dev) : options.empty ? Sandbox.empty(options) : Sandbox.sample());
     if (options.workers) sandbox.workers = await addWorkers(sandbox, options.workers);
     await runInOrder(browser, [one], sandbox);
   }

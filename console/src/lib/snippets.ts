@@ -281,7 +281,7 @@ function demo(): Guide {
     id: 'demo',
     label: 'Demo',
     needsToken: false,
-    note: 'Starts a local server with one demo agent. No data is kept.',
+    note: 'Starts a local server with simulated Collectors. Its data is in ./var/dev.',
     steps: [{ says: 'Run this anywhere.', name: 'command to try it', text: `muster dev` }],
   };
 }

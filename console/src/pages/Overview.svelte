@@ -1,34 +1,37 @@
-<!-- The landing page: headline numbers, what needs attention, rollouts and traffic. A new installation starts with the checklist. -->
+<!-- The landing page: whether anything needs attention, the traffic, and the next step. An empty server offers both products. -->
 <script lang="ts">
-  import { Boxes, FileCheck, RadioTower, Server } from 'lucide';
   import { untrack } from 'svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import AttentionList from '../components/AttentionList.svelte';
+  import Breakdown from '../components/Breakdown.svelte';
+  import type { Demo } from '../components/DemoFleet.svelte';
   import LazyPage from '../components/LazyPage.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import RolloutLine from '../components/RolloutLine.svelte';
   import Section from '../components/Section.svelte';
-  import StatusMark from '../components/StatusMark.svelte';
-  import Tile from '../components/Tile.svelte';
   import VersionBars from '../components/VersionBars.svelte';
   import { api } from '../lib/api';
   import { checklist } from '../lib/checklist.svelte';
+  import { needsAttention } from '../lib/conditions';
   import { fleet } from '../lib/fleet.svelte';
   import type { Host } from '../lib/hosts';
   import type { Domain } from '../lib/ingress';
   import type { Schema } from '../lib/openapi';
-  import { configSentence, fleetSentence } from '../lib/sentence';
+  import { router } from '../lib/router.svelte';
+  import { configSentence } from '../lib/sentence';
   import { isAsMeant } from '../lib/service-words';
   import { servicePath, type Service } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
-  import { CONFIG_STATES } from '../lib/states';
-  import { number } from '../lib/text';
+  import { CONFIG_STATES, markOf, type Tone } from '../lib/states';
+  import { count, number } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
   /** For a user with a scope, the traffic chart takes one request per service. */
   const MOST_CHARTED = 20;
   const MOST_VERSIONS = 8;
+  const loadFirstRun = () => import('../components/FirstRun.svelte');
+  const loadDemo = () => import('../components/DemoFleet.svelte');
   const loadChecklist = () => import('../components/Checklist.svelte');
   const loadCapacity = () => import('../components/Capacity.svelte');
   const loadTraffic = () => import('../components/TrafficCharts.svelte');
@@ -41,67 +44,106 @@
     const [hosts, services, domains] = await Promise.all([list<Host>('/hosts'), list<Service>('/services'), list<Domain>('/domains')]);
     return { hosts, services, domains };
   }, { gapMs: 2000 });
+  const demo = new Watched(() => api.get<Demo>('/dev/demo'));
+  const mayHaveDemo = $derived(seen?.development === true && !session.scope);
   untrack(() => fleet.refresh());
   $effect(() => status.follow('agents', 'assignments', 'hosts', 'projects', 'alerts'));
   $effect(() => ofHosting.follow('hosts', 'projects'));
-  $effect(() => {
-    if (!session.scope && seen?.agents.total === 0 && ofHosting.value?.hosts.length === 0) checklist.begin();
-  });
+  $effect(() => (mayHaveDemo ? demo.follow() : undefined));
 
   const hosts = $derived(ofHosting.value?.hosts ?? []);
   const services = $derived(ofHosting.value?.services ?? []);
   const served = $derived([...new Set(ofHosting.value?.domains.map(({ project, service }) => servicePath(project, service)))]);
+  const agents = $derived(seen?.agents.total ?? 0);
+  const hasDemo = $derived(mayHaveDemo && (demo.value?.agents ?? 0) > 0);
+  const isLoaded = $derived(seen !== null && [ofHosting, ...(mayHaveDemo ? [demo] : [])].every(({ value, error }) => value ?? error));
+  const isEmpty = $derived(isLoaded && !hasDemo && !ofHosting.error && agents + hosts.length + services.length === 0);
+  /** The checklist gives way if the other product is used first. */
+  const hasChecklist = $derived(checklist.open && (checklist.agent !== null || (!hasDemo && (agents > 0 || hosts.length === 0))));
+
+  let wasEmpty = false;
+  $effect(() => {
+    if (wasEmpty && agents > 0 && !session.scope) checklist.begin();
+    wasEmpty = isEmpty;
+  });
+
   const amount = (state: string): number => seen?.config[state.replaceAll(' ', '_') as keyof typeof seen.config] ?? 0;
-  const managed = $derived(['in sync', 'offered', 'applying', 'failed', 'drifted'].reduce((sum, state) => sum + amount(state), 0));
-  const tiles = $derived([
-    { label: 'Agents connected', icon: RadioTower, href: '/agents', amount: seen?.agents.connected ?? 0, of: seen?.agents.total ?? 0 },
-    { label: 'Agents in sync', icon: FileCheck, href: '/assignments', amount: amount('in sync'), of: managed },
-    { label: 'Hosts online', icon: Server, href: '/hosts', amount: hosts.filter(({ state }) => state === 'online').length, of: hosts.length },
-    { label: 'Services in desired state', icon: Boxes, href: '/services', amount: services.filter(isAsMeant).length, of: services.length },
+  const problems = $derived(status.value?.items.filter(({ condition }) => needsAttention({ conditions: [condition] })) ?? []);
+  const figures = $derived([
+    { label: 'Agents connected', href: '/agents', amount: seen?.agents.connected ?? 0, of: agents },
+    { label: 'Hosts online', href: '/hosts', amount: hosts.filter(({ state }) => state === 'online').length, of: hosts.length },
+    { label: 'Services in desired state', href: '/services', amount: services.filter(isAsMeant).length, of: services.length },
   ].filter(({ of }) => of > 0));
+
+  const headline = $derived.by((): { summary: string | null; tone?: Tone } => {
+    if (status.error) return { summary: 'The status is unknown.', tone: 'idle' };
+    if (!status.value || !isLoaded) return { summary: null };
+    const tone = problems.some(({ condition }) => condition.health === 'critical') ? 'bad' : 'warn';
+    if (problems.length > 0) return { summary: `${count(problems.length, 'problem')} ${problems.length === 1 ? 'needs' : 'need'} attention.`, tone };
+    if (isEmpty) return { summary: session.scope ? 'Nothing is in your scope yet.' : 'No agents or hosts yet. Start with either; one server does both.' };
+    return { summary: 'Nothing needs attention.', tone: 'ok' };
+  });
+
+  /** The demo, the checklist and the first screen have their own next action. */
+  const next = $derived.by((): [label: string, href: string] | null => {
+    if (!isLoaded || isEmpty || hasDemo || hasChecklist) return null;
+    if (problems[0]) return ['Open the first problem', problems[0].path];
+    if (session.whyNot('operator')) return null;
+    if (amount('unmanaged') > 0 && amount('unmanaged') + amount('not configurable') === agents) return ['Configure your agents', '/new-config'];
+    if (hosts.length > 0) return [services.length === 0 ? 'Deploy your first app' : 'New project', '/new-project'];
+    return session.scope ? null : ['Connect an agent', '/connect'];
+  });
 </script>
 
 <svelte:head><title>Overview · Muster</title></svelte:head>
 
+{#snippet traffic()}
+  <div class="traffic">
+    <ul class="figures">
+      {#each figures as { label, href, amount, of } (label)}
+        <li><a {href}>{label} <span><strong class="figure">{number(amount)}</strong> of {number(of)}</span></a></li>
+      {/each}
+    </ul>
+    {#if agents > 0 && !session.scope}<LazyPage load={loadThroughput} props={{}} />{/if}
+    {#if served.length > 0 && (!session.scope || served.length <= MOST_CHARTED)}<LazyPage load={loadTraffic} props={{ paths: session.scope ? served : [''] }} />{/if}
+    {#if hosts.length > 0}<LazyPage load={loadCapacity} props={{ hosts }} />{/if}
+  </div>
+{/snippet}
+
 <div class="page">
-  <PageTitle title="Overview" summary={seen && fleetSentence(seen.agents)} />
-  {#if checklist.open}<LazyPage load={loadChecklist} props={{ dismissible: true }} />{/if}
-  {#if !seen}<p class="muted" role="status">Loading overview</p>
-  {:else if tiles.length === 0 && session.scope}<p class="muted">Nothing is in your scope yet.</p>
-  {:else if tiles.length === 0}
-    <div class="actions">{#if !checklist.open}<a class="button primary" href="/connect">Connect a Collector</a>{/if}<a class="button" href="/hosts/add">Add a Docker host</a></div>
-    {#if status.value?.items.length}<AttentionList items={status.value.items} failed={status.error !== null} />{/if}
+  <PageTitle title="Overview" {...headline}>
+    {#if next}<a class="button primary" href={next[1]}>{next[0]}</a>
+    {:else if hasDemo && hosts.length > 0}<a class="button" href="/new-project">Deploy an app on this machine</a>{/if}
+  </PageTitle>
+  {#if !seen || !isLoaded}<p class="muted" role="status">Loading overview</p>
   {:else}
-    <div class="tiles">{#each tiles as tile (tile.label)}<Tile {...tile} />{/each}</div>
-    <div class="two">
-      <div>
-        <AttentionList items={status.value?.items ?? null} notices={status.value?.notices ?? []} failed={status.error !== null} />
-        {#if seen.agents.total > 0 && !session.scope}<LazyPage load={loadThroughput} props={{}} />{/if}
-        {#if served.length > 0 && (!session.scope || served.length <= MOST_CHARTED)}<LazyPage load={loadTraffic} props={{ paths: session.scope ? served : [''] }} />{/if}
-      </div>
-      <div>
-        {#if seen.rollouts.length > 0}<Section title="Active rollouts">{#each seen.rollouts as assignment (assignment.id)}<RolloutLine {assignment} />{/each}</Section>{/if}
-        {#if seen.agents.total > 0}
-          <Section title="Agents by configuration">
-            <p class="muted small">{configSentence(seen.config)}</p>
-            <ul class="counts">
-              {#each CONFIG_STATES.filter(amount) as state (state)}
-                <li><a href="/agents?config_state={encodeURIComponent(state)}"><strong>{number(amount(state))}</strong> <StatusMark kind="config" word={state} /></a></li>
-              {/each}
-            </ul>
-          </Section>
-        {/if}
-        {#if hosts.length > 0}<LazyPage load={loadCapacity} props={{ hosts }} />{/if}
-        {#if seen.versions.length > 0}<Section title="Versions" aside={seen.versions.length > MOST_VERSIONS ? `the ${MOST_VERSIONS} most common` : null}><VersionBars versions={seen.versions.slice(0, MOST_VERSIONS)} /></Section>{/if}
-      </div>
-    </div>
-    <AsCommand command="muster status" call={curl(window.location.origin, `${api.base}/status`)} />
+    {#if hasChecklist}<LazyPage load={loadChecklist} props={{ dismissible: true }} />
+    {:else if isEmpty && !session.scope}<LazyPage load={loadFirstRun} props={{ oncollector: () => checklist.follow(null), onhost: () => router.go('/hosts/add') }} />{/if}
+    {#if hasDemo}<LazyPage load={loadDemo} props={{}} />
+    {:else if figures.length > 0}<div class="panel picture">{@render traffic()}</div>{/if}
+    {#if problems.length > 0 || status.error || status.value?.notices?.length}
+      <AttentionList items={status.value?.items ?? null} notices={status.value?.notices ?? []} failed={status.error !== null} />
+    {/if}
+    {#if seen.rollouts.length > 0}<Section title="Active rollouts">{#each seen.rollouts as assignment (assignment.id)}<RolloutLine {assignment} />{/each}</Section>{/if}
+    {#if hasDemo}<Section title="Totals and traffic" folded>{@render traffic()}</Section>{/if}
+    {#if agents > 0}
+      <Section title="Agents by configuration" aside={configSentence(seen.config)} folded>
+        <Breakdown label="Agents by configuration" shares={CONFIG_STATES.map((state) => ({ mark: markOf('config', state), amount: amount(state), href: `/agents?config_state=${encodeURIComponent(state)}` }))} />
+      </Section>
+    {/if}
+    {#if seen.versions.length > 0}<Section title="Versions" aside={seen.versions.length > MOST_VERSIONS ? `the ${MOST_VERSIONS} most common` : null} folded><VersionBars versions={seen.versions.slice(0, MOST_VERSIONS)} /></Section>{/if}
+    {#if !isEmpty}<AsCommand command="muster status" more={hasDemo ? [{ name: 'bad revision', text: 'muster dev bad-rollout' }] : []} call={curl(window.location.origin, `${api.base}/status`)} />{/if}
   {/if}
 </div>
 
 <style>
-  .tiles { display: grid; grid-template-columns: repeat(auto-fit, minmax(150px, 1fr)); gap: var(--u4); }
-  .counts { display: grid; grid-template-columns: repeat(auto-fill, minmax(164px, 1fr)); font-size: var(--size); }
-  .counts a { display: flex; align-items: baseline; gap: var(--u2); color: var(--text); line-height: 28px; text-decoration: none; }
-  strong { min-width: 24px; text-align: right; font-weight: 600; }
+  .picture { padding: 20px var(--u6); }
+  .traffic { display: grid; grid-template-columns: minmax(0, 1fr); gap: var(--u6); }
+  .figures { display: flex; flex-wrap: wrap; gap: var(--u3) 56px; }
+  .figures a { display: grid; color: var(--text-muted); text-decoration: none; }
+  .figures a:hover { color: var(--accent); }
+  @media (max-width: 640px) {
+    .picture { padding: var(--u3); }
+    .figures { column-gap: var(--u6); }
+  }
 </style>
