@@ -32,7 +32,7 @@ def anchors(page):
 
 
 def test_manual_links_and_anchors_resolve(world):
-    pages = [ROOT / "README.md", *ROOT.glob("docs/guide/*.md"), *ROOT.glob("docs/reference/**/*.md")]
+    pages = [ROOT / "README.md", ROOT / "docs/README.md", *ROOT.glob("docs/guide/*.md"), *ROOT.glob("docs/reference/**/*.md")]
     links = [(page, link) for page in pages for link in re.findall(r"\]\(([^):]+)\)", prose(page))]
     check(len(links) > len(pages), "the search finds links")
     broken = []
