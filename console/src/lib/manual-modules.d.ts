@@ -1,6 +1,6 @@
 // The modules that scripts/manual.mjs makes from docs/.
 declare module 'virtual:manual' {
-  export type ManualNode = string | { tag: string; children: ManualNode[]; attributes?: Record<string, string> };
+  export type ManualNode = string | [tag: string, children: ManualNode[], attributes?: Record<string, string>];
   /** Loaders by page name, such as "guide/hosts". */
   const pages: Record<string, () => Promise<{ default: ManualNode[] }>>;
   export default pages;

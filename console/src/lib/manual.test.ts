@@ -9,7 +9,7 @@ import { routeOf } from './router.svelte';
 
 const known = new Set([...Object.keys(pages), ...sections.map(({ to }) => to)]);
 const missing = (targets: string[]): string[] => targets.filter((to) => !known.has(to));
-const hrefs = (nodes: ManualNode[]): string[] => nodes.flatMap((node) => (typeof node === 'string' ? [] : [node.attributes?.href ?? '', ...hrefs(node.children)]));
+const hrefs = (nodes: ManualNode[]): string[] => nodes.flatMap((node) => (typeof node === 'string' ? [] : [node[2]?.href ?? '', ...hrefs(node[1])]));
 
 test('pages, failures and conditions link to sections that exist', () => {
   const sources = Object.values(import.meta.glob<string>('../**/*.svelte', { query: '?raw', import: 'default', eager: true }));
@@ -35,7 +35,7 @@ test.each([
 ])('"%s" asks for %s', (search, topic) => expect(topicOf(search)).toBe(topic));
 
 test.each([
-  ['drain', 'guide/failover#drain-a-host'], ['Okta', 'guide/sign-in#okta'], ['duplicate_host clone', 'guide/mesh#cloned-hosts'], ['volume backups', 'guide/backups#volume-backups'],
+  ['How do I drain a host?', 'guide/failover#drain-a-host'], ['Okta', 'guide/sign-in#okta'], ['duplicate_host clone', 'guide/mesh#cloned-hosts'], ['volume backups', 'guide/backups#volume-backups'],
 ])('a search for "%s" finds %s first', async (text, to) => expect((await searchManual(text))[0]?.href).toBe(`/manual/${to}`));
 
 test('a search without a match, or without words, finds nothing', async () => {

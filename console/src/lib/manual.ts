@@ -7,12 +7,14 @@ export interface Section {
 }
 
 const wordsOf = (text: string): string[] => text.toLowerCase().match(/\w+/g) ?? [];
+/** What a question has besides its subject. */
+const FILLERS = new Set(['a', 'an', 'the', 'how', 'what', 'why', 'do', 'does', 'can', 'is', 'i', 'my', 'to']);
 /** Lets "backups" find "backup". The search is by prefix, so the reverse needs nothing. */
 const stem = (word: string): string => word.replace(/(?<=\w{3})s$/, '');
 
 /** The sections that have every word of `text`, best first: a match in a heading counts most, and the guide precedes the reference. */
 export async function searchManual(text: string): Promise<Section[]> {
-  const asked = wordsOf(text).map(stem);
+  const asked = wordsOf(text).filter((word) => !FILLERS.has(word)).map(stem);
   if (asked.length === 0) return [];
   const { default: sections } = await import('virtual:manual/sections');
   return sections.flatMap(({ to, page, title, words }) => {

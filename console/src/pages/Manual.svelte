@@ -8,7 +8,7 @@
 
   const { name }: { name: string } = $props();
   const load = $derived(Object.hasOwn(pages, name) ? pages[name] : undefined);
-  const headings = (nodes: ManualNode[]) => nodes.flatMap((node) => (typeof node !== 'string' && node.tag === 'h2' ? [node] : []));
+  const headings = (nodes: ManualNode[]) => nodes.flatMap((node) => (typeof node !== 'string' && node[0] === 'h2' ? [node] : []));
 
   $effect(() => (name === '' ? router.go(`/manual/${topicOf(router.search)}`, true) : undefined));
 
@@ -20,7 +20,7 @@
 </script>
 
 {#snippet text(nodes: ManualNode[])}
-  {#each nodes as node, at (at)}{#if typeof node === 'string'}{node}{:else}<svelte:element this={node.tag} {...node.attributes}>{@render text(node.children)}</svelte:element>{/if}{/each}
+  {#each nodes as node, at (at)}{#if typeof node === 'string'}{node}{:else}{@const [tag, children, attributes] = node}<svelte:element this={tag} {...attributes}>{@render text(children)}</svelte:element>{/if}{/each}
 {/snippet}
 
 {#if load}
@@ -29,7 +29,7 @@
       <article {@attach showSection}>{@render text(nodes)}</article>
       <nav aria-label="Manual">
         <a href="/manual/README"><strong>All pages</strong></a>
-        {#each headings(nodes) as { attributes, children } (attributes?.id)}<a href="/manual/{name}#{attributes?.id}">{@render text(children)}</a>{/each}
+        {#each headings(nodes) as [, children, attributes] (attributes?.id)}<a href="/manual/{name}#{attributes?.id}">{@render text(children)}</a>{/each}
       </nav>
     </div>
   {:catch cause}
