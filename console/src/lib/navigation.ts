@@ -31,7 +31,7 @@ export const SECTIONS: NavSection[] = [
   },
   { label: 'Assignments', icon: Rocket, group: 'Fleet', tabs: { '/assignments': 'Assignments' }, details: ['assignment', 'new-assignment'] },
   { label: 'Packages', icon: Package, group: 'Fleet', tabs: { '/packages': 'Packages' }, details: ['package'] },
-  { label: 'Services', icon: Boxes, group: 'Hosting', tabs: { '/services': 'All services', ...PROJECT_LISTS, '/sources': 'Git sources' }, details: ['service', 'project', 'deploy', 'deployment', 'logs', 'terminal', 'task'] },
+  { label: 'Services', icon: Boxes, group: 'Hosting', tabs: { '/services': 'All services', ...PROJECT_LISTS, '/sources': 'Git sources' }, details: ['service', 'project', 'new-project', 'deploy', 'deployment', 'logs', 'terminal', 'task'] },
   { label: 'Hosts', icon: Server, group: 'Hosting', tabs: { '/hosts': 'All hosts', '/mesh': 'Mesh', '/upgrades': 'Upgrades' }, details: ['host', 'add-host'] },
   { label: 'Activity', icon: History, group: 'Administration', tabs: { '/activity': 'Activity' }, details: [] },
   {

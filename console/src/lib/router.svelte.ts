@@ -2,7 +2,7 @@
 
 export type Route =
   | { page: 'overview' | 'agents' | 'configs' | 'new-config' | 'assignments' | 'new-assignment' | 'activity' | 'secrets' | 'connect' | 'missing' }
-  | { page: 'hosts' | 'add-host' | 'services' | 'logs' | 'deploy' | 'deployments' }
+  | { page: 'hosts' | 'add-host' | 'services' | 'logs' | 'new-project' | 'deploy' | 'deployments' }
   | { page: 'packages' | 'connections' | 'certificates' | 'domains' | 'mesh' }
   | { page: 'builds' | 'jobs' | 'images' | 'volumes' | 'upgrades' | 'sources' }
   | { page: 'settings' | 'alerts'; tab?: string }
@@ -54,6 +54,7 @@ const PLAIN: Record<string, Route> = {
   hosts: { page: 'hosts' },
   services: { page: 'services' },
   logs: { page: 'logs' },
+  'new-project': { page: 'new-project' },
   deploy: { page: 'deploy' },
   deployments: { page: 'deployments' },
   alerts: { page: 'alerts' },
