@@ -156,7 +156,8 @@ fn decide(
     let relays = |route: &Arc<Route>| route.domain.path == CHALLENGE_PATH.trim_end_matches('/');
     // A name without routes may be that of a server on this machine, which shares the ACME account.
     if let Some(token) = challenge_token(path)
-        && (routes.is_empty() || routes.iter().any(|route| route.domain.https))
+        && (routes.iter().any(|route| route.domain.https)
+            || (routes.is_empty() && !table.thumbprint.is_empty()))
         && !(table.thumbprint.is_empty() && routes.iter().any(relays))
     {
         return Ok(Action::Challenge(format!("{token}.{}", table.thumbprint)));
