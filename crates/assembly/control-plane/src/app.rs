@@ -284,6 +284,7 @@ impl App {
             hosting: None,
             readiness: Arc::default(),
             holds: Arc::default(),
+            acme: self.config.acme.clone().map(crate::acme::Acme::new),
             public_metrics: self.config.public_metrics,
             disk_reserve: self.config.disk_reserve,
         };
@@ -298,6 +299,7 @@ impl App {
             }
         };
         let dev = self.dev.as_ref().map(|dev| dev.router(&context.base));
+        context.acme.iter().for_each(|acme| acme.start(&context.base, public.clone()));
         let console = accept(public.merge(dev.unwrap_or_default()), stopping);
 
         let readiness = context.readiness.clone();
@@ -430,6 +432,7 @@ impl App {
             proxies: self.config.trusted_proxies.clone(),
             streams: Arc::default(),
             certificates: self.certificates.clone(),
+            acme_url: std::sync::OnceLock::new(),
             started: Instant::now(),
             stopping,
             supervisor: self.supervisor.clone(),
@@ -447,6 +450,9 @@ fn start_leader(context: &Context) -> Router {
     fleet::expire_samples(&fleet);
     context.hosting.iter().for_each(|hosting| hosting.start(&context.base));
     server_base::start_leader_tasks(&context.base);
+    if let (Some(acme), Some(hosting)) = (&context.acme, &context.hosting) {
+        acme.lead(hosting.context(context.base.clone()).services.ingress.clone());
+    }
     crate::holds::start(context);
     crate::status::start(context);
     let router = router(context.clone());

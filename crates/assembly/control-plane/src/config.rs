@@ -1,5 +1,6 @@
 //! Server settings: `RawConfig` as given on the command line, and the validated `Config`. Errors name the flag.
 
+mod acme;
 mod storage;
 
 use std::fmt;
@@ -7,6 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub(crate) use acme::AcmeConfig;
+pub use acme::RawAcme;
 use hosting::Ranges;
 pub use hosting::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE};
 use hosting_model::hosting::Subnet;
@@ -45,6 +48,8 @@ pub struct RawConfig {
     pub tls_cert: Option<PathBuf>,
     /// `--tls-key`: its key.
     pub tls_key: Option<PathBuf>,
+    /// `--acme` and its flags.
+    pub acme: Option<RawAcme>,
     /// `--trusted-proxy`: addresses or networks whose `X-Forwarded-*` headers are trusted.
     pub trusted_proxies: Vec<String>,
     /// `--key-file`: the key that secrets are sealed with; `master.key` in the data directory by default.
@@ -103,6 +108,7 @@ pub struct Config {
     pub(crate) opamp_listen: SocketAddr,
     pub(crate) listen: SocketAddr,
     pub(crate) tls: TlsMode,
+    pub(crate) acme: Option<AcmeConfig>,
     pub(crate) public_url: Option<PublicUrl>,
     pub(crate) trusted_proxies: TrustedProxies,
     pub(crate) key_file: PathBuf,
@@ -192,6 +198,7 @@ impl RawConfig {
             public_url: None,
             tls_cert: None,
             tls_key: None,
+            acme: None,
             trusted_proxies: Vec::new(),
             key_file: None,
             max_message: "16MiB".to_owned(),
@@ -230,17 +237,11 @@ impl RawConfig {
                 format!("{listen} is also used by --listen; choose different ports"),
             );
         }
+        let acme = acme::check(&self, [listen, opamp_listen])?;
         let tls = tls_mode(self.insecure_http, self.tls_cert, self.tls_key)?;
         if tls == TlsMode::Off {
-            for (flag, address) in [("--opamp-listen", opamp_listen), ("--listen", listen)] {
-                if !address.ip().to_canonical().is_loopback() {
-                    let reason = format!(
-                        "is for local testing only, but {flag} is {address}; listen on 127.0.0.1, or \
-                         remove --insecure-http (TLS needs no setup)"
-                    );
-                    return invalid("--insecure-http", reason);
-                }
-            }
+            require_loopback("--opamp-listen", opamp_listen)?;
+            require_loopback("--listen", listen)?;
         }
         let public_url = self.public_url.map(|url| public_url(&url)).transpose()?;
         if let Some(url) = public_url.as_ref().filter(|url| !url.secure && tls != TlsMode::Off) {
@@ -282,6 +283,7 @@ impl RawConfig {
             opamp_listen,
             listen,
             tls,
+            acme,
             public_url,
             trusted_proxies: TrustedProxies::parse(&self.trusted_proxies)
                 .or_else(|reason| invalid("--trusted-proxy", reason))?,
@@ -299,6 +301,17 @@ impl RawConfig {
             write_behind: Duration::from_secs(1),
         })
     }
+}
+
+fn require_loopback(flag: &str, address: SocketAddr) -> Result<(), ConfigError> {
+    if address.ip().to_canonical().is_loopback() {
+        return Ok(());
+    }
+    let reason = format!(
+        "is for local testing only, but {flag} is {address}; listen on 127.0.0.1, or remove --insecure-http (TLS \
+         needs no setup)"
+    );
+    invalid("--insecure-http", reason)
 }
 
 fn drain_timeout(text: Option<&str>, is_cluster: bool) -> Result<Duration, ConfigError> {
@@ -356,6 +369,11 @@ impl Config {
     pub fn with_write_behind(mut self, interval: Duration) -> Self {
         self.write_behind = interval;
         self
+    }
+
+    /// Where the console is served with a public certificate, if `--acme` is on.
+    pub fn acme_url(&self) -> Option<&str> {
+        self.acme.as_ref().map(|acme| acme.url.as_str())
     }
 
     pub(crate) fn storage(&self) -> Storage {

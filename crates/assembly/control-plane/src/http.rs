@@ -23,6 +23,8 @@ pub(crate) struct Context {
     pub(crate) sources: crate::sources::Sources,
     pub(crate) readiness: Arc<health::Readiness>,
     pub(crate) holds: Arc<crate::holds::Holds>,
+    /// `None` without `--acme`.
+    pub(crate) acme: Option<Arc<crate::acme::Acme>>,
     pub(crate) public_metrics: bool,
     pub(crate) disk_reserve: u64,
 }

@@ -1,6 +1,7 @@
 //! Assembles the server from `server-base`, `fleet` and `hosting`: settings ([`config`]), first start, listeners
 //! ([`listen`]), wiring ([`app`]), backup and restore ([`archive`]), and diagnostics ([`doctor`]). There is no global state.
 
+mod acme;
 pub mod admin;
 pub mod app;
 pub mod archive;

@@ -98,7 +98,7 @@ fn socket(address: SocketAddr, reuse_port: bool) -> io::Result<Socket> {
     Ok(socket)
 }
 
-fn bind_exclusive(address: SocketAddr) -> io::Result<TcpListener> {
+pub(crate) fn bind_exclusive(address: SocketAddr) -> io::Result<TcpListener> {
     socket(address, false).map(TcpListener::from)
 }
 

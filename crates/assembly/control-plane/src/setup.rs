@@ -178,6 +178,9 @@ async fn initialize(
     }
     let blobs = FileBlobs::open(backend, store.is_shared());
     let certificates = certificates(config, &store, &sealer).await?;
+    if config.acme.is_none() {
+        crate::acme::record::disable(&store).await?;
+    }
     let restored_at = restore_time(&store).await?;
     let first_start = first_start(&store).await?;
     Ok(Prepared { store, blobs, sealer, certificates, first_start, restored_at })

@@ -4,6 +4,7 @@ use model::alert::{Owner, Rule};
 use model::condition::{Condition, Subject};
 use store::StoreError;
 
+use crate::acme::record::{Health, Stored};
 use crate::http::Context;
 
 /// What the leader knows about itself.
@@ -17,6 +18,8 @@ struct Facts {
     are_writes_failing: bool,
     failing_tasks: Vec<String>,
     unchecked_rules: Vec<Rule>,
+    /// `None` without `--acme`.
+    certificate: Option<Health>,
 }
 
 /// Starts watching the server. Call it on the leader.
@@ -32,8 +35,13 @@ async fn evaluate(context: Context) -> Result<Vec<Subject>, StoreError> {
         Some(hosting) => hosting_data::trash_on_server(&hosting.data_context(context.base.clone())).await?,
         None => None,
     };
+    let certificate = match &context.acme {
+        Some(_) => Stored::load(&context.base.store).await?.record.health(server_base::clock::now()),
+        None => None,
+    };
     let facts = Facts {
         trash,
+        certificate,
         free_bytes: context.base.store.free_space().await?,
         required_bytes: context.disk_reserve.saturating_add(database_bytes),
         are_writes_failing: context.fleet.metrics().writes_failing(),
@@ -66,6 +74,8 @@ fn conditions(facts: &Facts) -> Vec<Condition> {
     } else if !facts.unchecked_rules.is_empty() {
         let rules = facts.unchecked_rules.iter().map(|rule| rule.as_str()).collect::<Vec<_>>().join(", ");
         degraded("check_failed", format!("The server cannot evaluate {rules}. See its log."))
+    } else if let Some(Health::Failed(message) | Health::Expiring(message)) = &facts.certificate {
+        degraded("certificate_failed", message.clone())
     } else {
         Condition::met(Rule::ServerDegraded)
     };

@@ -2,6 +2,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod operations;
+pub(crate) mod uninstall;
 
 use std::path::PathBuf;
 
@@ -189,6 +190,9 @@ pub(crate) enum Command {
     Restore(operations::RestoreArgs),
     /// Diagnose a server on this machine
     Doctor(operations::DoctorArgs),
+    /// Remove the server, the supervisor or the host agent from this machine, and keep its data
+    #[command(subcommand)]
+    Uninstall(uninstall::Role),
     /// Run benchmarks
     Bench(bench::Args),
     /// Run and manage the host agent on this machine
@@ -227,6 +231,8 @@ pub(crate) struct ServerArgs {
     /// TLS private key (PEM)
     #[arg(long, env = "MUSTER_TLS_KEY", value_name = "FILE")]
     pub(crate) tls_key: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) acme: operations::AcmeArgs,
     /// Serve /metrics on the console port without authentication
     #[arg(long, env = "MUSTER_PUBLIC_METRICS")]
     pub(crate) public_metrics: bool,
@@ -337,7 +343,7 @@ pub(crate) enum AdminVerb {
 /// `muster admin reset-login`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ResetLogin {
-    /// Server data directory
+    /// Server data directory; if the default does not exist, that of the installed server
     #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./muster-data")]
     pub(crate) data_dir: PathBuf,
     #[command(flatten)]

@@ -1,5 +1,5 @@
-//! Commands that act on this machine: `admin`, `agent`, `backup`, `restore`, `doctor`, `supervisor`, `completion` and
-//! `version`.
+//! Commands that act on this machine: `admin`, `agent`, `backup`, `restore`, `doctor`, `supervisor`, `uninstall`,
+//! `completion` and `version`.
 
 mod admin;
 #[cfg(target_os = "linux")]
@@ -7,6 +7,8 @@ pub(crate) mod agent;
 mod archive;
 mod doctor;
 mod supervisor;
+#[cfg(target_os = "linux")]
+mod uninstall;
 
 pub(crate) use admin::admin;
 #[cfg(target_os = "linux")]
@@ -16,6 +18,8 @@ use cli_base::failure::Failure;
 use cli_base::output;
 pub(crate) use doctor::doctor;
 pub(crate) use supervisor::supervisor;
+#[cfg(target_os = "linux")]
+pub(crate) use uninstall::uninstall;
 
 use crate::cli::CompletionArgs;
 
@@ -24,6 +28,12 @@ use crate::cli::CompletionArgs;
 pub(crate) fn agent(_args: crate::cli::agent::AgentArgs, _debug: bool) -> Result<(), Failure> {
     Err(Failure::usage("the host agent runs only on Linux")
         .hint("To add a Linux host, run: muster hosts add"))
+}
+
+/// `muster uninstall`, on a platform without systemd.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn uninstall(_role: crate::cli::uninstall::Role) -> Result<(), Failure> {
+    Err(Failure::usage("Muster installs services only on Linux; here, delete the binary"))
 }
 
 /// `muster completion`.

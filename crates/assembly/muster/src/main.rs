@@ -6,6 +6,7 @@ mod cli;
 mod command;
 mod completion;
 mod dev;
+mod installed;
 mod logging;
 mod ready_file;
 mod server;
@@ -31,6 +32,7 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: Cli) -> Result<(), Failure> {
+    installed::use_server_settings(&cli.command)?;
     let global = &cli.global;
     match cli.command {
         Command::Server(args) => server::run(*args, global.debug),
@@ -92,6 +94,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
             bench::run(args).map_err(|error| Failure::new(Kind::Failed, format!("{error:#}")))
         }
         Command::Agent(args) => command::agent(args, global.debug),
+        Command::Uninstall(role) => command::uninstall(role),
         Command::Completion(args) => command::completion(&args),
         Command::Version => command::version(),
     }

@@ -41,6 +41,7 @@ fn raw_config(args: ServerArgs) -> RawConfig {
         public_url,
         tls_cert,
         tls_key,
+        acme,
         public_metrics,
         trusted_proxy,
         storage,
@@ -61,6 +62,7 @@ fn raw_config(args: ServerArgs) -> RawConfig {
         tls_cert,
         tls_key,
         public_metrics,
+        acme: acme.into_settings(),
         trusted_proxies: trusted_proxy,
         ..with_common(RawConfig::new(data_dir, opamp_listen, listen, env!("CARGO_PKG_VERSION")), &common)
     }
@@ -127,8 +129,14 @@ impl BoundServer {
     /// Prints the server's addresses and, on first start, setup instructions.
     fn print_banner(&self, data_dir: &Path) -> Result<(), Failure> {
         let public = self.app.public_addresses(&self.listeners).map_err(|error| Failure::of(&error))?;
-        let mut lines =
-            vec![format!("Muster {}", env!("CARGO_PKG_VERSION")), format!("console   {}", public.console)];
+        let mut lines = vec![format!("Muster {}", env!("CARGO_PKG_VERSION"))];
+        match self.app.config().acme_url() {
+            Some(url) => lines.extend([
+                format!("console   {url} (once it has its public certificate)"),
+                format!("API       {} (for hosts; also serves the console)", public.console),
+            ]),
+            None => lines.push(format!("console   {}", public.console)),
+        }
         lines.push(format!("agents    {}", public.opamp));
         if let Some(fingerprint) = self.app.ca_fingerprint() {
             lines.push(format!("CA        {fingerprint} (SHA-256 of its public key)"));

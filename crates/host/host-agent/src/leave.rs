@@ -106,6 +106,41 @@ pub async fn leave(options: &Options, remove_containers: bool) -> Result<LeaveSu
     Ok(summary)
 }
 
+/// Stops the agent and netd, and removes their units, the networking and the runtime state, also after a `leave`. The
+/// identity and the data directory are the caller's to keep or delete.
+///
+/// # Errors
+/// See `LeaveError`.
+pub async fn uninstall(options: &Options, remove_containers: bool) -> Result<(), LeaveError> {
+    let [boot, netd, agent] = units::UNITS;
+    units::remove(&[agent]).await?;
+    if let Ok((identity, joined)) = Identity::read_joined(&options.identity) {
+        stop_agent(options).await?;
+        if remove_containers || !has_containers(options, &joined.host_id).await {
+            remove_managed(options, &joined.host_id).await?;
+        }
+        let cache = Cache::new(options.cache(), joined.host_id, identity.cache_key());
+        cache.remove().map_err(|source| LeaveError::File { path: options.cache(), source })?;
+    }
+    units::remove(&[netd, boot]).await?;
+    teardown_net(options).await;
+    let secrets = options.secrets();
+    unmount_tmpfs(&secrets).map_err(|source| LeaveError::File { path: secrets.clone(), source })?;
+    remove_dir(&secrets)?;
+    // The first two would mislead the agent of a later join.
+    for path in [options.refused_marker(), options.upgrade_record(), options.netd_socket(), options.status()]
+    {
+        let _ = std::fs::remove_file(path);
+    }
+    let _ = std::fs::remove_dir(&options.run_dir);
+    Ok(())
+}
+
+/// The number of managed containers; `None` if the machine has not joined or the engine does not answer.
+pub async fn count_containers(options: &Options) -> Option<usize> {
+    count(options, &Identity::read_joined(&options.identity).ok()?.1.host_id).await
+}
+
 /// Stops netd and removes the firewall table if the host has no containers. Returns whether it did. The machine stays
 /// joined.
 ///
@@ -124,9 +159,12 @@ pub async fn stop_net_if_idle(options: &Options) -> Result<bool, LeaveError> {
 
 /// Whether managed containers exist. Returns `true` if that is unknown.
 async fn has_containers(options: &Options, host: &HostId) -> bool {
-    let Ok(engine) = engine(options, host).await else { return true };
-    let actual = Observer::new(engine).observe(None, &list_request()).await;
-    actual.containers.known().is_none_or(|found| !found.is_empty())
+    count(options, host).await != Some(0)
+}
+
+async fn count(options: &Options, host: &HostId) -> Option<usize> {
+    let actual = Observer::new(engine(options, host).await.ok()?).observe(None, &list_request()).await;
+    Some(actual.containers.known()?.len())
 }
 
 /// Returns an observation request that lists the managed objects.

@@ -86,7 +86,11 @@ pub fn roots(pem: &str) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-pub(crate) fn load(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, String> {
+/// Loads a chain and its key for serving.
+///
+/// # Errors
+/// Returns a message that describes the problem and never quotes the key.
+pub fn load(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, String> {
     let chain = certificates(chain_pem)?;
     let key = PrivateKeyDer::from_pem_slice(bounded(key_pem)?)
         .map_err(|_| "no private key found; expected an unencrypted key in PEM format")?;

@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use host_proto::desired::Acme;
 use host_proto::id::{CertificateId, HostId, ProjectId};
 use host_proto::message::{CertFailed, CertIssued, IngressStatus};
 use hosting_model::hosting::{Phase, ProjectSnapshot, Replica};
@@ -27,6 +28,7 @@ use server_base::{clock, error_chain, lock};
 use store::{AuditEntry, StoreError};
 use tokio::sync::Notify;
 
+use self::certificates::Account;
 use self::snapshot::Snapshot;
 use crate::guard::Guard;
 use crate::live::LiveHosts;
@@ -149,6 +151,15 @@ impl Ingress {
             self.store.write_ingress(writes, entry).await?;
         }
         Ok(())
+    }
+
+    /// The ACME account and its thumbprint, for the server's own certificate. `None` if its key cannot be used.
+    pub async fn acme_account(&self) -> Result<Option<(Acme, String)>, StoreError> {
+        let snapshot = self.snapshot().await?;
+        // A rebuild must not create another key at the same time.
+        let _exclusive = self.snapshot.lock().await;
+        let account = Account::load(&self.store, &self.sealer).await?;
+        Ok(account.and_then(|it| Some((snapshot.with_account(&it, &self.sealer)?, it.thumbprint))))
     }
 
     /// Handles `cert_issued` and `cert_failed`.

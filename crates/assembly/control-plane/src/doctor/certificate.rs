@@ -7,6 +7,7 @@ use rustls::pki_types::pem::{Error, PemObject};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::{DoctorOptions, Finding};
+use crate::acme::record::{Health, Record};
 use crate::config::{CA_FILE, public_url};
 
 /// Warn this many days before expiry, which leaves time to renew.
@@ -40,6 +41,18 @@ pub(super) fn run(options: &DoctorOptions) -> Vec<Finding> {
         findings.push(check_names(&certificate, url));
     }
     findings
+}
+
+/// Reports on `--acme` from its stored record; `None` if it is off.
+pub(super) fn check_public(record: Option<&str>) -> Option<Finding> {
+    let check = "public certificate";
+    let advice = "the server retries by itself, and sooner after a restart; its other ports are not affected";
+    Some(match Record::parse(record).health(server_base::clock::now())? {
+        Health::Valid(text) => Finding::ok(check, text),
+        Health::Pending(text) => Finding::warning(check, text, "run this again in a minute"),
+        Health::Expiring(text) => Finding::warning(check, text, advice),
+        Health::Failed(text) => Finding::failed(check, text, advice),
+    })
 }
 
 fn check_expiry(check: &'static str, path: &Path, certificate: &X509Certificate<'_>) -> Finding {

@@ -8,7 +8,7 @@ use server_base::blobs::claim::MARKER_SETTING;
 use server_base::secrets::MasterKey;
 use store::{DatabaseCopy, StoreError};
 
-use super::{DoctorOptions, Finding, shared};
+use super::{DoctorOptions, Finding, certificate, shared};
 use crate::config::DATABASE;
 use crate::setup::KEY_ID;
 
@@ -62,6 +62,7 @@ pub(super) fn run(options: &DoctorOptions) -> DataReport {
     match contents(&path) {
         Ok(contents) => {
             findings.push(check_key_file(options, contents.key_id.as_deref()));
+            findings.extend(certificate::check_public(contents.public_certificate.as_deref()));
             if options.storage.blob_store.is_some() || contents.marker.is_some() {
                 findings.push(shared::check_blob_store(&options.storage, contents));
             }
@@ -77,6 +78,7 @@ fn contents(database: &Path) -> Result<shared::Contents, StoreError> {
         key_id: copy.setting(KEY_ID)?,
         marker: copy.setting(MARKER_SETTING)?,
         blobs: copy.file_blobs()?,
+        public_certificate: copy.setting(crate::acme::record::SETTING)?,
     })
 }
 

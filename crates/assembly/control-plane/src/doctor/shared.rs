@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use server_base::blobs::claim;
 use store::{DatabaseHealth, StoreError};
 
-use super::{DoctorOptions, Finding, data};
+use super::{DoctorOptions, Finding, certificate, data};
 use crate::config::{DatabaseUrl, Storage};
 use crate::setup::KEY_ID;
 
@@ -17,6 +17,7 @@ pub(super) struct Contents {
     pub(super) key_id: Option<String>,
     pub(super) marker: Option<String>,
     pub(super) blobs: BTreeSet<String>,
+    pub(super) public_certificate: Option<String>,
 }
 
 /// Checks a PostgreSQL installation. Returns whether any server is running on it.
@@ -53,6 +54,7 @@ pub(super) fn run(options: &DoctorOptions, url: &DatabaseUrl, findings: &mut Vec
             findings.push(Finding::ok("database", text));
             findings.extend(check_settings(&health));
             findings.push(data::check_key_file(options, contents.key_id.as_deref()));
+            findings.extend(certificate::check_public(contents.public_certificate.as_deref()));
             findings.push(check_blob_store(&options.storage, contents));
         }
         Err(error) => findings.push(Finding::failed(
@@ -68,7 +70,8 @@ fn contents(storage: &Storage) -> Result<Contents, Box<dyn std::error::Error>> {
     let store = storage.open_for_admin(env!("CARGO_PKG_VERSION"))?;
     let read = async {
         let (key_id, marker) = (store.setting(KEY_ID).await?, store.setting(claim::MARKER_SETTING).await?);
-        Ok::<_, StoreError>(Contents { key_id, marker, blobs: store.file_blobs().await? })
+        let public_certificate = store.setting(crate::acme::record::SETTING).await?;
+        Ok::<_, StoreError>(Contents { key_id, marker, public_certificate, blobs: store.file_blobs().await? })
     };
     Ok(crate::admin::runtime()?.block_on(read)?)
 }

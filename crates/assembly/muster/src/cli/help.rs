@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str); 6] = [
          ingress telemetry secrets images registries mesh agent",
     ),
     ("Access", "logout whoami context passwd users api-tokens sso totp ci-rules audit"),
-    ("Server", "server dev cluster backup restore doctor alerts holds webhooks admin bench"),
+    ("Server", "server dev cluster backup restore doctor alerts holds webhooks admin uninstall bench"),
     ("Other", "completion version"),
 ];
 

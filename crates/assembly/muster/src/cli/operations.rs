@@ -1,18 +1,18 @@
-//! Flags of the operations commands: backup, restore and doctor.
+//! Flags of the operations commands: backup, restore and doctor. Also flag groups of the server.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use cli_base::args::Output;
 use cli_base::failure::Failure;
-use control_plane::config::{DatabaseUrl, Storage};
+use control_plane::config::{DatabaseUrl, RawAcme, Storage};
 
 use super::Connection;
 
 /// `muster backup`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BackupArgs {
-    /// Server data directory; the server may be running
+    /// Server data directory; if the default does not exist, that of the installed server, which may be running
     #[arg(long, env = "MUSTER_DATA_DIR", default_value = "./muster-data")]
     pub(crate) data_dir: PathBuf,
     #[command(flatten)]
@@ -41,7 +41,7 @@ pub(crate) struct RestoreArgs {
 /// `muster doctor`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DoctorArgs {
-    /// Server data directory; must exist if specified [default: ./muster-data]
+    /// Server data directory; must exist if specified [default: ./muster-data, or else the installed server's]
     #[arg(long, env = "MUSTER_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -80,6 +80,41 @@ pub(crate) struct MigrateDatabase {
     pub(crate) blobs: BlobStoreArg,
     #[command(flatten)]
     pub(crate) output: Output,
+}
+
+/// `--acme` and its settings.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AcmeArgs {
+    /// Also serve the console with a certificate from Let's Encrypt, accepting its terms; port 80 must reach this machine
+    #[arg(long, env = "MUSTER_ACME")]
+    acme: bool,
+    /// URL of the console with that certificate [default: the host of --public-url, port 5443]
+    #[arg(long, env = "MUSTER_ACME_URL", value_name = "URL")]
+    acme_url: Option<String>,
+    /// Listen address for that URL [default: the address of --listen, the port of --acme-url]
+    #[arg(long, env = "MUSTER_ACME_LISTEN", value_name = "ADDRESS")]
+    acme_listen: Option<String>,
+    /// ACME directory: letsencrypt, letsencrypt-staging or a URL [default: that of muster ingress]
+    #[arg(long, env = "MUSTER_ACME_DIRECTORY", value_name = "URL")]
+    acme_directory: Option<String>,
+    /// Contact address of the ACME account [default: that of muster ingress]
+    #[arg(long, env = "MUSTER_ACME_EMAIL", value_name = "ADDRESS")]
+    acme_email: Option<String>,
+    /// Root certificates (PEM) for the ACME directory's URL
+    #[arg(long, env = "MUSTER_ACME_CA", value_name = "FILE")]
+    acme_ca: Option<PathBuf>,
+}
+
+impl AcmeArgs {
+    pub(crate) fn into_settings(self) -> Option<RawAcme> {
+        self.acme.then_some(RawAcme {
+            url: self.acme_url,
+            listen: self.acme_listen,
+            directory: self.acme_directory,
+            email: self.acme_email,
+            ca_file: self.acme_ca,
+        })
+    }
 }
 
 /// `--database-url`.

@@ -46,6 +46,8 @@ pub(crate) struct SupervisorArgs {
 pub(crate) enum SupervisorVerb {
     /// Install and start a systemd unit that supervises this machine's Collector; reads the token from OPAMP_TOKEN
     Install(InstallArgs),
+    /// The same as muster uninstall supervisor
+    Uninstall(super::uninstall::UninstallArgs),
 }
 
 #[derive(Debug, Args)]

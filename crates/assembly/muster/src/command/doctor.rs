@@ -11,9 +11,8 @@ use control_plane::doctor::{DoctorOptions, Finding, State, run_checks};
 use serde::Serialize;
 
 use crate::cli::operations::DoctorArgs;
+use crate::installed::DEFAULT_DATA_DIR;
 
-/// Default data directory.
-const DEFAULT_DATA_DIR: &str = "./muster-data";
 /// Clock skew above this makes timestamps misleading.
 const WARNING_CLOCK_SKEW: Duration = Duration::from_secs(30);
 /// Clock skew above this makes new certificates and sessions appear not yet valid.

@@ -7,11 +7,14 @@ use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 
 use crate::cli::supervisor::{InstallArgs, SupervisorArgs, SupervisorVerb};
+use crate::cli::uninstall::Role;
 use crate::logging::{self, LogFormat};
 
 pub(crate) fn supervisor(args: SupervisorArgs, global: &Global) -> Result<(), Failure> {
-    if let Some(SupervisorVerb::Install(args)) = args.verb {
-        return install(args);
+    match args.verb {
+        Some(SupervisorVerb::Install(args)) => return install(args),
+        Some(SupervisorVerb::Uninstall(args)) => return super::uninstall(Role::Supervisor(args)),
+        None => {}
     }
     ::supervisor::huge_pages::reexec_without_thp();
     let settings = Settings::load(&args.config.unwrap_or_default());

@@ -49,7 +49,7 @@ async fn send(context: &Context, endpoint: &Endpoint, delivery: &mut Delivery) -
     };
     let message: Message =
         serde_json::from_value(delivery.data.clone()).map_err(|_| "the message is corrupt")?;
-    let link = format!("{}{}", context.info.public_url, message.path.as_deref().unwrap_or("/alerts"));
+    let link = format!("{}{}", context.console_url(), message.path.as_deref().unwrap_or("/alerts"));
     let json = |url: &str, body: Value| post(context, url).map(|it| it.body(body.to_string()));
     let request = match kind {
         ChannelKind::Mail => {
@@ -95,7 +95,7 @@ fn signed_request(
     delivery: &Delivery,
 ) -> Result<RequestBuilder, String> {
     let (id, seconds) = (message_id(delivery), clock::now().0 / 1000);
-    let body = payload(delivery, &context.info.public_url);
+    let body = payload(delivery, context.console_url());
     Ok(post(context, &endpoint.url)?
         .header("webhook-signature", signature(&endpoint.key, &id, seconds, &body))
         .header("webhook-timestamp", seconds)

@@ -45,6 +45,8 @@ pub struct Inner {
     pub streams: Arc<Streams>,
     /// The server certificate; `None` without TLS.
     pub certificates: Option<Arc<CertificateSource>>,
+    /// The URL of `--acme`, once its certificate is served.
+    pub acme_url: std::sync::OnceLock<String>,
     /// When the server started.
     pub started: Instant,
     /// Incremented whenever access may have been reduced, so that streams recheck their caller.
@@ -101,6 +103,11 @@ impl Context {
 
     pub fn new(inner: Inner) -> Self {
         Self(Arc::new(inner))
+    }
+
+    /// The URL for browsers and other clients that trust only public CAs.
+    pub fn console_url(&self) -> &str {
+        self.acme_url.get().unwrap_or(&self.info.public_url)
     }
 
     /// Notifies streams that access may have been reduced.

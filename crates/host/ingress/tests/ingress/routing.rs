@@ -41,7 +41,9 @@ async fn http_redirects_to_https_except_for_challenges() {
     );
     assert_contains(&fixture.get("a.test", "/.well-known/acme-challenge/t-1", "").await, "\r\n\r\nt-1.print");
     assert_contains(&fixture.get("a.test", "/.well-known/acme-challenge/%3Cb", "").await, "308 Permanent");
-    assert_contains(&fixture.get("b.test", "/.well-known/acme-challenge/t-1", "").await, "404 Not Found");
+    // The name of a server on the same machine has no route.
+    assert_contains(&fixture.get("b.test", "/.well-known/acme-challenge/t-1", "").await, "\r\n\r\nt-1.print");
+    assert_contains(&fixture.get("b.test", "/", "").await, "404 Not Found");
 }
 
 #[tokio::test]

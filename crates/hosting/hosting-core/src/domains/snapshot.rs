@@ -92,7 +92,8 @@ impl Snapshot {
                     served.entry(certificate.id.clone()).or_default().push((*name).to_owned());
                 }
             }
-            let account = if names.is_empty() { None } else { Account::load(store, sealer).await? };
+            // Even without HTTPS, the ingress answers the challenges of a server on its machine.
+            let account = if routes.is_empty() { None } else { Account::load(store, sealer).await? };
             let (deadline, primary) =
                 (inputs.next_deadline(now), primary(&candidates, &rows.orders).cloned());
             return Ok(Self { rows, hosts, primary, routes, served, reachable, account, deadline });
@@ -185,7 +186,11 @@ impl Snapshot {
 
     /// The ACME account, without orders.
     pub(super) fn account(&self, sealer: &Sealer) -> Option<Acme> {
-        let (account, settings) = (self.account.as_ref()?, &self.rows.settings);
+        self.with_account(self.account.as_ref()?, sealer)
+    }
+
+    pub(super) fn with_account(&self, account: &Account, sealer: &Sealer) -> Option<Acme> {
+        let settings = &self.rows.settings;
         Some(Acme {
             directory_url: settings.acme_directory.clone(),
             ca_pem: settings.acme_ca_pem.clone(),

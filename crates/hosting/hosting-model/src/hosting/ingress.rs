@@ -10,6 +10,15 @@ use super::{ProjectSnapshot, Service};
 /// The default ACME directory.
 pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
+/// Expands the names `letsencrypt` and `letsencrypt-staging`. Any other text is returned as it is.
+pub fn acme_directory(text: String) -> String {
+    match text.as_str() {
+        "letsencrypt" => LETS_ENCRYPT.to_owned(),
+        "letsencrypt-staging" => "https://acme-staging-v02.api.letsencrypt.org/directory".to_owned(),
+        _ => text,
+    }
+}
+
 /// Settings of all ingress hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -211,7 +220,7 @@ impl Domains {
 }
 
 /// A certificate without its key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
     pub id: CertificateId,
     /// Its DNS names.
@@ -228,7 +237,7 @@ pub struct Certificate {
     pub not_after: UnixMillis,
     /// When it was stored.
     pub created_at: UnixMillis,
-    /// The renewal time suggested by the CA. Not stored: the leader fetches it again.
+    /// The renewal time suggested by the CA. The ingress does not store it: the leader fetches it again.
     pub suggested_renewal: Option<UnixMillis>,
 }
 
@@ -245,7 +254,7 @@ impl Certificate {
 }
 
 /// The progress of obtaining a certificate for one name.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Order {
     /// The DNS name.
     pub name: String,

@@ -5,11 +5,10 @@ use std::net::IpAddr;
 use axum::http::Uri;
 use hosting_api::ingress::IngressChange;
 use hosting_model::hosting::Subnet;
-use hosting_model::hosting::ingress::{LETS_ENCRYPT, Settings};
+use hosting_model::hosting::ingress::{Settings, acme_directory};
 use ipnet::IpNet;
 use server_base::http::problem::ApiError;
 
-const STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 const MAX_PROXIES: usize = 256;
 
 fn invalid(field: &str, reason: impl Into<String>) -> ApiError {
@@ -79,9 +78,8 @@ fn ranges(texts: &[String]) -> Result<Vec<String>, ApiError> {
 }
 
 fn directory(text: String) -> Result<String, ApiError> {
+    let text = acme_directory(text);
     match text.as_str() {
-        "letsencrypt" => Ok(LETS_ENCRYPT.to_owned()),
-        "letsencrypt-staging" => Ok(STAGING.to_owned()),
         url if url.len() <= 1024
             && url.starts_with("https://")
             && !url.contains('@')

@@ -85,17 +85,21 @@ install_collector() {
 }
 
 if [ "$token" = --supervisor ]; then
+  collector=
   for option; do
     shift
     case $option in
       --collector=*)
         install_collector "${option#*=}"
-        set -- "$@" --executable "$into/otelcol-contrib"
+        collector=$into/otelcol-contrib
+        set -- "$@" --executable "$collector"
         ;;
       *) set -- "$@" "$option" ;;
     esac
   done
   MUSTER_CA_PEM="$authority" "$into/muster" supervisor install "$@"
+  # The link tells `muster uninstall supervisor` that the Collector came with the supervisor.
+  [ -z "$collector" ] || [ ! -d /etc/muster-supervisor ] || ln -sfn "$collector" /etc/muster-supervisor/downloaded-collector
   exit
 fi
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use api_base::session::Session;
 use api_base::session::sign_in::{SignInMethods, SsoCode, SsoMethod};
-use axum::extract::State;
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::{Extension, Json};
@@ -69,9 +70,10 @@ pub(super) async fn start(
     State(context): State<Context>,
     Extension(issuers): Extension<Arc<Issuers>>,
     client: Client,
+    redirect: RedirectUri,
     query: Parameters,
 ) -> Response {
-    redirect_to_provider(&context, &issuers, client, query)
+    redirect_to_provider(&context, &issuers, client, &redirect, query)
         .await
         .unwrap_or_else(|error| error_page(&error, client))
 }
@@ -80,6 +82,7 @@ async fn redirect_to_provider(
     context: &Context,
     issuers: &Issuers,
     client: Client,
+    redirect: &RedirectUri,
     query: Parameters,
 ) -> Result<Response, ApiError> {
     let provider = context.store.sso_provider().await?.ok_or_else(not_configured)?;
@@ -102,7 +105,7 @@ async fn redirect_to_provider(
     target.query_pairs_mut().extend_pairs(&provider.parameters).extend_pairs([
         ("response_type", "code"),
         ("client_id", provider.client_id.as_str()),
-        ("redirect_uri", url(context, "callback").as_str()),
+        ("redirect_uri", redirect.0.as_str()),
         ("scope", provider.scopes.join(" ").as_str()),
         ("state", state.as_str()),
         ("nonce", derive_value(context, "nonce", &secret).as_str()),
@@ -121,10 +124,12 @@ pub(super) async fn callback(
     Extension(issuers): Extension<Arc<Issuers>>,
     client: Client,
     headers: HeaderMap,
+    redirect: RedirectUri,
     query: Parameters,
 ) -> Response {
-    let response =
-        handle_callback(&context, &issuers, client, &headers, &query).await.unwrap_or_else(|error| {
+    let response = handle_callback(&context, &issuers, client, &headers, &redirect, &query)
+        .await
+        .unwrap_or_else(|error| {
             context.logins_failed.fetch_add(1, Ordering::Relaxed);
             error_page(&error, client)
         });
@@ -136,12 +141,13 @@ async fn handle_callback(
     issuers: &Issuers,
     client: Client,
     headers: &HeaderMap,
+    redirect: &RedirectUri,
     query: &Parameters,
 ) -> Result<Response, ApiError> {
     let oidc = OidcClient::load(context, issuers).await?.ok_or_else(not_configured)?;
     let state = query.get("state").unwrap_or_default();
     let secret = find_cookie_secret(context, headers, state).ok_or_else(|| {
-        let public_url = &context.info.public_url;
+        let public_url = context.console_url();
         sign_in_failed(format!(
             "this sign-in has expired or did not start in this browser; start again at {public_url}"
         ))
@@ -149,7 +155,7 @@ async fn handle_callback(
     let pending = take_pending(context, state).await?;
     let expired = || sign_in_failed("this sign-in has expired or was already used; start again");
     let pending = pending.ok_or_else(expired)?;
-    let user = identify(context, &oidc, secret, query).await?;
+    let user = identify(context, &oidc, secret, redirect, query).await?;
     match pending {
         Pending::Console { next } => {
             let (cookie, _) = begin_session(context, client, user, false).await?;
@@ -178,6 +184,7 @@ async fn identify(
     context: &Context,
     oidc: &OidcClient<'_>,
     secret: &str,
+    redirect: &RedirectUri,
     query: &Parameters,
 ) -> Result<User, ApiError> {
     let issuer = &oidc.provider.issuer;
@@ -189,11 +196,11 @@ async fn identify(
         let reason = ["error", "error_description"].map(|name| query.get(name).unwrap_or_default()).join(" ");
         return Err(sign_in_failed(format!("the provider refused the sign-in: {}", quoted(reason.trim()))));
     };
-    let (redirect, verifier) = (url(context, "callback"), derive_value(context, "verifier", secret));
+    let verifier = derive_value(context, "verifier", secret);
     let grant = [
         ("grant_type", "authorization_code"),
         ("code", code),
-        ("redirect_uri", redirect.as_str()),
+        ("redirect_uri", redirect.0.as_str()),
         ("code_verifier", verifier.as_str()),
     ];
     let tokens = oidc.request_tokens(&grant).await?;
@@ -284,8 +291,27 @@ fn is_local_path(text: &str) -> bool {
     is_plain && text.starts_with('/') && !text.starts_with("//")
 }
 
-pub(super) fn url(context: &Context, step: &str) -> String {
-    format!("{}{BASE}/sign-in/sso/{step}", context.info.public_url.trim_end_matches('/'))
+pub(super) fn callback_url(base: &str) -> String {
+    format!("{}{BASE}/sign-in/sso/callback", base.trim_end_matches('/'))
+}
+
+/// Where the provider sends the browser back. A sign-in that begins at the URL of `--acme` returns there; any other
+/// returns to the public URL, which the provider may know alone.
+pub(super) struct RedirectUri(String);
+
+impl FromRequestParts<Context> for RedirectUri {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, context: &Context) -> Result<Self, Self::Rejection> {
+        let header = parts.headers.get(header::HOST).and_then(|it| it.to_str().ok());
+        let host =
+            parts.uri.authority().map(axum::http::uri::Authority::as_str).or(header).unwrap_or_default();
+        let is_requested =
+            |url: &&String| url.trim_end_matches(":443").eq_ignore_ascii_case(&format!("https://{host}"));
+        Ok(Self(callback_url(
+            context.acme_url.get().filter(is_requested).unwrap_or(&context.info.public_url),
+        )))
+    }
 }
 
 fn derive_value(context: &Context, purpose: &str, secret: &str) -> String {
