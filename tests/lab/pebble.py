@@ -1,5 +1,6 @@
 """The pebble ACME CA and its name server on the lab's wire, and an HTTPS client that trusts what it issues."""
 
+import base64
 import collections
 import http.client
 import json
@@ -11,8 +12,9 @@ import threading
 import sockets
 import wire
 from cluster import Cluster, Json
+from labs import Lab
 from machines import Host
-from world import check, equal, wait_for
+from world import World, check, equal, wait_for
 
 ACME, MANAGEMENT, DNS_MANAGEMENT = 14000, 15000, 8055
 
@@ -46,12 +48,11 @@ def self_signed(folder: pathlib.Path, name: str, alt_name: str) -> tuple[str, st
     return cert, key
 
 
-class Pebble:
-    """Becomes the cluster's CA. Its certificates are valid for `lifetime` seconds. Without `name_server`, the test runs one."""
+class Authority:
+    """An ACME CA at `directory`, whose URL `root` vouches for. Its certificates are valid for `lifetime` seconds. Without `name_server`, the test runs one."""
 
-    def __init__(self, cluster: Cluster, lifetime: int = 86400, *, name_server: bool = True) -> None:
-        self.cluster = cluster
-        world, client = cluster.world, cluster.lab.client
+    def __init__(self, world: World, lab: Lab, lifetime: int = 86400, *, name_server: bool = True) -> None:
+        self.client = client = lab.client
         cert, key = self_signed(world.folder, "pebble", f"IP:{wire.CLIENT}")
         config = world.folder / "pebble.json"
         listen = {
@@ -87,25 +88,15 @@ class Pebble:
                 f"-dnsserver={wire.CLIENT}:53",
             ),
         )
-        self.trust = ssl.create_default_context(
-            cadata=self._curl(
-                "--cacert", cert, f"https://{wire.CLIENT}:{MANAGEMENT}/roots/0"
-            )
-        )
-        directory = f"https://{wire.CLIENT}:{ACME}/dir"
-        cluster.plane.must(
-            "ingress",
-            "set",
-            "--acme-directory",
-            directory,
-            "--acme-ca",
-            cert,
-            "--acme-email",
-            "ops@example.com",
-        )
+        self.root, self.directory = cert, f"https://{wire.CLIENT}:{ACME}/dir"
+        self.trust = ssl.create_default_context(cadata=self.issuer("roots"))
+
+    def issuer(self, kind: str) -> str:
+        """The certificate of its `roots` or `intermediates`, in PEM."""
+        return self._curl("--cacert", self.root, f"https://{wire.CLIENT}:{MANAGEMENT}/{kind}/0")
 
     def _curl(self, *argv: str) -> str:
-        command = self.cluster.lab.client(
+        command = self.client(
             "curl",
             "-fsS",
             "--noproxy",
@@ -131,6 +122,15 @@ class Pebble:
 
     def orders(self) -> int:
         return sum("Added order" in line for line in self.child.lines)
+
+
+class Pebble(Authority):
+    """Becomes the cluster's CA."""
+
+    def __init__(self, cluster: Cluster, lifetime: int = 86400, *, name_server: bool = True) -> None:
+        super().__init__(cluster.world, cluster.lab, lifetime, name_server=name_server)
+        self.cluster = cluster
+        cluster.plane.must("ingress", "set", "--acme-directory", self.directory, "--acme-ca", self.root, "--acme-email", "ops@example.com")
 
     def until_domain(self, name: str, state: str, seconds: int = 90) -> Json:
         def probe() -> Json:
@@ -161,8 +161,9 @@ class Visitor:
         self.stopping = threading.Event()
         self.thread: threading.Thread | None = None
 
-    def ask(self, path: str = "/", method: str = "GET") -> str:
-        """The body of a successful response, or else what went wrong."""
+    def ask(self, path: str = "/", method: str = "GET", login: str = "") -> str:
+        """The body of a successful response, or else what went wrong. `login` is USER:PASSWORD."""
+        headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"} if login else {}
         try:
             if self.connection.sock is None:
                 [tcp] = sockets.make(self.cluster.lab.wire.path)
@@ -171,7 +172,7 @@ class Visitor:
                     tcp, server_hostname=self.name
                 )
                 self.certificate = tls.getpeercert(binary_form=True)
-            self.connection.request(method, path)
+            self.connection.request(method, path, headers=headers)
             response = self.connection.getresponse()
             body = response.read().decode().strip()
         except (OSError, http.client.HTTPException) as error:
