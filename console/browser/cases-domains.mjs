@@ -18,12 +18,16 @@ async function lifecycle(page, server) {
   await rejected(page, 422, () => press(page, 'Add'));
   await look(page, 'the domain dialog');
   await page.getByLabel('Domain name').fill(NAME);
+  await page.getByLabel('Password', { exact: true }).fill('open sesame');
+  await page.getByText('A published port bypasses the password.').waitFor();
+  await page.getByText('Path, protocol and limits').click();
   await page.getByLabel('Largest request body').fill('2');
   await page.getByLabel('Response timeout').fill('7');
   await confirm(page, 'Add');
   const [added] = (await server.api('GET', '/domains')).items;
   assert.deepEqual([added.max_body_bytes, added.timeout_ms], [2 * 2 ** 20, 7000]);
   const row = page.locator(`tr[data-key="${NAME}"]`);
+  await row.getByText('password for admin').waitFor();
   await row.getByText('DNS points to another address').waitFor();
   await summary(page, '1 domain; 1 with problems.');
 
@@ -44,6 +48,7 @@ async function lifecycle(page, server) {
   await page.getByRole('row', { name: 'other.example.net' }).waitFor({ state: 'detached' });
 
   await row.getByRole('link', { name: 'shop/web' }).click();
+  await page.getByText(`the published port 8080 bypasses the password of ${NAME}`).waitFor();
   await press(page.getByRole('region', { name: 'Domains' }), `Remove ${NAME}`);
   await confirm(page, 'Remove domain');
   await until('the route to leave the host', () => !host.state.desired.ingress?.routes?.length);

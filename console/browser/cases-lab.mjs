@@ -2,7 +2,7 @@
 // command to the last thing removed. The machine is one of the lab's: tests/lab/test_console.py starts this on its wire.
 import assert from 'node:assert/strict';
 import { signIn } from './chromium.mjs';
-import { look, summary, write } from './steps.mjs';
+import { look, press, summary, unfold, write } from './steps.mjs';
 
 const go = (page, name) => page.getByRole('navigation', { name: 'Pages' }).getByRole('link', { name, exact: true }).click();
 const heading = (page, name) => page.getByRole('heading', { level: 1, name }).waitFor();
@@ -47,7 +47,11 @@ async function deploy(page, { machine }, version, plan) {
 /** The first deployment: its plan, its end, and each replica on its host, well. */
 async function deploysFirst(page, server) {
   await go(page, 'Services');
-  await page.getByRole('button', { name: 'Deploy', exact: true }).click();
+  await page.getByText('New project', { exact: true }).first().click();
+  await page.getByRole('radio', { name: /^Compose file/ }).check();
+  await write(page, await server.machine('file', 'v1'));
+  await press(page, 'Review the plan');
+  await heading(page, 'Deploy page');
   await deploy(page, server, 'v1', ['web new', `2 replicas, starts, on ${server.machine.name}`]);
   await summary(page, 'Deployment 1 of page is done: 1 service changed.');
   await page.getByRole('link', { name: 'web', exact: true }).click();
@@ -118,6 +122,7 @@ async function thereAndBack(page, server) {
 async function removes(page, { machine }) {
   await machine('leave');
   await page.getByRole('link', { name: 'page', exact: true }).first().click();
+  await unfold(page, 'Removal');
   await page.getByRole('button', { name: 'Remove project' }).click();
   await page.getByLabel('Type page to confirm').fill('page');
   await page.getByRole('button', { name: 'Remove 1 service' }).click();
@@ -143,4 +148,32 @@ async function fromNothing(page, server) {
   await removes(page, server);
 }
 
-export const labCases = [['a machine becomes a host and runs what a person deploys, all of it in the console', fromNothing, { refusals: [401] }]];
+/** tests/lab/test_first_app.py serves the repository, and checks the site and its data. */
+async function firstApp(page, server) {
+  const { repository, token, domain, password } = await server.machine('app');
+  await signIn(page, server);
+  await go(page, 'Services');
+  await page.getByText('New project', { exact: true }).first().click();
+  await page.getByLabel('Repository URL').fill(repository);
+  await page.getByLabel('Project name').fill('shop');
+  await page.getByText('Branch, directory and access').click();
+  await page.getByLabel('Access token').fill(token);
+  await page.getByLabel('PostgreSQL').check();
+  await page.getByLabel('Domain').fill(domain);
+  await page.getByLabel('Site password').fill(password);
+  await page.getByText('Daily backups stay with this server').waitFor();
+  await look(page, 'a new project');
+  await press(page, 'Create project');
+  await summary(page, 'All 2 services are in their desired state.');
+  await page.getByRole('region', { name: 'Repository' }).getByText('synced', { exact: true }).waitFor();
+  await page.getByRole('region', { name: 'Domains' }).getByText('valid', { exact: true }).waitFor();
+  await look(page, 'a project from a repository');
+  await server.machine('opens', await page.getByRole('link', { name: 'Open', exact: true }).getAttribute('href'));
+  await page.getByRole('region', { name: 'Map' }).getByRole('link', { name: 'postgres-data' }).click();
+  await page.getByRole('row', { name: /^shop\/postgres-data/ }).getByText('from x-muster.backup of postgres').waitFor();
+}
+
+export const labCases = [
+  ['a machine becomes a host and runs what a person deploys, all of it in the console', fromNothing, { refusals: [401] }],
+  ['a repository with a Dockerfile becomes an app with PostgreSQL, HTTPS and a backup', firstApp],
+];

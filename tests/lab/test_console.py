@@ -66,11 +66,11 @@ class Machine:
         check(self.ground.page(PORT) is None, "the page is still served")
 
 
-def browse(world, ground):
-    """Runs the cases and does their errands, until they are over."""
-    machine, plane = Machine(ground), ground.plane
+def browse(world, machine, case):
+    """Runs the case with these words in its name and does its errands, until it is over."""
+    ground, plane = machine.ground, machine.ground.plane
     browser = world.start(
-        "browser", ground.lab.client("node", "browser/run.mjs", "--lab"), cwd=ROOT / "console",
+        "browser", ground.lab.client("node", "browser/run.mjs", "--lab", case), cwd=ROOT / "console",
         env={
             "MUSTER_URL": plane.console.geturl(), "MUSTER_PASSWORD": plane.first["admin_password"], "MUSTER_FINGERPRINT": plane.pin(),
             "LAB_MACHINE": json.dumps(machine.known()), "BROWSER_TIMEOUT_MS": str(SECONDS * 1000),
@@ -92,5 +92,5 @@ def browse(world, ground):
 def test_console_a_machine_becomes_a_host_and_runs_what_a_person_deploys(world):
     ground = OneHost(world, joined=False)
     check(not ground.host.path("/usr/local/bin/muster").exists(), "the machine has no binary yet")
-    browse(world, ground)
+    browse(world, Machine(ground), "becomes a host")
     ground.foreign.untouched()

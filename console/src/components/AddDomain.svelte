@@ -1,4 +1,4 @@
-<!-- Routes a domain, or a path on it, to a service. -->
+<!-- Routes a domain, or a path on it, to a service. Its password is saved with it, so the site is never public first. -->
 <script lang="ts">
   import { ingress } from '../lib/ingress';
   import type { Schema } from '../lib/openapi';
@@ -7,39 +7,70 @@
   import { Watched } from '../lib/watched.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Fault from './Fault.svelte';
+  import Notice from './Notice.svelte';
 
-  const { ondone, onclose }: { ondone: () => void; onclose: () => void } = $props();
+  interface Props {
+    /** Limit the services to choose from. */
+    project?: string;
+    service?: string;
+    ondone: () => void;
+    onclose: () => void;
+  }
+  const { project, service, ondone, onclose }: Props = $props();
   const list = new Watched(services.list);
   $effect(() => list.follow());
+  const offered = $derived(list.value?.items.filter((one) => one.project === (project ?? one.project) && one.name === (service ?? one.name)) ?? []);
   const form = $state({ name: '', path: '/', port: null as number | null, https: true, protocol: 'http' as Schema['DomainProtocol'], strip_path: false });
+  const login = $state({ name: 'admin', password: '' });
   let target = $state('');
   let mebibytes = $state<number | null>(null);
   let seconds = $state<number | null>(null);
+  const chosen = $derived(offered.length === 1 ? offered[0] : offered.find((one) => fullName(one) === target));
+  const published = $derived(chosen?.ports.filter((port) => port.includes('/tcp') && !/^(127\.|::1:)/.test(port) && port.endsWith(form.port ? ` ${form.port}` : '')) ?? []);
 
   function add(): Promise<void> {
-    const [project = '', service = ''] = target.split('/');
-    return ingress.addDomain({ ...form, name: form.name.trim(), project, service, max_body_bytes: mebibytes && mebibytes * 2 ** 20, timeout_ms: seconds && seconds * 1000 }).then(ondone);
+    const domain = { ...form, name: form.name.trim(), project: chosen?.project ?? '', service: chosen?.name ?? '', max_body_bytes: mebibytes && mebibytes * 2 ** 20, timeout_ms: seconds && seconds * 1000 };
+    return (login.password ? ingress.addDomainWithRules(domain, { users: [{ ...login, name: login.name.trim() }] }) : ingress.addDomain(domain)).then(ondone);
   }
 </script>
 
-<ConfirmDialog title="Add domain" action="Add" why={list.value?.items.length === 0 ? 'Deploy a service first.' : null} act={add} {onclose}>
+<ConfirmDialog title="Add domain" action="Add" why={list.value && offered.length === 0 ? 'Deploy a service first.' : null} act={add} {onclose}>
   <Fault what="Could not load services" error={list.error} />
   <div class="form">
     <label>Domain name <input class="field" required placeholder="shop.example.net" autocapitalize="none" bind:value={form.name} /></label>
-    <label>Path prefix <input class="field" required bind:value={form.path} /></label>
     <label>Service
-      <select class="field" required bind:value={target}>
+      <select class="field" required bind:value={() => (chosen ? fullName(chosen) : ''), (next) => (target = next)}>
         <option value="">choose</option>
-        {#each list.value?.items ?? [] as service (service.id)}<option>{fullName(service)}</option>{/each}
+        {#each offered as one (one.id)}<option>{fullName(one)}</option>{/each}
       </select>
     </label>
     <label>Container port <input class="field" type="number" min="1" max="65535" placeholder="automatic" bind:value={form.port} /></label>
-    <label>Backend protocol
-      <select class="field" bind:value={form.protocol}><option value="http">HTTP/1.1 and WebSocket</option><option value="h2c">HTTP/2 and gRPC</option></select>
-    </label>
-    <label>Largest request body (MiB, 0 for no limit) <input class="field" type="number" min="0" placeholder="default" bind:value={mebibytes} /></label>
-    <label>Response timeout (seconds) <input class="field" type="number" min="1" placeholder="default" bind:value={seconds} /></label>
-    <label><input type="checkbox" bind:checked={form.https} /> Serve HTTPS with an automatic certificate</label>
-    <label><input type="checkbox" bind:checked={form.strip_path} /> Strip the prefix before forwarding</label>
+    <label>Password <input class="field" type="password" placeholder="none: the site is public" autocomplete="new-password" bind:value={login.password} /></label>
+    {#if login.password}
+      <label>User name <input class="field" required autocomplete="off" autocapitalize="none" bind:value={login.name} /></label>
+      {#if published.length > 0}
+        <Notice tone="warn" title="A published port bypasses the password.">
+          The service also answers on its host at {published.join(', ')}. In its Compose file, move the port from <code>ports</code> to <code>expose</code>.
+          For a repository without one, set the domain under “Database and domain” on the project's page instead.
+        </Notice>
+      {/if}
+    {/if}
+    <details>
+      <summary>Path, protocol and limits</summary>
+      <div class="form more">
+        <label>Path prefix <input class="field" required bind:value={form.path} /></label>
+        <label>Backend protocol
+          <select class="field" bind:value={form.protocol}><option value="http">HTTP/1.1 and WebSocket</option><option value="h2c">HTTP/2 and gRPC</option></select>
+        </label>
+        <label>Largest request body (MiB, 0 for no limit) <input class="field" type="number" min="0" placeholder="default" bind:value={mebibytes} /></label>
+        <label>Response timeout (seconds) <input class="field" type="number" min="1" placeholder="default" bind:value={seconds} /></label>
+        <label><input type="checkbox" bind:checked={form.https} /> Serve HTTPS with an automatic certificate</label>
+        <label><input type="checkbox" bind:checked={form.strip_path} /> Strip the prefix before forwarding</label>
+      </div>
+    </details>
   </div>
 </ConfirmDialog>
+
+<style>
+  .more { padding-top: var(--u2); }
+</style>

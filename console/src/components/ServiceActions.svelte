@@ -9,6 +9,7 @@
   import { shellQuote } from '../lib/shell';
   import { count } from '../lib/text';
   import ActButton from './ActButton.svelte';
+  import Menu from './Menu.svelte';
   import MoveDialog from './MoveDialog.svelte';
   import PlanDialog from './PlanDialog.svelte';
   import Notice from './Notice.svelte';
@@ -61,19 +62,19 @@
 </script>
 
 {#if nothing}<Notice tone="info" title="No changes: {nothing}." />{/if}
-<div class="actions">
-  <a class="button" href="/deploy?project={encodeURIComponent(service.project)}">Deploy</a>
-  {#if role}<ActButton why={role}>Scale</ActButton>
-  {:else}
-    <button type="button" class="button" disabled={service.release === null} onclick={() => ((replicas = service.wanted), (asking = 'scale'))}>Scale</button>
+{#if role}<ActButton why={role}>Scale</ActButton>
+{:else}
+  <button type="button" class="button" disabled={service.release === null} onclick={() => ((replicas = service.wanted), (asking = 'scale'))}>Scale</button>
+  {#if former}<button type="button" class="button" onclick={() => (chosen = former)}>{toReleaseWords(former.number, current?.number ?? null)}</button>{/if}
+  <Menu>
+    <a class="button" href="/deploy?project={encodeURIComponent(service.project)}">Deploy</a>
     {#each offered as operation (operation)}
       <button type="button" class="button" onclick={() => (asking = operation)}>{OPERATIONS[operation]}</button>
     {/each}
     <button type="button" class="button" disabled={service.release === null} onclick={() => (asking = 'move')}>Move</button>
-    {#if former}<button type="button" class="button" onclick={() => (chosen = former)}>{toReleaseWords(former.number, current?.number ?? null)}</button>{/if}
     <button type="button" class="button danger" onclick={() => (asking = 'remove')}>Remove</button>
-  {/if}
-</div>
+  </Menu>
+{/if}
 
 {#if target}
   <PlanDialog request={planOf(`${path}/rollback`, { to: target.number })} title={isBack ? `Roll ${fullName(service)} back?` : `Switch ${fullName(service)} to another release?`} action="{isBack ? 'Roll' : 'Switch'} 1 service {isBack ? 'back ' : ''}to release {target.number}" reason command={`muster services rollback ${shellQuote(fullName(service))} --to ${target.number}`} act={rollBack} onclose={close}>

@@ -32,6 +32,7 @@ test('scaling shows its plan, and leads to its deployment', async () => {
   await findByText('Scale shop/web to 3.');
   expect(load).toHaveBeenCalledWith({ method: 'POST', path: '/services/shop/web/scale/plan', body: { replicas: 3 } });
   getByText('muster services scale shop/web=3');
+  await fireEvent.click(getByRole('button', { name: 'More actions' }));
   expect(getByRole('link', { name: 'Deploy' }).getAttribute('href')).toBe('/deploy?project=shop');
   await fireEvent.submit(getByRole('button', { name: 'Scale to 3 replicas', hidden: true }).closest('form')!);
   await vi.waitFor(() => expect(go).toHaveBeenCalledWith('/deployments/12'));
@@ -70,6 +71,7 @@ test('removing asks for the name', async () => {
   session.user = { name: 'olga', role: 'operator' };
   vi.spyOn(plans, 'load').mockResolvedValue(plan({ summary: 'Remove shop/web.' }));
   const { findByText, getByRole, getByLabelText } = render(ServiceActions, props);
+  await fireEvent.click(getByRole('button', { name: 'More actions' }));
   await fireEvent.click(getByRole('button', { name: 'Remove' }));
   await findByText('Remove shop/web.');
   const button = getByRole('button', { name: 'Remove 1 service', hidden: true }) as HTMLButtonElement;

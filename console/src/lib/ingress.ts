@@ -26,6 +26,7 @@ export const ingress = {
   change: (change: Schema['IngressChange']) => api.write('PATCH', '/ingress', change),
   domains: async () => (await api.get<Schema['DomainList']>('/domains')).items,
   addDomain: (domain: NewDomain) => api.write('POST', '/domains', domain),
+  addDomainWithRules: (domain: NewDomain, rules: Schema['DomainRulesChange']) => api.write('POST', '/domain-rules', { domain, rules }),
   removeDomain: ({ name, path }: Domain) => api.write('DELETE', `/domains/${encodeURIComponent(name)}?${new URLSearchParams({ path })}`),
   retry: (name: string) => api.write('POST', `/domains/${encodeURIComponent(name)}/retry`),
   rules: async () => (await api.get<Schema['DomainRulesList']>('/domain-rules')).items,

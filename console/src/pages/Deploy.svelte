@@ -107,7 +107,8 @@
   async function load(): Promise<void> {
     try {
       source = await services.source(asked);
-      if (source) fixed = (await services.variables(asked)).map(({ name }) => name);
+      // A project that was never deployed may have the passwords of its databases.
+      if (source || (kept && (await services.projects()).some(({ name }) => name === asked))) fixed = (await services.variables(asked)).map(({ name }) => name);
       if (!kept) openSource();
     } catch (cause) {
       sourceError = asApiError(cause);
@@ -171,11 +172,11 @@
 <svelte:head><title>Deploy · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/services">Services</a>{#if asked}{' / '}<a href={projectHref(asked)}>{asked}</a>{/if}</p>
-    <PageTitle title={asked ? `Deploy ${asked}` : 'Deploy a Compose file'} summary={isNothing ? `Project ${project} is up to date` : plan?.refusals.length === 0 ? `Plan: ${deployWords(plan)}` : null} />
-    <p class="muted">The file defines the whole project: services missing from it are removed. Nothing changes until you deploy.</p>
-  </header>
+  <PageTitle
+    title={asked ? `Deploy ${asked}` : 'Deploy a Compose file'} crumbs={asked ? [['/services', 'Services'], [projectHref(asked), asked]] : [['/services', 'Services']]}
+    summary={isNothing ? `Project ${project} is up to date` : plan?.refusals.length === 0 ? `Plan: ${deployWords(plan)}` : null}>
+    {#snippet facts()}The file defines the whole project: services missing from it are removed. Nothing changes until you deploy.{/snippet}
+  </PageTitle>
   <Fault what="Could not load the deployed files" error={sourceError} />
   {#if source && draftAt}
     <Notice tone="warn" title="This is your draft, not the deployed file.">Last edited <Age time={draftAt} />. <button type="button" class="button" onclick={discard}>Discard draft</button></Notice>
@@ -203,7 +204,7 @@
           <WishInputs {project} {variables} {missing} {given} stored={Object.keys(stored?.variables ?? {})} onchange={(next) => (given = next)} onset={look} />
         </Section>
       {/if}
-      <Section title="Plan" aside={check.state === 'checking' ? 'computing' : null}>
+      <Section title="Plan" picture aside={check.state === 'checking' ? 'computing' : null}>
         <div class="plan" aria-live="polite">
           <Fault what="Could not compute the plan" error={outlook.error}><button type="button" class="button" onclick={look}>Try again</button></Fault>
           {#each outlook.faults as fault, at (at)}<Notice tone="warn" title={fault} />{/each}

@@ -1,27 +1,35 @@
-<!-- One project: its services, volumes, secrets and last deployments, and the way to take all of it away. -->
+<!-- One project: its map, repository, domains and variables, with the rest folded. -->
 <script lang="ts">
   import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import DeploymentTable from '../components/DeploymentTable.svelte';
   import Fault from '../components/Fault.svelte';
+  import HostLink from '../components/HostLink.svelte';
   import ImageUpdates from '../components/ImageUpdates.svelte';
   import Notice from '../components/Notice.svelte';
+  import OpenButton from '../components/OpenButton.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import ProjectMap from '../components/ProjectMap.svelte';
+  import ProjectRepository from '../components/ProjectRepository.svelte';
   import ProjectVariables from '../components/ProjectVariables.svelte';
   import Rehearsals from '../components/Rehearsals.svelte';
   import RemoveProject from '../components/RemoveProject.svelte';
   import SecretList from '../components/SecretList.svelte';
   import Section from '../components/Section.svelte';
+  import ServiceDomains from '../components/ServiceDomains.svelte';
   import ServiceTable from '../components/ServiceTable.svelte';
   import { api } from '../lib/api';
+  import { openUrl } from '../lib/apps';
+  import { qualified } from '../lib/conditions';
   import { hosts } from '../lib/hosts';
   import { ingress } from '../lib/ingress';
-  import { deploymentHref, hostHref, router } from '../lib/router.svelte';
-  import { deploymentSentence, servicesSentence } from '../lib/service-words';
+  import { deploymentHref, router } from '../lib/router.svelte';
+  import { deploymentSentence, hasFailed, isAsMeant, servicesSentence } from '../lib/service-words';
   import { projectPath, services } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
+  import { sources } from '../lib/sources';
+  import { markOf } from '../lib/states';
   import { number, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
@@ -33,52 +41,88 @@
   $effect(() => watched.follow(['projects', name], 'hosts'));
   const project = $derived(watched.value?.project ?? null);
   const deployments = $derived(watched.value?.deployments ?? []);
+  const git = new Watched(async () => (session.scope ? [] : await sources.list()).find(({ settings }) => settings.project === name));
+  $effect(() => git.follow(['projects', name]));
+  const source = $derived(git.value ?? null);
+  const syncing = $derived(source?.state === 'syncing' || source?.state === 'deploying');
+  // No event announces a change of a source.
+  $effect(() => {
+    const timer = syncing ? setInterval(() => git.soon(), 1000) : undefined;
+    return () => clearInterval(timer);
+  });
+  /** A source creates its project only when the first commit is built. */
+  const missing = $derived(watched.error?.status === 404);
+  const all = $derived(project?.services ?? []);
+  const url = $derived(openUrl(all, watched.value?.domains ?? [], watched.value?.hosts ?? []));
+  const summary = $derived(all.length === 0 && syncing ? 'Fetching and building the first commit.' : project || missing ? servicesSentence(all) : null);
+  const tone = $derived.by(() => {
+    if (all.length === 0) return syncing ? 'info' : 'idle';
+    const tones = all.filter((one) => !isAsMeant(one)).map((one) => qualified(markOf('service', one.state), one.conditions).tone);
+    return tones.length === 0 ? 'ok' : ((['bad', 'warn', 'info'] as const).find((one) => tones.includes(one)) ?? 'warn');
+  });
+  const failed = $derived(all.length === 0 && !source ? deployments.slice(0, 1).find(hasFailed) : undefined);
   const again = $derived(`/deploy?project=${encodeURIComponent(name)}`);
 </script>
 
 <svelte:head><title>{name} · Muster</title></svelte:head>
 
+{#snippet repository()}
+  {#if source}<Section title="Repository"><ProjectRepository {source} onchange={() => git.soon()} /></Section>{/if}
+{/snippet}
+
 <div class="page">
-  {#if watched.error?.status === 404}
+  {#if missing && !source}
     <h1>Project {oneLine(name, 60)} not found</h1>
     <p><a href={again}>Deploy a project with this name</a>, or <a href="/services">go to services</a>.</p>
   {:else}
-    <header>
-      <PageTitle title={name} summary={project && servicesSentence(project.services)} />
-    </header>
-    <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
-    {#if project}
+    <PageTitle title={name} {summary} tone={summary ? tone : null} crumbs={[['/services', 'Services']]}>
+      <OpenButton {url} />
+      {#if all.length === 0 && syncing}<a class="button primary" href="/builds?project={encodeURIComponent(name)}">View builds</a>
+      {:else if project}<ActButton look={url ? '' : 'primary'} why={session.whyNot('operator')} onclick={() => router.go(again)}>Redeploy</ActButton>{/if}
+    </PageTitle>
+    <Fault what="Could not load data" error={missing ? git.error : (watched.error ?? git.error)}><button type="button" class="button" onclick={() => (watched.soon(), git.soon())}>Try again</button></Fault>
+    {#if source?.state === 'failed' || source?.state === 'waiting'}
+      <Notice tone={source.state === 'failed' ? 'bad' : 'warn'} title={source.state === 'failed' ? 'The latest commit was not deployed.' : 'The latest commit waits for approval.'}>
+        {#each source.reasons as reason, at (at)}<p><bdi>{oneLine(reason, 600)}</bdi></p>{/each}
+        {#if source.state === 'waiting'}<a href="/sources">Review it</a>
+        {:else if source.deployment}<a href={deploymentHref(source.deployment)}>See deployment {source.deployment}</a>
+        {:else if source.commit}<a href="/builds?project={encodeURIComponent(name)}">View builds</a>{/if}
+      </Notice>
+    {:else if failed}<Notice tone="bad" title={deploymentSentence(failed)}><a href={deploymentHref(failed.id)}>See why</a></Notice>{/if}
+    {#if missing}{@render repository()}
+    {:else if project}
       {#if project.deployment}
         <Notice tone={project.deployment.state === 'running' ? 'info' : 'warn'} title={deploymentSentence(project.deployment)}><a href={deploymentHref(project.deployment.id)}>View progress</a></Notice>
       {/if}
-      <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go(again)}>Redeploy</ActButton></div>
-      {#if project.services.length > 0}<Section title="Map"><ProjectMap {project} domains={watched.value?.domains ?? []} hosts={watched.value?.hosts ?? []} /></Section>{/if}
-      <Section title="Services" aside={number(project.services.length)}>
-        {#if project.services.length > 0}<ServiceTable services={project.services} {deployments} caption="Services of {name}" />{:else}<p class="muted small">None yet</p>{/if}
-      </Section>
+      {#if all.length > 0}<Section title="Map" picture><ProjectMap {project} domains={watched.value?.domains ?? []} hosts={watched.value?.hosts ?? []} /></Section>{/if}
       <Rehearsals project={name} />
-      {#if project.services.length > 0}<Section title="Image updates"><ImageUpdates project={name} deploying={Boolean(project.deployment)} /></Section>{/if}
+      {#if all.length > 0}<ServiceDomains project={name} />{/if}
       <div class="two">
         <div>
           <Section title="Variables"><ProjectVariables project={name} /></Section>
-          <Section title="Secrets"><SecretList project={name} /></Section>
-          <Section title="Volumes" aside={number(project.volumes.length)}>
+          {#if all.length > 0}<Section title="Services" aside={number(all.length)} folded><ServiceTable services={all} {deployments} caption="Services of {name}" /></Section>{/if}
+          <Section title="Secrets" folded><SecretList project={name} /></Section>
+          <Section title="Volumes" aside={number(project.volumes.length)} folded>
             {#if project.volumes.length > 0}
               <table class="list">
                 <caption class="visually-hidden">Volumes of {name}</caption>
                 <thead><tr><th scope="col">Name</th><th scope="col">Host</th><th scope="col">Status</th></tr></thead>
                 <tbody>
                   {#each project.volumes as volume (`${volume.name} ${volume.host}`)}
-                    <tr><td>{volume.name}</td><td><a href={hostHref({ name: volume.host })}><bdi>{oneLine(volume.host, 60)}</bdi></a></td><td>{#if volume.used}in use{:else}<span class="muted">unused</span>{/if}</td></tr>
+                    <tr><td><a href="/volumes?project={encodeURIComponent(name)}">{volume.name}</a></td><td><HostLink name={volume.host} /></td><td>{#if volume.used}in use{:else}<span class="muted">unused</span>{/if}</td></tr>
                   {/each}
                 </tbody>
               </table>
             {:else}<p class="muted small">None yet</p>{/if}
           </Section>
+          {#if all.length > 0}<Section title="Image updates" folded><ImageUpdates project={name} deploying={Boolean(project.deployment)} /></Section>{/if}
+          <Section title="Removal" folded><RemoveProject {project} /></Section>
         </div>
-        <div><Section title="Recent deployments"><DeploymentTable deployments={deployments.slice(0, 8)} small /></Section></div>
+        <div class="rail">
+          {@render repository()}
+          <Section title="Recent deployments"><DeploymentTable deployments={deployments.slice(0, 5)} small /></Section>
+        </div>
       </div>
-      <RemoveProject {project} />
       <AsCommand
         command="muster projects show {shellQuote(name)}" call={curl(window.location.origin, `${api.base}${projectPath(name)}`)}
         more={[{ name: 'secrets', text: `muster secrets list ${shellQuote(name)}` }, { name: 'set a secret', text: `muster secrets set ${shellQuote(`${name}/NAME`)} < FILE` }, { name: 'images', text: `muster images check ${shellQuote(name)}` }, { name: 'remove', text: `muster projects rm ${shellQuote(name)}` }]} />

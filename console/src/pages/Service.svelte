@@ -8,6 +8,7 @@
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import Notice from '../components/Notice.svelte';
+  import OpenButton from '../components/OpenButton.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import PartsNav from '../components/PartsNav.svelte';
   import Placement from '../components/Placement.svelte';
@@ -17,14 +18,18 @@
   import ServiceActions from '../components/ServiceActions.svelte';
   import ServiceDomains from '../components/ServiceDomains.svelte';
   import ServiceMove from '../components/ServiceMove.svelte';
-  import StatusMark from '../components/StatusMark.svelte';
   import UsageCharts from '../components/UsageCharts.svelte';
   import { api } from '../lib/api';
+  import { openUrl } from '../lib/apps';
+  import { qualified } from '../lib/conditions';
+  import { hosts } from '../lib/hosts';
+  import { ingress } from '../lib/ingress';
   import { deploymentHref, logsHref, projectHref, serviceHref } from '../lib/router.svelte';
   import { awayWords, deploymentSentence, fullName, hasFailed, isOver, stateWords } from '../lib/service-words';
   import { servicePath, services, type Release } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
+  import { markOf } from '../lib/states';
   import { number, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
@@ -32,13 +37,16 @@
   let back = $state.raw<Release | null>(null);
 
   async function read() {
-    const [service, releases, { items }] = await Promise.all([services.get(project, name), services.releases(project, name), services.deployments({ project, limit: '50' })]);
-    return { service, releases, deployments: items.filter((one) => one.services.some((it) => it.name === name)) };
+    const [service, releases, { items }, domains, machines] = await Promise.all([
+      services.get(project, name), services.releases(project, name), services.deployments({ project, limit: '50' }), ingress.domains(), hosts.list(),
+    ]);
+    return { service, releases, domains, hosts: machines.items, deployments: items.filter((one) => one.services.some((it) => it.name === name)) };
   }
   const watched = new Watched(read);
   $effect(() => watched.follow(['projects', project], 'hosts'));
   const seen = $derived(watched.value);
   const service = $derived(seen?.service ?? null);
+  const tone = $derived(service && qualified(markOf('service', service.state), service.conditions).tone);
   const last = $derived(seen?.deployments[0] ?? null);
   const replicas = $derived([...(service?.replicas ?? [])].sort((one, other) => one.number - other.number || one.release - other.release));
   const facts = $derived<Fact[]>(service ? [
@@ -46,12 +54,9 @@
     { name: 'Release', value: service.release === null ? 'none yet' : service.release },
     { name: 'Replicas', value: `${number(service.ready)} of ${number(service.wanted)} ready` },
     { name: 'Ports', value: service.ports.map((port) => oneLine(port, 60)).join(', ') || 'none', code: true },
-    { name: 'Project', value: of },
   ] : []);
   const full = $derived(`${project}/${name}`);
 </script>
-
-{#snippet of()}<a href={projectHref(project)}>{project}</a>{/snippet}
 
 <svelte:head><title>{full} · Muster</title></svelte:head>
 
@@ -60,11 +65,12 @@
     <h1>Service {oneLine(full, 120)} not found</h1>
     <p>It may have been removed. <a href="/services">View services</a></p>
   {:else}
-    <header>
-      <p class="small"><a href="/services">Services</a> / <a href={projectHref(project)}>{project}</a></p>
-      <PageTitle title={full} summary={service && `${fullName(service)} ${stateWords(service)}.`} />
-      {#if service}<p><StatusMark kind="service" word={service.state} conditions={service.conditions} /></p>{/if}
-    </header>
+    <PageTitle title={full} summary={service && `${fullName(service)} ${stateWords(service)}.`} {tone} crumbs={[['/services', 'Services'], [projectHref(project), project]]}>
+      {#if seen}
+        <OpenButton url={openUrl([seen.service], seen.domains, seen.hosts)} />
+        <ServiceActions service={seen.service} releases={seen.releases} {back} onclose={() => (back = null)} />
+      {/if}
+    </PageTitle>
     <PartsNav label="Service pages" parts={[{ href: serviceHref(project, name), name: 'Service', here: true }, { href: logsHref(project, name), name: 'Logs' }, { href: `${serviceHref(project, name)}/terminal`, name: 'Terminal' }]} />
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if service && seen}
@@ -78,22 +84,19 @@
       {#if awayWords([service])}<Notice tone="warn" title={awayWords([service])} />{/if}
       <ServiceMove {project} service={name} />
       <FailoverStatus only={replicas.map((replica) => replica.host)} />
-      <ServiceActions {service} releases={seen.releases} {back} onclose={() => (back = null)} />
+      <UsageCharts path={servicePath(project, name)} />
       <Section title="Replicas" aside={number(replicas.length)}><ReplicaTable {replicas} /></Section>
       <ServiceDomains {project} service={name} />
-      <UsageCharts path={servicePath(project, name)} />
       <div class="two">
         <div>
           <Section title="Releases" aside={number(seen.releases.length)}>
             {#if seen.releases.length > 0}<ReleaseList releases={seen.releases} why={session.whyNot('operator')} onback={(release) => (back = release)} />{:else}<p class="muted small">None yet</p>{/if}
           </Section>
+          <Section title="Recent deployments" folded><DeploymentTable deployments={seen.deployments.slice(0, 5)} small /></Section>
         </div>
-        <div>
+        <div class="rail">
           <Section title="Details"><KeyValues {facts} /></Section>
           <Section title="Placement"><Placement {project} service={name} /></Section>
-          <Section title="Recent deployments">
-            <DeploymentTable deployments={seen.deployments.slice(0, 5)} small />
-          </Section>
         </div>
       </div>
       <AsCommand

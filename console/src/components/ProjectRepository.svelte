@@ -1,0 +1,52 @@
+<!-- The Git source of a project: its repository and latest commit, and the ways to change it. -->
+<script lang="ts">
+  import { asApiError, type ApiError } from '../lib/api';
+  import type { Schema } from '../lib/openapi';
+  import { session } from '../lib/session.svelte';
+  import { SOURCE_MARKS, sources, type Source } from '../lib/sources';
+  import { oneLine } from '../lib/text';
+  import AppDialog from './AppDialog.svelte';
+  import Fault from './Fault.svelte';
+  import KeyValues from './KeyValues.svelte';
+  import Secret from './Secret.svelte';
+  import SourceDialog from './SourceDialog.svelte';
+  import StatusMark from './StatusMark.svelte';
+
+  const { source, onchange }: { source: Source; onchange: () => void } = $props();
+  const { url = '', branch = '', path = '' } = $derived(source.settings);
+  let editing = $state<'app' | 'source' | null>(null);
+  let saved = $state.raw<Schema['SavedSource'] | null>(null);
+  let error = $state.raw<ApiError | null>(null);
+
+  async function retry(): Promise<void> {
+    error = await sources.sync(source.name).then(() => null, asApiError);
+    onchange();
+  }
+</script>
+
+{#snippet address()}{#if /^https?:/.test(url)}<a href={url.replace(/\.git$/, '')} target="_blank" rel="noreferrer">{url.replace(/^https?:\/\//, '')}</a>{:else}{url}{/if}{/snippet}
+{#snippet commit()}
+  {#if source.commit}<bdi>{oneLine(source.subject ?? '', 120)}</bdi> <code class="muted" title={source.commit}>{source.commit.slice(0, 8)}</code>{/if}
+  <StatusMark kind="task" word={source.state} as={SOURCE_MARKS[source.state]} />
+{/snippet}
+
+<div class="repository">
+  <KeyValues facts={[{ name: 'URL', value: address }, { name: 'Branch', value: path ? `${branch}, in ${path}` : branch }, { name: 'Commit', value: commit }]} />
+  {#each source.warnings as warning, at (at)}<p class="muted small"><bdi>{oneLine(warning, 600)}</bdi></p>{/each}
+  <Fault what="Could not start the sync" {error} />
+  {#if saved?.secret}<Secret title="Secret of the push webhook" name="webhook secret" text={saved.secret} onclose={() => (saved = null)} /><code class="mono">{source.hook_url}</code>{/if}
+  <div class="actions">
+    {#if source.state === 'failed' && !session.whyNot('operator')}<button type="button" class="button" onclick={retry}>Retry</button>{/if}
+    {#if !session.whyNot('admin')}
+      <button type="button" class="button" onclick={() => (editing = 'app')}>Database and domain</button>
+      <button type="button" class="button" onclick={() => (editing = 'source')}>Edit source</button>
+    {/if}
+  </div>
+</div>
+
+{#if editing === 'app'}<AppDialog {source} ondone={onchange} onclose={() => (editing = null)} />
+{:else if editing}<SourceDialog {source} onsaved={(value) => ((saved = value), onchange())} onclose={() => (editing = null)} />{/if}
+
+<style>
+  .repository { display: grid; gap: var(--u3); grid-template-columns: minmax(0, 1fr); overflow-wrap: anywhere; }
+</style>

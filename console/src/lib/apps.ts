@@ -1,0 +1,74 @@
+// What "New project" adds to an app, and the address at which a running one opens.
+import { api, ApiError } from './api';
+import type { Host } from './hosts';
+import { ingress, type Domain } from './ingress';
+import type { Schema } from './openapi';
+import { projectPath, type Service } from './services';
+
+export type App = Schema['App'];
+
+export const DATABASES: Record<string, { label: string; variable: string }> = {
+  postgres: { label: 'PostgreSQL', variable: 'DATABASE_URL' },
+  mariadb: { label: 'MariaDB', variable: 'DATABASE_URL' },
+  valkey: { label: 'Valkey', variable: 'REDIS_URL' },
+};
+
+export interface AppForm {
+  service: string;
+  port: number | null;
+  domain: string;
+  user: string;
+  password: string;
+  databases: string[];
+  target: string;
+}
+
+export const formOf = (app?: App | null): AppForm => ({
+  service: app?.service ?? '', port: app?.port ?? null, domain: app?.domain ?? '', user: 'admin', password: '', databases: [...(app?.databases ?? [])], target: app?.backup_target ?? 'server',
+});
+
+export const appOf = ({ service, port, domain, databases, target }: AppForm): App => ({
+  service: service.trim() || null, port, domain: domain.trim() || null, databases, backup_target: target === 'server' || databases.length === 0 ? null : target,
+});
+
+export const appFiles = async (project: string, body: Schema['NewApp']) => (await api.write<Schema['AppFiles']>('POST', `${projectPath(project)}/app-files`, body)).value;
+
+/** Sets the password before anything serves the domain. A name that is in use is refused, because its site would get the password. */
+export async function protect({ domain, user, password }: AppForm): Promise<void> {
+  if (domain.trim() === '' || password === '') return;
+  const { hostname, pathname } = new URL(`https://${domain.trim()}`);
+  const route = { name: hostname.replace(/\.$/, ''), path: pathname.replace(/(.)\/+$/, '$1') };
+  const other = (await ingress.domains()).find(({ name, path }) => name === route.name && path === route.path);
+  if (other) throw new ApiError(409, 'Conflict', `${domain.trim()} is already used by ${other.project}/${other.service}.`);
+  await ingress.changeRules(route, { users: [{ name: user.trim(), password }] });
+}
+
+/** A project name from the last part of a repository URL or an image. */
+export function nameFrom(text: string): string {
+  const last = text.trim().replace(/\/+$/, '').split('/').pop() ?? '';
+  const name = last.includes('.git') ? last.replace(/^.*:/, '').replace(/\.git$/, '') : last.replace(/[:@].*/, '');
+  return name.toLowerCase().replace(/[^a-z0-9_]+/g, '-').slice(0, 55).replace(/^[-_]+|[-_]+$/g, '');
+}
+
+/** Container ports of SSH, mail, DNS, brokers and databases, which a browser cannot open. */
+const NOT_HTTP = new Set([22, 25, 53, 587, 1433, 1883, 3306, 4317, 5432, 5672, 6379, 9092, 11211, 27017]);
+const isLoopback = (address: string): boolean => /^(127\.|::1$)/.test(address);
+
+function portUrl(service: Service, text: string, hosts: Host[]): string | null {
+  const [, bound, port, inner] = /^(?:(.+):)?(\d+)\/tcp → (\d+)$/.exec(text) ?? [];
+  if (!port || NOT_HTTP.has(Number(inner)) || isLoopback(bound ?? '')) return null;
+  const names = service.replicas.filter((replica) => replica.host_online).map((replica) => replica.host);
+  const address = bound && bound !== '0.0.0.0' && bound !== '::' ? bound : hosts.find(({ name }) => names.includes(name))?.address;
+  if (!address) return null;
+  // A host that connects from loopback is the server's own machine.
+  const host = isLoopback(address) ? location.hostname : address.includes(':') ? `[${address}]` : address;
+  return `${inner === '443' || inner === '8443' ? 'https' : 'http'}://${host}:${port}`;
+}
+
+/** The first domain of a service that is ready, or else its first published port that may serve HTTP. */
+export function openUrl(services: Service[], domains: Domain[], hosts: Host[]): string | null {
+  const ready = services.filter((one) => one.ready > 0 && one.state !== 'completed');
+  const own = domains.filter((domain) => !domain.name.startsWith('*') && ready.some((one) => one.project === domain.project && one.name === domain.service));
+  const domain = own.find(({ path }) => path === '/') ?? own[0];
+  return domain?.url ?? ready.flatMap((one) => one.ports.map((port) => portUrl(one, port, hosts))).find(Boolean) ?? null;
+}

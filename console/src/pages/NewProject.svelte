@@ -1,0 +1,153 @@
+<!-- Creates a project from a repository, an image or a Compose file, with a database and a domain. The server writes the YAML. -->
+<script lang="ts">
+  import { Container, FileCode, GitBranch } from 'lucide';
+  import ActButton from '../components/ActButton.svelte';
+  import AppFields from '../components/AppFields.svelte';
+  import AppPreview from '../components/AppPreview.svelte';
+  import CodeEditor from '../components/CodeEditor.svelte';
+  import Fault from '../components/Fault.svelte';
+  import Icon from '../components/Icon.svelte';
+  import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
+  import Section from '../components/Section.svelte';
+  import { ApiError, asApiError } from '../lib/api';
+  import { appFiles, appOf, formOf, nameFrom, protect } from '../lib/apps';
+  import { clock } from '../lib/clock.svelte';
+  import { keepDraft } from '../lib/drafts';
+  import { hosts } from '../lib/hosts';
+  import { projectHref, router } from '../lib/router.svelte';
+  import { isName, NAME_RULE, services } from '../lib/services';
+  import { session } from '../lib/session.svelte';
+  import { sources } from '../lib/sources';
+  import { Watched } from '../lib/watched.svelte';
+  import { COMPOSE_FILE, nameIn } from '../lib/wish';
+
+  const KINDS = [
+    { id: 'repository', icon: GitBranch, label: 'Git repository', detail: 'Deploys each push' },
+    { id: 'image', icon: Container, label: 'Image', detail: 'From any registry' },
+    { id: 'compose', icon: FileCode, label: 'Compose file', detail: 'Several services' },
+  ];
+  const whyNoSource = session.whyNot('admin') ?? (session.scope && 'A user with a scope cannot add a repository.');
+  let kind = $state(whyNoSource ? 'image' : 'repository');
+  const git = $state({ url: '', branch: 'main', path: '', token: '', ca: '', key: '', knownHosts: '' });
+  let image = $state('');
+  let text = $state('');
+  let typed = $state('');
+  let form = $state(formOf());
+  let busy = $state(false);
+  let error = $state.raw<ApiError | null>(null);
+  const machines = new Watched(hosts.list);
+  $effect(() => machines.follow('hosts'));
+
+  const ssh = $derived(/^(ssh:|[^/:]+@)/.test(git.url.trim()));
+  const suggested = $derived(kind === 'compose' ? (nameIn(text) ?? '') : nameFrom(kind === 'image' ? image : git.url));
+  const name = $derived(typed.trim() || suggested);
+  const origin = $derived(kind === 'repository' ? `built from ${git.branch}` : kind === 'image' ? image || 'an image' : 'its Compose file');
+  const why = $derived.by(() => {
+    const role = session.whyNot('operator') ?? (kind === 'repository' ? whyNoSource : null);
+    if (role) return role;
+    if (kind === 'compose' && text.trim() === '') return 'Enter a Compose file.';
+    return name === '' || isName(name) ? null : NAME_RULE;
+  });
+
+  /** Deploying over a project, or over its source, would replace it. */
+  async function requireFreeName(): Promise<void> {
+    const [projects, all] = await Promise.all([services.projects(), session.scope ? [] : sources.list()]);
+    if (projects.some((one) => one.name === name && one.services.length > 0) || all.some((one) => one.name === name || one.settings.project === name)) {
+      throw new ApiError(409, 'Conflict', `A project or Git source named ${name} exists. Choose another name.`);
+    }
+  }
+
+  async function follow(): Promise<string> {
+    const settings = { url: git.url.trim(), branch: git.branch.trim(), path: git.path.trim(), ...(ssh ? { known_hosts: git.knownHosts } : { ca: git.ca || null }) };
+    await protect(form);
+    await sources.set(name, { settings, app: appOf(form), ...(ssh ? { ssh_key: git.key } : { token: git.token || null }) });
+    return projectHref(name);
+  }
+
+  /** A file of the user's, and any plan that needs a decision, continue in the editor. */
+  async function deploy(): Promise<string> {
+    const { files, warnings } = await appFiles(name, { app: appOf(form), ...(kind === 'image' ? { image } : { files: [{ name: COMPOSE_FILE, text }] }) });
+    if (kind === 'compose' && warnings.length > 0) throw new ApiError(409, 'Conflict', `${warnings.join('; ')}. Clear that choice to continue.`);
+    await protect(form);
+    if (kind === 'image' && (await services.plan(name, { files })).destructive.length === 0) {
+      await services.deploy(name, { files, message: 'New project' });
+      return projectHref(name);
+    }
+    const draft = { files: files.map((file) => ({ name: file.name, body: file.text })), message: '', basedOn: null, name, description: '', at: new Date(clock.now).toISOString() };
+    if (!keepDraft(` deploy ${name}`, draft)) throw new ApiError(409, 'Conflict', 'The browser does not allow storing the draft.');
+    return `/deploy?project=${encodeURIComponent(name)}`;
+  }
+
+  async function create(event: SubmitEvent): Promise<void> {
+    event.preventDefault();
+    [busy, error] = [true, null];
+    try {
+      await requireFreeName();
+      router.go(await (kind === 'repository' ? follow() : deploy()));
+    } catch (cause) {
+      error = asApiError(cause);
+    }
+    busy = false;
+  }
+</script>
+
+<svelte:head><title>New project · Muster</title></svelte:head>
+
+<div class="page">
+  <PageTitle title="New project" summary="Choose what to run. Muster adds the database, HTTPS and backups." crumbs={[['/services', 'Services']]} />
+  {#if machines.value?.items.length === 0}<Notice tone="warn" title="There is no host to run it on yet."><a href="/hosts">Add a host</a></Notice>{/if}
+  <div class="two">
+    <div>
+      <form class="form" onsubmit={create}>
+        <div class="kinds" role="radiogroup" aria-label="Source">
+          {#each KINDS as { id, icon, label, detail } (id)}
+            <label class="kind"><input type="radio" name="kind" value={id} bind:group={kind} /> <Icon {icon} size={22} /> <strong>{label}</strong> <span class="muted">{detail}</span></label>
+          {/each}
+        </div>
+        {#if kind === 'repository'}
+          <label>Repository URL <input class="field" required bind:value={git.url} placeholder="https://git.example.net/acme/shop.git" autocapitalize="none" spellcheck="false" /></label>
+          <p class="muted small">It needs a Dockerfile or a Compose file. Whoever can push to the branch can deploy.</p>
+          {#if ssh}
+            <label>Private deploy key <textarea class="field mono" rows="2" required bind:value={git.key} spellcheck="false"></textarea></label>
+            <label>Host keys (known_hosts) <textarea class="field mono" rows="2" required bind:value={git.knownHosts} spellcheck="false"></textarea></label>
+          {/if}
+        {:else if kind === 'image'}
+          <label>Image name <input class="field" required bind:value={image} placeholder="nginx:1.29" autocapitalize="none" spellcheck="false" /></label>
+        {:else}<CodeEditor name={COMPOSE_FILE} {text} problems={[]} onchange={(next) => (text = next)} />{/if}
+        <label>Project name <input class="field" required={suggested === ''} bind:value={typed} placeholder={suggested} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
+        <AppFields bind:form publishes={kind === 'repository' || (kind === 'image' && form.port !== null)} />
+        {#if kind === 'image' && form.port === null}<p class="muted small">Enter the app port if the image serves HTTP. Only those of stock web servers are known.</p>{/if}
+        {#if kind !== 'image'}
+          <details>
+            <summary>{kind === 'repository' ? 'Branch, directory and access' : 'More settings'}</summary>
+            <div class="form more">
+              {#if kind === 'repository'}
+                <label>Branch <input class="field" required bind:value={git.branch} autocapitalize="none" /></label>
+                <label>Directory <input class="field" bind:value={git.path} placeholder="the repository's root" autocapitalize="none" /></label>
+                {#if !ssh}
+                  <label>Access token <input class="field" type="password" bind:value={git.token} placeholder="none for a public repository" autocomplete="new-password" /></label>
+                  <label>CA certificate of a private server (PEM) <textarea class="field mono" rows="1" bind:value={git.ca} spellcheck="false"></textarea></label>
+                {/if}
+              {/if}
+              <label>App service <input class="field" bind:value={form.service} placeholder="web, or the only one that is built" autocapitalize="none" /></label>
+            </div>
+          </details>
+        {/if}
+        <Fault what="Could not create the project" {error} />
+        <div><ActButton look="primary" submit {busy} {why}>{kind === 'compose' ? 'Review the plan' : 'Create project'}</ActButton></div>
+      </form>
+    </div>
+    <div><Section title="Preview" picture><AppPreview {name} {origin} {form} /></Section></div>
+  </div>
+</div>
+
+<style>
+  form { font-size: var(--size); }
+  .kinds { display: grid; grid-template-columns: repeat(auto-fit, minmax(130px, 1fr)); gap: var(--u3); margin-bottom: var(--u2); }
+  .kinds .kind { position: relative; gap: 2px; padding: var(--u4); border: 1px solid var(--line-strong); border-radius: var(--radius-panel); cursor: pointer; }
+  .kind:has(:checked) { border-color: var(--accent); background: var(--accent-bg); }
+  .kind input { position: absolute; top: var(--u3); right: var(--u3); }
+  .kind strong { padding-top: var(--u2); font-size: var(--size-body); font-weight: 600; }
+  .more { padding-top: var(--u3); }
+</style>
