@@ -27,7 +27,7 @@ LINTS := fmt ruff mypy shell go clippy deny tidy
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-9s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-run: ## Build and start a local server with a demo agent
+run: ## Build and start a local server with a demo fleet
 	@tools/bootstrap run
 	@$(REFRESH_CONSOLE)
 	@cargo build --locked --profile quick --package muster
