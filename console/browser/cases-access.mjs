@@ -10,6 +10,7 @@ async function scopedUser(page, server) {
   const dialog = page.getByRole('dialog');
   await dialog.getByLabel('Limit to a scope').check();
   for (const [label, value] of Object.entries({ Projects: 'shop', Configurations: 'gateway, node', 'Hosts with labels': 'zone=a\nzone=b', 'Agents with labels': 'env=prod' })) await dialog.getByLabel(label).fill(value);
+  await dialog.getByText('With empty hosts, the projects can run on any host').waitFor();
   await look(page, 'a scope');
   await confirm(page, 'Save scope');
   await page.getByText('projects shop; hosts zone=a or zone=b; agents env=prod; configurations gateway or node').waitFor();
@@ -33,6 +34,13 @@ async function scopedUser(page, server) {
   for (const path of ['/projects/shop', '/services/shop/web', '/hosts/eu-1', '/configs/gateway', `/agents/${uidOf(3)}`]) await visit(path);
   await open(page, '/packages');
   await page.getByRole('heading', { name: 'Outside your scope' }).waitFor();
+  // The project runs on hosts that its owner cannot open.
+  for (const path of ['/services', '/projects/shop', '/services/shop/web', '/volumes']) {
+    await open(page, '/blank');
+    await open(page, path);
+    await page.locator('main').getByText('eu-1').first().waitFor();
+    assert.equal(await page.locator('main a[href^="/hosts/"]').count(), 0, path);
+  }
 
   await follow(page, 'Settings');
   await page.getByLabel('Label', { exact: true }).fill('ci');

@@ -3,21 +3,28 @@
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { signInTo } from './chromium.mjs';
-import { look, rowOf, signedIn, summary, uidOf } from './steps.mjs';
+import { choose, look, rowOf, signedIn, summary, uidOf, unfold } from './steps.mjs';
 
 async function saved(page, button) {
-  const [file] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: button }).click()]);
+  const [file] = await Promise.all([page.waitForEvent('download'), choose(page, button)]);
   return readFile(await file.path(), 'utf8');
 }
 
 export const agentCases = [
+  ['a problem that several agents share opens the list of only those agents', async (page, server) => {
+    for (const worker of server.workers.slice(0, 2)) worker.update({ healthy: false });
+    await signInTo(page, server, '/');
+    await page.getByRole('region', { name: 'Needs attention' }).getByRole('link', { name: /^2 .*unhealthy/ }).click();
+    await summary(page, '2 of 3 agents match.');
+  }, { empty: true, workers: 3 }],
+
   ['agents are filtered by where they stand, columns are chosen, and the export is what is seen', async (page, server) => {
     await signedIn(page, server);
     await page.locator('label', { hasText: 'Config' }).locator('select').selectOption('failed');
     await page.waitForURL(/config_state=failed/);
     await summary(page, '1 of 10 agents matches.');
     await rowOf(page, 4).getByText('batch 2').waitFor();
-    await page.getByRole('button', { name: 'Columns' }).click();
+    await choose(page, 'Columns');
     await page.getByLabel('Reason').check();
     await page.getByLabel('Version').uncheck();
     await look(page, 'the columns');
@@ -38,7 +45,7 @@ export const agentCases = [
     const row = rowOf(page, 4);
     const second = row.locator('xpath=following-sibling::tr[1]');
     for (const word of ['failed', 'batch 2', 'host-04.eu.example.net', '0.149.0', 'env=staging']) await second.getByText(word).first().waitFor();
-    await page.getByRole('button', { name: 'Columns' }).click();
+    await choose(page, 'Columns');
     await page.getByLabel('Transport').check();
     await page.keyboard.press('Escape');
     await second.getByText('Transport').waitFor();
@@ -52,7 +59,7 @@ export const agentCases = [
   ['a view is saved under a name, opened and deleted', async (page, server) => {
     await signInTo(page, server, '/agents?state=disconnected');
     await summary(page, '1 of 10 agents matches.');
-    await page.getByRole('button', { name: 'Saved views' }).click();
+    await choose(page, 'Saved views');
     await page.getByLabel('Save filters and sort order as').fill('Quiet ones');
     await page.getByRole('button', { name: 'Save view' }).click();
     await page.getByRole('link', { name: 'Quiet ones' }).waitFor();
@@ -60,7 +67,7 @@ export const agentCases = [
     await page.getByRole('link', { name: 'Unhealthy in production' }).click();
     await page.waitForURL(/selector=env%3Dprod&health=unhealthy/);
     await rowOf(page, 3).waitFor();
-    await page.getByRole('button', { name: 'Saved views' }).click();
+    await choose(page, 'Saved views');
     await page.getByRole('button', { name: 'Delete the view Quiet ones' }).click();
     await page.getByRole('link', { name: 'Quiet ones' }).waitFor({ state: 'detached' });
   }],
@@ -99,9 +106,9 @@ export const agentCases = [
 
   ['an agent shows what happened to it and who caused it, and its messages while somebody looks', async (page, server) => {
     await signInTo(page, server, `/agents/${uidOf(3)}`);
-    const past = page.getByRole('region', { name: 'Timeline' });
     await server.api('PATCH', '/assignments/2', { priority: 1 });
     await page.reload();
+    const past = await unfold(page, 'Timeline');
     await past.getByTitle('assignment.change').waitFor();
     await past.getByText(/websocket/i).first().waitFor();
     await page.getByRole('button', { name: 'Edit labels' }).click();

@@ -3,11 +3,29 @@
 import assert from 'node:assert/strict';
 import { onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { signInTo } from './chromium.mjs';
-import { beforeNextPatch, look, pauseWithoutSoak, rejected, summary, write } from './steps.mjs';
+import { beforeNextPatch, choose, look, open, pauseWithoutSoak, rejected, summary, write } from './steps.mjs';
 
 const compose = '/new-assignment?config=node&selector=tier%3Dworker&soak_seconds=0&on_failure=pause';
 
+async function selectorIsKept(page, server) {
+  const selector = page.getByRole('combobox', { name: 'Agent selector' });
+  await signInTo(page, server, '/new-assignment?config=node');
+  await page.getByText('An empty selector matches every agent.').waitFor();
+  await selector.fill('env=prod');
+  for (let presses = 0; presses < 2; presses++) await selector.press('Escape');
+  assert.equal(await selector.inputValue(), 'env=prod');
+
+  await open(page, '/assignments/1');
+  await choose(page, 'Edit');
+  await selector.fill('');
+  await page.getByRole('button', { name: 'Assign to every agent' }).waitFor();
+  await page.getByLabel('Priority').press('Escape');
+  await page.locator('dialog').waitFor({ state: 'detached' });
+  assert.equal(new URL(page.url()).pathname, '/assignments/1');
+}
+
 export const assignmentCases = [
+  ['Escape keeps a selector, and an empty one says that it means every agent', selectorIsKept],
   ['whom an assignment reaches is known before the button, which says it; then it rolls out by itself', async (page, server) => {
     await signInTo(page, server, '/assignments');
     await summary(page, '4 assignments: 2 with problems.');
@@ -36,7 +54,7 @@ export const assignmentCases = [
     await page.getByText('muster assignments create node --selector tier=worker --batch-percent 25 --soak 0s --on-failure rollback').waitFor();
     const slow = onNthOffer(server.workers, 1, { stalled: true });
     await page.getByRole('button', { name: 'Assign to 20 agents' }).click();
-    await summary(page, /^node revision 2 is being rolled out\./);
+    await summary(page, /^In progress\./);
     (await slow).resume();
     await summary(page, 'node revision 2 is assigned. 20 of 20 agents applied.');
     await page.getByTitle('assignment.create').waitFor();
@@ -80,8 +98,8 @@ export const assignmentCases = [
     await page.getByRole('button', { name: 'Abort' }).click();
     await page.getByText('No more agents will receive revision 2.').waitFor();
     await page.getByRole('dialog').getByRole('button', { name: /^Abort for/ }).click();
-    await summary(page, /^The rollout of node revision 2 was aborted\./);
-    await page.getByRole('button', { name: 'Delete' }).click();
+    await summary(page, /^Aborted\./);
+    await choose(page, 'Delete');
     await page.getByText('Clear it: agents are offered an empty configuration.').waitFor();
     await page.getByRole('button', { name: 'Delete assignment' }).click();
     await summary(page, '4 assignments: 2 with problems.');
@@ -108,7 +126,7 @@ export const assignmentCases = [
     await page.getByLabel('Soak time').fill('0');
     await page.getByRole('button', { name: 'Roll out to 1 agent' }).click();
     await summary(page, 'gateway revision 4 is assigned. 1 of 1 agent applied.');
-    await page.getByRole('button', { name: 'Edit' }).click();
+    await choose(page, 'Edit');
     await page.getByLabel('Priority').fill('5');
     await beforeNextPatch(page, () => server.api('PATCH', '/assignments/1', { priority: 1 }, 'operator'));
     await page.getByRole('button', { name: 'Save assignment' }).click();

@@ -1,7 +1,7 @@
 // Configurations: read, write with problems in place, a draft that survives, two people who
 // save at once, files, roles.
 import { signInTo } from './chromium.mjs';
-import { look, summary, write } from './steps.mjs';
+import { choose, look, summary, write } from './steps.mjs';
 
 const BASE = 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug]\n';
 
@@ -92,11 +92,11 @@ export const configCases = [
     await page.getByRole('button', { name: 'Save as revision 1' }).click();
     await page.getByText('Not assigned to any agents.').waitFor();
     await page.getByText('remember').waitFor();
-    await page.getByRole('button', { name: 'Set description' }).click();
+    await choose(page, 'Set description');
     await page.getByRole('textbox', { name: 'Description' }).fill('The shop');
     await page.getByRole('button', { name: 'Save description' }).click();
     await page.getByText('The shop').waitFor();
-    await page.getByRole('button', { name: 'Delete', exact: true }).click();
+    await choose(page, 'Delete');
     await look(page, 'the question before deleting');
     await page.getByLabel('Type web to confirm').fill('web');
     await page.getByRole('button', { name: 'Delete web' }).click();

@@ -83,7 +83,7 @@ const using = [
     // By the address, as a link in a message does: without a click that takes the focus first.
     await open(page, `/agents/${uidOf(1)}`);
     await page.getByRole('heading', { name: 'Identity' }).waitFor();
-    await page.getByRole('region', { name: 'Timeline' }).getByText('connected').first().waitFor();
+    await (await unfold(page, 'Timeline')).getByText('connected').first().waitFor();
     assert.ok(page.url().endsWith(uidOf(1)), page.url());
   }],
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
 import { cli } from './dev-server.mjs';
-import { look, open, summary, write } from './steps.mjs';
+import { choose, look, open, summary, write } from './steps.mjs';
 
 /** Asks as `muster agent join` does; no agent connects after it. */
 async function join(server, token, machineId) {
@@ -48,7 +48,7 @@ async function hostStory(page, server) {
   assert.deepEqual([host.name, host.mode, host.labels], [name, 'cordoned', { zone: 'a' }]);
   await look(page, 'a real host');
 
-  await page.getByRole('button', { name: 'Remove host' }).click();
+  await choose(page, 'Remove host');
   await page.getByLabel(`Type ${name} to confirm`).fill(name);
   await page.getByRole('button', { name: `Remove ${name}` }).click();
   await summary(page, 'No hosts yet');

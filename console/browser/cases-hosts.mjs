@@ -2,7 +2,7 @@
 // agents on its machine, hostile text, roles.
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
-import { beforeNextPatch, editResponses, look, open, press, rejected, RESTART_ERRORS, summary, uidOf } from './steps.mjs';
+import { beforeNextPatch, choose, editResponses, look, open, press, rejected, RESTART_ERRORS, summary, uidOf, unfold } from './steps.mjs';
 
 const rowOf = (page, name) => page.locator(`tr[data-key="${name}"]`);
 const joinToken = async (page) => /mst_join_\w+/.exec(await page.getByRole('region', { name: 'join command' }).innerText())[0];
@@ -126,7 +126,7 @@ export const hostCases = [
     await page.getByRole('link', { name: 'rack=7' }).waitFor();
     await page.getByRole('button', { name: 'Cordon eu-1' }).click();
     await page.getByRole('button', { name: 'Uncordon', exact: true }).waitFor();
-    await page.getByRole('button', { name: 'Rename' }).click();
+    await choose(page, 'Rename');
     await page.getByRole('dialog').getByLabel('Name').fill('EU');
     await page.getByText('lowercase letters and digits').waitFor();
     await page.getByRole('dialog').getByLabel('Name').fill('frankfurt-1');
@@ -137,13 +137,14 @@ export const hostCases = [
 
   ['a host is removed with its name, once nothing is meant to run there', async (page, server) => {
     await signInTo(page, server, '/hosts/edge-7');
+    await press(page, 'More actions');
     await page.getByText('1 replica is scheduled here').waitFor();
     assert.equal(await page.getByRole('button', { name: 'Remove host' }).isDisabled(), true);
     await page.getByRole('link', { name: 'Replace host' }).click();
     await page.getByText('muster hosts add --replace edge-7').waitFor();
     await open(page, '/hosts/edge-7');
     await server.api('DELETE', '/projects/meter?volumes=true');
-    await page.getByRole('button', { name: 'Remove host' }).click();
+    await choose(page, 'Remove host');
     await page.getByText('its containers are left in place').waitFor();
     await page.getByLabel('Type edge-7 to confirm').fill('edge-7');
     await rejected(page, 409, () => press(page, 'Remove edge-7'));
@@ -204,6 +205,7 @@ export const hostCases = [
     assert.equal(await page.getByRole('button', { name: 'Add host' }).isDisabled(), true);
     await open(page, '/hosts/eu-1');
     await page.getByRole('heading', { name: 'Details' }).waitFor();
+    await unfold(page, 'Allowed host paths');
     for (const name of ['Cordon', 'Edit labels', 'Edit paths']) assert.equal(await page.getByRole('button', { name }).isDisabled(), true, name);
     await look(page, 'a host as a viewer sees it');
     await open(page, '/hosts/add');

@@ -1,5 +1,6 @@
 // Every screen as axe sees it, on wide and narrow windows, light and dark, with the commands unfolded; and that none is
 // wider than its window.
+import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
 import { arrange, fillCharts, fillRates, SCREENS } from './screens.mjs';
 import { fitsWindow, FULL, isPlainText, look, open, uidOf } from './steps.mjs';
@@ -7,17 +8,23 @@ import { fitsWindow, FULL, isPlainText, look, open, uidOf } from './steps.mjs';
 /** By default the first two share the axe scans, and every screen must fit a phone. The full suite scans every combination. */
 const LOOKS = [['light', 1440], ['dark', 360], ...(FULL ? [['dark', 1440], ['dark', 768], ['light', 360]] : [])];
 
-/** Opens the command twins: they are part of the screen. */
+/** Opens the folded sections and the command twins: they are part of the screen. */
 async function unfold(page) {
+  await page.locator('section > details').evaluateAll((all) => all.forEach((one) => (one.open = true)));
   const twins = page.getByText('CLI and API');
   if ((await twins.count()) > 0 && (await page.getByRole('dialog').count()) === 0) await twins.first().click();
+}
+
+async function graphsFit(page, where) {
+  const clipped = await page.getByRole('group', { name: /^(Pipeline graph|Map of)/ }).evaluateAll((graphs) => graphs.map((one) => one.scrollWidth - one.clientWidth).filter(Boolean));
+  assert.deepEqual(clipped, [], `a graph of ${where} is clipped`);
 }
 
 /** The kinds of agent and the setup tabs that have no screen of their own. */
 async function scanVariants(page) {
   for (const n of [1, 5, 6, 7, 8, 11]) {
     await open(page, `/agents/${uidOf(n)}`);
-    await page.getByRole('region', { name: 'Identity' }).getByText(uidOf(n)).first().waitFor();
+    await page.getByRole('region', { name: 'Identity' }).getByText(uidOf(n)).first().waitFor({ state: 'attached' });
     await look(page, `agent ${n}`);
   }
   await open(page, '/connect');
@@ -46,5 +53,6 @@ export const lookCases = LOOKS.map(([theme, width], turn) => [`screens pass axe 
     await isPlainText(page, name);
     await unfold(page);
     await (scanned ? look : fitsWindow)(page, name);
+    await graphsFit(page, name);
   }
 }, { theme, width, refusals: [400, 422] }]);

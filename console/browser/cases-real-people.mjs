@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { TIMEOUT_MS } from '../sandbox/server.mjs';
 import { signInTo } from './chromium.mjs';
-import { FULL, look, open, summary } from './steps.mjs';
+import { choose, FULL, look, open, summary } from './steps.mjs';
 
 const stamp = () => Date.now().toString(36);
 const REFUSALS = { refusals: [401] };
@@ -41,17 +41,17 @@ async function labels(page, server) {
 async function savedViews(page, server) {
   const name = `Healthy ones ${stamp()}`;
   await signInTo(page, server, '/agents?health=healthy');
-  await page.getByRole('button', { name: 'Saved views' }).click();
+  await choose(page, 'Saved views');
   await page.getByLabel('Save filters and sort order as').fill(name);
   await page.getByRole('button', { name: 'Save view' }).click();
   await page.getByRole('link', { name }).waitFor();
   await look(page, 'the views');
   await page.keyboard.press('Escape');
   await open(page, '/agents');
-  await page.getByRole('button', { name: 'Saved views' }).click();
+  await choose(page, 'Saved views');
   await page.getByRole('link', { name }).click();
   await page.waitForURL(/health=healthy/);
-  await page.getByRole('button', { name: 'Saved views' }).click();
+  await choose(page, 'Saved views');
   await page.getByRole('button', { name: `Delete the view ${name}` }).click();
   await page.getByRole('link', { name }).waitFor({ state: 'detached' });
 }

@@ -1,7 +1,7 @@
 // Staged rollouts, their timeline, and pipeline graphs.
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
-import { confirm, look, open, press, summary, uidOf, write } from './steps.mjs';
+import { choose, confirm, look, open, press, summary, uidOf, write } from './steps.mjs';
 
 async function lateFailure(page, server) {
   await server.api('POST', '/assignments', { config: 'node', revision: 1, selector: 'tier=worker', batch_percent: 100 });
@@ -77,7 +77,7 @@ async function layer(page, server) {
   await page.getByRole('region', { name: 'Offered files' }).getByText('https://eu.example.net').waitFor();
   await look(page, 'an offered configuration with a layer');
   await open(page, assignment);
-  await press(page, 'Delete');
+  await choose(page, 'Delete');
   await confirm(page, 'Clear layer on 1 agent');
   await server.waitFor(`/agents/${uidOf(1)}/config/rendered`, ({ parts }) => parts.every((part) => !part.layer || part.revision === null));
 }

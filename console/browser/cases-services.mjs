@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { deploy, shopFile } from '../sandbox/sample-hosts.mjs';
 import { signInTo } from './chromium.mjs';
-import { look, open, RESTART_ERRORS, summary, write } from './steps.mjs';
+import { choose, look, open, RESTART_ERRORS, summary, unfold, write } from './steps.mjs';
 
 const FILE = 'services:\n  site:\n    image: nginx:${TAG}\n    deploy: {replicas: 2}\n  api:\n    image: registry.example:5000/blog/api:3\n    secrets: [db]\nsecrets:\n  db: {external: true}\n';
 const numbered = (text, length) => Array.from({ length }, (_, n) => `${text} ${n}`);
@@ -19,7 +19,7 @@ export const serviceCases = [
     await page.keyboard.press('/');
     await page.keyboard.type('worker');
     await page.waitForURL(/q=worker/);
-    assert.equal(await page.locator('tbody tr').count(), 1);
+    assert.equal(await page.locator('[data-row]').count(), 1);
     await page.keyboard.press('Escape');
     await page.getByRole('link', { name: 'web', exact: true }).click();
     await summary(page, 'shop/web is degraded, 2 of 3 replicas ready.');
@@ -160,7 +160,7 @@ export const serviceCases = [
     await page.getByText('TLS is broken').waitFor();
     await open(page, '/services/shop/web');
     await summary(page, 'shop/web is running with');
-    await page.getByRole('button', { name: 'Remove', exact: true }).click();
+    await choose(page, 'Remove');
     await page.getByLabel('Type shop/web to confirm').fill('shop/web');
     await page.getByRole('button', { name: 'Remove 1 service' }).click();
     await summary(page, 'Deployment 8 of shop is done: 1 service changed.');
@@ -241,6 +241,7 @@ export const serviceCases = [
 
   ['a project goes with all its services, and keeps its volumes unless told otherwise', async (page, server) => {
     await signInTo(page, server, '/projects/shop');
+    await unfold(page, 'Removal');
     await page.getByRole('button', { name: 'Remove project' }).click();
     await page.getByText('Keep 1 volume: data.').waitFor();
     await look(page, 'the question before removing a project');

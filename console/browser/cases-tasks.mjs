@@ -7,7 +7,7 @@ import { deploy } from '../sandbox/sample-hosts.mjs';
 import { signInTo } from './chromium.mjs';
 import { inTurn, installCollector, startBackend, startCollector, validate } from './collector.mjs';
 import { fillCharts, fillRates } from './screens.mjs';
-import { confirm, follow, FULL, isPlainText, look, open, press, rejected, rowOf, summary, write } from './steps.mjs';
+import { confirm, follow, FULL, isPlainText, look, open, press, rejected, rowOf, summary, unfold, write } from './steps.mjs';
 
 const sidebar = (page, name) => follow(page.getByRole('navigation', { name: 'Pages', exact: true }), name);
 const panel = (page, name) => page.getByRole('region', { name, exact: true });
@@ -165,7 +165,6 @@ async function allIsWell(page, server) {
   await panel(page, 'Ingress traffic').getByRole('img', { name: 'Requests/s over time' }).waitFor();
   const list = panel(page, 'Needs attention');
   await list.getByRole('button', { name: /^Show all/ }).click();
-  await list.getByText('muster hosts show edge-7').first().waitFor();
   for (const name of [/^On host eu-2, only 0.5 GiB/, 'Host edge-7 is offline.', /^otelcol-batch on .* could not apply its configuration/]) await list.getByRole('link', { name }).waitFor();
   await list.getByRole('link', { name: /^Service shop\/web has \d of \d replicas working/ }).waitFor();
   onNthOffer(server.workers, 1, { error: 'cannot bind' });
@@ -304,7 +303,7 @@ async function administration(page, server) {
 
   await sidebar(page, 'Services');
   await follow(page, 'Domains');
-  await press(page, 'Edit ingress settings');
+  await press(await unfold(page, 'Ingress settings'), 'Edit ingress settings');
   await page.getByLabel('Trusted proxies').fill('192.0.2.0/24');
   await page.getByLabel('HTTP port').fill('8080');
   await look(page, 'the ingress settings');

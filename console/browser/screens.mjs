@@ -4,7 +4,7 @@ import { addDomains } from '../sandbox/sample-domains.mjs';
 import { addOffers, addWorkers, onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { shopFile } from '../sandbox/sample-hosts.mjs';
 import { addWork } from '../sandbox/sample-work.mjs';
-import { editResponses, open, press, rowOf, uidOf, write } from './steps.mjs';
+import { choose, editResponses, open, press, rowOf, uidOf, write } from './steps.mjs';
 
 /** Adds workers to the sample fleet, and a rollout to them that pauses at a failure. */
 export async function arrange(sandbox, count) {
@@ -80,7 +80,7 @@ const work = (path, text) => async (page, { sandbox }) => {
 
 /** Name, what it takes to get there once signed in, and whether the whole page is wanted instead of one window full. */
 export const SCREENS = [
-  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await page.getByText('Host edge-7 is offline.', { exact: true }).waitFor()), { whole: true }],
+  ['overview', async (page) => (await open(page, '/'), await heading(page, 'Versions'), await page.getByRole('button', { name: /^Show all/ }).waitFor(), await charts(page)), { whole: true }],
   ['agents', async (page) => (await open(page, '/agents'), await rows(page), await page.keyboard.press('ArrowDown'))],
   ['agents-marked', async (page) => {
     await open(page, '/agents?selector=tier%3Dworker');
@@ -113,7 +113,7 @@ export const SCREENS = [
     await open(page, '/');
     await open(page, '/agents');
     await rows(page);
-    await page.getByRole('button', { name: 'Columns' }).click();
+    await choose(page, 'Columns');
     await page.getByRole('dialog').waitFor();
   }],
   ['configurations', async (page) => (await open(page, '/configs'), await rows(page))],
@@ -145,8 +145,8 @@ export const SCREENS = [
   ['hosts', async (page) => (await open(page, '/hosts'), await rows(page), await page.keyboard.press('ArrowDown'))],
   ['hosts-none', async (page) => (await open(page, '/hosts?q=nobody'), await page.getByText('No matching hosts').waitFor())],
   ['host', async (page) => (await open(page, '/hosts/eu-1'), await heading(page, 'History'), await page.getByRole('link', { name: 'otelcol-node' }).waitFor()), { whole: true }],
-  ['host-in-need', async (page) => (await open(page, '/hosts/eu-2'), await page.getByText('exited with code 1').waitFor(), await charts(page)), { whole: true }],
-  ['host-offline', async (page) => (await open(page, '/hosts/edge-7'), await page.getByText('no response from the server').waitFor()), { whole: true }],
+  ['host-in-need', async (page) => (await open(page, '/hosts/eu-2'), await page.getByText('exited with code 1').waitFor({ state: 'attached' }), await charts(page)), { whole: true }],
+  ['host-offline', async (page) => (await open(page, '/hosts/edge-7'), await page.getByText('no response from the server').waitFor({ state: 'attached' })), { whole: true }],
   ['host-labels', async (page) => {
     await open(page, '/hosts/eu-1');
     await page.getByRole('button', { name: 'Edit labels' }).click();
@@ -179,7 +179,7 @@ export const SCREENS = [
     await page.getByRole('spinbutton', { name: 'Replicas' }).fill('5');
     await page.getByText('Scale shop/web to 5.').waitFor();
   }],
-  ['service-project', async (page) => (await open(page, '/projects/shop'), await heading(page, 'Volumes'), await page.getByText('version 2, 24 bytes').waitFor()), { whole: true }],
+  ['service-project', async (page) => (await open(page, '/projects/shop'), await heading(page, 'Volumes'), await page.getByText('version 2, 24 bytes').waitFor({ state: 'attached' })), { whole: true }],
   ['service-deploy', async (page) => {
     await open(page, '/deploy?project=shop');
     await write(page, DEPLOYED);
@@ -199,7 +199,7 @@ export const SCREENS = [
     await page.getByText('1 error. It cannot be deployed with errors.').waitFor();
   }],
   ['service-deployments', async (page) => (await open(page, '/deployments'), await rows(page))],
-  ['service-deployment-back', async (page) => (await open(page, '/deployments/5'), await heading(page, 'Deployment 5'), await page.getByText('View logs').waitFor()), { whole: true }],
+  ['service-deployment-back', async (page) => (await open(page, '/deployments/5'), await heading(page, 'Deployment 5'), await page.getByText('image nginx:1.30-beta').waitFor()), { whole: true }],
   ['service-logs', async (page) => {
     await open(page, '/logs?project=shop');
     await page.getByText('following').waitFor();
@@ -241,7 +241,7 @@ export const SCREENS = [
     await open(page, '/configs/edge');
     await page.getByText('12.4K spans/s').waitFor();
   }],
-  ['alerts', async (page) => (await open(page, '/alerts'), await heading(page, 'Silences'))],
+  ['alerts', async (page) => (await open(page, '/alerts'), await rows(page))],
   ['holds', async (page) => (await open(page, '/alerts/holds'), await page.getByText('Nothing is held.').waitFor())],
   ['alert-rules', async (page) => (await open(page, '/alerts/rules'), await page.getByText('Host offline').waitFor())],
   ['activity', async (page) => (await open(page, '/activity?q=operator'), await page.getByTitle('config.revise').first().waitFor())],

@@ -19,6 +19,20 @@ export const summary = (page, text) => page.locator('hgroup > p').filter({ hasTe
 
 export const press = (within, name) => within.getByRole('button', { name, exact: true }).click();
 
+/** Presses a button in the page's menu of rare actions. */
+export async function choose(page, name) {
+  await press(page, 'More actions');
+  await press(page, name);
+}
+
+/** Opens a folded section, and returns it. */
+export async function unfold(page, name) {
+  const section = page.getByRole('region', { name, exact: true });
+  await section.locator('> details').waitFor();
+  if ((await section.locator('> details[open]').count()) === 0) await section.locator('> details > summary').click();
+  return section;
+}
+
 export const follow = (within, name) => within.getByRole('link', { name, exact: true }).click();
 
 /** Submits the open dialog and waits until it closes. */

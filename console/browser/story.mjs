@@ -3,7 +3,7 @@
 // connected agent that accepts a configuration and refuses what it was not built with.
 import { scan } from './axe.mjs';
 import { signInTo } from './chromium.mjs';
-import { open, pauseWithoutSoak, summary, write } from './steps.mjs';
+import { choose, open, pauseWithoutSoak, summary, write } from './steps.mjs';
 
 const GOOD = 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug]\n';
 /** No agent has such an exporter; agents that look at words instead of components are told by the comment. */
@@ -63,7 +63,7 @@ export async function story(page, server) {
   await page.getByText(`${name} revision 1: running the assigned configuration.`).waitFor();
 
   await open(page, assignment);
-  await page.getByRole('button', { name: 'Delete' }).click();
+  await choose(page, 'Delete');
   await page.getByRole('button', { name: 'Delete assignment' }).click();
   await page.waitForURL(/\/assignments$/);
   await open(page, `/activity?object=${encodeURIComponent(assignment.slice(1).replace('assignments', 'assignment'))}`);

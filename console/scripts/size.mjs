@@ -5,11 +5,12 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 
-const BUDGET_KB = 60;
+const BUDGET_KB = 100;
 const dist = process.env.MUSTER_CONSOLE_DIR || fileURLToPath(new URL('../dist', import.meta.url));
 const html = readFileSync(join(dist, 'index.html'), 'utf8');
 
-const first = ['index.html', ...[...html.matchAll(/(?:src|href)="\/([^"]+)"/g)].map((match) => match[1])];
+const fonts = readdirSync(join(dist, 'assets')).filter((name) => name.endsWith('.woff2')).map((name) => `assets/${name}`);
+const first = ['index.html', ...fonts, ...[...html.matchAll(/(?:src|href)="\/([^"]+)"/g)].map((match) => match[1])];
 const sizes = first.map((name) => [name, gzipSync(readFileSync(join(dist, name))).length]);
 const total = sizes.reduce((sum, [, size]) => sum + size, 0) / 1000;
 for (const [name, size] of sizes) console.log(`${(size / 1000).toFixed(1).padStart(7)} kB  ${name}`);

@@ -41,6 +41,7 @@
     services: () => import('./pages/Services.svelte'),
     service: () => import('./pages/Service.svelte'),
     project: () => import('./pages/Project.svelte'),
+    'new-project': () => import('./pages/NewProject.svelte'),
     deploy: () => import('./pages/Deploy.svelte'),
     deployments: () => import('./pages/Deployments.svelte'),
     deployment: () => import('./pages/Deployment.svelte'),
@@ -115,8 +116,10 @@
   }
 
   function escape(target: EventTarget | null): boolean {
+    if (document.querySelector('dialog[open]')) return false;
     if (target instanceof HTMLInputElement && takesText(target)) {
-      if (target.value !== '') {
+      // Only a filter is cleared. In a form an empty field has a meaning: an empty selector is every agent.
+      if (target.value !== '' && target.closest('[data-search], [type=search], [role=search]')) {
         target.value = '';
         target.dispatchEvent(new Event('input', { bubbles: true }));
         target.dispatchEvent(new Event('change', { bubbles: true }));
@@ -166,15 +169,17 @@
 
 <style>
   .shell { display: grid; grid-template: 'header header' auto 'nav main' 1fr / 200px minmax(0, 1fr); min-height: 100dvh; background: var(--bg-page); }
-  .tabs { margin: calc(-1 * var(--u2)) 0 var(--u4); }
-  main { grid-area: main; padding: var(--u4) var(--u6) var(--u8); max-width: 1680px; outline: none; }
+  .tabs { margin: calc(-1 * var(--u4)) 0 var(--u6); }
+  main { grid-area: main; padding: var(--u6) max(var(--u8), 50vw - 900px) var(--u8); outline: none; }
+  .shell main { margin: 0 var(--u2) var(--u2) 0; border-radius: var(--radius-panel); background: var(--bg); box-shadow: 0 0 0 1px var(--line), var(--shadow); }
   .skip { position: absolute; left: -9999px; }
   .skip:focus { left: var(--u2); top: var(--u2); background: var(--bg); padding: var(--u1) var(--u2); z-index: 1; }
   .button { margin-left: var(--u2); }
   @media (max-width: 1023px) {
     .shell { grid-template: 'header' auto 'nav' auto 'main' 1fr / minmax(0, 1fr); }
+    .shell main { margin: 0; padding-inline: var(--u6); border-radius: var(--radius-panel) var(--radius-panel) 0 0; }
   }
   @media (max-width: 640px) {
-    main { padding: var(--u3); }
+    main, .shell main { padding: 20px var(--u3); }
   }
 </style>

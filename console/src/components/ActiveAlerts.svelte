@@ -5,11 +5,13 @@
   import type { Schema } from '../lib/openapi';
   import { scopeWords } from '../lib/scopes';
   import { session } from '../lib/session.svelte';
+  import type { Tone } from '../lib/states';
   import { count, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
   import ActButton from './ActButton.svelte';
   import Age from './Age.svelte';
   import AlertTable from './AlertTable.svelte';
+  import Breakdown, { type Share } from './Breakdown.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
   import Fault from './Fault.svelte';
   import PageTitle from './PageTitle.svelte';
@@ -17,6 +19,7 @@
   import Table from './Table.svelte';
 
   const DURATIONS = { '1 hour': 3600, '4 hours': 14_400, '1 day': 86_400, '1 week': 604_800 };
+  const MOST_RULES = 4;
   const COLUMNS = [{ id: 'covers', head: 'Covers', least: 180 }, { id: 'until', head: 'Ends', least: 90, fold: 1 }, { id: 'by', head: 'Created by', least: 100, fold: 2 }, { id: 'buttons', head: 'Actions', least: 70 }];
   const watched = new Watched(() => Promise.all([alerts.list(), alerts.silences()]));
   $effect(() => watched.follow('alerts'));
@@ -27,6 +30,17 @@
   function summary(all: Alert[]): string {
     const firing = all.filter(({ state }) => state === 'firing').length;
     return all.length === 0 ? 'No active alerts.' : `${count(firing, 'alert')} firing${all.length > firing ? `, ${all.length - firing} pending` : ''}.`;
+  }
+  const isUrgent = ({ state, severity }: Alert): boolean => state === 'firing' && severity === 'critical';
+  const toneOf = (all: Alert[]): Tone => (all.length === 0 ? 'ok' : all.some(isUrgent) ? 'bad' : 'warn');
+
+  function sharesOf(all: Alert[]): Share[] {
+    const groups = [...new Set(all.map(({ rule }) => rule))].map((rule) => ({ rule, own: all.filter((alert) => alert.rule === rule) }));
+    const shares = groups.sort((one, next) => next.own.length - one.own.length).slice(0, MOST_RULES).map(({ rule, own }): Share => ({
+      amount: own.length, mark: { word: ruleWords(rule), means: 'active alerts of this rule', tone: toneOf(own), shape: own.some(isUrgent) ? 'cross' : 'half' },
+    }));
+    const rest = all.length - shares.reduce((sum, { amount }) => sum + amount, 0);
+    return [...shares, { amount: rest, mark: { word: 'Other', means: 'active alerts of other rules', tone: 'idle', shape: 'dash' } }];
   }
   const covers = ({ rule, project, subject }: Partial<Pick<Silence, 'rule' | 'project' | 'subject'>>): string =>
     [rule ? ruleWords(rule) : 'All alerts', subject && `of ${subject}`, project && `in project ${project}`].filter(Boolean).join(' ');
@@ -45,17 +59,16 @@
   {:else if !why}<button type="button" class="button plain" aria-label="End the silence of {oneLine(covers(silence))}" onclick={() => end(silence)}>End</button>{/if}
 {/snippet}
 
-<PageTitle title="Alerts" summary={watched.value && summary(watched.value[0])} />
+<PageTitle title="Alerts" summary={watched.value && summary(watched.value[0])} tone={watched.value && toneOf(watched.value[0])}>
+  <ActButton {why} onclick={() => begin()}>Add silence</ActButton>
+</PageTitle>
 <Fault what="Could not load alerts" error={watched.error} />
 {#if watched.value}
   {@const [active, silences] = watched.value}
+  {#if active.length > 1}<Breakdown label="Alerts by rule" shares={sharesOf(active)} />{/if}
   <AlertTable alerts={active} none="An alert appears here when a rule's condition is met. To be notified, add a channel." onsilence={why ? undefined : begin} />
-  <Section title="Silences">
-    <Fault what="Could not end the silence" {error} />
-    {#if silences.length > 0}<Table caption="Active silences" columns={COLUMNS} rows={silences} key={(silence) => silence.id} {cell} />
-    {:else}<p class="muted small">None. A silence holds back notifications, for example during maintenance.</p>{/if}
-    <div class="fields"><ActButton {why} onclick={() => begin()}>Add silence</ActButton></div>
-  </Section>
+  <Fault what="Could not end the silence" {error} />
+  {#if silences.length > 0}<Section title="Silences"><Table caption="Active silences" columns={COLUMNS} rows={silences} key={(silence) => silence.id} {cell} /></Section>{/if}
 {/if}
 
 {#if form}

@@ -1,4 +1,4 @@
-<!-- The packages and connection settings assigned to one agent, with their status. -->
+<!-- The layers, packages and connection settings assigned to one agent, with their status. -->
 <script lang="ts">
   import { assignments, type AgentAssignment } from '../lib/assignments';
   import { revisionLabel } from '../lib/rollout-words';
@@ -15,6 +15,11 @@
   const agentId = $derived(uid);
   const list = new Watched(() => assignments.ofAgent(agentId));
   $effect(() => list.follow(['agents', agentId], 'assignments'));
+  // The list leaves out the base configuration, so its configurations are layers.
+  const groups = $derived([
+    { title: 'Layers', items: list.value?.items.filter(({ kind }) => kind === 'config') ?? [] },
+    { title: 'Packages and connection settings', items: list.value?.items.filter(({ kind }) => kind !== 'config') ?? [] },
+  ]);
 </script>
 
 {#snippet cell(id: string, { assignment, config, revision, version, state, reason }: AgentAssignment)}
@@ -22,9 +27,7 @@
   {:else}{#if state === 'unmanaged'}<StatusMark kind="outcome" word="waiting" />{:else}<StatusMark kind="config" word={state} />{/if}{#if reason}<bdi class="detail">{visible(reason)}</bdi>{/if}{/if}
 {/snippet}
 
-<Fault what="Could not load packages and connection settings" error={list.error} />
-{#if list.value?.items.length}
-  <Section title="Packages and connection settings">
-    <Table caption="Assigned to this agent" columns={COLUMNS} rows={list.value.items} key={(item) => item.assignment} {cell} />
-  </Section>
-{/if}
+<Fault what="Could not load the agent's assignments" error={list.error} />
+{#each groups as { title, items } (title)}
+  {#if items.length > 0}<Section {title}><Table caption="{title} of this agent" columns={COLUMNS} rows={items} key={(item) => item.assignment} {cell} /></Section>{/if}
+{/each}

@@ -14,3 +14,10 @@ test('a package that is assigned but not yet released is waiting', async () => {
   await findByText('waiting');
   expect(queryByText('unmanaged')).toBeNull();
 });
+
+test('a layer is listed as a layer', async () => {
+  vi.spyOn(assignments, 'ofAgent').mockResolvedValue({ items: [{ assignment: '8', kind: 'config', config: 'redact', revision: 1, version: null, state: 'in sync', reason: null }] });
+  const { findByRole, queryByText } = render(AgentAssignments, { uid: 'u' });
+  expect((await findByRole('region', { name: 'Layers' })).textContent).toContain('redact');
+  expect(queryByText('Packages and connection settings')).toBeNull();
+});

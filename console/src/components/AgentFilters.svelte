@@ -87,10 +87,10 @@
 <style>
   .filters { display: flex; flex-wrap: wrap; gap: var(--u2) var(--u3); align-items: center; font-size: var(--size); }
   label { display: inline-flex; align-items: center; gap: var(--u2); color: var(--text-muted); }
-  .search { flex: 1 1 200px; }
-  .selector { flex: 2 1 280px; }
+  .search { flex: 1 1 35%; }
+  .selector { flex: 2 1 55%; }
   .search input { width: 100%; }
-  select { padding-right: var(--u1); }
+  select { height: 28px; padding: 0 var(--u1); }
   .check { cursor: pointer; }
   .check input { margin: 0; accent-color: var(--accent); }
   .error { color: var(--bad); font-size: var(--size); overflow-wrap: anywhere; }

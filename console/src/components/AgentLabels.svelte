@@ -36,6 +36,6 @@
 
 <style>
   .labels { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u1) var(--u2); font-size: var(--size); }
-  .label { padding: 0 6px; border: 1px solid var(--line-control); border-radius: 3px; background: var(--bg-sunk); color: var(--text); text-decoration: none; font-size: var(--size-small); overflow-wrap: anywhere; }
+  .label { padding: 0 6px; border: 1px solid var(--line-strong); border-radius: 5px; background: var(--bg); color: var(--text); text-decoration: none; font-size: var(--size-small); overflow-wrap: anywhere; }
   label { display: grid; gap: var(--u1); }
 </style>

@@ -95,7 +95,7 @@
         </Section>
       {/if}
     </div>
-    <div>
+    <div class="rail">
       <Section title="Connection">
         <KeyValues facts={connection} />
         {#if hasSettings}<details><summary class="sub">Status of connection settings</summary><DataTree value={agent.connection_settings_status} /></details>{/if}
@@ -114,7 +114,11 @@
 {:else}
   <div class="two">
     <div>
-      <Section title="Health" aside={agent.health && agent.state === 'disconnected' ? 'last report before it disconnected' : null}>
+      <Section title="Configuration"><AgentConfig {agent} {ondone} /></Section>
+
+      <AgentAssignments uid={agent.instance_uid} />
+
+      <Section title="Health" folded={agent.healthy !== false} aside={agent.health && agent.state === 'disconnected' ? 'last report before it disconnected' : null}>
         {#if agent.health}<HealthTree name={agent.name ?? 'agent'} health={agent.health} failing={agent.failing_exporters} />
           {#if agent.health.start_time}<p class="muted small">Started <Age time={agent.health.start_time} full /></p>{/if}
         {:else}<p class="muted">The agent reports no health.</p>{/if}
@@ -123,18 +127,14 @@
 
       {#if agent.custom_capabilities.includes('io.muster.supervisor.output')}<Section title="Recent output"><AgentOutput {agent} /></Section>{/if}
 
-      <Section title="Configuration"><AgentConfig {agent} {ondone} /></Section>
-
-      <AgentAssignments uid={agent.instance_uid} />
-
-      <Section title="Timeline"><Timeline uid={agent.instance_uid} /></Section>
+      <Section title="Timeline" folded><Timeline uid={agent.instance_uid} /></Section>
     </div>
 
-    <div>
+    <div class="rail">
       <Section title="Labels"><AgentLabels {agent} {ondone} /></Section>
       <Section title="Trust"><AgentTrustPanel uid={agent.instance_uid} /></Section>
-      <Section title="Identity"><KeyValues facts={identity} /></Section>
-      {#if hasPackages}<Section title="Packages"><PackageTable statuses={agent.package_statuses} /></Section>{/if}
+      <Section title="Identity" folded><KeyValues facts={identity} /></Section>
+      {#if hasPackages}<Section title="Packages" folded><PackageTable statuses={agent.package_statuses} /></Section>{/if}
     </div>
   </div>
 {/if}

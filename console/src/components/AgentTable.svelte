@@ -63,11 +63,11 @@
   {:else if id === 'health'}<StatusMark kind="health" word={healthWord(agent.healthy)} as={concernMark(agent)} detail={agent.health_status && oneLine(agent.health_status)} />
   {:else if id === 'config'}
     <StatusMark kind="config" word={configWord(agent)} detail={agent.config?.reason && oneLine(agent.config.reason)} />
-    {#if revisionText(agent)}<span class="muted small">{revisionText(agent)}</span>{/if}
+    {#if revisionText(agent)}<span class="muted small">{oneLine(revisionText(agent))}</span>{/if}
   {:else if id === 'last_seen'}<Age time={agent.last_seen} />
   {:else if id === 'connected_since'}<Age time={agent.state === 'disconnected' ? null : agent.connected_since} none="not connected" />
   {:else if id === 'labels'}
-    <span title={oneLine(labelText(agent))}>{#each Object.entries(agent.labels ?? {}) as [key, value] (key)}<span class="label"><bdi>{oneLine(`${key}=${value}`, 60)}</bdi></span>{/each}</span>
+    <span title={oneLine(labelText(agent))}>{#each Object.entries(agent.labels ?? {}) as [key, value] (key)}<span class="chip"><bdi>{oneLine(`${key}=${value}`, 60)}</bdi></span>{/each}</span>
   {:else}<bdi title={textOf(id, agent)}>{textOf(id, agent) || '–'}</bdi>{/if}
 {/snippet}
 
@@ -82,15 +82,15 @@
   .sorted { margin-left: var(--u1); }
   .agents :global(th.mark), .agents :global(td.mark) { width: 38px; padding-right: 0; }
   input { display: block; margin: 0; accent-color: var(--accent); width: 16px; height: 16px; }
-  .agents :global(th.state) { width: 128px; }
-  .agents :global(:is(th.version, th.namespace, th.os, th.revision)) { width: 10%; }
-  .agents :global(:is(th.host, th.labels, th.reason, th.id)) { width: 15%; }
+  .agents :global(th.state) { width: 120px; }
+  .agents :global(:is(th.version, th.namespace, th.os, th.revision)) { width: 8%; }
+  .agents :global(:is(th.labels, th.reason, th.id)) { width: 12%; }
+  .agents :global(th.host) { width: 18%; }
   .agents :global(th.health) { width: 104px; }
-  .agents :global(th.config) { width: 196px; }
-  .agents :global(:is(th.transport, th.last_seen, th.connected_since)) { width: 96px; }
+  .agents :global(th.config) { width: 176px; }
+  .agents :global(:is(th.transport, th.last_seen, th.connected_since)) { width: 84px; }
   .agents :global(th.address) { width: 150px; }
-  .label { display: inline-block; margin-right: var(--u1); padding: 0 5px; border: 1px solid var(--line); border-radius: 3px; background: var(--bg-sunk); font-size: var(--size-small); line-height: 18px; }
-  .agents :global(.below .label) { line-height: 16px; }
+  .chip { margin-right: var(--u1); }
   a { overflow: hidden; text-overflow: ellipsis; flex: 0 1 auto; }
   a:focus-visible { outline-offset: -2px; }
   .line { display: flex; align-items: baseline; min-width: 0; }

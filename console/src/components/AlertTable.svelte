@@ -1,6 +1,7 @@
 <!-- Alerts with their state, age and why they are not sent, if so. -->
 <script lang="ts">
   import { ruleWords, type Alert } from '../lib/alerts';
+  import { isFix } from '../lib/conditions';
   import { oneLine } from '../lib/text';
   import { span } from '../lib/time';
   import Age from './Age.svelte';
@@ -16,7 +17,7 @@
 
 {#snippet cell(id: string, alert: Alert)}
   {#if id === 'alert'}<a href={alert.path ?? '/'} data-row>{ruleWords(alert.rule)}: <bdi>{oneLine(alert.subject, 120)}</bdi></a><bdi class="detail">{oneLine(alert.summary, 400)}</bdi>
-    {#if alert.next_step && !alert.resolved_at}<code class="detail">{oneLine(alert.next_step, 300)}</code>{/if}
+    {#if isFix(alert.next_step) && !alert.resolved_at}<code class="detail">{oneLine(alert.next_step, 300)}</code>{/if}
   {:else if id === 'severity'}{alert.severity}
   {:else if id === 'since'}<Age time={alert.started_at} />
   {:else if id === 'state'}

@@ -11,7 +11,7 @@
 
   /** `items` is null until the status has been read; `failed` says that the last attempt failed. */
   const { items, failed, notices = [] }: { items: Schema['StatusItem'][] | null; failed: boolean; notices?: Schema['StatusItem'][] } = $props();
-  const FEW = 10;
+  const FEW = 5;
   const UNKNOWN = { tone: 'muted', label: 'Unknown', icon: CircleHelp };
   const LOOKS: Record<string, typeof UNKNOWN> = { critical: { tone: 'bad', label: 'Critical', icon: CircleAlert }, warning: { tone: 'warn', label: 'Warning', icon: TriangleAlert } };
   const listed = $derived(items?.filter(({ condition }) => needsAttention({ conditions: [condition] })) ?? []);
@@ -39,9 +39,10 @@
 </Section>
 
 <style>
-  li { display: grid; grid-template-columns: 18px minmax(0, 1fr) auto; gap: var(--u3); padding: var(--u2) 0; border-top: 1px solid var(--line); overflow-wrap: anywhere; }
+  li { display: grid; grid-template-columns: 18px minmax(0, 1fr) auto; gap: var(--u3); padding: 10px 0; border-top: 1px solid var(--line); overflow-wrap: anywhere; }
   li > :first-child { display: flex; padding-top: 1px; }
-  a { color: var(--text); font-weight: 500; }
+  a { color: var(--text); font-weight: 500; text-decoration-line: none; }
+  a:hover { text-decoration-line: underline; }
   .bad { color: var(--bad); }
   .warn { color: var(--warn); }
   .well { display: flex; align-items: center; gap: var(--u2); padding: var(--u2) 0; color: var(--ok); }

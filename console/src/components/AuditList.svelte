@@ -2,7 +2,7 @@
 <script lang="ts">
   import { sentenceOf, type Names } from '../lib/activity';
   import { actionWords, changed, objectHref, objectWords, type AuditItem } from '../lib/audit';
-  import { oneLine, visible } from '../lib/text';
+  import { oneLine, shortDigests, visible } from '../lib/text';
   import Age from './Age.svelte';
 
   interface Props {
@@ -31,7 +31,7 @@
       {#if unfolded === item.id}
         <ul>
           {#each changes as { field, from, to }, at (at)}
-            <li><span class="muted">{visible(field)}</span> {#if from !== null}<del><bdi>{oneLine(from, 1000)}</bdi></del>{/if}{from !== null && to !== null ? ' → ' : ''}{#if to !== null}<ins><bdi>{oneLine(to, 1000)}</bdi></ins>{/if}</li>
+            <li><span class="muted">{visible(field)}</span> {#if from !== null}<del><bdi>{oneLine(shortDigests(from), 1000)}</bdi></del>{/if}{from !== null && to !== null ? ' → ' : ''}{#if to !== null}<ins><bdi>{oneLine(shortDigests(to), 1000)}</bdi></ins>{/if}</li>
           {/each}
         </ul>
       {/if}
@@ -40,7 +40,7 @@
 </ol>
 
 <style>
-  ol > li { display: grid; grid-template-columns: 80px minmax(0, 1fr) auto; align-items: baseline; gap: 0 var(--u2); padding: 6px 0; font-size: var(--size); overflow-wrap: anywhere; }
+  ol > li { display: grid; grid-template-columns: 80px minmax(0, 1fr) auto; align-items: baseline; gap: 0 var(--u2); padding: 9px 0; font-size: var(--size); overflow-wrap: anywhere; }
   ol > li + li { border-top: 1px solid var(--line); }
   strong { font-weight: 600; }
   button { min-height: 24px; padding: 0; border: 0; background: none; color: var(--text-muted); font-size: var(--size-small); text-decoration: underline dotted; cursor: pointer; }

@@ -1,6 +1,6 @@
 <!-- The evidence for a condition, and the command that deals with it. -->
 <script lang="ts">
-  import type { Condition } from '../lib/conditions';
+  import { isFix, type Condition } from '../lib/conditions';
   import { oneLine } from '../lib/text';
   import CopyButton from './CopyButton.svelte';
 
@@ -8,7 +8,7 @@
 </script>
 
 {#if condition.detail}<bdi class="detail">{oneLine(condition.detail, 400)}</bdi>{/if}
-{#if condition.next_step}<p class="next small"><code>{oneLine(condition.next_step, 300)}</code> <CopyButton text={condition.next_step} what="the next step" /></p>{/if}
+{#if isFix(condition.next_step)}<p class="next small"><code>{oneLine(condition.next_step, 300)}</code> <CopyButton text={condition.next_step} what="the next step" /></p>{/if}
 
 <style>
   .next { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u2); overflow-wrap: anywhere; }

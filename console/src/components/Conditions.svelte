@@ -12,8 +12,7 @@
 
 {#each all ? conditions.filter(({ status }) => status !== 'true') : concerns({ conditions }) as condition, index (index)}
   <Notice tone={condition.health === 'critical' ? 'bad' : condition.health === 'warning' ? 'warn' : 'info'} title={condition.message}>
-    {#if condition.since}<p class="muted small">Began <Age time={condition.since} /></p>{/if}
     <ConditionText {condition} />
-    <ManualLink about={{ rule: condition.rule }} />
+    <p class="muted">{#if condition.since}Began <Age time={condition.since} />.{/if} <ManualLink about={{ rule: condition.rule }} /></p>
   </Notice>
 {/each}

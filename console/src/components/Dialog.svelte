@@ -35,9 +35,9 @@
 <style>
   dialog {
     width: min(520px, calc(100vw - 32px)); padding: 0; border: 1px solid var(--line); border-radius: var(--radius-panel);
-    background: var(--bg); color: var(--text);
+    background: var(--bg); box-shadow: var(--shadow-raised); color: var(--text);
   }
   dialog::backdrop { background: rgb(0 0 0 / 45%); }
-  .inside { padding: var(--u4); }
-  header { display: flex; justify-content: space-between; align-items: center; margin-bottom: var(--u2); }
+  .inside { padding: 20px; }
+  header { display: flex; justify-content: space-between; align-items: center; gap: var(--u3); margin-bottom: var(--u3); }
 </style>

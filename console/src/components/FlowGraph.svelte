@@ -10,13 +10,15 @@
     node: Snippet<[Node]>;
   }
   const { label, nodes, edges, node }: Props = $props();
-  /** Smaller text would be hard to read, so a larger graph scrolls. */
-  const LEAST_SCALE = 0.8;
+  /** A graph that would have to shrink more than this is turned. */
+  const READABLE_SCALE = 0.8;
+  /** Smaller text cannot be read at all, so a larger graph scrolls. */
+  const LEAST_SCALE = 0.45;
   const id = $props.id();
   let width = $state(0);
   const across = $derived(layOut(nodes, edges, 'LR'));
-  const laid = $derived(width === 0 || width > 900 || across.width * LEAST_SCALE <= width ? across : layOut(nodes, edges, 'TB'));
-  const scale = $derived(Math.min(1, Math.max(LEAST_SCALE, (width - 1) / laid.width)));
+  const laid = $derived(width === 0 || width > 900 || across.width * READABLE_SCALE <= width ? across : layOut(nodes, edges, 'TB'));
+  const scale = $derived(Math.min(1, Math.max(width > 900 ? READABLE_SCALE : LEAST_SCALE, (width - 1) / laid.width)));
 </script>
 
 <!-- A region that scrolls must be reachable by keyboard. -->
@@ -41,23 +43,23 @@
 </div>
 
 <style>
-  .frame { overflow-x: auto; border-radius: var(--radius); background: radial-gradient(var(--line) 1px, transparent 1px) 0 0 / 16px 16px; }
+  .frame { overflow-x: auto; border-radius: var(--radius); background: radial-gradient(var(--line-strong) 1px, transparent 1px) 0 0 / 18px 18px var(--bg-sunk); padding-block: var(--u3); }
   .size { margin: 0 auto; overflow: hidden; }
   .canvas { position: relative; transform-origin: 0 0; font-size: var(--size-small); line-height: 18px; }
   svg { display: block; }
   marker { fill: var(--line-control); }
   .edge { fill: none; stroke: var(--line-control); stroke-width: 1.5; }
-  .edge.live { stroke: var(--accent); stroke-width: 2; stroke-dasharray: 6 3; animation: flow 1s linear infinite; }
+  .edge.live { stroke: var(--accent-fill); stroke-width: 2; stroke-dasharray: 6 3; animation: flow 1s linear infinite; }
   .edge.bad { stroke: var(--bad); stroke-width: 2; }
   .edge.gone { stroke-dasharray: 2 4; }
   @keyframes flow { to { stroke-dashoffset: -9; } }
   @media (prefers-reduced-motion: reduce) {
     .edge.live { animation: none; }
   }
-  li { position: absolute; overflow: hidden; padding: 7px 10px; border: 1px solid var(--line-control); border-radius: var(--radius-panel); background: var(--bg); box-shadow: var(--shadow); }
-  li.ok { border-color: var(--ok); background: var(--ok-bg); }
-  li.warn { border-color: var(--warn); background: var(--warn-bg); }
-  li.bad { border-color: var(--bad); background: var(--bad-bg); }
+  li { position: absolute; overflow: hidden; padding: 7px 10px; border: 1px solid var(--line-strong); border-radius: 12px; background: var(--bg); box-shadow: var(--shadow); }
+  li.ok { border-color: var(--ok-fill); background: var(--ok-bg); }
+  li.warn { border-color: var(--warn-fill); background: var(--warn-bg); }
+  li.bad { border-color: var(--bad-fill); background: var(--bad-bg); }
   .label { position: absolute; translate: -50% -50%; padding: 1px var(--u2); border: 1px solid var(--line); border-radius: 10px; background: var(--bg); font-weight: 600; white-space: nowrap; }
   .label.live { border-color: transparent; background: var(--accent-bg); color: var(--accent); }
   .label.bad { border-color: transparent; background: var(--bad-bg); color: var(--bad); }

@@ -1,10 +1,11 @@
 <!-- The bar on top of every page: search, live status, theme, sign out, and the Menu button on narrow screens. -->
 <script lang="ts">
-  import { Keyboard, LogOut, Monitor, Moon, Search, Sun } from 'lucide';
+  import { BookOpen, Keyboard, LogOut, Monitor, Moon, Search, Sun } from 'lucide';
   import BrandMark from './BrandMark.svelte';
   import Icon from './Icon.svelte';
   import { clock } from '../lib/clock.svelte';
   import { live } from '../lib/live.svelte';
+  import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { theme } from '../lib/theme.svelte';
   import { span } from '../lib/time';
@@ -24,6 +25,7 @@
       {:else if live.status === 'live'}<span class="muted on" title="Updates automatically">live</span>
       {:else}<span class="muted">connecting</span>{/if}
     </span>
+    <a class="button icon" href="/manual?{new URLSearchParams({ page: router.path })}" target="_blank" aria-label="Help for this page" title="Help for this page"><Icon icon={BookOpen} /></a>
     <button type="button" class="button icon" onclick={() => theme.next()} aria-label="Theme: {theme.choice}" title="Theme: {theme.choice}"><Icon icon={THEMES[theme.choice]} /></button>
     <button type="button" class="button icon keys" onclick={onhelp} aria-label="Keyboard shortcuts" title="Keyboard shortcuts"><Icon icon={Keyboard} /></button>
     <button type="button" class="button icon" onclick={() => session.signOut()} aria-label="Sign out" title="Sign out {session.user?.name ?? ''}"><Icon icon={LogOut} /></button>
@@ -33,21 +35,21 @@
 
 <style>
   header {
-    grid-area: header; display: flex; flex-wrap: wrap; align-items: center; gap: 0 var(--u4); min-height: 52px; padding: 0 var(--u4); background: var(--bg);
-    border-bottom: 1px solid var(--line); font-size: var(--size);
+    grid-area: header; display: flex; flex-wrap: wrap; align-items: center; gap: 0 var(--u4); min-height: 52px; padding: 0 var(--u4) 0 20px;
+    font-size: var(--size);
   }
-  .brand { display: inline-flex; align-items: center; gap: var(--u2); font-weight: 600; color: var(--text); font-size: 16px; }
-  .find { gap: var(--u2); width: 320px; border-color: var(--line); background: var(--bg-sunk); color: var(--text-muted); }
+  .brand { display: inline-flex; align-items: center; gap: var(--u2); font-weight: 600; color: var(--text); font-size: 17px; letter-spacing: -0.02em; }
+  .find { gap: var(--u2); width: 320px; border-color: var(--line); box-shadow: none; color: var(--text-muted); }
   kbd { margin-left: auto; font: var(--size-small) var(--font); }
-  .icon { width: 32px; padding: 0; border-color: transparent; color: var(--text-muted); }
-  .on::before { content: ''; display: inline-block; width: 7px; height: 7px; margin-right: 6px; border-radius: 50%; background: var(--ok); }
+  .icon { width: 32px; padding: 0; border-color: transparent; background: none; box-shadow: none; color: var(--text-muted); }
+  .on::before { content: ''; display: inline-block; width: 7px; height: 7px; margin-right: 6px; border-radius: 50%; background: var(--ok-fill); }
   .brand, .brand:hover { text-decoration: none; }
   .right { display: flex; align-items: center; gap: var(--u1); margin-left: auto; min-height: 44px; }
   .live { margin-right: var(--u2); font-size: var(--size-small); }
   .lost { color: var(--bad); font-weight: 600; }
   @media (min-width: 1024px) {
     #menu-button { display: none; }
-    .brand { width: 192px; }
+    .brand { width: 172px; }
   }
   @media (max-width: 720px) {
     header { gap: 0; padding: 0 var(--u3); }

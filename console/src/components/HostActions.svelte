@@ -10,6 +10,7 @@
   import { count, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import Menu from './Menu.svelte';
   import PlanDialog from './PlanDialog.svelte';
   import DrainActions from './DrainActions.svelte';
 
@@ -48,10 +49,12 @@
   {#if !isDraining(host)}<ActButton {why} onclick={() => (asking = 'mode')}>{cordoned ? 'Uncordon' : 'Cordon'}</ActButton>{/if}
   {#if !why}
     <DrainActions {host} {ondone} />
-    <ActButton onclick={() => ((name = host.name), (asking = 'name'))}>Rename</ActButton>
     {#if host.adopting}<ActButton onclick={() => (asking = 'adopting')}>Remove unknown containers</ActButton>{/if}
     {#if host.state === 'offline'}<a class="button" href="/hosts/add?replace={encodeURIComponent(host.name)}">Replace host</a>{/if}
-    <ActButton look="danger" why={whyNotRemove(host)} onclick={() => ((force = false), (asking = 'remove'))}>Remove host</ActButton>
+    <Menu>
+      <ActButton onclick={() => ((name = host.name), (asking = 'name'))}>Rename</ActButton>
+      <ActButton look="danger" why={whyNotRemove(host)} onclick={() => ((force = false), (asking = 'remove'))}>Remove host</ActButton>
+    </Menu>
   {/if}
 </div>
 

@@ -24,9 +24,11 @@ test('a host is cordoned after its plan was shown', async () => {
   await vi.waitFor(() => expect(change).toHaveBeenCalledWith('hst_1', { mode: 'cordoned' }, '"7"'));
 });
 
-test('a host on which something runs cannot be removed, and it is said why', () => {
+test('a host on which something runs cannot be removed, and it is said why', async () => {
   session.user = { name: 'olga', role: 'operator' };
-  const button = show().getByRole('button', { name: 'Remove host' }) as HTMLButtonElement;
+  const view = show();
+  await fireEvent.click(view.getByRole('button', { name: 'More actions' }));
+  const button = view.getByRole('button', { name: 'Remove host' }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
   expect(document.getElementById(button.getAttribute('aria-describedby') ?? '')?.textContent).toContain('2 replicas are scheduled here');
 });
@@ -37,6 +39,7 @@ test('removing asks for the name', async () => {
   const go = vi.spyOn(router, 'go').mockImplementation(() => {});
   const { getByRole, getByLabelText } = show({ replicas: 0, ready: 0, state: 'offline' });
   expect(getByRole('link', { name: 'Replace host' }).getAttribute('href')).toBe('/hosts/add?replace=one');
+  await fireEvent.click(getByRole('button', { name: 'More actions' }));
   await fireEvent.click(getByRole('button', { name: 'Remove host' }));
   const button = getByRole('button', { name: 'Remove one', hidden: true }) as HTMLButtonElement;
   expect(button.disabled).toBe(true);
@@ -56,5 +59,5 @@ test('a host that adopts may be let to remove, and only after its name', async (
 test('who may not act is told who may, once', () => {
   const { getAllByText, queryByRole } = show();
   expect(getAllByText(/Requires the operator role/)).toHaveLength(1);
-  expect(queryByRole('button', { name: 'Remove host' })).toBeNull();
+  expect(queryByRole('button', { name: 'Remove host', hidden: true })).toBeNull();
 });

@@ -31,7 +31,7 @@
   {#if id === 'state'}{#each marksOf(host) as word (word)}<span class="word"><StatusMark kind="host" {word} conditions={host.conditions} /></span>{/each}
   {:else if id === 'name'}
     <a href={hostHref(host)} data-row><bdi>{oneLine(host.name, 80)}</bdi></a>
-    {#each Object.entries(host.labels) as [key, value] (key)}<span class="label"><bdi>{oneLine(`${key}=${value}`, 60)}</bdi></span>{/each}
+    {#each Object.entries(host.labels) as [key, value] (key)}<span class="chip"><bdi>{oneLine(`${key}=${value}`, 60)}</bdi></span>{/each}
   {:else if id === 'wrong'}
     {#each host.problems.slice(0, MOST) as problem, at (at)}<span class="problem"><bdi>{oneLine(problem)}</bdi></span>
     {:else}<span class="muted">no problems</span>{/each}
@@ -53,8 +53,8 @@
   .hosts :global(th.wrong) { width: 21%; }
   .hosts :global(:is(td.replicas, td.engine, td.agent)) { white-space: nowrap; }
   .hosts :global(th.heard) { width: 88px; }
-  .label { display: inline-block; margin-left: var(--u1); padding: 0 5px; border: 1px solid var(--line); border-radius: 3px; background: var(--bg-sunk); font-size: var(--size-small); line-height: 18px; }
+  .chip { margin-left: 6px; }
   @media (max-width: 640px) {
-    .label { margin-left: 0; }
+    .chip { margin-left: 0; }
   }
 </style>

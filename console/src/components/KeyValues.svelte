@@ -31,9 +31,8 @@
 
 <style>
   dl { display: grid; grid-template-columns: max-content minmax(0, 1fr); font-size: var(--size); }
-  dt, dd { padding: var(--u1) 0; border-bottom: 1px solid var(--line); min-height: 29px; }
+  dt, dd { padding: var(--u1) 0; }
   dt { color: var(--text-muted); padding-right: var(--u4); }
-  dt:last-of-type, dd:last-of-type { border-bottom: 0; }
   dd { overflow-wrap: anywhere; }
   dd.mono { line-height: 20px; }
   @media (max-width: 480px) {

@@ -12,8 +12,8 @@
 </nav>
 
 <style>
-  nav { display: flex; flex-wrap: wrap; border-bottom: 1px solid var(--line); font-size: var(--size); }
-  a { display: flex; align-items: center; min-height: var(--u8); padding: 0 var(--u3); border-bottom: 2px solid transparent; color: var(--text-muted); text-decoration: none; }
+  nav { display: flex; flex-wrap: wrap; gap: 0 20px; border-bottom: 1px solid var(--line); }
+  a { display: flex; align-items: center; min-height: 38px; margin-bottom: -1px; border-bottom: 2px solid transparent; color: var(--text-muted); text-decoration: none; }
   a:hover { color: var(--text); text-decoration: none; }
   a[aria-current] { color: var(--text); border-color: var(--accent); font-weight: 600; }
 </style>

@@ -30,7 +30,7 @@
 <Fault what="Could not load pipelines" error={watched.error} />
 {#if watched.value?.pipelines.length}
   {@const { pipelines, metrics_at } = watched.value}
-  <Section title="Pipelines" aside={[aside, metrics_at && `throughput reported ${ago(metrics_at, clock.now)}`].filter(Boolean).join(', ')}>
+  <Section title="Pipelines" picture aside={[aside, metrics_at && `throughput reported ${ago(metrics_at, clock.now)}`].filter(Boolean).join(', ')}>
     <PipelineGraph {pipelines} />
     {#if uid}<p class="small"><a href="{agentHref(uid)}?tab=samples">See the data in these pipelines</a></p>{/if}
     {#if uid && !metrics_at}<p class="muted small">To see throughput, assign <a href="/connections">connection settings</a> that send the agent's own metrics to this server.</p>{/if}

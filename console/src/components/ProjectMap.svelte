@@ -16,7 +16,7 @@
 
 {#snippet node({ kind, name, href, state, detail }: Place)}
   <p class="row muted"><Icon icon={ICONS[kind]} size={14} /> <span class="kind">{kind}</span> {#if state}<StatusMark {...state} />{/if}</p>
-  <a class="cut" {href} title={oneLine(name)}><bdi>{oneLine(name, 120)}</bdi></a>
+  <svelte:element this={href ? 'a' : 'p'} class="name cut" {href} title={oneLine(name)}><bdi>{oneLine(name, 120)}</bdi></svelte:element>
   {#if detail}<p class="cut muted">{detail}</p>{/if}
 {/snippet}
 
@@ -26,5 +26,6 @@
   .row { display: flex; align-items: center; gap: 6px; }
   .kind { flex: 1; }
   .cut { display: block; overflow: hidden; text-overflow: ellipsis; white-space: nowrap; }
-  a { color: var(--text); font-size: var(--size-body); line-height: 20px; font-weight: 600; }
+  a.name:hover { text-decoration-line: underline; }
+  .name { text-decoration-line: none; color: var(--text); font-size: var(--size-body); line-height: 20px; font-weight: 600; }
 </style>

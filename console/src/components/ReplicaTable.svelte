@@ -1,11 +1,11 @@
 <!-- The replicas of a service: where each is, how it is, and in the engine's words what is wrong with it. -->
 <script lang="ts">
-  import { hostHref } from '../lib/router.svelte';
   import { replicaName } from '../lib/service-words';
   import type { Replica } from '../lib/services';
   import { number, oneLine, visible } from '../lib/text';
   import Age from './Age.svelte';
   import CodeView from './CodeView.svelte';
+  import HostLink from './HostLink.svelte';
   import StatusMark from './StatusMark.svelte';
   import Table from './Table.svelte';
 
@@ -25,7 +25,7 @@
     <StatusMark kind="replica" word={one.state} />
     {#if PHASES[one.phase] && one.phase !== one.state}<span class="muted small">{PHASES[one.phase]}</span>{/if}
     {#if why(one)}<span class="why small"><bdi>{visible(why(one) ?? '')}</bdi></span>{/if}
-  {:else if id === 'host'}<a href={hostHref({ name: one.host })}><bdi>{oneLine(one.host, 60)}</bdi></a>{#if !one.host_online}<span class="away" title="Last known state"><StatusMark kind="host" word="offline" /></span>{/if}
+  {:else if id === 'host'}<HostLink name={one.host} />{#if !one.host_online}<span class="away" title="Last known state"><StatusMark kind="host" word="offline" /></span>{/if}
   {:else if id === 'release'}{number(one.release)}
   {:else if id === 'restarts'}{number(one.restarts)}
   {:else if id === 'started'}<Age time={one.started_at} none="not yet" />

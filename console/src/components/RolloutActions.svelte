@@ -12,6 +12,8 @@
   import { count, number, oneLine } from '../lib/text';
   import ActButton from './ActButton.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import Menu from './Menu.svelte';
+  import Notice from './Notice.svelte';
   import PlanDialog from './PlanDialog.svelte';
   import GateCoverage from './GateCoverage.svelte';
   import Impact from './Impact.svelte';
@@ -43,6 +45,7 @@
   /** Sent even if unchanged, because a batch size alone would replace the stored stages. */
   const stages = $derived(asking === 'roll' ? (strategy?.stages ?? assignment.strategy?.stages) : undefined);
   const pace = $derived(stages?.length ? `in stages of ${stages.join(', ')} %` : batchWords(assignment.progress.eligible, percent));
+  const widened = $derived(change.selector.trim() === '' && assignment.selector !== '');
   const awaited = $derived(assignment.stage?.phase === 'awaiting approval');
 
   const role = $derived(session.whyNot('operator'));
@@ -116,12 +119,17 @@
     {#if moving}<button type="button" class="button" onclick={() => ask('abort')}>Abort</button>{/if}
     {#if assignment.state !== 'clearing'}
       {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former)}>Roll back to {named(former)}</button>{/if}
-      {#if !moving || assignment.state === 'paused'}<ActButton why={others.length === 0 ? `${assignment.config} has no other revision.` : null} onclick={() => ask('roll')}>Roll out another revision</ActButton>{/if}
-      <!-- Neither stands alone in a line. -->
-      <span class="pair"><button type="button" class="button plain" onclick={() => ask('change')}>Edit</button><button type="button" class="button plain" onclick={() => ask('delete')}>Delete</button></span>
+      {#if assignment.state === 'done' || assignment.state === 'aborted'}{@render another()}{/if}
+      <Menu>
+        {#if ['paused', 'rolling back', 'rolled back'].includes(assignment.state)}{@render another()}{/if}
+        <button type="button" class="button" onclick={() => ask('change')}>Edit</button>
+        <button type="button" class="button danger" onclick={() => ask('delete')}>Delete</button>
+      </Menu>
     {/if}
   {/if}
 </div>
+
+{#snippet another()}<ActButton why={others.length === 0 ? `${assignment.config} has no other revision.` : null} onclick={() => ask('roll')}>Roll out another revision</ActButton>{/snippet}
 
 {#snippet batches()}
   <label>Batch size (% of agents) <span class="line"><input class="field number" type="number" min="1" max="100" bind:value={percent} /> <span class="muted">{badPercent ?? pace}</span></span></label>
@@ -159,8 +167,9 @@
     <p class="muted">All revisions stay in the history, so you can revert this.</p>
   </ConfirmDialog>
 {:else if asking === 'change'}
-  <ConfirmDialog title="Edit assignment" action="Save assignment" why={formProblem(form)} command={setCommand(assignment.id, change, strategy)} act={save} onclose={close}>
+  <ConfirmDialog title="Edit assignment" action={widened ? 'Assign to every agent' : 'Save assignment'} danger={widened} why={formProblem(form)} command={setCommand(assignment.id, change, strategy)} act={save} onclose={close}>
     <SelectorInput label="Agent selector" value={change.selector} oninput={(selector) => (change.selector = selector)} />
+    {#if widened}<Notice tone="warn" title="An empty selector matches every agent." />{/if}
     <label>Priority <input class="field number" type="number" step="1" bind:value={change.priority} /></label>
     <label>Batch size of the next rollout (%) <input class="field number" type="number" min="1" max="100" bind:value={change.percent} /></label>
     <StrategyFields bind:form />
@@ -178,7 +187,6 @@
   label { display: grid; gap: var(--u1); }
   .line { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u2); }
   .number { width: 96px; }
-  .pair { display: inline-flex; gap: var(--u2); }
   .check { grid-template-columns: 20px minmax(0, 1fr); align-items: start; }
   .check input { margin: 3px 0 0; accent-color: var(--accent); }
 </style>

@@ -6,7 +6,6 @@
   import type { Series } from '../lib/usage';
   import { Watched } from '../lib/watched.svelte';
   import Fault from './Fault.svelte';
-  import Section from './Section.svelte';
   import TimeChart from './TimeChart.svelte';
 
   type Metric = 'released' | 'healthy' | 'failed' | 'reverted' | 'updated_sent_per_second' | 'others_sent_per_second';
@@ -28,14 +27,12 @@
 
 <Fault what="Could not load the timeline" error={watched.error} />
 {#if points.length > 1}
-  <Section title="Timeline">
-    <div class="charts">
-      <TimeChart title="Agents" lines={AGENTS} counts series={series('released', 'healthy', 'failed', 'reverted')} {range} format={compact} />
-      {#if points.some((point) => point.updated_sent_per_second !== null)}
-        <TimeChart title="Items sent/s per agent" lines={DELIVERY} series={series('updated_sent_per_second', 'others_sent_per_second')} {range} format={compact} />
-      {/if}
-    </div>
-  </Section>
+  <section class="charts" aria-label="Timeline">
+    <TimeChart title="Agents" lines={AGENTS} counts series={series('released', 'healthy', 'failed', 'reverted')} {range} format={compact} />
+    {#if points.some((point) => point.updated_sent_per_second !== null)}
+      <TimeChart title="Items sent/s per agent" lines={DELIVERY} series={series('updated_sent_per_second', 'others_sent_per_second')} {range} format={compact} />
+    {/if}
+  </section>
 {/if}
 
 <style>

@@ -1,27 +1,45 @@
-<!-- A titled part of a page, with an optional line of facts beside the title. -->
+<!-- A titled part of a page. It is flat, unless it holds the page's one picture. -->
 <script lang="ts">
-  import type { Snippet } from 'svelte';
+  import { untrack, type Snippet } from 'svelte';
 
   interface Props {
     title: string;
     aside?: string | null;
+    /** Frames it as the page's picture. */
+    picture?: boolean;
+    /** Makes it a disclosure that starts closed, or open if false. */
+    folded?: boolean;
     children: Snippet;
   }
-  const { title, aside = null, children }: Props = $props();
+  const { title, aside = null, picture = false, folded, children }: Props = $props();
   const id = $props.id();
+  // A live update must not close what somebody is reading.
+  let open = $state(untrack(() => !folded));
 </script>
 
-<section class="panel" aria-labelledby={id}>
+{#snippet heading()}
   <h2 {id}>{title}</h2>
   {#if aside}<span class="muted small">{aside}</span>{/if}
-  <div class="body">{@render children()}</div>
+{/snippet}
+
+<section class="section" class:panel={picture} aria-labelledby={id}>
+  {#if folded === undefined}
+    {@render heading()}
+    <div class="body">{@render children()}</div>
+  {:else}
+    <details bind:open><summary>{@render heading()}</summary><div class="body">{@render children()}</div></details>
+  {/if}
 </section>
 
 <style>
-  section { min-width: 0; padding: var(--u3) var(--u4) var(--u4); }
+  section { min-width: 0; }
+  .panel { position: relative; padding: var(--u4) 20px 20px; }
   h2 { display: inline-block; margin-right: var(--u2); }
-  .body { margin-top: var(--u2); }
+  .body { margin-top: var(--u3); }
+  section:has(> details) { padding-top: var(--u3); border-top: 1px solid var(--line); }
+  section:has(> details:not([open])):not(:last-child) { margin-bottom: calc(-1 * var(--u3)); }
+  summary h2 { font-size: var(--size-body); font-weight: 500; }
   @media (max-width: 640px) {
-    section { padding: var(--u2); }
+    .panel { padding: var(--u3) var(--u2); }
   }
 </style>

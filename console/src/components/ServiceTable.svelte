@@ -1,10 +1,11 @@
 <!-- The services of a project, one a row: how each is, what it runs and where, and what was deployed last. -->
 <script lang="ts">
-  import { deploymentHref, hostHref, serviceHref } from '../lib/router.svelte';
+  import { deploymentHref, serviceHref } from '../lib/router.svelte';
   import { hostsOf } from '../lib/service-words';
   import type { Deployment, Service } from '../lib/services';
   import { number, oneLine, shortDigests } from '../lib/text';
   import Age from './Age.svelte';
+  import HostLink from './HostLink.svelte';
   import StatusMark from './StatusMark.svelte';
   import Table from './Table.svelte';
 
@@ -35,7 +36,7 @@
   {:else if id === 'release'}{service.release ?? '–'}
   {:else if id === 'ports'}{#each service.ports as port (port)}<span class="one">{oneLine(port, 60)}</span>{:else}<span class="muted">none</span>{/each}
   {:else if id === 'hosts'}
-    {#each hostsOf(service) as host (host.name)}<span class="one"><a href={hostHref(host)}><bdi>{oneLine(host.name, 60)}</bdi></a>{#if !host.online}{' '}<StatusMark kind="host" word="offline" />{/if}</span>{:else}<span class="muted">none</span>{/each}
+    {#each hostsOf(service) as host (host.name)}<span class="one"><HostLink name={host.name} />{#if !host.online}{' '}<StatusMark kind="host" word="offline" />{/if}</span>{:else}<span class="muted">none</span>{/each}
   {:else}
     {@const last = lastOf(service.name)}
     {#if last}<a href={deploymentHref(last.id)}>{last.id}</a> <span class="muted">{last.state}</span>, <Age time={last.created_at} />{:else}<span class="muted">none</span>{/if}

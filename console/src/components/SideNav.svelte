@@ -28,15 +28,14 @@
 </nav>
 
 <style>
-  nav { grid-area: nav; background: var(--bg); border-right: 1px solid var(--line); }
-  .groups { position: sticky; top: 0; display: grid; gap: var(--u4) var(--u2); max-height: 100dvh; overflow-y: auto; padding: var(--u3) var(--u2); }
-  p { padding: 0 var(--u2) var(--u1); color: var(--text-muted); font-size: 11px; font-weight: 600; letter-spacing: 0.04em; text-transform: uppercase; }
-  a { display: flex; align-items: center; gap: 10px; min-height: 36px; padding: 0 var(--u2); border-radius: var(--radius); color: var(--text); text-decoration: none; }
+  nav { grid-area: nav; }
+  .groups { position: sticky; top: 0; display: grid; gap: var(--u4) var(--u2); max-height: 100dvh; overflow-y: auto; padding: var(--u1) var(--u3) var(--u3); }
+  p { padding: 0 var(--u2) var(--u1); color: var(--text-muted); font-size: var(--size-small); font-weight: 500; }
+  a { display: flex; align-items: center; gap: 10px; min-height: 34px; padding: 0 var(--u2); border-radius: var(--radius); color: var(--text); font-weight: 450; text-decoration: none; }
   a:not([aria-current]) :global(svg) { color: var(--text-muted); }
-  a:hover { background: var(--bg-hover); text-decoration: none; }
-  a[aria-current] { background: var(--accent-bg); color: var(--accent); font-weight: 600; }
+  a:hover { background: var(--line); text-decoration: none; }
+  a[aria-current] { background: var(--bg); box-shadow: 0 0 0 1px var(--line), var(--shadow); color: var(--accent); font-weight: 600; }
   @media (max-width: 1023px) {
-    nav { border-right: 0; border-bottom: 1px solid var(--line); }
     nav:not(.open) { display: none; }
     .groups { position: static; grid-template-columns: repeat(auto-fill, minmax(152px, 1fr)); max-height: none; }
     a { min-height: 40px; }

@@ -22,33 +22,34 @@
   });
 </script>
 
-<div class="stage">
+<div class="stage" class:large={!small}>
   <svg viewBox="0 0 1000 10" preserveAspectRatio="none" role="img" aria-label={progressWords(assignment)}>
     <rect width="1000" height="10" class="ground" />
     {#each placed as { word, from, amount } (word)}
       <rect x={(from / total) * 1000} width={(amount / total) * 1000} height="10" class={word.replace(' ', '-')} />
     {/each}
-    {#each borders as border (border)}<rect x={(border / total) * 1000 - 0.75} width="1.5" height="10" class="border" />{/each}
+    {#each borders as border (border)}<rect x={(border / total) * 1000 - 2} width="4" height="10" class="border" />{/each}
   </svg>
   {#if !small}
     <ul>
       {#if batchPlace(assignment)}<li class="muted">{batchPlace(assignment)}</li>{/if}
-      {#each parts as { word, kind, amount } (word)}<li><span class="amount">{number(amount)}</span> <StatusMark {kind} {word} /></li>{/each}
+      {#each parts as { word, kind, amount } (word)}<li><span class="figure">{number(amount)}</span> <StatusMark {kind} {word} /></li>{/each}
     </ul>
   {/if}
 </div>
 
 <style>
   .stage { min-width: 0; }
-  svg { display: block; width: 100%; height: 10px; border-radius: 2px; }
+  svg { display: block; width: 100%; height: 6px; border-radius: 3px; }
+  .large > svg { height: 28px; border-radius: var(--radius); }
   .ground { fill: var(--line); }
-  .in-sync { fill: var(--ok); }
-  .applying { fill: var(--accent); }
-  .failed { fill: var(--bad); }
-  .offline { fill: var(--idle); }
+  .in-sync { fill: var(--ok-fill); }
+  .applying { fill: var(--accent-fill); }
+  .failed { fill: var(--bad-fill); }
+  .offline { fill: var(--idle-fill); }
   .waiting { fill: var(--line); }
   .border { fill: var(--bg); }
-  ul { display: flex; flex-wrap: wrap; gap: var(--u1) var(--u4); padding-top: var(--u2); font-size: var(--size); }
-  li { display: inline-flex; gap: 6px; }
-  .amount { font-weight: 600; }
+  ul { display: flex; flex-wrap: wrap; gap: var(--u1) var(--u8); padding-top: var(--u3); font-size: var(--size); }
+  li { display: grid; }
+  li.muted { order: 1; margin-left: auto; }
 </style>

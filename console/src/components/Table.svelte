@@ -31,7 +31,7 @@
   const labelOf = (column: Column): string => column.label ?? column.head;
 </script>
 
-<div class="table panel" bind:clientWidth={width}>
+<div class="table" bind:clientWidth={width}>
   <table class="list" class:dense class:folds={parts.folded.length > 0}>
     <caption class="visually-hidden">{caption}</caption>
     <thead>
@@ -55,7 +55,7 @@
           </tr>
         {/if}
       {:else}
-        {#if none}<tr><td colspan={parts.shown.length} class="muted">{none}</td></tr>{/if}
+        {#if none}<tr><td colspan={parts.shown.length} class="none muted">{none}</td></tr>{/if}
       {/each}
     </tbody>
   </table>
@@ -63,10 +63,13 @@
 
 <style>
   .table { min-width: 0; }
-  /* A table is a panel of its own unless it is inside one. */
-  :global(:is(.panel, dialog)) .table { border: 0; background: none; box-shadow: none; }
-  @media (min-width: 641px) {
-    .table:not(:global(:is(.panel, dialog) *)) :is(th, td):first-child { padding-left: var(--u3); }
+  /* A page's main table has a band as its head, and room for its empty state. */
+  .table:not(:global(:is(.section, .panel, dialog) *)) {
+    th { border-bottom: 0; background: var(--bg-sunk); }
+    th:first-child { border-radius: var(--radius) 0 0 var(--radius); }
+    th:last-child { border-radius: 0 var(--radius) var(--radius) 0; }
+    :is(th, td):first-child { padding-left: var(--u2); }
+    .none { padding-block: 56px; font-size: var(--size-body); text-align: center; }
   }
   /* Both lines are one row to the eye. */
   .list .above td { border-bottom: 0; padding-bottom: 0; }
@@ -74,7 +77,7 @@
   /* Controls are higher than a line of text. */
   .list .above:has(:global(:is(.button, select))) td { padding-bottom: 6px; }
   .list .below .item :global(.button) { margin-block: 2px; }
-  tr.above:hover + .below, .above:has(+ .below:hover) { background: var(--bg-hover); }
+  tr.above:hover + .below, .above:has(+ .below:hover) { background: var(--bg-sunk); }
   .list tr.above:focus-within + .below, .list tr.above:has(+ .below:focus-within) { background: var(--accent-bg); }
   .list tr:has(:global(:is(.button, select))) td { vertical-align: middle; }
   .items { display: flex; flex-wrap: wrap; gap: 0 var(--u3); color: var(--text-muted); font-size: var(--size-small); line-height: 18px; }

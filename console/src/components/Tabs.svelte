@@ -45,9 +45,9 @@
 <div role="tabpanel" id="{base}-panel" aria-labelledby="{base}-{current}">{@render panel(current)}</div>
 
 <style>
-  .tabs { display: flex; flex-wrap: wrap; border-bottom: 1px solid var(--line); margin-bottom: var(--u3); }
+  .tabs { display: flex; flex-wrap: wrap; gap: 0 20px; border-bottom: 1px solid var(--line); margin-bottom: var(--u3); }
   button {
-    height: var(--u8); padding: 0 var(--u3); border: 0; border-bottom: 2px solid transparent; background: none;
+    height: 38px; margin-bottom: -1px; padding: 0; border: 0; border-bottom: 2px solid transparent; background: none;
     color: var(--text-muted); cursor: pointer;
   }
   button:hover { color: var(--text); }

@@ -1,12 +1,13 @@
 <!-- The history of builds or job runs, newest first, one page at a time. The filter is in the URL. -->
 <script lang="ts">
   import { clock } from '../lib/clock.svelte';
-  import { hostHref, router } from '../lib/router.svelte';
+  import { router } from '../lib/router.svelte';
   import { duration, KIND_NAMES, taskName, taskPath, tasks, type Task } from '../lib/tasks';
   import { oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
   import Age from './Age.svelte';
   import Fault from './Fault.svelte';
+  import HostLink from './HostLink.svelte';
   import StatusMark from './StatusMark.svelte';
   import Table from './Table.svelte';
 
@@ -31,7 +32,7 @@
     {#if task.error || task.exit_code}<bdi class="detail">{oneLine(task.error ?? `exit code ${task.exit_code}`, 160)}</bdi>{/if}
   {:else if id === 'created'}<Age time={task.created_at} /> <span class="muted">by {oneLine(task.created_by, 60)}</span>
   {:else if id === 'duration'}{duration(task, clock.now) ?? '–'}
-  {:else if task.host}<a href={hostHref({ name: task.host })}>{task.host}</a>{:else}–{/if}
+  {:else if task.host}<HostLink name={task.host} />{:else}–{/if}
 {/snippet}
 
 <Fault what="Could not load the history" error={watched.error} />

@@ -70,14 +70,17 @@
     {title}
     {#each lines as { label, tone }, index (label)}
       <span class="line"><svg class={tone} width="20" height="8" aria-hidden="true"><path d="M0 4h20" stroke-dasharray={DASHES[index]?.join(' ')} /></svg> {label} <strong>{values[index]}</strong></span>
-    {:else}<strong>{values[0]}</strong>{/each}
+    {:else}<strong class="latest">{values[0]}</strong>{/each}
     {#if hovered !== null}<span class="muted">at {time(series[0][hovered] ?? 0)}</span>{/if}
   </figcaption>
   <div bind:this={element} bind:clientWidth={width} role="img" aria-label="{title} over time, peak {format(peak)}"></div>
 </figure>
 
 <style>
-  div { height: 130px; overflow: hidden; color: var(--text-muted); accent-color: var(--accent); border-color: var(--line); outline-color: var(--accent-bg); }
+  div { height: 130px; overflow: hidden; color: var(--text-muted); accent-color: var(--accent-fill); border-color: var(--line); outline-color: var(--accent-bg); }
+  figcaption { padding-bottom: var(--u1); color: var(--text-muted); }
+  strong { color: var(--text); font-weight: 600; }
+  .latest { margin-left: var(--u1); font-size: var(--size-lead); }
   .line { display: inline-block; margin-left: var(--u3); }
   svg { stroke: currentColor; stroke-width: 2; }
   .accent { color: var(--accent); }

@@ -1,5 +1,6 @@
 <!-- CPU, memory, request and error charts for the host or service at an API path. -->
 <script lang="ts">
+  import type { Snippet } from 'svelte';
   import { api } from '../lib/api';
   import { bytes, compact as format } from '../lib/text';
   import { seriesOf, type Usage } from '../lib/usage';
@@ -8,7 +9,8 @@
   import Section from './Section.svelte';
   import TimeChart from './TimeChart.svelte';
 
-  const { path }: { path: string } = $props();
+  /** `children` stand above the charts. */
+  const { path, children }: { path: string; children?: Snippet } = $props();
   const RANGES = { '15 minutes': 900, '1 hour': 3600, '6 hours': 21_600 };
   const CHARTS = [
     { metric: 'cpu', title: 'CPU cores', format },
@@ -21,11 +23,12 @@
   let seconds = $state(3600);
 </script>
 
-<Section title="Metrics">
+<Section title="Metrics" picture>
+  {#if children}{@render children()}{/if}
   <Fault what="Could not load metrics" error={watched.error} />
   {#if watched.value?.usage.points.length}
     {@const { usage, now } = watched.value}
-    <label class="small">Time range
+    <label><span class="visually-hidden">Time range</span>
       <select class="field" bind:value={seconds}>{#each Object.entries(RANGES) as [label, value] (value)}<option {value}>{label}</option>{/each}</select>
     </label>
     <div class="charts">
@@ -35,5 +38,6 @@
 </Section>
 
 <style>
-  .charts { display: grid; grid-template-columns: repeat(auto-fit, minmax(240px, 1fr)); gap: var(--u3); padding-top: var(--u2); }
+  .charts { display: grid; grid-template-columns: repeat(auto-fit, minmax(210px, 1fr)); gap: var(--u3); }
+  label { position: absolute; top: var(--u2); right: var(--u2); }
 </style>

@@ -26,15 +26,15 @@
   .use { display: grid; grid-template-columns: 72px max-content minmax(0, 1fr); align-items: center; gap: 0 var(--u2); }
   .small { grid-template-columns: minmax(16px, 56px) max-content minmax(0, 1fr); }
   .small .room { grid-column: 1 / -1; font-size: var(--size-small); line-height: 16px; white-space: nowrap; }
-  svg { display: block; width: 100%; height: 8px; border-radius: 2px; }
+  svg { display: block; width: 100%; height: 6px; border-radius: 3px; }
   .ground { fill: var(--line); }
-  .used { fill: var(--accent); }
-  .full { fill: var(--warn); }
-  .disk:not(.old) .full { fill: var(--bad); }
+  .used { fill: var(--accent-fill); }
+  .full { fill: var(--warn-fill); }
+  .disk:not(.old) .full { fill: var(--bad-fill); }
   @media (max-width: 480px) {
     .use:not(.small) { grid-template-columns: 40px max-content minmax(0, 1fr); }
   }
   .old { color: var(--text-muted); }
-  .old .used, .old .full { fill: var(--idle); }
+  .old .used, .old .full { fill: var(--idle-fill); }
   .amount { min-width: 36px; text-align: right; white-space: nowrap; }
 </style>

@@ -18,9 +18,9 @@ export interface Column {
 export const COLUMNS: Column[] = [
   { id: 'state', head: 'State', sort: 'state', least: 112, text: (agent) => agent.state },
   { id: 'name', head: 'Name', sort: 'name', least: 112, text: (agent) => agent.name ?? '' },
-  { id: 'version', head: 'Version', sort: null, least: 96, fold: 6, label: '', text: (agent) => agent.version ?? '' },
-  { id: 'host', head: 'Host', sort: null, least: 200, fold: 5, label: '', text: (agent) => agent.host ?? '' },
-  { id: 'labels', head: 'Labels', sort: null, least: 180, fold: 7, label: '', text: labelText },
+  { id: 'version', head: 'Version', sort: null, least: 72, fold: 6, label: '', text: (agent) => agent.version ?? '' },
+  { id: 'host', head: 'Host', sort: null, least: 176, fold: 5, label: '', text: (agent) => agent.host ?? '' },
+  { id: 'labels', head: 'Labels', sort: null, least: 120, fold: 7, label: '', text: labelText },
   { id: 'health', head: 'Health', sort: 'health', least: 104, fold: 3, label: '', text: (agent) => concernMark(agent)?.word ?? healthWord(agent.healthy) },
   { id: 'config', head: 'Config', sort: null, least: 176, fold: 4, label: '', text: configWord },
   { id: 'revision', head: 'Revision', sort: null, least: 120, fold: 8, text: revisionText },
@@ -49,8 +49,10 @@ export function labelText(agent: Pick<AgentSummary, 'labels'>): string {
   return Object.entries(agent.labels ?? {}).map(([key, value]) => `${key}=${value}`).join(', ');
 }
 
-/** "web 3", and whether the agent is pinned to it. */
+/** "web 3", and whether the agent is pinned to it. After a layer's failure, that layer. */
 export function revisionText(agent: Pick<AgentSummary, 'config'>): string {
-  const { config, revision, override } = agent.config ?? {};
+  const { config, revision, override, state, reason } = agent.config ?? {};
+  const layer = state === 'failed' && /^(layer [^:]+): /.exec(reason ?? '')?.[1];
+  if (layer) return layer;
   return config && revision ? `${config} ${revision}${override ? ', pinned' : ''}` : '';
 }

@@ -31,3 +31,10 @@ test('every action of the filter is told in words', () => {
   expect(['assignment.create', 'session.begin', 'label.change', 'config.revise'].map(actionSentence)).toEqual(['created assignment', 'signed in', 'changed the labels of agent', 'saved a revision of configuration']);
   expect(ACTIONS.filter((action) => actionWords(action) === action)).toEqual([]);
 });
+
+test('durations are in seconds, and nested values are not JSON', () => {
+  expect(changed(null, { timeout_ms: 90_000, route: { scope: { projects: ['shop'] } } })).toEqual([
+    { field: 'timeout', from: null, to: '90 s' },
+    { field: 'route', from: null, to: 'scope: (projects: (shop))' },
+  ]);
+});

@@ -118,6 +118,7 @@ export function objectWords(object: string): string {
 function text(field: string, value: unknown): string | null {
   if (value === undefined || value === null) return null;
   if (field.endsWith('_at') && typeof value === 'number' && value > 0) return absolute(new Date(value).toISOString());
+  if (field.endsWith('_ms') && typeof value === 'number') return `${value / 1000} s`;
   if (typeof value === 'boolean') return value ? 'yes' : 'no';
   if (field.endsWith('percent')) return `${JSON.stringify(value)} %`;
   if (typeof value === 'string') return value || null;
@@ -127,7 +128,7 @@ function text(field: string, value: unknown): string | null {
 }
 
 /** "batch percent" is a batch. */
-const fieldWords = (field: string): string => field.replace(/_(?:percent|at)$/, '').replaceAll('_', ' ');
+const fieldWords = (field: string): string => field.replace(/_(?:percent|at|ms)$/, '').replaceAll('_', ' ');
 
 /** What an entry changed, field by field; a value that stayed is left out. */
 export function changed(before: unknown, after: unknown): { field: string; from: string | null; to: string | null }[] {

@@ -13,7 +13,8 @@ import { count } from './text';
 export interface Place extends FlowNode {
   kind: 'domain' | 'service' | 'volume' | 'host';
   name: string;
-  href: string;
+  /** None for a host outside the user's scope. */
+  href?: string;
   state?: { kind: MarkKind; word: string; as?: Mark | null };
   detail?: string;
 }
@@ -23,13 +24,13 @@ export function mapOf({ name: project, services, volumes }: Project, domains: Do
   const edges: FlowEdge[] = [];
   function add(place: Omit<Place, keyof FlowNode>, key = `${place.kind} ${place.name}`): string {
     const tone = place.state && (place.state.as ?? markOf(place.state.kind, place.state.word)).tone;
-    if (!nodes.has(key)) nodes.set(key, { ...place, key, width: place.kind === 'domain' ? 190 : 176, height: place.detail ? 72 : 54, tone: tone === 'bad' || tone === 'warn' ? tone : undefined });
+    if (!nodes.has(key)) nodes.set(key, { ...place, key, width: 200, height: place.detail ? 72 : 54, tone: tone === 'bad' || tone === 'warn' ? tone : undefined });
     return key;
   }
   function addHost(name: string): string {
     const host = hosts.find((one) => one.name === name);
     const detail = host?.state === 'online' && host.problems.length > 0 ? count(problemsOf(host).length, 'problem') : undefined;
-    return add({ kind: 'host', name, href: hostHref(host ?? { name }), state: host && { kind: 'host', word: host.state, as: qualified(markOf('host', host.state), host.conditions) }, detail });
+    return add({ kind: 'host', name, href: host && hostHref(host), state: host && { kind: 'host', word: host.state, as: qualified(markOf('host', host.state), host.conditions) }, detail });
   }
   for (const service of services) {
     const { name, state, ready, wanted } = service;

@@ -7,8 +7,8 @@ import { assignmentMark, assignmentSentence, assignmentsSentence, batchPlace, ba
 const progress = (over = {}) => ({ ...assignment().progress, ...over });
 
 test('a rollout says who has it and what became of the others', () => {
-  expect(assignmentSentence(assignment())).toBe('web revision 3 is being rolled out. 12 of 38 agents applied, 3 applying, 1 failed, 22 waiting.');
-  expect(assignmentSentence(assignment({ state: 'paused' }))).toMatch(/^The rollout of web revision 3 is paused\. /);
+  expect(assignmentSentence(assignment())).toBe('In progress. 12 of 38 agents applied, 3 applying, 1 failed, 22 waiting.');
+  expect(assignmentSentence(assignment({ state: 'paused' }))).toMatch(/^Paused\. /);
   const one = progress({ matched: 1, eligible: 1, applied: 1, applying: 0, failed: 0, waiting: 0 });
   expect(assignmentSentence(assignment({ state: 'done', progress: one }))).toBe('web revision 3 is assigned. 1 of 1 agent applied.');
   expect(progressWords(assignment({ progress: progress({ eligible: 0 }) }))).toBe('No eligible agents.');

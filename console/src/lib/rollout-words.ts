@@ -96,10 +96,10 @@ export function revisionLabel({ revision, version }: Pick<Assignment, 'revision'
 export function assignmentSentence(one: Assignment): string {
   const what = `${one.config} ${revisionLabel(one)}`;
   const words = {
-    rolling: `${what} is being rolled out`,
-    paused: `The rollout of ${what} is paused`,
+    rolling: 'In progress',
+    paused: 'Paused',
     done: `${what} is assigned`,
-    aborted: `The rollout of ${what} was aborted`,
+    aborted: 'Aborted',
     clearing: `${one.config} is being cleared`,
     'rolling back': `${what} is being rolled back`,
     'rolled back': `${what} was rolled back`,

@@ -37,16 +37,16 @@ export function listSentence(query: AgentQuery, matching: number | null, counts:
   return `${number(matching)} of ${count(Math.max(counts.total, matching), 'agent')} ${match}.`;
 }
 
-/** "Connected for 3 h and healthy, last heard from 4 s ago." */
+/** "Connected for 3 h; it is healthy." */
 export function agentSentence(agent: AgentDetail, now: number): string {
-  const heard = agent.last_seen ? ago(agent.last_seen, now) : null;
+  const heard = agent.last_seen && agent.state !== 'connected' ? ago(agent.last_seen, now) : null;
   const tail = heard === 'now' ? ', last seen just now.' : heard ? `, last seen ${heard}.` : '.';
   // `healthy` is null while the agent is disconnected; its last report remains in `health`.
   const health = healthWord(agent.healthy ?? agent.health?.healthy ?? null);
   const reported = health === 'unknown' ? 'reports no health' : `${agent.state === 'connected' ? 'is' : 'was last'} ${health}`;
   const told = health === 'healthy' && agent.state === 'connected' && needsAttention(agent) ? 'needs attention' : reported;
-  const since = agent.state !== 'disconnected' && agent.connected_since ? Date.parse(agent.connected_since) : NaN;
-  const state = capital(agent.state) + (Number.isNaN(since) ? '' : ` (on this connection for ${span(now - since)})`);
+  const since = agent.state === 'connected' && agent.connected_since ? Date.parse(agent.connected_since) : NaN;
+  const state = capital(agent.state) + (Number.isNaN(since) ? '' : ` for ${span(now - since)}`);
   return `${state}; it ${told}${tail}${standing(agent)}`;
 }
 

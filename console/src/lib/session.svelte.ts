@@ -1,6 +1,7 @@
 // Who is signed in. The cookie itself is out of reach of script; this holds what the server says about it.
 import { api, ApiError, type Role, type Session } from './api';
 import { live } from './live.svelte';
+import { redeemLoginLink } from './login-link';
 import type { Schema } from './openapi';
 
 const ROLES: Role[] = ['viewer', 'operator', 'admin'];
@@ -11,6 +12,8 @@ class SessionState {
   user = $state<Session['user'] | null>(null);
   /** Where the user's role applies; null is everywhere. */
   scope = $state.raw<Schema['Scope'] | null>(null);
+  /** For a user with a scope, the names of the hosts in it. */
+  hosts = $state.raw<string[]>([]);
   /** Null until the server has answered. */
   methods = $state.raw<Schema['SignInMethods'] | null>(null);
   /** Why the sign-in page is shown to somebody who was in. */
@@ -30,11 +33,17 @@ class SessionState {
     return `Requires the ${needs} role; your role is ${mine}.`;
   }
 
+  seesHost(name: string): boolean {
+    return this.scope === null || this.hosts.includes(name);
+  }
+
   async ask(): Promise<void> {
+    let note = '';
     try {
+      note = await redeemLoginLink();
       await this.#in(await api.session());
     } catch (error) {
-      if (error instanceof ApiError && (error.status === 401 || error.status === 403)) this.#out('');
+      if (error instanceof ApiError && (error.status === 401 || error.status === 403)) this.#out(note);
       else this.phase = 'unreachable';
     }
   }
@@ -59,6 +68,7 @@ class SessionState {
   #out(note: string): void {
     live.stop();
     this.user = null;
+    this.hosts = [];
     this.note = note;
     this.phase = 'out';
     // Without an answer, the password form is shown.

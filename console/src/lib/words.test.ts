@@ -42,7 +42,7 @@ test('the sentence about configurations begins with what is as it should be', ()
 });
 
 test("an agent's sentence says state, health and age apart", () => {
-  expect(agentSentence(detail(), NOW)).toBe('Connected (on this connection for 1 h); it is healthy, last seen 4 s ago.');
+  expect(agentSentence(detail(), NOW)).toBe('Connected for 1 h; it is healthy.');
   expect(agentSentence(detail({ state: 'disconnected', healthy: null, health: { healthy: false, status: '', last_error: '', start_time: null, status_time: null, attributes: [], components: {} } }), NOW)).toBe('Disconnected; it was last unhealthy, last seen 4 s ago.');
   expect(agentSentence(detail({ healthy: null, last_seen: null, connected_since: null }), NOW)).toBe('Connected; it reports no health.');
   const standing = { ...detail().config!, config: 'web', revision: 3 };

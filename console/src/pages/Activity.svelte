@@ -52,10 +52,14 @@
 <svelte:head><title>Activity · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <PageTitle title="Activity" summary={sentence} />
-    <p class="muted">The audit log records every change, but never secrets or configuration contents.</p>
-  </header>
+  <PageTitle title="Activity" summary={sentence}>
+    {#if session.whyNot('admin')}
+      <span class="muted small">Export: {session.whyNot('admin')}</span>
+    {:else}
+      <a class="button" href={exported('csv')} download="audit.csv">Export CSV</a>
+      <a class="button" href={exported('ndjson')} download="audit.ndjson">Export NDJSON</a>
+    {/if}
+  </PageTitle>
   <div class="filters" role="search">
     <label class="text">Search <input class="field" type="search" data-search value={text} placeholder="name, user, message" oninput={(event) => change({ q: event.currentTarget.value })} autocomplete="off" /></label>
     <label>Time
@@ -72,17 +76,9 @@
     <label>Until <input class="field" type="date" value={dayOf(filter.until)} onchange={(event) => day('until', event.currentTarget.value)} /></label>
     {#if filtered}<a href="/activity">Show all</a>{/if}
   </div>
-  <div class="actions">
-    {#if session.whyNot('admin')}
-      <span class="muted small">Export: {session.whyNot('admin')}</span>
-    {:else}
-      <a class="button" href={exported('csv')} download="audit.csv">Export CSV</a>
-      <a class="button" href={exported('ndjson')} download="audit.ndjson">Export NDJSON</a>
-    {/if}
-  </div>
   <Fault what="Could not load the audit log" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value}
-    {#if list.value.items.length > 0}<div class="panel events"><AuditList items={list.value.items} names={list.value.names} /></div>{/if}
+    {#if list.value.items.length > 0}<div><AuditList items={list.value.items} names={list.value.names} /></div>{/if}
     <nav class="actions" aria-label="Pagination">
       {#if filter.cursor}<button type="button" class="button" onclick={() => change({})}>Newest</button>{/if}
       {#if list.value.cursor}<button type="button" class="button" onclick={() => change({ cursor: list.value?.cursor ?? '' })}>Older</button>{/if}
@@ -96,7 +92,6 @@
   label { display: inline-flex; align-items: center; gap: var(--u2); color: var(--text-muted); }
   .text { flex: 1 1 260px; }
   .text input { flex: 1; }
-  .events { padding: var(--u1) var(--u4); }
   .field { color: var(--text); }
   @media (max-width: 640px) {
     label { display: grid; gap: 0; flex: 1 1 140px; }

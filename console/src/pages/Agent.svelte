@@ -8,11 +8,11 @@
   import ForgetAgent from '../components/ForgetAgent.svelte';
   import LazyPage from '../components/LazyPage.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import PartsNav from '../components/PartsNav.svelte';
   import Pipelines from '../components/Pipelines.svelte';
   import RenderedConfig from '../components/RenderedConfig.svelte';
   import RestartAgent from '../components/RestartAgent.svelte';
-  import StatusMark from '../components/StatusMark.svelte';
   import UpgradeCollector from '../components/UpgradeCollector.svelte';
   import { api, ApiError, type AgentDetail } from '../lib/api';
   import { clock } from '../lib/clock.svelte';
@@ -22,7 +22,7 @@
   import { agentHref, router } from '../lib/router.svelte';
   import { agentSentence } from '../lib/sentence';
   import { curl, shellQuote } from '../lib/shell';
-  import { configWord, healthWord } from '../lib/states';
+  import { healthWord, markOf, type Tone } from '../lib/states';
   import { oneLine } from '../lib/text';
 
   const { uid }: { uid: string } = $props();
@@ -54,7 +54,13 @@
   });
 
   const name = $derived(oneLine(agent?.name ?? uid));
+  const toneOf = (one: AgentDetail): Tone => (concernMark(one) ?? (one.state === 'connected' ? markOf('health', healthWord(one.healthy)) : markOf('agent', one.state))).tone;
 </script>
+
+{#snippet facts()}
+  {#if agent}<AgentHost {agent} />{/if}
+  {#if agent?.replaces}<p>Replaces <a href={agentHref(agent.replaces)}>an older agent</a>.</p>{/if}
+{/snippet}
 
 <svelte:head><title>{name} · Muster</title></svelte:head>
 
@@ -72,23 +78,10 @@
     {/if}
   {/if}
   {#if agent && error?.status !== 404}
-    <header>
-      <p class="small"><a href="/agents">Agents</a></p>
-      <h1><bdi>{name}</bdi></h1>
-      <p>{agentSentence(agent, clock.now)}</p>
-      <p class="marks">
-        <StatusMark kind="agent" word={agent.state} />
-        <StatusMark kind="health" word={healthWord(agent.healthy)} as={concernMark(agent)} detail={agent.health_status && oneLine(agent.health_status)} />
-        <StatusMark kind="config" word={configWord(agent)} />
-      </p>
-      <AgentHost {agent} />
-      {#if agent.replaced_by}
-        <Notice tone="warn" title="This agent was replaced."><a href={agentHref(agent.replaced_by)}>View its replacement</a></Notice>
-      {:else if agent.replaces}
-        <p class="small muted">Replaces <a href={agentHref(agent.replaces)}>an older agent</a>.</p>
-      {/if}
-      <div class="actions"><RestartAgent {agent} /><UpgradeCollector {agent} /></div>
-    </header>
+    <PageTitle title={name} summary={agentSentence(agent, clock.now)} tone={toneOf(agent)} crumbs={[['/agents', 'Agents']]} {facts}>
+      <RestartAgent {agent} /><UpgradeCollector {agent} />
+    </PageTitle>
+    {#if agent.replaced_by}<Notice tone="warn" title="This agent was replaced."><a href={agentHref(agent.replaced_by)}>View its replacement</a></Notice>{/if}
     <Conditions conditions={agent.conditions} />
     <PartsNav label="Agent pages" parts={Object.entries(TABS).map(([id, name]) => ({ name, href: agentHref(uid) + (id && `?tab=${id}`), here: id === tab }))} />
     {#if tab === ''}<Pipelines path="/agents/{encodeURIComponent(uid)}/pipelines" {uid} />{/if}
@@ -102,9 +95,3 @@
     <p class="muted" role="status">Loading agent</p>
   {/if}
 </div>
-
-<style>
-  .page { display: grid; gap: var(--u4); grid-template-columns: minmax(0, 1fr); }
-  header { display: grid; gap: var(--u1); }
-  .marks { display: flex; flex-wrap: wrap; gap: var(--u1) var(--u4); font-size: var(--size); padding: var(--u1) 0; }
-</style>

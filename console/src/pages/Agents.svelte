@@ -7,9 +7,11 @@
   import AgentTable from '../components/AgentTable.svelte';
   import Arrivals from '../components/Arrivals.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import Breakdown from '../components/Breakdown.svelte';
   import BulkBar from '../components/BulkBar.svelte';
   import ColumnPicker from '../components/ColumnPicker.svelte';
   import Fault from '../components/Fault.svelte';
+  import Menu from '../components/Menu.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import SavedViews from '../components/SavedViews.svelte';
   import { columnsOf } from '../lib/agent-columns';
@@ -24,6 +26,7 @@
   import { router } from '../lib/router.svelte';
   import { curl } from '../lib/shell';
   import { listSentence } from '../lib/sentence';
+  import { CONFIG_STATES, markOf } from '../lib/states';
   import { count, number } from '../lib/text';
 
   const list = new AgentList(api);
@@ -60,6 +63,10 @@
   const sentence = $derived(unread ? 'Invalid selector' : fleet.overview ? listSentence(query, list.counted ? list.total : null, fleet.overview.agents) : null);
   const path = $derived(`${api.base}/agents${apiQuery(query) ? `?${apiQuery(query)}` : ''}`);
   const empty = $derived(!list.loading && !list.error && list.rows.length === 0);
+  const shares = $derived(CONFIG_STATES.map((state) => ({
+    mark: markOf('config', state), href: `/agents?${new URLSearchParams({ config_state: state })}`,
+    amount: (fleet.overview?.config as Record<string, number> | undefined)?.[state.replaceAll(' ', '_')] ?? 0,
+  })));
   const teaches = $derived(empty && !isFiltered(query) && query.page === 1);
 
   function change(part: Partial<AgentQuery>, replace: boolean): void {
@@ -104,7 +111,18 @@
 <svelte:head><title>Agents · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Agents" summary={sentence} />
+  <PageTitle title="Agents" summary={sentence}>
+    {#if !teaches}
+      <a class="button primary" href="/connect">Add an agent</a>
+      <Menu>
+        <button type="button" class="button" onclick={() => (dialog = 'views')}>Saved views</button>
+        <button type="button" class="button" onclick={() => (dialog = 'columns')}>Columns</button>
+        <button type="button" class="button" disabled={list.rows.length === 0} onclick={() => save('csv')} title="Exports the visible rows and columns">Export CSV</button>
+        <button type="button" class="button" disabled={list.rows.length === 0} onclick={() => save('json')} title="Exports the visible rows and columns">Export JSON</button>
+      </Menu>
+    {/if}
+  </PageTitle>
+  <Breakdown label="All agents by configuration" {shares} />
 
   {#if !teaches}
     <AgentFilters {query} error={list.error} onchange={change} />
@@ -116,15 +134,7 @@
     </Fault>
   {/if}
 
-  {#if !teaches}
-    <div class="tools">
-      <button type="button" class="button plain" onclick={() => (dialog = 'views')}>Saved views</button>
-      <button type="button" class="button plain" onclick={() => (dialog = 'columns')}>Columns</button>
-      <button type="button" class="button plain" disabled={list.rows.length === 0} onclick={() => save('csv')} title="Exports the visible rows and columns">Export CSV</button>
-      <button type="button" class="button plain" disabled={list.rows.length === 0} onclick={() => save('json')} title="Exports the visible rows and columns">Export JSON</button>
-      <span class="muted small" role="status">{outcome}</span>
-    </div>
-  {/if}
+  <p class="announce muted" role="status">{outcome}</p>
   {#if chosen}<BulkBar {chosen} total={list.total} onall={() => (everybody = true)} onclear={clear} ondone={labelled} />{/if}
 
   {#if teaches}
@@ -155,8 +165,7 @@
 {:else if dialog === 'views'}<SavedViews {query} onclose={() => (dialog = null)} />{/if}
 
 <style>
-  .page { display: grid; gap: var(--u3); grid-template-columns: minmax(0, 1fr); }
-  .tools { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u1); }
+  .page { gap: 20px; }
   .announce:empty { display: none; }
   /* An older list stays readable while the next one comes. */
   .stale { filter: grayscale(1); }

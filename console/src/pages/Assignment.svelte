@@ -50,6 +50,7 @@
   const one = $derived(seen?.value ?? null);
   /** A title that ticks would be read out again and again. */
   const readAt = $derived(one ? Date.now() + api.skew : 0);
+  const mark = $derived(one && assignmentMark(one));
   const former = $derived(one && seen ? formerOf(one, seen.rolls?.items ?? []) : null);
   const facts = $derived<Fact[]>(one ? [
     { name: one.layer ? 'Layer' : kindOf(one.config), value: what },
@@ -72,6 +73,11 @@
 </script>
 
 {#snippet what()}{#if one}<a href={configHref(one.config)}>{one.config}</a> <a href={configHref(one.config, one.revision)}>{revisionLabel(one)}</a>{/if}{/snippet}
+{#snippet target()}
+  {#if one}<span>Assignment {one.id}</span>{/if}
+  <!-- The summary gives the plain state. -->
+  {#if one && mark && mark.word !== one.state}<StatusMark kind="assignment" word={one.state} as={mark} />{/if}
+{/snippet}
 {#snippet made()}{#if one}<Age time={one.created_at} /> by {oneLine(one.created_by)}{/if}{/snippet}
 {#snippet changed()}{#if one}<Age time={one.updated_at} />{/if}{/snippet}
 
@@ -82,11 +88,9 @@
     <h1>Assignment not found</h1>
     <p>It may have been deleted. <a href="/assignments">View assignments</a></p>
   {:else}
-    <header>
-      <p class="small"><a href="/assignments">Assignments</a> / {oneLine(id, 40)}</p>
-      <PageTitle title={one ? `Rollout of ${one.config} ${revisionLabel(one)}` : 'Rollout'} summary={one && assignmentSentence(one)} />
-      {#if one}<p><StatusMark kind="assignment" word={one.state} as={assignmentMark(one)} /></p>{/if}
-    </header>
+    <PageTitle title={one ? `Rollout of ${one.config} ${revisionLabel(one)}` : 'Rollout'} summary={one && assignmentSentence(one)} tone={mark?.tone} crumbs={[['/assignments', 'Assignments']]} facts={target}>
+      {#if one && seen}<RolloutActions assignment={one} etag={seen.etag} revisions={seen.revisions} {former} {roll} ondone={() => watched.soon()} />{/if}
+    </PageTitle>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if one && seen}
       {#if checklist.agent && one.kind === 'config'}<p><a href="/">Continue the Collector setup</a></p>{/if}
@@ -97,19 +101,22 @@
         </Notice>
       {/if}
       {#if !one.pause && one.stage?.phase !== 'awaiting approval'}<Conditions conditions={one.conditions} all />{/if}
-      {#if one.state !== 'rolling back' && one.state !== 'rolled back'}<StageBar assignment={one} />{/if}
-      <StageStatus assignment={one} />
-      {#if left.length > 0}<p class="muted small">Of {matching(one.progress.matched)}, {left.map(([amount, words]) => `${number(amount)} ${words}`).join(', ')}.</p>{/if}
-      <RolloutActions assignment={one} etag={seen.etag} revisions={seen.revisions} {former} {roll} ondone={() => watched.soon()} />
-      {#if seen.failed.items.length > 0}
-        <Section title="Failures" aside={count(seen.failed.total, 'agent')}><FailureGroups agents={seen.failed.items} /></Section>
-      {/if}
-      <RolloutChart {id} moving={one.state === 'rolling' || one.state === 'rolling back'} />
+      <Section title="Progress" picture>
+        <div class="progress">
+          {#if one.state !== 'rolling back' && one.state !== 'rolled back'}<StageBar assignment={one} />{/if}
+          <StageStatus assignment={one} />
+          {#if left.length > 0}<p class="muted small">Of {matching(one.progress.matched)}, {left.map(([amount, words]) => `${number(amount)} ${words}`).join(', ')}.</p>{/if}
+          <RolloutChart {id} moving={one.state === 'rolling' || one.state === 'rolling back'} />
+        </div>
+      </Section>
       <div class="two">
-        <div><Section title="Agents" aside={number(seen.agents.total)}><AssignedTable agents={seen.agents.items} total={seen.agents.total} moving={one.state === 'rolling' || one.state === 'paused'} {state} onstate={show} /></Section></div>
         <div>
+          {#if seen.failed.items.length > 0}<Section title="Failures" aside={count(seen.failed.total, 'agent')}><FailureGroups agents={seen.failed.items} /></Section>{/if}
+          <Section title="Agents" aside={number(seen.agents.total)}><AssignedTable agents={seen.agents.items} total={seen.agents.total} moving={one.state === 'rolling' || one.state === 'paused'} {state} onstate={show} /></Section>
+        </div>
+        <div class="rail">
           <Section title="Details"><KeyValues {facts} /><GateCoverage gates={one.gates} /></Section>
-          {#if seen.trail}<Section title="History">{#if seen.trail.items.length > 0}<AuditList items={seen.trail.items} ofOne />{:else}<p class="muted small">No activity yet</p>{/if}</Section>{/if}
+          {#if seen.trail}<Section title="History" folded>{#if seen.trail.items.length > 0}<AuditList items={seen.trail.items} ofOne />{:else}<p class="muted small">No activity yet</p>{/if}</Section>{/if}
         </div>
       </div>
       <AsCommand
@@ -124,3 +131,7 @@
     {:else if !watched.error}<p class="muted" role="status">Loading assignment</p>{/if}
   {/if}
 </div>
+
+<style>
+  .progress { display: grid; gap: var(--u4); grid-template-columns: minmax(0, 1fr); }
+</style>

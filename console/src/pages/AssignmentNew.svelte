@@ -7,6 +7,7 @@
   import GateCoverage from '../components/GateCoverage.svelte';
   import Impact from '../components/Impact.svelte';
   import MissingComponents from '../components/MissingComponents.svelte';
+  import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import PreviewTable from '../components/PreviewTable.svelte';
   import Section from '../components/Section.svelte';
@@ -136,10 +137,7 @@
 <svelte:head><title>New assignment · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/assignments">Assignments</a></p>
-    <PageTitle title="New assignment" summary={sentence} />
-  </header>
+  <PageTitle title="New assignment" summary={sentence} crumbs={[['/assignments', 'Assignments']]} />
   <div class="compose">
     <form onsubmit={assign}>
       <label>{kind}
@@ -158,7 +156,6 @@
       <SelectorInput label="Agent selector" value={plan.selector} placeholder="env=prod, service.name=otelcol" invalid={selectorFault !== null} describedby="selector-help" oninput={(selector) => (plan.selector = selector)} />
       <p class="small muted" id="selector-help">
         {#if selectorFault}<span class="bad" role="alert">Invalid selector: {visible(selectorFault.message)}.</span>{/if}
-        {#if plan.selector.trim() === ''}<strong>An empty selector matches every agent.</strong>{/if}
         Kubernetes selector syntax: <code>key=value</code>, <code>key in (a, b)</code>, <code>!key</code>, separated by commas. Matches attributes and labels.
       </p>
       <label>Batch size (% of agents)
@@ -170,10 +167,11 @@
       </label>
       <Fault what="Could not create the assignment" {error} />
       {#if fault && !selectorFault}<Fault what="Could not load the preview" error={fault} />{/if}
+      {#if plan.selector.trim() === ''}<Notice tone="warn" title="An empty selector matches every agent." />{/if}
       <div class="actions"><ActButton look="primary" submit {busy} {why}>{label}</ActButton></div>
     </form>
     <div class="reach" class:stale={!fresh}>
-      <Section title="Preview" aside={preview ? `${count(preview.matched, 'agent')} ${preview.matched === 1 ? 'matches' : 'match'}` : null}>
+      <Section title="Preview" picture aside={preview ? `${count(preview.matched, 'agent')} ${preview.matched === 1 ? 'matches' : 'match'}` : null}>
         {#if preview}
           <Impact impact={preview.impact} />
           <MissingComponents missing={preview.missing_components} />

@@ -55,12 +55,8 @@
 <svelte:head><title>Assignments · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <PageTitle title="Assignments" summary={sentence} />
-    <p class="muted">An assignment applies a configuration, package or connection settings to all current and future agents that match its selector. If several match, the highest priority wins.</p>
-  </header>
-  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
-  <div class="actions">
+  <PageTitle title="Assignments" summary={sentence}>
+    {#if Object.keys(filter).length > 0}<a href="/assignments">Show all</a>{/if}
     <label>State
       <select class="field" value={filter.state ?? ''} onchange={(event) => filtered({ state: event.currentTarget.value })}>
         <option value="">any</option>
@@ -68,13 +64,13 @@
       </select>
     </label>
     <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go('/new-assignment')}>Assign a configuration</ActButton>
-    {#if Object.keys(filter).length > 0}<a href="/assignments">Show all</a>{/if}
-  </div>
+  </PageTitle>
+  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value && list.value.items.length > 0}
     <div class="assignments"><Table caption="Assignments" columns={COLUMNS} rows={list.value.items} key={(one) => one.id} {cell} /></div>
     {#if list.value.next_cursor}<p><button type="button" class="button" onclick={() => filtered({ cursor: list.value?.next_cursor ?? '' })}>Next page</button></p>{/if}
   {:else if list.value && Object.keys(filter).length === 0}
-    <p>Choose a configuration and a selector, then preview the affected agents. <a href="/configs">Start with a configuration</a></p>
+    <p>An assignment rolls a configuration out to all current and future agents that match its selector. <a href="/configs">Start with a configuration</a></p>
   {/if}
   <AsCommand command="muster assignments list" call={curl(window.location.origin, `${api.base}/assignments`)} />
 </div>

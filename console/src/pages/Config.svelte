@@ -5,7 +5,9 @@
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
   import Fault from '../components/Fault.svelte';
   import FilesView from '../components/FilesView.svelte';
+  import Menu from '../components/Menu.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import RevisionList from '../components/RevisionList.svelte';
   import RolloutLine from '../components/RolloutLine.svelte';
   import Pipelines from '../components/Pipelines.svelte';
@@ -66,6 +68,8 @@
   }
 </script>
 
+{#snippet facts()}{#if config?.description}<bdi>{visible(config.description)}</bdi>{/if}{/snippet}
+
 <svelte:head><title>{name} · Muster</title></svelte:head>
 
 <div class="page">
@@ -73,24 +77,22 @@
     <h1>Configuration “{oneLine(name)}” not found</h1>
     <p><a href="/configs">View configurations</a></p>
   {:else}
-    <header>
-      <p class="small"><a href="/configs">Configurations</a></p>
-      <h1>{name}</h1>
-      <p>{sentence}</p>
-      {#if config?.description}<p class="muted"><bdi>{visible(config.description)}</bdi></p>{/if}
-    </header>
+    <PageTitle title={name} summary={sentence} crumbs={[['/configs', 'Configurations']]} {facts}>
+      {#if config}
+        <a class="button" href="/new-assignment?config={encodeURIComponent(name)}">Assign to agents</a>
+        <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit`)}>Edit</ActButton>
+        {#if session.whyNot('operator') === null}
+          <Menu>
+            <button type="button" class="button" onclick={() => ((text = config.description), (describing = true))}>Set description</button>
+            <ActButton look="danger" why={used} onclick={() => (deleting = true)}>Delete</ActButton>
+          </Menu>
+        {/if}
+      {/if}
+    </PageTitle>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
   {/if}
   {#if config && seen && watched.error?.status !== 404}
     {#if draft}<Notice tone="info" title="This browser has a draft from {ago(draft.at, clock.now)}."><a href="{configHref(name)}/edit">Continue editing</a></Notice>{/if}
-    <div class="actions">
-      <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit`)}>Edit</ActButton>
-      <a class="button" href="/new-assignment?config={encodeURIComponent(name)}">Assign to agents</a>
-      {#if session.whyNot('operator') === null}
-        <button type="button" class="button plain" onclick={() => ((text = config.description), (describing = true))}>Set description</button>
-        <ActButton look="plain" why={used} onclick={() => (deleting = true)}>Delete</ActButton>
-      {/if}
-    </div>
     {#if seen.example}
       {#key seen.example.instance_uid}<Pipelines path="/agents/{seen.example.instance_uid}/pipelines" uid={seen.example.instance_uid} aside="as run by {oneLine(seen.example.host ?? seen.example.name ?? 'one agent', 80)}" />{/key}
     {:else}<Pipelines path="{configs.path(name)}/pipelines?revision={config.revision}&from=0" />{/if}
@@ -98,7 +100,7 @@
       <div>
         <Section title="Revision {config.revision}" aside={count(config.files.length, 'file')}><FilesView files={config.files} /></Section>
       </div>
-      <div>
+      <div class="rail">
         <Section title="Usage">
           {#if config.agents > 0}
             <ul class="counts">

@@ -11,6 +11,7 @@
   import Fault from '../components/Fault.svelte';
   import LostUpdate from '../components/LostUpdate.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import { api, asApiError, type ApiError } from '../lib/api';
   import { assignments } from '../lib/assignments';
   import { clock } from '../lib/clock.svelte';
@@ -152,11 +153,7 @@
 <svelte:window onpagehide={keep} />
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/configs">Configurations</a> / <a href={configHref(name)}>{name}</a></p>
-    <h1>{latest ? `Editing revision ${latest.number + 1} of ${name}` : `Edit ${name}`}</h1>
-    <p class="muted">Saving creates a revision. Agents are not affected until you roll it out.</p>
-  </header>
+  <PageTitle title={latest ? `Editing revision ${latest.number + 1} of ${name}` : `Edit ${name}`} summary="Agents are not affected until you roll the revision out." crumbs={[['/configs', 'Configurations'], [configHref(name), name]]} />
   {#if found}
     <Notice tone="info" title="Restored your draft from {ago(found, clock.now)}.">
       <button type="button" class="button" onclick={drop}>Discard and start from revision {latest?.number ?? ''}</button>

@@ -5,6 +5,7 @@
   import DraftEditor from '../components/DraftEditor.svelte';
   import Fault from '../components/Fault.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import StarterPicker from '../components/StarterPicker.svelte';
   import { api, asApiError, type ApiError } from '../lib/api';
   import { clock } from '../lib/clock.svelte';
@@ -92,11 +93,7 @@
 <svelte:window onpagehide={() => kept && keep()} />
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/configs">Configurations</a></p>
-    <h1>New configuration</h1>
-    <p class="muted">Agents are not affected until you assign it. To start from a running agent, use Import effective config on its page.</p>
-  </header>
+  <PageTitle title="New configuration" summary="Agents are not affected until you assign it." crumbs={[['/configs', 'Configurations']]} />
   {#if found}<Notice tone="info" title="Restored your draft from {ago(found, clock.now)}."><button type="button" class="button" onclick={drop}>Discard and start over</button></Notice>{/if}
   {#if files.length === 1 && files[0]?.body.trim() === ''}<StarterPicker {vocabulary} onuse={start} />{/if}
   <form onsubmit={save}>

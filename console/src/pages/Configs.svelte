@@ -1,10 +1,12 @@
 <!-- The list of configurations: what there is, who saved it last, and how many agents have it. -->
 <script lang="ts">
+  import { FileCode } from 'lucide';
   import ActButton from '../components/ActButton.svelte';
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import CodeView from '../components/CodeView.svelte';
   import Fault from '../components/Fault.svelte';
+  import Icon from '../components/Icon.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Table from '../components/Table.svelte';
   import { api } from '../lib/api';
@@ -45,7 +47,7 @@
 </script>
 
 {#snippet cell(id: string, one: ConfigSummary)}
-  {#if id === 'name'}<a href={configHref(one.name)} data-row>{one.name}</a>
+  {#if id === 'name'}<span class="name"><Icon icon={FileCode} size={18} /><a href={configHref(one.name)} data-row>{one.name}</a></span>
   {:else if id === 'description'}<bdi>{oneLine(one.description, 120)}</bdi>
   {:else if id === 'latest'}revision {one.revision}
   {:else if id === 'saved'}<Age time={one.updated_at} /> <span class="muted">by {oneLine(one.author)}</span>
@@ -56,21 +58,21 @@
 <svelte:head><title>Configurations · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <PageTitle title="Configurations" summary={sentence} />
-    <p class="muted">A configuration is a set of files with numbered revisions. Use an assignment to roll a revision out to agents.</p>
-  </header>
-  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
-  <div class="actions">
+  <PageTitle title="Configurations" summary={sentence}>
     <label><span class="visually-hidden">Search</span><input class="field" type="search" data-search placeholder="Search by name  ( / )" value={q} oninput={search} autocomplete="off" spellcheck="false" /></label>
     <ActButton look="primary" why={session.whyNot('operator')} onclick={() => router.go('/new-config')}>New configuration</ActButton>
-  </div>
+  </PageTitle>
+  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value && list.value.items.length > 0}
     <Table caption="Configurations" columns={COLUMNS} rows={list.value.items} key={(one) => one.name} {cell} has={(id, one) => id !== 'description' || one.description !== ''} />
     {#if list.value.next_cursor}<p><a class="button" href="/configs?{new URLSearchParams({ q, cursor: list.value.next_cursor })}">Next page</a></p>{/if}
   {:else if list.value && !q}
-    <p>Create one here, import the effective config from an agent's page, or use the CLI:</p>
+    <p>A configuration is a set of files with numbered revisions. Create one here, import the effective config from an agent's page, or use the CLI:</p>
     <CodeView text="muster configs apply web -f collector.yaml -m 'First version'" name="command" numbers={false} />
   {/if}
   <AsCommand command="muster configs list" call={curl(window.location.origin, `${api.base}/configs`)} />
 </div>
+
+<style>
+  .name { display: flex; gap: 10px; color: var(--accent); }
+</style>

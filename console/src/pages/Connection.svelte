@@ -46,26 +46,24 @@
 <svelte:head><title>{name} · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/connections">Connection settings</a></p>
-    <PageTitle title={oneLine(name)} summary={profile && `${KINDS[profile.kind]}, revision ${profile.revision}${profile.revision === latest ? ' (latest)' : ''}.`} />
-  </header>
-  <Fault what="Could not load the connection settings" error={watched.error} />
-  {#if profile}
-    <div class="actions">
+  <PageTitle title={oneLine(name)} summary={profile && `${KINDS[profile.kind]}, revision ${profile.revision}${profile.revision === latest ? ' (latest)' : ''}.`} crumbs={[['/connections', 'Connection settings']]}>
+    {#if profile}
       <ActButton look="primary" {why} onclick={() => (dialog = 'edit')}>Edit</ActButton>
       {#if !why}
         <a class="button" href="/new-assignment?config={config}&revision={profile.revision}">Assign to agents</a>
         <ActButton look="danger" why={profile.assignments > 0 ? 'Delete its assignments first.' : null} onclick={() => (dialog = 'delete')}>Delete</ActButton>
       {/if}
-    </div>
+    {/if}
+  </PageTitle>
+  <Fault what="Could not load the connection settings" error={watched.error} />
+  {#if profile}
     <div class="two">
       <div>
         {#each destinationsOf(profile.settings) as [key, destination] (key)}
           <Section title={(profile.kind !== 'other' && TITLES[key]) || oneLine(key)}><KeyValues facts={facts(destination)} /></Section>
         {/each}
       </div>
-      <div>
+      <div class="rail">
         <Section title="Assignments"><RolloutList {config} {latest} label="revision {latest}" /></Section>
         <Section title="History">
           {#each history as revision (revision.number)}

@@ -40,10 +40,11 @@
 <svelte:head><title>Connection settings · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Connection settings" summary="How agents reach the OpAMP server, and where they send their own metrics, traces and logs." />
+  <PageTitle title="Connection settings" summary="How agents reach the OpAMP server, and where they send their own metrics, traces and logs.">
+    {#if list.value}<ActButton look="primary" why={session.whyNot('operator')} onclick={() => (creating = true)}>New connection settings</ActButton>{/if}
+  </PageTitle>
   <Fault what="Could not load connection settings" error={list.error} />
   {#if list.value}
-    <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => (creating = true)}>New connection settings</ActButton></div>
     <Table caption="Connection settings" columns={COLUMNS} rows={list.value.items} key={(profile) => profile.name} {cell} none="No connection settings yet" />
   {/if}
   <AsCommand command="muster connections list" call={curl(window.location.origin, `${api.base}/connections`)} />

@@ -4,6 +4,7 @@
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import CanaryStages from '../components/CanaryStages.svelte';
+  import DeploymentDiff from '../components/DeploymentDiff.svelte';
   import PlanDialog from '../components/PlanDialog.svelte';
   import DeployedTable from '../components/DeployedTable.svelte';
   import Fault from '../components/Fault.svelte';
@@ -11,7 +12,6 @@
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
-  import StatusMark from '../components/StatusMark.svelte';
   import { planOf } from '../lib/plans';
   import { api } from '../lib/api';
   import { deploymentHref, logsHref, projectHref, router } from '../lib/router.svelte';
@@ -19,6 +19,7 @@
   import { deploymentPath, services } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
+  import { markOf } from '../lib/states';
   import { count, number, oneLine, visible } from '../lib/text';
   import { absolute } from '../lib/time';
   import { Watched } from '../lib/watched.svelte';
@@ -29,6 +30,7 @@
   let asking = $state(false);
   let undoing = $state(false);
   const one = $derived(watched.value);
+  const crumbs = $derived<[string, string][]>(one ? [['/services', 'Services'], [projectHref(one.project), one.project], [`/deployments?project=${encodeURIComponent(one.project)}`, 'Deployments']] : [['/services', 'Services']]);
   const took = $derived(one && tookWords(one));
   const reasons = $derived(one?.services.filter((service) => service.state !== 'done' && service.reason && !one.reason?.includes(service.reason)) ?? []);
   const backups = $derived(one?.backups ?? []);
@@ -51,6 +53,7 @@
 </script>
 
 {#snippet of()}{#if one}<a href={projectHref(one.project)}>{one.project}</a>{/if}{/snippet}
+{#snippet watch()}{#if one?.watched_until}<p>Its new releases are watched for failures; the watch ends <Age time={one.watched_until} />.</p>{/if}{/snippet}
 {#snippet started()}{#if one}<Age time={one.created_at} full /> by {oneLine(one.created_by, 60)}{/if}{/snippet}
 {#snippet undone()}{#if one?.undoes}<a href={deploymentHref(one.undoes)}>Deployment {one.undoes}</a>{/if}{/snippet}
 {#snippet tookLong()}{#if one}<span title="until {absolute(one.finished_at ?? '')}">{took}</span>{/if}{/snippet}
@@ -62,11 +65,10 @@
     <h1>Deployment {oneLine(id, 40)} not found</h1>
     <p>Its project may have been removed. <a href="/deployments">View deployments</a></p>
   {:else}
-    <header>
-      <p class="small"><a href="/services">Services</a>{#if one}{' / '}<a href={projectHref(one.project)}>{one.project}</a>{/if} / <a href="/deployments{one ? `?project=${encodeURIComponent(one.project)}` : ''}">Deployments</a></p>
-      <PageTitle title="Deployment {id}" summary={one && deploymentSentence(one)} />
-      {#if one}<p><StatusMark kind="deployment" word={one.state} />{#if one.watched_until}<span class="detail">Its new releases are watched for failures; the watch ends <Age time={one.watched_until} />.</span>{/if}</p>{/if}
-    </header>
+    <PageTitle title="Deployment {id}" summary={one && deploymentSentence(one)} tone={one && markOf('deployment', one.state).tone} {crumbs} facts={watch}>
+      {#if one?.state === 'running'}<ActButton look="danger" why={session.whyNot('operator')} onclick={() => (asking = true)}>Abort</ActButton>
+      {:else if canUndo}<ActButton look="danger" why={session.whyNot('operator')} onclick={() => (undoing = true)}>Undo code and data</ActButton>{/if}
+    </PageTitle>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if one}
       {#if one.reason || reasons.length > 0}
@@ -75,25 +77,25 @@
           <a href="{logsHref(one.project)}&deployment={one.id}">View logs</a>
         </Notice>
       {/if}
-      {#if one.state === 'running'}
-        <div class="actions"><ActButton look="danger" why={session.whyNot('operator')} onclick={() => (asking = true)}>Abort</ActButton></div>
-      {:else if canUndo}
-        <div class="actions"><ActButton look="danger" why={session.whyNot('operator')} onclick={() => (undoing = true)}>Undo code and data</ActButton></div>
-      {/if}
       <CanaryStages {id} running={one.state === 'running'} />
-      <Section title="Services" aside={number(one.services.length)}><DeployedTable deployment={one} /></Section>
-      {#if backups.length > 0}
-        <Section title="Backups before it" aside={number(backups.length)}>
-          {#each backups as backup (backup.volume)}
-            {#if backup.error}
-              <Notice tone="warn" title="Volume {backup.volume} was not backed up, so an undo cannot return its data."><bdi>{visible(backup.error)}</bdi></Notice>
-            {:else}
-              <p>Volume {backup.volume} of {backup.service}: {#if backup.taken_at}<code>{backup.id}</code>, <Age time={backup.taken_at} full />{:else if isOver(one)}not taken{:else}in progress{/if}</p>
-            {/if}
-          {/each}
-        </Section>
-      {/if}
-      <Section title="Details"><KeyValues {facts} /></Section>
+      <div class="two">
+        <div>
+          <DeploymentDiff deployment={one} />
+          <Section title="Services" aside={number(one.services.length)}><DeployedTable deployment={one} /></Section>
+          {#if backups.length > 0}
+            <Section title="Backups before it" aside={number(backups.length)}>
+              {#each backups as backup (backup.volume)}
+                {#if backup.error}
+                  <Notice tone="warn" title="Volume {backup.volume} was not backed up, so an undo cannot return its data."><bdi>{visible(backup.error)}</bdi></Notice>
+                {:else}
+                  <p>Volume {backup.volume} of {backup.service}: {#if backup.taken_at}<code>{backup.id}</code>, <Age time={backup.taken_at} full />{:else if isOver(one)}not taken{:else}in progress{/if}</p>
+                {/if}
+              {/each}
+            </Section>
+          {/if}
+        </div>
+        <div class="rail"><Section title="Details"><KeyValues {facts} /></Section></div>
+      </div>
       <AsCommand
         command="muster deployments show {shellQuote(id)}{isOver(one) ? '' : ' --wait'}" call={curl(window.location.origin, `${api.base}${deploymentPath(id)}`)}
         more={one.state === 'running' ? [{ name: 'abort', text: `muster deployments abort ${shellQuote(id)}` }] : []} />

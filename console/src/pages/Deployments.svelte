@@ -38,9 +38,7 @@
 <svelte:head><title>Deployments · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <PageTitle title="Deployments" summary={sentence} />
-  </header>
+  <PageTitle title="Deployments" summary={sentence} />
   <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if project}<p class="small"><a href="/deployments">All projects</a></p>{/if}
   {#if list.value && list.value.items.length > 0}

@@ -45,11 +45,12 @@
 <svelte:head><title>Domains · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Domains" summary={watched.value && summary(watched.value[0].filter(inScope))} />
+  <PageTitle title="Domains" summary={watched.value && summary(watched.value[0].filter(inScope))}>
+    {#if watched.value}<ActButton look="primary" why={session.whyNot('operator')} onclick={() => (adding = true)}>Add domain</ActButton>{/if}
+  </PageTitle>
   <Fault what="Could not load domains" error={watched.error} />
   {#if watched.value}
     {@const [domains, rules] = watched.value}
-    <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => (adding = true)}>Add domain</ActButton></div>
     <DomainTable domains={domains.filter(inScope)} {rules} {ondone} />
     {#if domains.length + rules.length > 0}<Section title="Access rules"><DomainRuleList {rules} {ondone} /></Section>{/if}
   {/if}
@@ -58,11 +59,11 @@
     <div class="two">
       <div>
         <Section title="TLS certificates"><DomainCertificates {certificates} {ondone} /></Section>
-        <Section title="DNS provider"><DnsProvider /></Section>
+        <Section title="DNS provider" folded><DnsProvider /></Section>
       </div>
-      <div>
+      <div class="rail">
         <Section title="Ingress hosts" aside="point DNS at these addresses"><Table caption="Hosts" columns={COLUMNS} rows={hosts} key={(host) => host.id} {cell} none="No ingress hosts" /></Section>
-        <Section title="Ingress settings">
+        <Section title="Ingress settings" folded>
           <KeyValues facts={[
             { name: 'Ports', value: `HTTP ${settings.http_port}, HTTPS ${settings.https_port}` },
             { name: 'ACME directory', value: settings.acme_directory, code: true },

@@ -9,6 +9,7 @@
   import DrainPlan from '../components/DrainPlan.svelte';
   import FailoverStatus from '../components/FailoverStatus.svelte';
   import Fault from '../components/Fault.svelte';
+  import Gauge from '../components/Gauge.svelte';
   import HostActions from '../components/HostActions.svelte';
   import HostAgents from '../components/HostAgents.svelte';
   import HostLabels from '../components/HostLabels.svelte';
@@ -16,20 +17,22 @@
   import HostReplicas from '../components/HostReplicas.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
   import StrandedReplicas from '../components/StrandedReplicas.svelte';
   import UsageCharts from '../components/UsageCharts.svelte';
-  import UseBar from '../components/UseBar.svelte';
   import { api } from '../lib/api';
   import { audit } from '../lib/audit';
   import { clock } from '../lib/clock.svelte';
-  import { needsAttention } from '../lib/conditions';
+  import { concerns, needsAttention, qualified } from '../lib/conditions';
   import { agentsSelector, cpuUse, diskUse, hostSentence, marksOf, memoryUse, problemsOf, replicasWords, setCommand } from '../lib/host-words';
   import { hostPath, hosts, isDraining } from '../lib/hosts';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
+  import { markOf } from '../lib/states';
   import { bytes, count, number, oneLine, visible } from '../lib/text';
+  import { span } from '../lib/time';
   import { Watched } from '../lib/watched.svelte';
 
   const { host: asked }: { host: string } = $props();
@@ -60,7 +63,7 @@
     { name: 'Agent', value: host.agent_version },
     { name: 'Address', value: host.address, code: true },
     { name: 'Machine ID', value: host.machine_id, code: true },
-    { name: 'Clock skew', value: host.clock_skew_ms === null ? null : `${number(Math.abs(host.clock_skew_ms))} ms ${host.clock_skew_ms < 0 ? 'behind' : 'ahead'}` },
+    { name: 'Clock skew', value: host.clock_skew_ms === null ? null : Math.abs(host.clock_skew_ms) < 1000 ? 'under 1 s' : `${span(Math.abs(host.clock_skew_ms))} ${host.clock_skew_ms < 0 ? 'behind' : 'ahead'}` },
     { name: 'Joined', value: joined },
     { name: 'Last seen', value: heard },
   ] : []);
@@ -68,8 +71,18 @@
   const command = $derived(shellQuote(host?.name ?? asked));
   const soon = (): void => watched.soon();
   let illAgents = $state(0);
+  const tone = $derived.by(() => {
+    const mark = host && qualified(markOf('host', host.state), host.conditions);
+    return mark?.tone === 'ok' && (illAgents > 0 || host?.problems.length) ? 'warn' : mark?.tone;
+  });
+  /** The problems that no condition reports already. */
+  const untold = $derived.by(() => {
+    if (!host || (needsAttention(host) && problemsOf(host).length < 2)) return [];
+    return problemsOf(host).filter((problem) => !concerns(host).some(({ message }) => message.includes(problem)));
+  });
 </script>
 
+{#snippet modes()}{#if host}{#each marksOf(host).slice(1) as word (word)}<StatusMark kind="host" {word} />{/each}{/if}{/snippet}
 {#snippet id()}{#if host}<span class="mono">{host.id}</span> <CopyButton text={host.id} what="host ID" />{/if}{/snippet}
 {#snippet joined()}{#if host}<Age time={host.joined_at} full />{/if}{/snippet}
 {#snippet heard()}{#if online}now{:else if host}<Age time={host.last_seen} full />{/if}{/snippet}
@@ -79,51 +92,37 @@
 <div class="page">
   {#if watched.error?.status === 404}
     <h1>Host not found</h1>
-    <p>It may have been removed or renamed: <code>{oneLine(asked)}</code>. <a href="/hosts">View hosts</a></p>
+    <p>It may have been removed or renamed{session.scope ? ', or be outside your scope' : ''}: <code>{oneLine(asked)}</code>. <a href="/hosts">View hosts</a></p>
   {:else}
     <Fault what={host ? 'Could not refresh the host; showing stale data' : 'Could not load the host'} error={watched.error}><button type="button" class="button" onclick={soon}>Try again</button></Fault>
-    <header>
-      <p class="small"><a href="/hosts">Hosts</a></p>
-      <h1><bdi>{name}</bdi></h1>
-      {#if host}
-        <p>{hostSentence(host, clock.now, illAgents)}</p>
-        <p class="marks">{#each marksOf(host) as word (word)}<StatusMark kind="host" {word} conditions={host.conditions} />{/each}</p>
-      {:else if !watched.error}<p class="muted" role="status">Loading host</p>{/if}
-    </header>
+    <PageTitle title={name} summary={host && hostSentence(host, clock.now, illAgents)} {tone} crumbs={[['/hosts', 'Hosts']]} facts={modes}>
+      {#if host && watched.value}<HostActions {host} etag={watched.value.etag} ondone={() => watched.now()} />{/if}
+    </PageTitle>
+    {#if !host && !watched.error}<p class="muted" role="status">Loading host</p>{/if}
     {#if host && watched.value}
       <Conditions conditions={host.conditions} />
-      {#if problemsOf(host).length > 1 || (host.problems.length > 0 && !needsAttention(host))}
-        <Notice tone="warn" title="Problems">
-          <ul>{#each problemsOf(host) as problem, at (at)}<li><bdi>{visible(problem)}</bdi></li>{/each}</ul>
-        </Notice>
+      {#if untold.length > 0}
+        <Notice tone="warn" title={needsAttention(host) ? 'Other problems' : 'Problems'}><ul>{#each untold as problem, at (at)}<li><bdi>{visible(problem)}</bdi></li>{/each}</ul></Notice>
       {/if}
       <FailoverStatus only={[host.name]} />
       <StrandedReplicas {host} replicas={watched.value.replicas} ondone={soon} />
-      <HostActions {host} etag={watched.value.etag} ondone={() => watched.now()} />
       {#if isDraining(host)}<Section title="Drain"><DrainPlan host={host.id} started /></Section>{/if}
-      <UsageCharts path={hostPath(host.id)} />
+      <UsageCharts path={hostPath(host.id)}>
+        <div class="gauges"><Gauge of="CPU" use={cpuUse(host)} old={!online} /><Gauge of="Memory" use={memoryUse(host)} old={!online} /><Gauge of="Disk" use={diskUse(host)} old={!online} /></div>
+      </UsageCharts>
       <div class="two">
         <div>
           <Section title="Replicas" aside={host.replicas > 0 ? replicasWords(host) : null}><HostReplicas replicas={watched.value.replicas} /></Section>
           {#if watched.value.compose.length > 0}<Section title="Docker Compose projects"><ComposeProjects host={host.name} projects={watched.value.compose} /></Section>{/if}
           <Section title="Agents on this host"><HostAgents {host} onill={(amount) => (illAgents = amount)} /></Section>
-          <Section title="Host log"><HostLog {host} /></Section>
-          {#if watched.value.trail && watched.value.trail.items.length > 0}<Section title="History"><AuditList items={watched.value.trail.items} ofOne /></Section>{/if}
+          <Section title="Host log" folded><HostLog {host} /></Section>
+          {#if watched.value.trail && watched.value.trail.items.length > 0}<Section title="History" folded><AuditList items={watched.value.trail.items} ofOne /></Section>{/if}
         </div>
-        <div>
-          <Section title="Resources" aside={online ? null : 'last known'}>
-            <dl>
-              <dt>CPU</dt><dd><UseBar of="CPU" use={cpuUse(host)} old={!online} /></dd>
-              <dt>Memory</dt><dd><UseBar of="Memory" use={memoryUse(host)} old={!online} /></dd>
-              <dt>Disk</dt><dd><UseBar of="Disk" use={diskUse(host)} old={!online} /></dd>
-            </dl>
-          </Section>
-          <Section title="Sync status">
-            <p class="told">{told} <span class="muted">(generation {number(host.generation)})</span>.</p>
-          </Section>
+        <div class="rail">
           <Section title="Labels"><HostLabels {host} etag={watched.value.etag} what="labels" ondone={() => watched.now()} /></Section>
-          <Section title="Allowed host paths"><HostLabels {host} etag={watched.value.etag} what="paths" ondone={() => watched.now()} /></Section>
-          <Section title="Details"><KeyValues {facts} /></Section>
+          <Section title="Sync status"><p class="small">{told} <span class="muted">(generation {number(host.generation)})</span>.</p></Section>
+          <Section title="Allowed host paths" folded><HostLabels {host} etag={watched.value.etag} what="paths" ondone={() => watched.now()} /></Section>
+          <Section title="Details" folded><KeyValues {facts} /></Section>
         </div>
       </div>
       <AsCommand
@@ -140,13 +139,5 @@
 </div>
 
 <style>
-  .marks { display: flex; flex-wrap: wrap; gap: var(--u1) var(--u4); font-size: var(--size); padding: var(--u1) 0; }
-  ul { display: grid; gap: 2px; }
-  dl { display: grid; grid-template-columns: max-content minmax(0, 1fr); gap: 0 var(--u4); font-size: var(--size); }
-  dt { color: var(--text-muted); padding: var(--u1) 0; }
-  dd { padding: var(--u1) 0; }
-  @media (max-width: 480px) {
-    dl { gap: 0 var(--u2); }
-  }
-  .told { font-size: var(--size); }
+  .gauges { display: flex; flex-wrap: wrap; gap: var(--u3); padding-bottom: var(--u6); }
 </style>

@@ -3,6 +3,7 @@
   import AddHost from '../components/AddHost.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import JoinTokens from '../components/JoinTokens.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
   import { api } from '../lib/api';
   import { hostsSentence } from '../lib/host-words';
@@ -21,11 +22,7 @@
 <svelte:head><title>Add host · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/hosts">Hosts</a></p>
-    <h1>Add host</h1>
-    {#if list.value}<p>{hostsSentence(list.value.items)}</p>{/if}
-  </header>
+  <PageTitle title="Add host" summary={list.value && hostsSentence(list.value.items)} crumbs={[['/hosts', 'Hosts']]} />
   <div><AddHost known={list.value?.items ?? []} {replace} onmade={() => tokens.soon()} /></div>
   <Section title="Join tokens"><JoinTokens list={tokens} /></Section>
   <AsCommand

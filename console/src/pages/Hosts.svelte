@@ -3,6 +3,7 @@
   import ActButton from '../components/ActButton.svelte';
   import AddHost from '../components/AddHost.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import Capacity from '../components/Capacity.svelte';
   import FailoverStatus from '../components/FailoverStatus.svelte';
   import Fault from '../components/Fault.svelte';
   import HostTable from '../components/HostTable.svelte';
@@ -37,11 +38,17 @@
 <svelte:head><title>Hosts · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Hosts" summary={list.value && hostsSentence(all)} />
+  <PageTitle title="Hosts" summary={list.value && hostsSentence(all)}>
+    {#if all.length > 0}
+      <ActButton look="primary" why={session.scope ? 'Requires a role without a scope.' : session.whyNot('operator')} onclick={() => router.go('/hosts/add')}>Add host</ActButton>
+      {#if session.whyNot('operator') && !session.scope}<a href="/hosts/add">Join tokens</a>{/if}
+    {/if}
+  </PageTitle>
   <FailoverStatus />
   <Fault what="Could not load hosts" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if list.value && (all.length === 0 || adding)}<div class="narrow"><AddHost onmade={() => (adding = true)} /></div>{/if}
   {#if all.length > 0}
+    <Capacity hosts={all} picture />
     <div class="actions">
       <label>Search <input class="field" type="search" data-search value={text} placeholder="name, label, OS, address" oninput={(event) => filtered({ q: event.currentTarget.value }, true)} autocomplete="off" spellcheck="false" /></label>
       <label>Show
@@ -50,8 +57,6 @@
           {#each SHOWN as word (word)}<option value={word}>{word === 'needs you' ? 'needs attention' : word}</option>{/each}
         </select>
       </label>
-      <ActButton look="primary" why={session.scope ? 'Requires a role without a scope.' : session.whyNot('operator')} onclick={() => router.go('/hosts/add')}>Add host</ActButton>
-      {#if session.whyNot('operator') && !session.scope}<a href="/hosts/add">Join tokens</a>{/if}
     </div>
     {#if found.length > 0}<HostTable hosts={found} />{:else}<p class="muted">No matching hosts <a href="/hosts">Show all hosts</a></p>{/if}
     {#if found.length < all.length && found.length > 0}<p class="muted small">{number(found.length)} of {count(all.length, 'host')}. <a href="/hosts">Show all</a></p>{/if}

@@ -49,10 +49,11 @@
 <svelte:head><title>Images · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Images" summary={list && `${count(images.length, 'image')} in the built-in registry${scope() ? '' : `, ${bytes(list.size_bytes)} on disk`}.`} />
+  <PageTitle title="Images" summary={list && `${count(images.length, 'image')} in the built-in registry${scope() ? '' : `, ${bytes(list.size_bytes)} on disk`}.`}>
+    {#if list}<ActButton why={session.whyNot('admin')} onclick={() => (pruning = true)}>Prune unused images{scope() ? ' of all projects' : ''}</ActButton>{/if}
+  </PageTitle>
   <Fault what="Could not load images" error={watched.error} />
   {#if list}
-    <div class="actions"><ActButton why={session.whyNot('admin')} onclick={() => (pruning = true)}>Prune unused images{scope() ? ' of all projects' : ''}</ActButton></div>
     <Table caption="Images" columns={COLUMNS} rows={images} key={reference} {cell} has={(id, image) => id !== 'releases' || image.releases.length > 0} none="No images yet" />
     <Section title="Push an image" aside="log in with an operator's API token">
       <CodeView name="push commands" numbers={false} text={`echo "$MUSTER_TOKEN" | docker login ${shellQuote(list.address)} --username token --password-stdin\ndocker push ${shellQuote(`${list.address}/PROJECT/NAME:TAG`)}`} />

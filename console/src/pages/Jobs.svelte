@@ -53,9 +53,10 @@
 <svelte:head><title>Jobs · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Jobs" summary={watched.value && summary(watched.value.filter(inScope))} />
+  <PageTitle title="Jobs" summary={watched.value && summary(watched.value.filter(inScope))}>
+    <ActButton why={role} onclick={() => (oneOff = true)}>Run a command</ActButton>
+  </PageTitle>
   <Fault what="Could not load jobs" error={watched.error} />
-  <div class="actions"><ActButton why={role} onclick={() => (oneOff = true)}>Run a command</ActButton></div>
   {#if watched.value}
     <Table caption="Jobs" columns={COLUMNS} rows={watched.value.filter(inScope)} key={taskName} {cell} has={(id, job) => id !== 'next' || job.next_run_at !== null} none="Define pre-deploy and cron jobs under a service's x-muster.jobs in the Compose file." />
   {/if}

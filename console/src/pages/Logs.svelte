@@ -94,10 +94,7 @@
 <svelte:head><title>Logs{what ? ` of ${what}` : ''} · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    {#if service}<p class="small"><a href="/services">Services</a> / <a href={projectHref(project)}>{project}</a></p>{/if}
-    <PageTitle title="Logs" summary={sentence} />
-  </header>
+  <PageTitle title="Logs" summary={sentence} crumbs={service ? [['/services', 'Services'], [projectHref(project), project]] : []} />
   {#if project === ''}
     <p>Logs are shown per project or service: <a href="/services">choose one</a>.</p>
   {:else}

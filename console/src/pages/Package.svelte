@@ -52,22 +52,20 @@
 <svelte:head><title>{name} · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/packages">Packages</a></p>
-    <PageTitle title={oneLine(name)} summary={item && `${item.type === 'addon' ? 'Add-on' : 'Top-level'} package with ${count(item.versions.length, 'version')}.`} />
-  </header>
-  <Fault what="Could not load the package" error={watched.error} />
-  {#if item}
-    <div class="actions">
+  <PageTitle title={oneLine(name)} summary={item && `${item.type === 'addon' ? 'Add-on' : 'Top-level'} package with ${count(item.versions.length, 'version')}.`} crumbs={[['/packages', 'Packages']]}>
+    {#if item}
       <ActButton look="primary" {why} onclick={() => (dialog = 'upload')}>Upload version</ActButton>
       {#if !why}
         <a class="button" href="/new-assignment?config=package/{name}">Assign to agents</a>
         <ActButton look="danger" why={item.assignments > 0 ? 'Delete its assignments first.' : null} onclick={() => (dialog = 'delete')}>Delete package</ActButton>
       {/if}
-    </div>
+    {/if}
+  </PageTitle>
+  <Fault what="Could not load the package" error={watched.error} />
+  {#if item}
     <div class="two">
       <div><Section title="Versions"><Table caption="Package versions" columns={COLUMNS} rows={item.versions} key={(row) => row.version} {cell} /></Section></div>
-      <div><Section title="Assignments"><RolloutList config="package/{name}" latest={latest?.revision ?? 0} label="version {latest?.version}" /></Section></div>
+      <div class="rail"><Section title="Assignments"><RolloutList config="package/{name}" latest={latest?.revision ?? 0} label="version {latest?.version}" /></Section></div>
     </div>
     <AsCommand command="muster packages show {shellQuote(name)}" call={curl(window.location.origin, api.base + packagePath(name))} />
   {/if}

@@ -41,9 +41,10 @@
 <svelte:head><title>Packages · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Packages" summary="Agent binaries and add-ons, rolled out in batches." />
+  <PageTitle title="Packages" summary="Agent binaries and add-ons, rolled out in batches.">
+    <ActButton look="primary" why={session.whyNot('operator')} onclick={() => (uploading = true)}>Upload package</ActButton>
+  </PageTitle>
   <Fault what="Could not load packages" error={list.error} />
-  <div class="actions"><ActButton look="primary" why={session.whyNot('operator')} onclick={() => (uploading = true)}>Upload package</ActButton></div>
   {#if list.value}<Table caption="Packages" columns={COLUMNS} rows={list.value.items} key={(item) => item.name} {cell} none="No packages yet" />{/if}
   <AsCommand command="muster packages list" call={curl(window.location.origin, `${api.base}/packages`)} />
 </div>

@@ -8,6 +8,7 @@
   import Fault from '../components/Fault.svelte';
   import Fingerprint from '../components/Fingerprint.svelte';
   import FilesView from '../components/FilesView.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import Pipelines from '../components/Pipelines.svelte';
   import Section from '../components/Section.svelte';
   import { api } from '../lib/api';
@@ -40,23 +41,19 @@
   const latest = $derived(seen?.history[0]?.number ?? number);
 </script>
 
+{#snippet facts()}{#if seen}<p>Saved by {oneLine(seen.revision.author)} <Age time={seen.revision.created_at} full />.</p>{/if}{/snippet}
+
 <svelte:head><title>{name} revision {number} · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/configs">Configurations</a> / <a href={configHref(name)}>{name}</a></p>
-    <h1>{name} revision {number}{seen && latest === number ? ' (latest)' : ''}</h1>
+  <PageTitle title="{name} revision {number}{seen && latest === number ? ' (latest)' : ''}" summary={seen && (visible(seen.revision.message) || 'No message.')} crumbs={[['/configs', 'Configurations'], [configHref(name), name]]} {facts}>
     {#if seen}
-      <p><bdi>{visible(seen.revision.message) || 'No message.'}</bdi></p>
-      <p class="muted small">Saved by {oneLine(seen.revision.author)} <Age time={seen.revision.created_at} full />.</p>
-    {/if}
-  </header>
-  <Fault what="Could not load the revision" error={watched.error}><a href={configHref(name)}>Go to {name}</a></Fault>
-  {#if seen}
-    <div class="actions">
       <a class="button primary" href="/new-assignment?config={encodeURIComponent(name)}&revision={number}">Assign this revision</a>
       <ActButton why={session.whyNot('operator')} onclick={() => router.go(`${configHref(name)}/edit${latest === number ? '' : `?from=${number}`}`)}>{latest === number ? 'Edit' : 'Edit from this revision'}</ActButton>
-    </div>
+    {/if}
+  </PageTitle>
+  <Fault what="Could not load the revision" error={watched.error}><a href={configHref(name)}>Go to {name}</a></Fault>
+  {#if seen}
     <Section title={against > 0 ? `Compared with revision ${against}` : 'Initial revision'}>
       {#if seen.history.length > 1}
         <label class="small">Compare with
@@ -74,7 +71,7 @@
       {:else}<p class="muted small">No earlier revision</p>{/if}
     </Section>
     <Pipelines path="{configs.path(name)}/pipelines?revision={number}&from={against}" aside={against > 0 ? `changes since revision ${against} are marked` : null} />
-    <Section title="Files" aside={count(seen.revision.files.length, 'file')}><FilesView files={seen.revision.files} /></Section>
+    <Section title="Files" folded={against > 0} aside={count(seen.revision.files.length, 'file')}><FilesView files={seen.revision.files} /></Section>
     <Fingerprint name="Revision hash" text={seen.revision.hash} />
     <AsCommand command="muster configs show {shellQuote(name)} --revision {number}" call={curl(window.location.origin, `${api.base}${configs.path(name)}/revisions/${number}`)} />
   {/if}

@@ -39,13 +39,11 @@
 <svelte:head><title>Secrets · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <PageTitle title="Secrets" summary={list.value && (list.value.length > 0 ? `${count(list.value.length, 'secret')}.` : 'No secrets yet')} />
-    <p class="muted">Muster fills in a referenced secret only in the offer that it sends to an agent. A secret that is in use cannot be removed.</p>
-  </header>
+  <PageTitle title="Secrets" summary={list.value && (list.value.length > 0 ? `${count(list.value.length, 'secret')}.` : 'No secrets yet')}>
+    {#if list.value}<ActButton look="primary" why={role} onclick={() => (editing = '')}>Add secret</ActButton>{/if}
+  </PageTitle>
   <Fault what="Could not load secrets" error={list.error} />
   {#if list.value}
-    <div class="actions"><ActButton look="primary" why={role} onclick={() => (editing = '')}>Add secret</ActButton></div>
     {#if list.value.length > 0}<Table caption="Secrets" columns={COLUMNS} rows={list.value} key={(secret) => secret.name} {cell} />{/if}
   {/if}
   <AsCommand command="muster configs secrets list" call={curl(window.location.origin, `${api.base}/config-secrets`)} />

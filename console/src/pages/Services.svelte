@@ -5,10 +5,14 @@
   import CodeView from '../components/CodeView.svelte';
   import Fault from '../components/Fault.svelte';
   import Notice from '../components/Notice.svelte';
+  import OpenButton from '../components/OpenButton.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
-  import ServiceTable from '../components/ServiceTable.svelte';
+  import ServiceCard from '../components/ServiceCard.svelte';
   import { api } from '../lib/api';
+  import { openUrl } from '../lib/apps';
+  import { hosts } from '../lib/hosts';
+  import { ingress } from '../lib/ingress';
   import { deploymentHref, logsHref, projectHref, router } from '../lib/router.svelte';
   import { awayWords, deploymentSentence, servicesSentence } from '../lib/service-words';
   import { services } from '../lib/services';
@@ -18,13 +22,12 @@
   import { FIRST_COMPOSE } from '../lib/wish';
   import { Watched } from '../lib/watched.svelte';
 
-  const list = new Watched(async () => {
-    const [projects, { items }] = await Promise.all([services.projects(), services.deployments({ limit: '200' })]);
-    return { projects, deployments: items };
-  });
+  const list = new Watched(() => services.projects());
   $effect(() => list.follow('projects', 'hosts'));
+  const addresses = new Watched(() => Promise.all([ingress.domains(), hosts.list()]), { gapMs: 2000 });
+  $effect(() => addresses.follow('projects', 'hosts'));
   const q = $derived(new URLSearchParams(router.search).get('q') ?? '');
-  const projects = $derived(list.value?.projects ?? []);
+  const projects = $derived(list.value ?? []);
   const all = $derived(projects.flatMap((project) => project.services));
   const shown = $derived(projects.map((project) => ({ ...project, services: project.services.filter((one) => !q || `${one.project}/${one.name} ${one.image}`.includes(q)) })).filter((project) => !q || project.services.length > 0));
 
@@ -37,15 +40,11 @@
 <svelte:head><title>Services · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <PageTitle title="Services" summary={list.value && servicesSentence(all)} />
-    <p class="muted">A project is the set of services in one Compose file. Each service runs replicas on hosts.</p>
-  </header>
-  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
-  <div class="actions">
+  <PageTitle title="Services" summary={list.value && servicesSentence(all)}>
     {#if all.length > 0}<label><span class="visually-hidden">Search</span><input class="field" type="search" data-search placeholder="Search  ( / )" value={q} oninput={search} autocomplete="off" spellcheck="false" /></label>{/if}
-    <ActButton look="primary" onclick={() => router.go('/deploy')} why={session.whyNot('operator')}>Deploy</ActButton>
-  </div>
+    <ActButton look="primary" onclick={() => router.go('/new-project')} why={session.whyNot('operator')}>New project</ActButton>
+  </PageTitle>
+  <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if awayWords(all)}<Notice tone="warn" title={awayWords(all)} />{/if}
   {#each shown as project (project.name)}
     <Section title={project.name} aside={count(project.services.length, 'service')}>
@@ -53,14 +52,14 @@
         <Notice tone={project.deployment.state === 'running' ? 'info' : 'warn'} title={deploymentSentence(project.deployment)}><a href={deploymentHref(project.deployment.id)}>View progress</a></Notice>
       {/if}
       {#if project.services.length > 0}
-        <ServiceTable services={project.services} deployments={list.value?.deployments.filter((one) => one.project === project.name) ?? []} caption="Services of {project.name}" />
+        <ul>{#each project.services as service (service.id)}<ServiceCard {service} />{/each}</ul>
       {:else}<p class="muted small">No services deployed{project.volumes.length > 0 ? `; ${count(project.volumes.length, 'volume')} ${project.volumes.length === 1 ? 'is' : 'are'} kept` : ''}.</p>{/if}
-      <p class="links small"><a href={projectHref(project.name)}>Project {project.name}</a> <a href={logsHref(project.name)}>Logs</a> <a href="/deploy?project={encodeURIComponent(project.name)}">Redeploy</a> <a href="/deployments?project={encodeURIComponent(project.name)}">Deployments</a></p>
+      <p class="links small">{#if addresses.value}<OpenButton url={openUrl(project.services, addresses.value[0], addresses.value[1].items)} primary={false} />{/if} <a href={projectHref(project.name)}>Project {project.name}</a> <a href={logsHref(project.name)}>Logs</a> <a href="/deploy?project={encodeURIComponent(project.name)}">Redeploy</a> <a href="/deployments?project={encodeURIComponent(project.name)}">Deployments</a></p>
     </Section>
   {:else}
     {#if list.value && q}<p class="muted">No matching services <a href="/services">Show all services</a></p>
     {:else if list.value}
-      <p>Save this as <code>compose.yaml</code> and run <code>muster deploy</code> in the same directory, or <a href="/deploy">deploy it in the console</a>. You need at least one host; open <a href="/hosts">Hosts</a> to add one.</p>
+      <p>Start a project from a repository or an image. Or save this as <code>compose.yaml</code> and run <code>muster deploy</code> in the same directory. You need at least one host; open <a href="/hosts">Hosts</a> to add one.</p>
       <CodeView text={FIRST_COMPOSE} name="compose.yaml" numbers={false} />
       <CodeView text="muster deploy" name="command" numbers={false} />
     {/if}
@@ -69,5 +68,8 @@
 </div>
 
 <style>
-  .links { display: flex; flex-wrap: wrap; gap: 0 var(--u4); padding-top: var(--u2); }
+  .links { display: flex; flex-wrap: wrap; align-items: center; gap: 0 var(--u4); padding-top: var(--u3); }
+  .links a { line-height: 24px; font-weight: 500; text-decoration-line: none; }
+  ul { display: grid; grid-template-columns: repeat(auto-fill, minmax(min(100%, 290px), 1fr)); gap: var(--u4); }
+  ul:not(:first-child) { margin-top: var(--u3); }
 </style>

@@ -26,9 +26,7 @@
 <svelte:head><title>Settings · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <PageTitle title="Settings" summary="Signed in as {oneLine(session.user?.name ?? '')} ({session.user?.role}{session.scope ? ` of ${oneLine(scopeWords(session.scope), 200)}` : ''})" />
-  </header>
+  <PageTitle title="Settings" summary="Signed in as {oneLine(session.user?.name ?? '')} ({session.user?.role}{session.scope ? ` of ${oneLine(scopeWords(session.scope), 200)}` : ''})" />
   <div class="parts">
     {#if tab === 'tokens'}
       <Section title="Enrolment tokens"><EnrolTokens /></Section>
@@ -44,7 +42,7 @@
       <Section title="Users">
         {#if session.whyNot('admin')}<p class="muted small">{session.whyNot('admin')} Ask an admin to add or change users.</p>{:else}<UserList />{/if}
       </Section>
-      <Section title="Roles"><dl class="small">{#each ROLES as role (role)}<dt>{role}</dt><dd class="muted">{ROLE_WORDS[role]}</dd>{/each}</dl></Section>
+      <Section title="Roles" folded><dl class="small">{#each ROLES as role (role)}<dt>{role}</dt><dd class="muted">{ROLE_WORDS[role]}</dd>{/each}</dl></Section>
     {/if}
   </div>
   <AsCommand
@@ -54,5 +52,5 @@
 
 <style>
   dl { display: grid; grid-template-columns: max-content minmax(0, 1fr); gap: 0 var(--u3); }
-  .parts { display: grid; gap: var(--u4); grid-template-columns: minmax(0, 900px); }
+  .parts { display: grid; gap: var(--u8); grid-template-columns: minmax(0, 900px); }
 </style>

@@ -68,14 +68,15 @@
 <svelte:head><title>Git sources · Muster</title></svelte:head>
 
 <div class="page">
-  <PageTitle title="Git sources" summary={watched.value && summary(watched.value)} />
+  <PageTitle title="Git sources" summary={watched.value && summary(watched.value)}>
+    <ActButton look="primary" why={session.whyNot('admin')} onclick={() => (editing = { source: null })}>Add source</ActButton>
+  </PageTitle>
   <Fault what="Could not load the sources" error={watched.error} />
   <Fault what="Could not start the sync" {error} />
   {#if saved?.secret}
     <Secret title="Secret of the push webhook" name="webhook secret" text={saved.secret} onclose={() => (saved = null)} />
     <p class="small">To deploy on push, add it to the repository with the URL <code class="mono">{saved.source.hook_url}</code> <CopyButton text={saved.source.hook_url} what="webhook URL" /></p>
   {/if}
-  <div class="actions"><ActButton look="primary" why={session.whyNot('admin')} onclick={() => (editing = { source: null })}>Add source</ActButton></div>
   {#if watched.value}<Table caption="Sources" columns={COLUMNS} rows={watched.value} key={({ name }) => name} {cell} none="Add a repository, and each push to its branch is deployed or rolled out." />{/if}
   <AsCommand command="muster sources list" call={curl(window.location.origin, `${api.base}/sources`)} more={[{ name: 'add', text: 'muster sources set NAME URL' }]} />
 </div>

@@ -7,14 +7,15 @@
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import Notice from '../components/Notice.svelte';
+  import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
-  import StatusMark from '../components/StatusMark.svelte';
   import TaskOutput from '../components/TaskOutput.svelte';
   import { api } from '../lib/api';
   import { clock } from '../lib/clock.svelte';
   import { serviceHref } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
+  import { markOf } from '../lib/states';
   import { duration, KIND_NAMES, taskName, taskPath, tasks } from '../lib/tasks';
   import { oneLine, visible } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
@@ -25,6 +26,7 @@
   let cancelling = $state(false);
   const task = $derived(watched.value);
   const noun = $derived(task?.kind === 'build' ? 'build' : 'job');
+  const mark = $derived(task && markOf('task', task.cancelling ? 'cancelling' : task.state));
   const title = $derived(task ? `${KIND_NAMES[task.kind]} ${taskName(task)}` : 'Task');
   const role = $derived(session.whyNot('operator'));
   const facts = $derived<Fact[]>(task ? [
@@ -45,15 +47,12 @@
 <svelte:head><title>{title} · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    {#if task}<p class="small"><a href="/{noun}s">{noun === 'build' ? 'Builds' : 'Jobs'}</a></p>{/if}
-    <h1>{title}</h1>
-    {#if task}<p><StatusMark kind="task" word={task.cancelling ? 'cancelling' : task.state} /></p>{/if}
-  </header>
+  <PageTitle {title} summary={mark?.word} tone={mark?.tone} crumbs={task ? [[`/${noun}s`, noun === 'build' ? 'Builds' : 'Jobs']] : []}>
+    {#if task && !task.finished_at && !task.cancelling}<ActButton look="danger" why={role} onclick={() => (cancelling = true)}>Cancel {noun}</ActButton>{/if}
+  </PageTitle>
   <Fault what="Could not load the task" error={watched.error} />
   {#if task}
     {#if task.error}<Notice tone={['cancelled', 'skipped'].includes(task.state) ? 'info' : 'bad'} title="The {noun} did not succeed"><bdi>{visible(task.error)}</bdi></Notice>{/if}
-    {#if !task.finished_at && !task.cancelling}<div class="actions"><ActButton look="danger" why={role} onclick={() => (cancelling = true)}>Cancel {noun}</ActButton></div>{/if}
     <KeyValues {facts} />
     <Section title="Log">{#if role}<p class="muted small">{role}</p>{:else}<TaskOutput {id} oncomplete={() => watched.soon()} />{/if}</Section>
     <AsCommand command="muster {noun}s logs {shellQuote(id)} --follow" call={curl(window.location.origin, `${api.base}${taskPath(id)}/log`)} />

@@ -49,10 +49,7 @@
 <svelte:window onbeforeunload={(unload) => active && unload.preventDefault()} />
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/services">Services</a> / <a href={projectHref(project)}>{project}</a></p>
-    <PageTitle title="Terminal of {name}" {summary} />
-  </header>
+  <PageTitle title="Terminal of {name}" {summary} crumbs={[['/services', 'Services'], [projectHref(project), project]]} />
   <PartsNav label="Service pages" parts={[{ href: serviceHref(project, service), name: 'Service' }, { href: logsHref(project, service), name: 'Logs' }, { href: router.path, name: 'Terminal', here: true }]} />
   <Fault what="Could not load the service" error={watched.error} />
   {#if watched.value}

@@ -36,16 +36,14 @@
 <svelte:head><title>Host upgrades · Muster</title></svelte:head>
 
 <div class="page">
-  <header>
-    <p class="small"><a href="/hosts">Hosts</a></p>
-    <PageTitle title="Host upgrades" summary="Hosts verify the signature, upgrade in waves, and roll back if the new agent does not reconnect." />
-  </header>
-  <Fault what="Could not load upgrades" error={watched.error} />
-  {#if watched.value}
-    <div class="actions">
+  <PageTitle title="Host upgrades" summary="Hosts verify the signature, upgrade in waves, and roll back if the new agent does not reconnect.">
+    {#if watched.value}
       {#if running}<ActButton look="danger" why={role} onclick={() => (cancelling = running.id)}>Cancel upgrade {running.id}</ActButton>
       {:else}<ActButton look="primary" why={role} onclick={() => (starting = true)}>Upgrade hosts</ActButton>{/if}
-    </div>
+    {/if}
+  </PageTitle>
+  <Fault what="Could not load upgrades" error={watched.error} />
+  {#if watched.value}
     {#each watched.value as upgrade, index (upgrade.id)}
       <details open={index === 0}>
         <summary>

@@ -6,10 +6,12 @@
   import BackupTable from '../components/BackupTable.svelte';
   import BackupTargets from '../components/BackupTargets.svelte';
   import ConditionNotes from '../components/ConditionNotes.svelte';
+  import HostLink from '../components/HostLink.svelte';
   import PlanDialog from '../components/PlanDialog.svelte';
   import Fault from '../components/Fault.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
+  import RestorePoints from '../components/RestorePoints.svelte';
   import RestoreTestTable from '../components/RestoreTestTable.svelte';
   import Section from '../components/Section.svelte';
   import StatusMark from '../components/StatusMark.svelte';
@@ -17,7 +19,7 @@
   import TrashTable from '../components/TrashTable.svelte';
   import { planOfDelete } from '../lib/plans';
   import { api } from '../lib/api';
-  import { hostHref, inScope } from '../lib/router.svelte';
+  import { inScope } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { count, number, oneLine } from '../lib/text';
@@ -26,7 +28,7 @@
 
   const COLUMNS = [
     { id: 'name', head: 'Volume', least: 130 }, { id: 'host', head: 'Host', least: 130, fold: 2 }, { id: 'last', head: 'Last backup', least: 150, fold: 1 },
-    { id: 'schedule', head: 'Schedule', least: 200, fold: 3 }, { id: 'controls', head: 'Actions', least: 160 },
+    { id: 'schedule', head: 'Schedule', least: 200, fold: 3 }, { id: 'controls', head: 'Actions', least: 160, class: 'buttons' },
   ];
   const RESTORES = [{ id: 'name', head: 'Volumes', least: 130 }, { id: 'state', head: 'State', least: 160 }, { id: 'host', head: 'Host', least: 100, fold: 2 }, { id: 'created', head: 'Started', least: 150, fold: 1 }];
   const watched = new Watched(() => Promise.all([volumes.list(), volumes.backups(), volumes.restores(), volumes.targets(), volumes.restoreTests()]));
@@ -35,6 +37,7 @@
   let asking = $state.raw<{ verb: 'backup' | 'schedule' | 'delete'; volume: Volume } | null>(null);
   const onclose = (): void => void (asking = null);
   const nameOf = (volume: Volume): string => `${volume.project}/${volume.name}`;
+  const isUsed = ({ state }: Volume): boolean => state === 'in_use';
 
   function summary(all: Volume[]): string {
     const unprotected = all.filter(({ state, last_success_at }) => state === 'in_use' && !last_success_at).length;
@@ -47,8 +50,8 @@
 {/snippet}
 
 {#snippet cell(id: string, volume: Volume)}
-  {#if id === 'name'}{nameOf(volume)}<span class="detail">{volume.state === 'in_use' ? `used by ${volume.services.join(', ')}` : volume.state}</span><ConditionNotes conditions={volume.conditions} />
-  {:else if id === 'host'}<a href={hostHref({ name: volume.host })}>{volume.host}</a> {#if !volume.host_online}<StatusMark kind="host" word="offline" />{/if}
+  {#if id === 'name'}<strong>{nameOf(volume)}</strong><span class="detail">{volume.state === 'in_use' ? `used by ${volume.services.join(', ')}` : volume.state}</span><ConditionNotes conditions={volume.conditions} />
+  {:else if id === 'host'}<HostLink name={volume.host} /> {#if !volume.host_online}<StatusMark kind="host" word="offline" />{/if}
   {:else if id === 'last'}
     <Age time={volume.last_success_at} />
     {#if volume.last_backup && volume.last_backup.state !== 'succeeded'}<StatusMark kind="task" word={volume.last_backup.state} text="latest: {volume.last_backup.state}" />{/if}
@@ -87,12 +90,13 @@
     {#if watched.value[0].key_needs_export}
       <Notice tone="warn" title="Export the backup key"><p>If this server is lost, no backup can be read without it. An admin can export it under Backup targets.</p></Notice>
     {/if}
+    {#if backups.length > 0 && all.some(isUsed)}<RestorePoints volumes={all.filter(isUsed)} {backups} />{/if}
     <Table caption="Volumes" columns={COLUMNS} rows={all} key={(volume) => volume.id} mark={nameOf} {cell} none="Named volumes of deployed Compose files appear here." />
     {#if restores.length > 0}<Section title="Recent restores"><Table caption="Restores" columns={RESTORES} rows={restores.slice(0, 5)} key={(restore) => restore.id} cell={restoreCell} /></Section>{/if}
     {#if tests.length > 0}<Section title="Recent restore tests"><RestoreTestTable tests={tests.slice(0, 5)} /></Section>{/if}
     <Section title="Backups" aside="encrypted, and verified at the target"><BackupTable {backups} {ondone} /></Section>
-    <Section title="Trash" aside="deleted volumes, backups and projects"><TrashTable /></Section>
-    <Section title="Backup targets"><BackupTargets {targets} {ondone} /></Section>
+    <Section title="Trash" folded aside="deleted volumes, backups and projects"><TrashTable /></Section>
+    <Section title="Backup targets" folded={!watched.value[0].key_needs_export}><BackupTargets {targets} {ondone} /></Section>
     {#if asking?.verb === 'delete'}
       {@const { volume } = asking}
       <PlanDialog request={planOfDelete(`/volumes/${encodeURIComponent(volume.id)}`)} title="Delete the volume {nameOf(volume)}?" action="Delete volume" danger typed={volume.name} act={() => volumes.remove(volume).then(ondone)} {onclose} />
@@ -100,3 +104,9 @@
   {/if}
   <AsCommand command="muster volumes list" call={curl(window.location.origin, `${api.base}/volumes`)} more={[{ name: 'back up', text: 'muster volumes backup PROJECT/VOLUME' }, { name: 'backups', text: 'muster volumes backups' }]} />
 </div>
+
+<style>
+  @media (min-width: 641px) {
+    .page :global(td.buttons) { white-space: nowrap; }
+  }
+</style>
