@@ -1,5 +1,6 @@
 // The built-in manual, and what Ctrl-K finds besides objects by name.
 import assert from 'node:assert/strict';
+import { addDomains } from '../sandbox/sample-domains.mjs';
 import { signInTo } from './chromium.mjs';
 import { follow, look, open, press } from './steps.mjs';
 
@@ -13,6 +14,7 @@ async function choose(page, typed, option) {
 }
 
 async function manual(page, server) {
+  await addDomains(server);
   const requested = [];
   page.on('request', (request) => requested.push(new URL(request.url())));
   await signInTo(page, server, '/volumes');

@@ -9,6 +9,7 @@ export const PAGE_TOPICS: Partial<Record<Route['page'] | `${'settings' | 'alerts
   configs: 'guide/configurations', config: 'guide/configurations', revision: 'guide/configurations#save-a-configuration', edit: 'guide/configurations#save-a-configuration',
   'new-config': 'guide/recipe-backends', secrets: 'guide/secrets', connections: 'guide/connections', connection: 'guide/connections#all-settings',
   assignments: 'guide/configurations#preview-and-assign', assignment: 'guide/rollouts', 'new-assignment': 'guide/rollouts#options', packages: 'guide/packages', package: 'guide/packages#roll-it-out',
+  'new-project': 'guide/git#deploy-a-project',
   services: 'guide/hosts', service: 'guide/hosts#scale-and-roll-back', project: 'guide/redeploy', deploy: 'guide/compose', deployments: 'guide/hosts#deploy', deployment: 'guide/hosts#rolling-updates',
   logs: 'guide/hosts#view-status-and-logs', terminal: 'guide/exec', domains: 'guide/domains', volumes: 'guide/backups', jobs: 'guide/jobs', task: 'guide/jobs#failures', builds: 'guide/builds',
   images: 'guide/registry', sources: 'guide/git', hosts: 'guide/hosts#manage-hosts', host: 'guide/hosts#manage-hosts', 'add-host': 'guide/host-agent#join-a-host', mesh: 'guide/mesh',

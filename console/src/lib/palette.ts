@@ -28,6 +28,7 @@ const ACTIONS: [string, string, string][] = [
   ['Connect a Collector', '/connect', 'add install agent supervisor'],
   ['New configuration', '/new-config', 'add create config backend exporter'],
   ['New assignment', '/new-assignment', 'add create start rollout roll out'],
+  ['New project', '/new-project', 'add create deploy app database postgresql mariadb valkey repository dockerfile image'],
   ['Deploy a Compose file', '/deploy', 'add create app service'],
   ['Add host', '/hosts/add', 'new join machine server node'],
   ['Add domain', '/domains', 'new create https tls certificate dns'],

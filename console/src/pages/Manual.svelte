@@ -20,7 +20,7 @@
 </script>
 
 {#snippet text(nodes: ManualNode[])}
-  {#each nodes as node, at (at)}{#if typeof node === 'string'}{node}{:else}{@const [tag, children, attributes] = node}<svelte:element this={tag} {...attributes}>{@render text(children)}</svelte:element>{/if}{/each}
+  {#each nodes as node, at (at)}{#if typeof node === 'string'}{node}{:else if node[0] === 'br'}<br />{:else}{@const [tag, children, attributes] = node}<svelte:element this={tag} {...attributes}>{@render text(children)}</svelte:element>{/if}{/each}
 {/snippet}
 
 {#if load}
@@ -51,7 +51,7 @@
     [id] { scroll-margin-top: 72px; }
     ul, ol { padding-left: var(--u6); list-style: revert; }
     code, pre { border-radius: var(--radius); background: var(--bg-hover); font-size: 13px; }
-    code { padding: 1px var(--u1); }
+    code { padding: 1px var(--u1); border-radius: 4px; }
     pre { padding: var(--u3) var(--u4); line-height: 20px; }
     pre, .scroll { overflow-x: auto; }
     table { width: 100%; border-collapse: collapse; font-size: var(--size-body); line-height: 22px; }
