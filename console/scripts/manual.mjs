@@ -58,7 +58,7 @@ function render(name, names) {
       case 'list': return element(token.ordered ? 'ol' : 'ul', token.items.map((item) => element('li', all(item.tokens))));
       case 'code': return element('pre', [token.text], { tabindex: '0' });
       case 'codespan': return element('code', [token.text]);
-      case 'html': return token.raw === '<br>' ? element('br', []) : token.raw;
+      case 'html': return token.raw === '<br>' ? element('br', []) : token.raw.replace(/<!--.*?-->/gs, '');
       default: return token.tokens ? all(token.tokens) : token.text ?? token.raw;
     }
   }
