@@ -8,6 +8,7 @@ import { BINARY } from '../sandbox/server.mjs';
 import { accessCases } from './cases-access.mjs';
 import { agentCases } from './cases-agents.mjs';
 import { alertCases } from './cases-alerts.mjs';
+import { appCases } from './cases-apps.mjs';
 import { assignmentCases } from './cases-assignments.mjs';
 import { availabilityCases } from './cases-availability.mjs';
 import { configCases } from './cases-configs.mjs';
@@ -43,7 +44,7 @@ import { FULL } from './steps.mjs';
 
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
-  lookCases, firstMinuteCases, alertCases, taskCases, sampleCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, sourceCases, offerCases, trustCases, domainCases, meshCases, releaseCases,
+  lookCases, firstMinuteCases, alertCases, taskCases, sampleCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, sourceCases, appCases, offerCases, trustCases, domainCases, meshCases, releaseCases,
   configCases, agentCases, accessCases, signInCases, hostCases, consoleCases, navigationCases, manualCases, webhookCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
