@@ -8,6 +8,7 @@ pub(crate) const PURE: &[&str] = &[
     "backoff",
     "opamp-proto",
     "host-proto",
+    "published-wire",
     "reconcile",
     "scheduler",
     "model",

@@ -49,6 +49,7 @@ pub(crate) const LAYERS: &[(&str, Layer)] = &[
     ("hosting-cli", Layer::Level(6)),
     ("hosting-data", Layer::Level(7)),
     ("host-proto", Layer::Level(1)),
+    ("published-wire", Layer::Level(2)),
     ("reconcile", Layer::Level(2)),
     ("ingress", Layer::Level(2)),
     ("host-drivers", Layer::Level(3)),
