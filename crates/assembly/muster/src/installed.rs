@@ -121,8 +121,13 @@ pub(crate) fn use_server_settings(command: &Command) -> Result<(), Failure> {
     let Some(data_dir) = unit.settings().remove("MUSTER_DATA_DIR").filter(|it| Path::new(it).is_dir()) else {
         return Ok(());
     };
-    if std::fs::read_dir(&data_dir).is_err() && !matches!(command, Command::Doctor(_)) {
+    if std::fs::read_dir(&data_dir).is_err() {
         let message = format!("this user cannot read {data_dir}, the data directory of muster.service");
+        if matches!(command, Command::Doctor(_)) {
+            // Its checks over the API need no privileges.
+            output::warning(&format!("{message}; run the command with sudo to check it"));
+            return Ok(());
+        }
         return Err(Failure::new(Kind::Refused, message).hint("Run the command with sudo."));
     }
     unit.adopt_settings(&format!("Using the settings of muster.service, with its data in {data_dir}."))

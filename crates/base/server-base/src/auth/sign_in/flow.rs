@@ -54,9 +54,12 @@ enum Pending {
 /// Lists the available sign-in methods.
 #[utoipa::path(get, path = "/sign-in", operation_id = "list_sign_in_methods", tag = "access", security(()),
     responses((status = OK, description = "The methods.", body = SignInMethods)))]
-pub(super) async fn methods(State(context): State<Context>) -> Result<Json<SignInMethods>, ApiError> {
+pub(super) async fn methods(
+    State(context): State<Context>,
+    base: BaseUrl,
+) -> Result<Json<SignInMethods>, ApiError> {
     let sso = context.store.sso_provider().await?;
-    let sso = sso.map(|provider| SsoMethod { label: provider.label, url: url(&context, "start") });
+    let sso = sso.map(|provider| SsoMethod { label: provider.label, url: url(&base.0, "start") });
     Ok(Json(SignInMethods { password: context.store.password_login().await?, sso }))
 }
 
@@ -70,10 +73,10 @@ pub(super) async fn start(
     State(context): State<Context>,
     Extension(issuers): Extension<Arc<Issuers>>,
     client: Client,
-    redirect: RedirectUri,
+    base: BaseUrl,
     query: Parameters,
 ) -> Response {
-    redirect_to_provider(&context, &issuers, client, &redirect, query)
+    redirect_to_provider(&context, &issuers, client, &base, query)
         .await
         .unwrap_or_else(|error| error_page(&error, client))
 }
@@ -82,7 +85,7 @@ async fn redirect_to_provider(
     context: &Context,
     issuers: &Issuers,
     client: Client,
-    redirect: &RedirectUri,
+    base: &BaseUrl,
     query: Parameters,
 ) -> Result<Response, ApiError> {
     let provider = context.store.sso_provider().await?.ok_or_else(not_configured)?;
@@ -105,7 +108,7 @@ async fn redirect_to_provider(
     target.query_pairs_mut().extend_pairs(&provider.parameters).extend_pairs([
         ("response_type", "code"),
         ("client_id", provider.client_id.as_str()),
-        ("redirect_uri", redirect.0.as_str()),
+        ("redirect_uri", url(&base.0, "callback").as_str()),
         ("scope", provider.scopes.join(" ").as_str()),
         ("state", state.as_str()),
         ("nonce", derive_value(context, "nonce", &secret).as_str()),
@@ -124,12 +127,11 @@ pub(super) async fn callback(
     Extension(issuers): Extension<Arc<Issuers>>,
     client: Client,
     headers: HeaderMap,
-    redirect: RedirectUri,
+    base: BaseUrl,
     query: Parameters,
 ) -> Response {
-    let response = handle_callback(&context, &issuers, client, &headers, &redirect, &query)
-        .await
-        .unwrap_or_else(|error| {
+    let response =
+        handle_callback(&context, &issuers, client, &headers, &base, &query).await.unwrap_or_else(|error| {
             context.logins_failed.fetch_add(1, Ordering::Relaxed);
             error_page(&error, client)
         });
@@ -141,7 +143,7 @@ async fn handle_callback(
     issuers: &Issuers,
     client: Client,
     headers: &HeaderMap,
-    redirect: &RedirectUri,
+    base: &BaseUrl,
     query: &Parameters,
 ) -> Result<Response, ApiError> {
     let oidc = OidcClient::load(context, issuers).await?.ok_or_else(not_configured)?;
@@ -155,7 +157,7 @@ async fn handle_callback(
     let pending = take_pending(context, state).await?;
     let expired = || sign_in_failed("this sign-in has expired or was already used; start again");
     let pending = pending.ok_or_else(expired)?;
-    let user = identify(context, &oidc, secret, redirect, query).await?;
+    let user = identify(context, &oidc, secret, base, query).await?;
     match pending {
         Pending::Console { next } => {
             let (cookie, _) = begin_session(context, client, user, false).await?;
@@ -184,7 +186,7 @@ async fn identify(
     context: &Context,
     oidc: &OidcClient<'_>,
     secret: &str,
-    redirect: &RedirectUri,
+    base: &BaseUrl,
     query: &Parameters,
 ) -> Result<User, ApiError> {
     let issuer = &oidc.provider.issuer;
@@ -196,11 +198,11 @@ async fn identify(
         let reason = ["error", "error_description"].map(|name| query.get(name).unwrap_or_default()).join(" ");
         return Err(sign_in_failed(format!("the provider refused the sign-in: {}", quoted(reason.trim()))));
     };
-    let verifier = derive_value(context, "verifier", secret);
+    let (redirect, verifier) = (url(&base.0, "callback"), derive_value(context, "verifier", secret));
     let grant = [
         ("grant_type", "authorization_code"),
         ("code", code),
-        ("redirect_uri", redirect.0.as_str()),
+        ("redirect_uri", redirect.as_str()),
         ("code_verifier", verifier.as_str()),
     ];
     let tokens = oidc.request_tokens(&grant).await?;
@@ -291,15 +293,15 @@ fn is_local_path(text: &str) -> bool {
     is_plain && text.starts_with('/') && !text.starts_with("//")
 }
 
-pub(super) fn callback_url(base: &str) -> String {
-    format!("{}{BASE}/sign-in/sso/callback", base.trim_end_matches('/'))
+pub(super) fn url(base: &str, step: &str) -> String {
+    format!("{}{BASE}/sign-in/sso/{step}", base.trim_end_matches('/'))
 }
 
-/// Where the provider sends the browser back. A sign-in that begins at the URL of `--acme` returns there; any other
-/// returns to the public URL, which the provider may know alone.
-pub(super) struct RedirectUri(String);
+/// The URL that a sign-in uses. One that begins at the URL of `--acme` stays there. Any other uses the public URL, which
+/// may be the only one that the provider knows.
+pub(super) struct BaseUrl(String);
 
-impl FromRequestParts<Context> for RedirectUri {
+impl FromRequestParts<Context> for BaseUrl {
     type Rejection = std::convert::Infallible;
 
     async fn from_request_parts(parts: &mut Parts, context: &Context) -> Result<Self, Self::Rejection> {
@@ -308,9 +310,7 @@ impl FromRequestParts<Context> for RedirectUri {
             parts.uri.authority().map(axum::http::uri::Authority::as_str).or(header).unwrap_or_default();
         let is_requested =
             |url: &&String| url.trim_end_matches(":443").eq_ignore_ascii_case(&format!("https://{host}"));
-        Ok(Self(callback_url(
-            context.acme_url.get().filter(is_requested).unwrap_or(&context.info.public_url),
-        )))
+        Ok(Self(context.acme_url.get().filter(is_requested).unwrap_or(&context.info.public_url).clone()))
     }
 }
 

@@ -248,7 +248,7 @@ async fn settings(context: &Context) -> Result<Json<SignInSettings>, ApiError> {
     let users = store.users().await?.into_iter().map(user).collect();
     let groups = store.sso_groups().await?.into_iter().map(group).collect();
     let (password_login, redirect_uri) =
-        (store.password_login().await?, flow::callback_url(context.console_url()));
+        (store.password_login().await?, flow::url(context.console_url(), "callback"));
     let require_totp = store.totp_required().await?;
     Ok(Json(SignInSettings { password_login, require_totp, redirect_uri, provider, groups, users }))
 }
