@@ -11,6 +11,7 @@ prefix=/usr/local
 program=$prefix/bin/muster
 unit=/etc/systemd/system/muster.service
 settings=/etc/default/muster
+acme_ca_copy=/etc/muster/acme-ca.pem
 
 usage() {
   cat <<'END'
@@ -23,6 +24,11 @@ Options:
   --release-key KEY  Require a signature by this minisign public key [env: MUSTER_RELEASE_KEY]
   --public-url URL   URL at which users, agents and hosts reach a new server [env: MUSTER_PUBLIC_URL]
                      [default: https://ADDRESS:5050 with this machine's first IPv4 address]
+  --acme             Get a certificate that browsers trust for the URL's name, and accept the CA's terms. Port 80 must be open.
+                     The console is then on port 5443, or on 443 if the URL has no port [default: ask on a terminal]
+  --no-acme          Do not ask
+  --acme-email ADDRESS, --acme-directory URL, --acme-ca FILE
+                     The contact address, another CA than Let's Encrypt, and the roots of that CA's URL
   --no-server        Install the files, but do not set up, start or restart a server
   -h, --help         Print help
 END
@@ -34,10 +40,13 @@ have() { command -v "$1" >/dev/null 2>&1; }
 
 parse_options() {
   url=${MUSTER_RELEASE_URL:-$default_url} required_key=${MUSTER_RELEASE_KEY:-} public_url=${MUSTER_PUBLIC_URL:-} server=yes
+  acme='' acme_email='' acme_directory='' acme_ca=''
   while [ $# -gt 0 ]; do
     case $1 in
       -h | --help) usage; exit ;;
       --no-server) server=''; shift; continue ;;
+      --acme) acme=yes; shift; continue ;;
+      --no-acme) acme=no; shift; continue ;;
       --*=*) option=${1%%=*} value=${1#*=} ;;
       *) option=$1 value=${2:-}; [ $# -lt 2 ] || shift ;;
     esac
@@ -46,6 +55,9 @@ parse_options() {
       --release-url) url=$value ;;
       --release-key) required_key=$value ;;
       --public-url) public_url=$value ;;
+      --acme-email) acme_email=$value ;;
+      --acme-directory) acme_directory=$value ;;
+      --acme-ca) acme_ca=$value ;;
       *) die "unknown option $option; see --help" ;;
     esac
     [ -n "$value" ] || die "$option needs a value"
@@ -60,6 +72,67 @@ parse_options() {
   esac
   [ -z "$public_url" ] || printf '%s\n' "$public_url" | grep -Eqx 'https://[][A-Za-z0-9.:-]+/?' ||
     die "invalid public URL $public_url; expected one like https://muster.example.org:5050"
+  [ -z "$acme_email$acme_directory$acme_ca" ] || [ "$acme" = yes ] || die "the --acme-* options need --acme"
+  [ "$acme" != yes ] || [ -n "$server" ] || die "--acme conflicts with --no-server"
+  # These values go into the settings file unquoted.
+  case $acme_email$acme_directory in
+    *[!]A-Za-z0-9._~:/%+@=[-]*) die "--acme-email or --acme-directory has a character that is not allowed" ;;
+  esac
+  [ -z "$acme_ca" ] || grep -qs 'BEGIN CERTIFICATE' "$acme_ca" || die "--acme-ca: no PEM certificate in $acme_ca"
+}
+
+setting() { sed -n "s/^ *$1=//p" $settings 2>/dev/null | tail -n 1 | tr -d "\"'"; }
+uses_acme() { [ "$(setting MUSTER_ACME)" = true ]; }
+
+# Sets `name` to the server's DNS name, if it has one, and `acme` to the user's choice.
+choose_acme() {
+  address=${public_url:-$(setting MUSTER_PUBLIC_URL)}
+  name=$(printf '%s\n' "$address" | sed -En 's|^https://([A-Za-z0-9.-]+\.[A-Za-z][A-Za-z0-9-]*)(:[0-9]+)?/?$|\1|p')
+  if [ -z "$acme" ] && [ -n "$name" ] && [ -n "$new_unit" ] && [ -t 0 ] && [ -z "$(setting MUSTER_ACME)" ]; then
+    say "Let's Encrypt can issue a certificate that browsers trust, if $name points to this machine and port 80 is open."
+    printf 'Get one, and accept the terms at https://letsencrypt.org/repository/? [Y/n] '
+    read -r answer || answer=n
+    case $answer in '' | [Yy]*) acme=yes ;; esac
+  fi
+  [ "$acme" = yes ] || return 0
+  [ -n "$name" ] || die "--acme needs a DNS name, such as --public-url https://muster.example.org:5050"
+  [ -n "$new_unit" ] || property EnvironmentFiles | grep -q "^$settings " ||
+    die "muster.service does not read $settings; add --acme to its command and AmbientCapabilities=CAP_NET_BIND_SERVICE yourself"
+  acme_url=https://$name:5443
+  case ${public_url%/} in
+    # Hosts and the CLI need a port of their own, where they find the server's CA.
+    "https://$name" | "https://$name:443") acme_url=https://$name public_url=https://$name:5050 ;;
+  esac
+}
+
+add_setting() {
+  if [ -z "$2" ] || [ "$(setting "$1")" = "$2" ]; then
+    return
+  elif grep -qs "^ *$1=" $settings; then
+    say "warning: $1=$2 is ignored, because $settings already sets it" >&2
+  else
+    [ -e $settings ] || install -D -m 600 /dev/null $settings
+    [ -z "$(tail -c 1 $settings)" ] || echo >>$settings
+    printf '%s=%s\n' "$1" "$2" >>$settings
+    changed=yes
+  fi
+}
+
+configure_acme() {
+  add_setting MUSTER_ACME true
+  add_setting MUSTER_ACME_URL "$acme_url"
+  add_setting MUSTER_ACME_EMAIL "$acme_email"
+  add_setting MUSTER_ACME_DIRECTORY "$acme_directory"
+  if [ -n "$acme_ca" ]; then
+    # The server cannot read home directories or /tmp.
+    same_content "$acme_ca" $acme_ca_copy || install -D -m 644 "$acme_ca" $acme_ca_copy
+    add_setting MUSTER_ACME_CA $acme_ca_copy
+  fi
+  if [ -z "$new_unit" ] && ! property AmbientCapabilities | grep -qi net_bind_service; then
+    mkdir -p $unit.d
+    printf '[Service]\nAmbientCapabilities=CAP_NET_BIND_SERVICE\n' >$unit.d/acme.conf
+    changed=yes
+  fi
 }
 
 check_machine() {
@@ -169,6 +242,7 @@ configure_server() {
   elif [ -n "$public_url" ] && ! grep -qsxF "MUSTER_PUBLIC_URL=$public_url" $settings; then
     say "warning: $public_url is ignored, because the server is already configured; see $settings and 'systemctl cat muster'" >&2
   fi
+  [ "$acme" != yes ] || configure_acme
   if [ -n "$new_unit" ]; then
     install -m 644 "$files/share/muster/muster.service" $unit
   elif ! property ExecStartPre | grep -q link-agents; then
@@ -215,6 +289,34 @@ start_server() {
   echo
   server_log | sed '/^To connect an agent/,$d'
   say "settings are in 'systemctl cat muster' and $settings; the log is in 'journalctl -u muster'"
+  if uses_acme; then
+    [ "$acme" != yes ] || await_certificate
+  elif server_log | grep -q '^CA  '; then
+    say "your browser will warn about the certificate, because it comes from this server's own CA. The connection is still encrypted."
+    say "to end the warning, import the CA file into the browser, or point a DNS name at this machine, open port 80 and run:"
+    say "  sh install.sh --acme --public-url https://${name:-NAME}:5050"
+  fi
+}
+
+# The server runs whatever the outcome, and keeps trying.
+await_certificate() {
+  say "waiting for the certificate"
+  waited=0
+  until outcome=$(server_log | grep -E -o -m 1 '(serving|cannot get|cannot serve) the public certificate.*'); do
+    [ $((waited += 1)) -le 90 ] || { outcome="there is no certificate yet"; break; }
+    sleep 1
+  done
+  case $outcome in
+    serving*)
+      say "$outcome"
+      [ "$acme_url" != "https://$name" ] ||
+        say "the console has port 443, so a host agent on this machine cannot serve domains; MUSTER_ACME_URL sets another port"
+      ;;
+    *)
+      say "warning: $outcome" >&2
+      say "warning: the server keeps trying; 'muster doctor' shows the state. Until then, use the API URL and accept the browser's warning." >&2
+      ;;
+  esac
 }
 
 main() {
@@ -222,6 +324,7 @@ main() {
   PATH=$PATH:/usr/sbin:/sbin
   parse_options "$@"
   check_machine
+  [ -z "$server" ] || choose_acme
   work=$(mktemp -d)
   staged=$prefix/bin/.muster.$$
   trap 'rm -rf "$work" "$staged"' EXIT
