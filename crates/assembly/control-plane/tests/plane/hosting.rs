@@ -18,6 +18,7 @@ mod networks;
 mod past_logs;
 mod plans;
 mod project_source;
+mod published;
 mod recovery;
 mod rehearsals;
 mod reports;
