@@ -34,12 +34,13 @@ async function scopedUser(page, server) {
   for (const path of ['/projects/shop', '/services/shop/web', '/hosts/eu-1', '/configs/gateway', `/agents/${uidOf(3)}`]) await visit(path);
   await open(page, '/packages');
   await page.getByRole('heading', { name: 'Outside your scope' }).waitFor();
-  // The project runs on hosts that its owner cannot open.
-  for (const path of ['/services', '/projects/shop', '/services/shop/web', '/volumes']) {
-    await open(page, '/blank');
-    await open(page, path);
-    await page.locator('main').getByText('eu-1').first().waitFor();
-    assert.equal(await page.locator('main a[href^="/hosts/"]').count(), 0, path);
+  // A project can run on a host that its owner cannot open.
+  await server.api('PATCH', '/hosts/eu-2', { labels: { zone: 'c' } });
+  for (const path of ['/services', '/projects/shop', '/services/shop/web']) {
+    await page.goto(server.url + path);
+    await page.getByRole('link', { name: 'eu-1' }).first().waitFor();
+    await page.locator('main').getByText('eu-2').first().waitFor();
+    assert.equal(await page.getByRole('link', { name: 'eu-2' }).count(), 0, path);
   }
 
   await follow(page, 'Settings');

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { signInTo } from './chromium.mjs';
-import { beforeNextPatch, choose, look, open, pauseWithoutSoak, rejected, summary, write } from './steps.mjs';
+import { beforeNextPatch, choose, look, open, pauseWithoutSoak, rejected, summary, unfold, write } from './steps.mjs';
 
 const compose = '/new-assignment?config=node&selector=tier%3Dworker&soak_seconds=0&on_failure=pause';
 
@@ -57,7 +57,7 @@ export const assignmentCases = [
     await summary(page, /^In progress\./);
     (await slow).resume();
     await summary(page, 'node revision 2 is assigned. 20 of 20 agents applied.');
-    await page.getByTitle('assignment.create').waitFor();
+    await (await unfold(page, 'History')).getByTitle('assignment.create').waitFor();
   }, { workers: 20 }],
 
   ['the first failure pauses a rollout: its reason is shown, it resumes, and another revision replaces it', async (page, server) => {
@@ -83,7 +83,7 @@ export const assignmentCases = [
     (await failing).state.error = null;
     await page.getByRole('button', { name: 'Roll out to 20 agents' }).click();
     await summary(page, 'node revision 1 is assigned. 20 of 20 agents applied.');
-    await page.getByTitle('assignment.set-revision').first().waitFor();
+    await (await unfold(page, 'History')).getByTitle('assignment.set-revision').first().waitFor();
   }, { workers: 20 }],
 
   ['an operator pauses with a reason, and aborts; who has it keeps it', async (page, server) => {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
 import { cli } from './dev-server.mjs';
-import { choose, look, open, summary, write } from './steps.mjs';
+import { choose, look, open, summary, unfold, write } from './steps.mjs';
 
 /** Asks as `muster agent join` does; no agent connects after it. */
 async function join(server, token, machineId) {
@@ -34,16 +34,16 @@ async function hostStory(page, server) {
 
   await page.getByRole('heading', { level: 1, name }).waitFor();
   await page.getByText('no replicas scheduled').waitFor();
-  await page.getByText('Debian GNU/Linux 13 (trixie)').waitFor();
+  await (await unfold(page, 'Details')).getByText('Debian GNU/Linux 13 (trixie)').waitFor();
   await page.getByText('32.0 GiB of 64.0 GiB free').waitFor();
-  await page.getByText('No log entries').waitFor();
+  await (await unfold(page, 'Host log')).getByText('No log entries').waitFor();
   await cli(server, ['hosts', 'set', name, '--cordon']);
   await page.getByRole('button', { name: 'Uncordon' }).waitFor();
   await page.getByRole('button', { name: 'Edit labels' }).click();
   await page.getByLabel('One key=value per line').fill('zone=a');
   await page.getByRole('button', { name: `Save labels of ${name}` }).click();
   await page.getByRole('link', { name: 'zone=a' }).waitFor();
-  await page.getByTitle('host.change').first().waitFor();
+  await (await unfold(page, 'History')).getByTitle('host.change').first().waitFor();
   const [host] = JSON.parse(await cli(server, ['hosts', 'list', '-o', 'json'])).items;
   assert.deepEqual([host.name, host.mode, host.labels], [name, 'cordoned', { zone: 'a' }]);
   await look(page, 'a real host');

@@ -160,10 +160,13 @@ export const hostCases = [
 
   ['what is wrong with a host is all in one place, and figures of one that is away say so', async (page, server) => {
     await signInTo(page, server, '/hosts/eu-2');
-    const wrong = page.getByRole('status').filter({ hasText: 'Problems' });
+    const wrong = page.locator('main').getByRole('status');
     const { problems } = await server.api('GET', '/hosts/eu-2');
     assert.equal(problems.length, 3, 'the port, the disk and the replica');
-    for (const text of [...problems, 'desired state not applied yet']) await wrong.getByText(text).waitFor();
+    for (const text of [...problems, 'desired state not applied yet']) {
+      await wrong.getByText(text).first().waitFor();
+      assert.equal(await wrong.getByText(text).count(), 1, text);
+    }
     await open(page, '/hosts');
     await rowOf(page, 'edge-7').getByTitle(/^Disk: .*, last known$/).waitFor();
     await page.setViewportSize({ width: 360, height: 740 });

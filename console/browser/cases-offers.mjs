@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { ALL_CAPABILITIES } from '../sandbox/agent.mjs';
 import { onNthOffer } from '../sandbox/sample-fleet.mjs';
 import { signInTo } from './chromium.mjs';
-import { confirm, look, open, pauseWithoutSoak, press, rejected, summary, uidOf } from './steps.mjs';
+import { confirm, look, open, pauseWithoutSoak, press, rejected, summary, uidOf, unfold } from './steps.mjs';
 
 const addAgents = (server) => Promise.all([1, 2].map((n) => server.addAgent({ n, name: `edge-${n}`, capabilities: ALL_CAPABILITIES })));
 
@@ -50,7 +50,7 @@ async function packageRollout(page, server) {
   assert.deepEqual(installed(), ['build 1.0.0', 'build 1.0.0']);
   await open(page, `/agents/${uidOf(1)}`);
   await page.getByRole('row', { name: 'package/otelcol version 1.0.0 in sync' }).waitFor();
-  await page.getByRole('row', { name: /^otelcol .*installed/ }).waitFor();
+  await (await unfold(page, 'Packages')).getByRole('row', { name: /^otelcol .*installed/ }).waitFor();
   await open(page, '/packages/otelcol');
   await press(page, 'Delete version 1.1.0');
   await confirm(page, 'Delete');

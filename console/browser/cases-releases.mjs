@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { deploy } from '../sandbox/sample-hosts.mjs';
 import { until } from '../sandbox/server.mjs';
 import { signInTo } from './chromium.mjs';
-import { confirm, follow, isPlainText, look, open, press, rejected, rowOf, summary } from './steps.mjs';
+import { confirm, follow, isPlainText, look, open, press, rejected, rowOf, summary, unfold } from './steps.mjs';
 
 const web = (tag, extension = '') => `services:\n  web:\n    image: nginx:${tag}\n    x-muster: {${extension}}\n`;
 /** Requests that each took up to 8 ms. */
@@ -53,6 +53,7 @@ async function imageUpdate(page, server) {
   await deploy(server, 'shop', `${web('1.29')}  cache:\n    image: redis:8\n`);
   const row = (name) => page.getByRole('region', { name: 'Image updates' }).getByRole('row', { name }).waitFor();
   await signInTo(page, server, '/projects/shop');
+  await unfold(page, 'Image updates');
   await row('web not checked');
   await row('cache not checked');
   host.update({ tags: { 'nginx:1.29': moved } });

@@ -1,7 +1,7 @@
 // Staged rollouts, their timeline, and pipeline graphs.
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
-import { choose, confirm, look, open, press, summary, uidOf, write } from './steps.mjs';
+import { choose, confirm, look, open, press, summary, uidOf, unfold, write } from './steps.mjs';
 
 async function lateFailure(page, server) {
   await server.api('POST', '/assignments', { config: 'node', revision: 1, selector: 'tier=worker', batch_percent: 100 });
@@ -41,7 +41,7 @@ async function approval(page, server) {
   await press(page, 'Approve next stage');
   await confirm(page, 'Approve');
   await summary(page, 'node revision 2 is assigned. 20 of 20 agents applied.');
-  await page.getByTitle('assignment.approve').waitFor();
+  await (await unfold(page, 'History')).getByTitle('assignment.approve').waitFor();
 }
 
 async function graphs(page, server) {

@@ -75,7 +75,7 @@ export const serviceCases = [
     await page.getByText('the blog', { exact: true }).waitFor();
     await page.getByRole('link', { name: 'blog', exact: true }).first().click();
     await summary(page, 'All 2 services are in their desired state.');
-    await page.getByText('version 1, 4 bytes').waitFor();
+    await (await unfold(page, 'Secrets')).getByText('version 1, 4 bytes').waitFor();
   }, { refusals: [422] }],
 
   ['the host access checkbox applies to the plan, the CLI commands and the deployment', async (page, server) => {
@@ -217,7 +217,7 @@ export const serviceCases = [
 
   ['secrets of a project and registries are set and removed, and no value is shown', async (page, server) => {
     await signInTo(page, server, '/projects/shop');
-    await page.getByText('version 2, 24 bytes').waitFor();
+    await (await unfold(page, 'Secrets')).getByText('version 2, 24 bytes').waitFor();
     await page.getByLabel('Name', { exact: true }).fill('mail');
     await page.getByLabel('Value').fill('hush-hush');
     await page.getByRole('button', { name: 'Set secret' }).click();

@@ -7,7 +7,7 @@ import { deploy } from '../sandbox/sample-hosts.mjs';
 import { signInTo } from './chromium.mjs';
 import { inTurn, installCollector, startBackend, startCollector, validate } from './collector.mjs';
 import { fillCharts, fillRates } from './screens.mjs';
-import { confirm, follow, FULL, isPlainText, look, open, press, rejected, rowOf, summary, unfold, write } from './steps.mjs';
+import { choose, confirm, follow, FULL, isPlainText, look, open, press, rejected, rowOf, summary, unfold, write } from './steps.mjs';
 
 const sidebar = (page, name) => follow(page.getByRole('navigation', { name: 'Pages', exact: true }), name);
 const panel = (page, name) => page.getByRole('region', { name, exact: true });
@@ -228,13 +228,13 @@ async function stopAndStart(page, server) {
   await deploy(server, 'shop', 'services:\n  web:\n    image: nginx:1.29\n    deploy: {replicas: 2}\n');
   await signInTo(page, server, '/services/shop/web');
   for (const [at, [verb, state]] of [['Restart', 'healthy'], ['Stop', 'stopped'], ['Start', 'healthy']].entries()) {
-    await press(page, verb);
+    await choose(page, verb);
     await press(page, `${verb} 1 service`);
     await summary(page, `Deployment ${at + 2} of shop is done`);
     await server.waitFor('/services/shop/web', (service) => service.state === state);
     await follow(page, 'web');
   }
-  await page.getByText('2 of 2 ready').first().waitFor();
+  await summary(page, 'shop/web is running with 2 replicas.');
 }
 
 async function lastNight(page, server) {
@@ -341,7 +341,7 @@ async function housekeeping(page, server) {
   assert.deepEqual((await server.api('GET', '/agents')).items.map(({ state }) => state), ['connected']);
 
   await open(page, '/volumes');
-  await press(page, 'Scan server');
+  await press(await unfold(page, 'Backup targets'), 'Scan server');
   await confirm(page, 'Scan target');
   await page.getByText('Scanned server: nothing new to verify.').waitFor();
 

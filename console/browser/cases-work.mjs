@@ -5,7 +5,7 @@ import { AGENT, BLOG, pushImage, SIGNATURE, startBuild } from '../sandbox/sample
 import { signInTo } from './chromium.mjs';
 import { confirm, look, open, press, rejected, summary } from './steps.mjs';
 
-const state = (page, word) => page.locator('main header').getByText(word, { exact: true }).waitFor();
+const state = (page, word) => page.locator('hgroup').getByText(word, { exact: true }).waitFor();
 const output = (page, text) => page.getByRole('region', { name: 'Output' }).getByText(text).waitFor();
 
 async function buildsAndJobs(page, server) {

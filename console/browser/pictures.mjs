@@ -13,12 +13,9 @@ const GUIDE = fileURLToPath(new URL('../../docs/guide/pictures/', import.meta.ur
 const SIZES = [[1440, 900], [768, 1024], [360, 740]];
 /** What the guide and the README show: screen, theme, width, height. */
 const CHOSEN = [
-  ['domains', 'light', 1280, 800], ['overview', 'light', 1440, 1500], ['agents', 'light', 1440, 900], ['agents', 'dark', 1440, 900], ['agent', 'light', 1280, 820], ['agent-drifted', 'light', 1280, 1200],
-  ['new-configuration', 'light', 1280, 760], ['edit', 'light', 1280, 800], ['assign', 'light', 1280, 800], ['rollout', 'light', 1280, 800], ['rollout', 'dark', 360, 740],
-  ['hosts', 'light', 1280, 620], ['host-in-need', 'light', 1280, 1000], ['services', 'light', 1280, 720], ['service-project', 'light', 1280, 860], ['service', 'light', 1280, 1100],
-  ['service-deploy', 'light', 1280, 720], ['service-logs', 'dark', 1280, 720], ['package', 'light', 1280, 680], ['mesh', 'light', 1280, 680], ['activity', 'light', 1280, 800],
-  ['pipelines', 'light', 1280, 720], ['connect', 'light', 1280, 800], ['settings', 'light', 1280, 800], ['certificates', 'light', 1280, 1000], ['host-add', 'light', 1280, 720],
-  ['work-jobs', 'light', 1280, 680], ['work-volumes', 'light', 1280, 600],
+  ['overview', 'light', 1440, 1000], ['agents', 'light', 1440, 900], ['new-configuration', 'light', 1280, 800], ['edit', 'light', 1280, 860], ['assign', 'light', 1280, 860],
+  ['rollout', 'light', 1280, 860], ['rollout', 'dark', 360, 740], ['hosts', 'light', 1280, 800], ['service-project', 'light', 1280, 860], ['service', 'light', 1280, 900],
+  ['service-deploy', 'light', 1280, 760], ['pipelines', 'light', 1280, 720], ['work-volumes', 'light', 1280, 860],
 ];
 
 /** Runs `use` on a sandbox with the sample data. */

@@ -34,4 +34,9 @@
   ul { display: flex; flex-wrap: wrap; gap: 0 var(--u4); margin: var(--u2) calc(-1 * var(--u2)) calc(-1 * var(--u2)); }
   .share { display: grid; min-width: 88px; padding: var(--u1) var(--u2); border-radius: var(--radius); color: var(--text); font-size: var(--size); text-decoration: none; }
   a.share:hover { background: var(--bg-hover); }
+  @media (max-width: 480px) {
+    ul { gap: 0; }
+    .share { display: flex; align-items: baseline; gap: 6px; min-width: 0; }
+    .figure { font-size: var(--size-lead); line-height: 20px; }
+  }
 </style>

@@ -62,10 +62,11 @@
       keys={isYaml(file.name) ? (path) => vocabulary?.keys(path) ?? [] : undefined} />
     <ProblemList {problems} state={check.state} ongo={go} />
     {#if check.state === 'checked'}
-      <p class="muted small">
+      <details class="muted small">
+        <summary>What was checked</summary>
         Checked: syntax, and references to components and secrets{vocabulary?.builds ? `; component types, against ${count(vocabulary.builds, 'connected Collector')}` : ''}.
         Not checked: {vocabulary?.builds ? '' : 'component types, '}settings and their values. Only an agent can validate those.
-      </p>
+      </details>
     {/if}
     {#if check.state !== 'empty'}<AgentValidation {files} {selector} onverdict={(asked, error) => (rejected = { files: asked, problems: locate(error, asked) })} />{/if}
   </div>

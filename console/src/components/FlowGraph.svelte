@@ -1,7 +1,7 @@
-<!-- A directed graph laid out by dagre: left to right where it fits, else top to bottom. Nodes are HTML, so their text and links work. -->
+<!-- A directed graph laid out by dagre: left to right where it fits, else top to bottom, else in one column. Nodes are HTML, so their text and links work. -->
 <script lang="ts" generics="Node extends FlowNode">
   import type { Snippet } from 'svelte';
-  import { layOut, type FlowEdge, type FlowNode } from '../lib/graph-layout';
+  import { layOut, stacked, type FlowEdge, type FlowNode } from '../lib/graph-layout';
 
   interface Props {
     label: string;
@@ -10,15 +10,17 @@
     node: Snippet<[Node]>;
   }
   const { label, nodes, edges, node }: Props = $props();
-  /** A graph that would have to shrink more than this is turned. */
-  const READABLE_SCALE = 0.8;
-  /** Smaller text cannot be read at all, so a larger graph scrolls. */
-  const LEAST_SCALE = 0.45;
+  /** Smaller text would be hard to read. */
+  const LEAST_SCALE = 0.8;
   const id = $props.id();
   let width = $state(0);
   const across = $derived(layOut(nodes, edges, 'LR'));
-  const laid = $derived(width === 0 || width > 900 || across.width * READABLE_SCALE <= width ? across : layOut(nodes, edges, 'TB'));
-  const scale = $derived(Math.min(1, Math.max(width > 900 ? READABLE_SCALE : LEAST_SCALE, (width - 1) / laid.width)));
+  const laid = $derived.by(() => {
+    if (width === 0 || width > 900 || across.width * LEAST_SCALE <= width) return across;
+    const down = layOut(nodes, edges, 'TB');
+    return down.width * LEAST_SCALE <= width ? down : stacked(down, width - 1);
+  });
+  const scale = $derived(Math.min(1, Math.max(LEAST_SCALE, (width - 1) / laid.width)));
 </script>
 
 <!-- A region that scrolls must be reachable by keyboard. -->
@@ -48,7 +50,7 @@
   .canvas { position: relative; transform-origin: 0 0; font-size: var(--size-small); line-height: 18px; }
   svg { display: block; }
   marker { fill: var(--line-control); }
-  .edge { fill: none; stroke: var(--line-control); stroke-width: 1.5; }
+  .edge { fill: none; stroke: var(--line-control); stroke-width: 1.5; stroke-linejoin: round; }
   .edge.live { stroke: var(--accent-fill); stroke-width: 2; stroke-dasharray: 6 3; animation: flow 1s linear infinite; }
   .edge.bad { stroke: var(--bad); stroke-width: 2; }
   .edge.gone { stroke-dasharray: 2 4; }

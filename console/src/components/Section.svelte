@@ -1,20 +1,24 @@
 <!-- A titled part of a page. It is flat, unless it holds the page's one picture. -->
 <script lang="ts">
-  import { untrack, type Snippet } from 'svelte';
+  import type { Snippet } from 'svelte';
 
   interface Props {
     title: string;
     aside?: string | null;
     /** Frames it as the page's picture. */
     picture?: boolean;
-    /** Makes it a disclosure that starts closed, or open if false. */
+    /** Makes it a disclosure, which opens by itself when this is false. */
     folded?: boolean;
     children: Snippet;
   }
   const { title, aside = null, picture = false, folded, children }: Props = $props();
   const id = $props.id();
-  // A live update must not close what somebody is reading.
-  let open = $state(untrack(() => !folded));
+  const wanted = $derived(folded === false);
+  let open = $state(false);
+  // A live update can open it, but never closes what somebody is reading.
+  $effect.pre(() => {
+    if (wanted) open = true;
+  });
 </script>
 
 {#snippet heading()}

@@ -32,5 +32,5 @@
 {/if}
 
 <style>
-  div { display: grid; grid-template-columns: repeat(auto-fit, minmax(240px, 1fr)); gap: var(--u3); }
+  div { display: grid; grid-template-columns: repeat(auto-fit, minmax(200px, 1fr)); gap: var(--u3); }
 </style>

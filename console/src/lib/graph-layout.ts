@@ -57,3 +57,43 @@ export function layOut<Node extends FlowNode>(nodes: Node[], edges: FlowEdge[], 
     }),
   };
 }
+
+/** The first free lane for each span of rows, so that lines in one lane never overlap. */
+function lanesOf(spans: [number, number][]): number[] {
+  const lanes: [number, number][][] = [];
+  return spans.map(([top, bottom]) => {
+    const free = lanes.findIndex((taken) => taken.every(([from, to]) => to < top || from > bottom));
+    const lane = free < 0 ? lanes.push([]) - 1 : free;
+    lanes[lane]?.push([top, bottom]);
+    return lane;
+  });
+}
+
+/** For a screen that is too narrow for `graph`: its nodes in one column of this width, with the edges in lanes to their left. */
+export function stacked<Node extends FlowNode>(graph: ReturnType<typeof layOut<Node>>, width: number): typeof graph {
+  const [GAP, LABEL_ROW, PORT] = [14, 26, 16];
+  const order = [...graph.nodes].sort((one, next) => one.y + one.height / 2 - (next.y + next.height / 2) || one.x - next.x);
+  const labelled = (key: string) => graph.edges.filter(({ to, label }) => to === key && label);
+  let bottom = 0;
+  const rows = new Map(order.map((node) => {
+    const y = bottom + (bottom && GAP) + LABEL_ROW * labelled(node.key).length;
+    bottom = y + node.height;
+    return [node.key, { ...node, y }];
+  }));
+  const top = (key: string): number => rows.get(key)?.y ?? 0;
+  const sources = order.map(({ key }) => key).filter((key) => graph.edges.some(({ from }) => from === key));
+  const lanes = lanesOf(sources.map((key) => {
+    const ends = [top(key) + PORT, ...graph.edges.filter(({ from }) => from === key).map(({ to }) => top(to))];
+    return [Math.min(...ends), Math.max(...ends)];
+  }));
+  const laneCount = Math.max(0, ...lanes) + 1;
+  const left = Math.min(width / 4, 18 + 10 * laneCount);
+  const edges = graph.edges.map((edge) => {
+    const lane = 8 + ((lanes[sources.indexOf(edge.from)] ?? 0) * (left - 18)) / laneCount;
+    const start = `M${left} ${top(edge.from) + (rows.get(edge.from)?.height ?? 0) - PORT}H${lane}`;
+    if (!edge.label) return { ...edge, path: `${start}V${top(edge.to) + PORT}H${left}` };
+    const y = top(edge.to) - LABEL_ROW * labelled(edge.to).indexOf(edge) - 18;
+    return { ...edge, x: (left + width) / 2 - PORT, y, path: `${start}V${y}H${width - 2 * PORT}V${top(edge.to)}` };
+  });
+  return { width, height: bottom, nodes: [...rows.values()].map((node) => ({ ...node, x: left, width: width - left - 8 })), edges };
+}

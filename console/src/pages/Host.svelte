@@ -122,6 +122,7 @@
           <Section title="Labels"><HostLabels {host} etag={watched.value.etag} what="labels" ondone={() => watched.now()} /></Section>
           <Section title="Sync status"><p class="small">{told} <span class="muted">(generation {number(host.generation)})</span>.</p></Section>
           <Section title="Allowed host paths" folded><HostLabels {host} etag={watched.value.etag} what="paths" ondone={() => watched.now()} /></Section>
+          {#if host.missing_features?.length}<Section title="Missing features" aside="published wire format" folded><ul class="small">{#each host.missing_features as feature (feature)}<li>{oneLine(feature)}</li>{/each}</ul></Section>{/if}
           <Section title="Details" folded><KeyValues {facts} /></Section>
         </div>
       </div>

@@ -59,7 +59,7 @@
   {:else}
     {#if list.value && q}<p class="muted">No matching services <a href="/services">Show all services</a></p>
     {:else if list.value}
-      <p>Start a project from a repository or an image. Or save this as <code>compose.yaml</code> and run <code>muster deploy</code> in the same directory. You need at least one host; open <a href="/hosts">Hosts</a> to add one.</p>
+      <p>Start a project from a repository or an image. Or save this as <code>compose.yaml</code> and run <code>muster deploy</code> in the same directory, or <a href="/deploy">deploy it in the console</a>. You need at least one host; open <a href="/hosts">Hosts</a> to add one.</p>
       <CodeView text={FIRST_COMPOSE} name="compose.yaml" numbers={false} />
       <CodeView text="muster deploy" name="command" numbers={false} />
     {/if}
