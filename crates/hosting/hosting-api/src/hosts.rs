@@ -37,6 +37,9 @@ pub struct Host {
     pub address: Option<String>,
     /// The agent's version.
     pub agent_version: String,
+    /// What the host lacks because its agent speaks the published wire format; absent for other hosts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_features: Vec<String>,
     /// Operating system name and version.
     pub os: String,
     /// The kernel's release.

@@ -4,6 +4,7 @@
 mod platforms;
 pub(crate) mod resolve;
 mod scope;
+pub(crate) mod tarball;
 
 use std::collections::BTreeMap;
 
@@ -132,7 +133,9 @@ async fn select_builder(
         |host: &&Host| services.live.supports(&host.id, BUILDS) && !services.live.is_without_engine(&host.id);
     let best = hosts.iter().filter(allowed).filter(can_build).max_by_key(|host| {
         let is_native = platform.is_none_or(|it| scheduler::platform::is_native(host, it));
-        (is_native, is_labelled(host), Some(&host.id) == last.as_ref(), host.facts.memory_bytes)
+        // The published wire format lacks most build options.
+        let is_full = !host.facts.published_format;
+        (is_native, is_labelled(host), is_full, Some(&host.id) == last.as_ref(), host.facts.memory_bytes)
     });
     best.map(|it| it.id.clone()).ok_or_else(|| {
             let prefix = named.map_or_else(|| "no host can build".to_owned(), |name| format!("host {name} cannot build"));

@@ -91,7 +91,7 @@ pub(super) async fn add_domain(
     let service = project.service(&body.service).ok_or_else(missing)?;
     let new = domain_from_request(body, &project.desired(service).release.ok_or_else(missing)?.spec)
         .map_err(invalid)?;
-    check_hosts(context, &project, service).await?;
+    check_hosts(context, &project, service, &new).await?;
     let entry = caller
         .entry("domain.add", format!("domain/{new}"))
         .with(None, Some(json!({"service": owner, "domain": new})));
@@ -125,12 +125,15 @@ async fn check_hosts(
     context: &Context,
     project: &ProjectSnapshot,
     service: &Service,
+    new: &domain::Domain,
 ) -> Result<(), ApiError> {
     let snapshot = context.services.ingress.snapshot().await?;
     let mut refusals =
         conflicts::host_conflicts(&context.store, &context.services.live, &snapshot.rows.settings, None)
             .await?;
-    for host in context.store.hosts().await? {
+    let hosts = context.store.hosts().await?;
+    refusals.extend(scheduler::published::domain_refusal(new, &scheduler::ingress::hosts(&hosts)));
+    for host in hosts {
         if !host.facts.ingress && project.replicas_of(&service.id).any(|it| it.host_id == host.id) {
             refusals.push(format!(
                 "the service runs on {}, whose agent is too old for domains; upgrade it",

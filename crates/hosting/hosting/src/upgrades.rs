@@ -7,7 +7,7 @@ mod waves;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use host_proto::upgrade::{FEATURE, UpgradeStatus};
+use host_proto::upgrade::{FEATURE, UpgradePhase, UpgradeStatus};
 use host_proto::{Frame, ToAgent, ToServer};
 use hosting_core::live::LinkCommand;
 use hosting_store::upgrades::{HostProgress, Upgrade};
@@ -97,6 +97,9 @@ async fn poll(context: &Context, upgrade: &Upgrade, host: &HostProgress) -> Opti
         upgrade.plan.binaries.iter().find(|it| it.arch == host.arch).filter(|_| waves::is_active(host))?;
     // The number alone could repeat after the database is restored.
     let upgrade_id = format!("{}-{}", upgrade.id, upgrade.created_at.0);
+    if let version @ Some(_) = new_published_version(context, host).await {
+        return Some(UpgradeStatus { upgrade_id, phase: UpgradePhase::Upgraded, version, error: None });
+    }
     let request = ToAgent::Upgrade(host_proto::upgrade::Upgrade {
         upgrade_id: upgrade_id.clone(),
         sha256: binary.sha256.clone(),
@@ -119,4 +122,10 @@ async fn poll(context: &Context, upgrade: &Upgrade, host: &HostProgress) -> Opti
         }
     };
     tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok().flatten()
+}
+
+/// The published wire format has no answer for an upgrade that succeeded: the host comes back with another version.
+async fn new_published_version(context: &Context, progress: &HostProgress) -> Option<String> {
+    let host = context.store.host(progress.id.as_str()).await.ok()??;
+    (host.facts.published_format && host.agent_version != progress.from_version).then_some(host.agent_version)
 }

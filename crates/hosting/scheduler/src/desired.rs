@@ -11,14 +11,16 @@ mod uploads;
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::{
-    DesiredRun, DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, Volume,
-    VolumeOrigin, VolumeState,
+    DesiredRun, DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals,
+    ReplicaSpec, Volume, VolumeOrigin, VolumeState,
 };
 use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
 use host_proto::secret::Secret;
 use hosting_model::hosting::{
-    Host, HostMode, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Service, VolumePlacement,
+    Address, Host, HostMode, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Service,
+    VolumePlacement,
 };
+use model::UnixMillis;
 pub use routes::{route_of, routes_of};
 
 use crate::blocks::is_internal;
@@ -190,16 +192,30 @@ pub fn network_name(project: &str, placement: &NetworkPlacement) -> String {
     placement.spec.joined.as_ref().map_or_else(own, |it| it.name.clone())
 }
 
-/// Returns a replica's serialized size in a desired state.
-pub(crate) fn serialized_size(
+/// Returns a replica of a release as it would be sent to a host, with the longest number and addresses.
+pub(crate) fn probe(
     project: &ProjectSnapshot,
     service: &Service,
     release: &Release,
-    replica: &Replica,
     host: &Host,
-) -> usize {
-    let built = replicas::replica(project, service, release, replica, host);
-    serde_json::to_vec(&built.spec).map_or(0, |text| text.len())
+) -> ReplicaSpec {
+    let address =
+        || Address { network_id: NetworkId::generate(0, [0; 10]), ip: std::net::Ipv4Addr::BROADCAST };
+    let replica = Replica {
+        id: ReplicaId::generate(0, [0; 10]),
+        service_id: service.id.clone(),
+        release_id: release.id.clone(),
+        host_id: host.id.clone(),
+        number: hosting_model::service::MAX_REPLICAS,
+        phase: Phase::Preparing,
+        phase_since: UnixMillis(0),
+        addresses: release.spec.shared.networks.iter().map(|_| address()).collect(),
+        created_at: UnixMillis(0),
+        report: None,
+        reported_since: None,
+        history: Default::default(),
+    };
+    replicas::replica(project, service, release, &replica, host).spec
 }
 
 /// Returns the networks in a state that have no external access.

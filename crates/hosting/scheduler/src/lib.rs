@@ -31,6 +31,7 @@ pub mod mobility;
 pub mod moves;
 pub mod place;
 pub mod platform;
+pub mod published;
 pub mod readiness;
 mod requirements;
 pub mod restore;

@@ -54,6 +54,8 @@ pub enum Refusal {
     NoHostAccess,
     /// Its agent lacks a feature that the service needs.
     AgentOutdated,
+    /// Its agent speaks the published wire format, which lacks a setting of the service.
+    WireFormat { key: String },
     /// The service joins a namespace of one that runs elsewhere.
     PeerElsewhere { service: String },
     /// A network cannot have the subnet or address that the service requests.
@@ -108,6 +110,9 @@ impl fmt::Display for Refusal {
                 "does not permit host access (run on that host: sudo muster agent host-access allow)",
             ),
             Self::AgentOutdated => f.write_str("runs an agent that is too old for this service (upgrade it)"),
+            Self::WireFormat { key } => {
+                write!(f, "uses the published wire format, which cannot express {key}")
+            }
             Self::PeerElsewhere { service } => write!(f, "does not run {service}, whose namespace it joins"),
             Self::Network { network, reason } => write!(f, "cannot provide network {network}: {reason}"),
             Self::NetworkFull { network, capacity } => write!(
@@ -267,7 +272,9 @@ fn hosts_in_use(snapshot: &ProjectSnapshot) -> std::collections::BTreeSet<&HostI
 /// hosts.
 fn project_mismatch(snapshot: &ProjectSnapshot, view: &HostView) -> (bool, usize) {
     let unmet = snapshot.releases.values().any(|release| {
-        crate::requirements::unmet(snapshot, release, view).is_some()
+        // Such a host cannot back up or move a volume.
+        (view.host.facts.published_format && release.spec.container.has_volume())
+            || crate::requirements::unmet(snapshot, release, view).is_some()
             || platform::missing_platform(snapshot, release, view, &[]).is_some()
             || foreign_port(snapshot, release, view).is_some()
     });
@@ -373,7 +380,9 @@ fn check_host(
     {
         return Some(Refusal::Memory { requested, total: host.facts.memory_bytes });
     }
-    crate::requirements::unmet(snapshot, release, view)
+    crate::published::inexpressible(snapshot, service, release, host)
+        .map(|key| Refusal::WireFormat { key })
+        .or_else(|| crate::requirements::unmet(snapshot, release, view))
         .or_else(|| {
             platform::missing_platform(snapshot, release, view, fleet.0)
                 .map(|needed| Refusal::Platform { needed })

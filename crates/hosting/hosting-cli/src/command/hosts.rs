@@ -177,7 +177,11 @@ fn details(host: &Host) -> String {
     ];
     lines.extend(host.clock_skew_ms.map(|skew| ("clock", format!("{skew} ms off"))));
     let problems = host.problems.iter().map(|problem| format!("\n  {}", sanitize(problem)));
-    let head = key_value_lines(&lines) + &super::services::condition_lines(&host.conditions);
+    let mut head = key_value_lines(&lines) + &super::services::condition_lines(&host.conditions);
+    if !host.missing_features.is_empty() {
+        head += "\n\nmissing features, because it uses the published wire format";
+        head.extend(host.missing_features.iter().map(|it| format!("\n  {}", sanitize(it))));
+    }
     match host.problems.is_empty() {
         true => head,
         false => head + "\n\nproblems" + &problems.collect::<String>(),

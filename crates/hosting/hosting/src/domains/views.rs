@@ -26,7 +26,8 @@ pub(super) fn outdated_warning(hosts: &[String]) -> Option<String> {
     (!hosts.is_empty()).then(|| {
         format!(
             "the ingress on {} is too old for access rules and answers 503 for names that have any; \
-             upgrade the agent, then run systemctl restart muster-netd muster-agent there",
+             upgrade the agent, then run systemctl restart muster-netd muster-agent there, or label a host of \
+             the published wire format ingress=false",
             hosts.join(", ")
         )
     })

@@ -1,6 +1,7 @@
 //! The task for one host connection: performs socket I/O and executes the outputs of the `host_proto` session.
 
 mod admit;
+pub(crate) mod published;
 mod socket;
 
 use std::net::IpAddr;
@@ -260,7 +261,7 @@ impl Connection {
                 }
                 Output::Ping => self.socket.ping().await?,
                 Output::Close { code, reason } => {
-                    self.socket.close(code.number(), &reason).await;
+                    self.socket.close(code, &reason).await;
                     return Err(ConnectionEnded);
                 }
                 Output::Hello(hello) => Box::pin(self.on_hello(*hello)).await,
@@ -319,6 +320,7 @@ impl Connection {
             self.epoch_due = false;
             self.stored = None;
         }
+        self.update_acme_primary().await?;
         let session = &self.session;
         let would_send = |state: &host_proto::DesiredState| session.would_send(state);
         match self.services.next_state(&self.id, self.number, plan, &mut self.stored, would_send).await? {

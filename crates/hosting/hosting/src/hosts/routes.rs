@@ -7,6 +7,8 @@ mod supervisor;
 
 use axum::Router;
 use axum::routing::{get, post};
+pub(crate) use endpoint::authenticate;
+use published_wire::server::UPLOADS_PATH;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -32,6 +34,7 @@ pub fn host_endpoint() -> Router<Context> {
         .route(host_proto::join::CONNECT_PATH, get(endpoint::connect))
         .route(&format!("{}/{{sha256}}", host_proto::join::BLOBS_PATH), get(endpoint::blob))
         .route(&format!("{}/{{sha256}}", host_proto::upgrade::DOWNLOAD_PATH), get(crate::upgrades::download))
+        .route(&format!("{UPLOADS_PATH}/{{build}}"), get(crate::builds::tarball::download))
         .route(INSTALL_PATH, get(endpoint::script))
         .route("/api/agent/v1/binary/{arch}", get(endpoint::binary))
 }

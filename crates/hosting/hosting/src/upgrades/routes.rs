@@ -2,14 +2,14 @@
 
 use axum::Json;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::Response;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
 use host_proto::upgrade::{FEATURE, MAX_BINARY, UpgradePhase, is_signature};
 use hosting_api::upgrades::{AgentBinary, HostUpgrade, HostUpgradeList, NewHostUpgrade, UpgradedHost};
 use hosting_model::hosting::Host;
 use hosting_model::states::{HostUpgradeState, UpgradeState};
 use hosting_store::upgrades::{Binary, HostProgress, HostState, Plan, Upgrade};
-use model::{Role, TokenHash};
+use model::Role;
 use serde_json::json;
 use server_base::blobs::files::is_digest;
 use server_base::clock;
@@ -55,16 +55,32 @@ async fn upload(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Serves an uploaded binary to a host.
+/// The binary with this hash that a host of the published wire format is being upgraded to.
+async fn offered_binary(context: &Context, sha256: &str) -> Result<Option<Binary>, ApiError> {
+    let running = context.store.upgrades(None, 1).await?.pop().filter(|it| it.finished_at.is_none());
+    let Some(Plan { binaries, hosts, .. }) = running.map(|it| it.plan) else { return Ok(None) };
+    let Some(binary) = binaries.into_iter().find(|it| it.sha256 == sha256) else { return Ok(None) };
+    for progress in hosts.iter().filter(|it| waves::is_active(it) && it.arch == binary.arch) {
+        if context.store.host(progress.id.as_str()).await?.is_some_and(|it| it.facts.published_format) {
+            return Ok(Some(binary));
+        }
+    }
+    Ok(None)
+}
+
+/// Serves an uploaded binary to a host. The published wire format promises no token for this download and has no field
+/// for the signature, so while such a host is upgraded, the binary and `SHA256.minisig` need only the hash.
 pub(crate) async fn download(
     State(context): State<Context>,
     PathParam(sha256): PathParam,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let token =
-        headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-    let token = TokenHash::of(token.ok_or_else(ApiError::invalid_host_token)?);
-    context.store.host_of_token(token, clock::now()).await?.ok_or_else(ApiError::invalid_host_token)?;
+    let signed = sha256.strip_suffix(".minisig");
+    match (offered_binary(&context, signed.unwrap_or(&sha256)).await?, signed) {
+        (Some(binary), Some(_)) => return Ok(binary.signature.into_response()),
+        (Some(_), None) => {}
+        (None, _) => drop(crate::hosts::routes::authenticate(&context, &headers).await?),
+    }
     let size = context.store.agent_binary_size(sha256.clone()).await?;
     size.ok_or_else(|| ApiError::not_found("no agent binary has this hash"))?;
     let response = server_base::blobs::download::respond(&context.blobs, &sha256, &headers).await;

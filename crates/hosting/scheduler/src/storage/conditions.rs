@@ -74,6 +74,13 @@ impl VolumeHost {
     }
 
     fn unreported(&self, rule: Rule, data: &str) -> Condition {
+        if self.host.facts.published_format {
+            let name = &self.host.name;
+            let message =
+                format!("The state of {data} is unknown: the wire format of {name} has no report for it.");
+            let condition = Condition::unknown(rule, "not_reported", message);
+            return condition.next_step(format!("muster hosts show {name}")).expected();
+        }
         let message = format!(
             "The state of {data} is unknown: the agent on {} is too old to report it.",
             self.host.name

@@ -42,7 +42,7 @@ impl Services {
             } else {
                 let outdated = self.ingress.hosts_without(&snapshot, |it| it.canaries.is_some());
                 plan.refusals.extend(outdated.iter().map(|host| {
-                    format!("{name}: the ingress on {host} cannot split traffic; upgrade its agent and restart muster-netd")
+                    format!("{name}: the ingress on {host} cannot split traffic; upgrade its agent and restart muster-netd, or label a host of the published wire format ingress=false")
                 }));
                 let shares: Vec<_> = spec.stages.iter().map(|it| format!("{it}%")).collect();
                 planned.changes.push(format!(

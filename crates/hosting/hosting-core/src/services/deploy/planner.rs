@@ -1,5 +1,6 @@
 //! Computes a deployment plan from the requested and the current state.
 
+mod published;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -254,6 +255,9 @@ impl Services {
             (placed, hosts) = (plan, self.host_views(&host_query.all_hosts()).await?);
             placed.place(snapshot, &hosts);
         }
+        let all = if placed.domains().next().is_some() { self.store.hosts().await? } else { Vec::new() };
+        let refusals = published::refusals(&placed, snapshot, &hosts, &scheduler::ingress::hosts(&all));
+        placed.refusals.extend(refusals);
         self.warn_about_moving_addresses(&mut placed, &hosts);
         self.review_storage(&mut placed, snapshot, &hosts).await?;
         self.check_state_size(super::domains::check(self, placed).await?).await

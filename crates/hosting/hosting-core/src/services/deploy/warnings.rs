@@ -46,6 +46,11 @@ pub(super) fn host_warnings(
         if outdated && snapshot.replicas_of(&service.id).any(|it| it.host_id == view.host.id) {
             warnings.push(format!("the agent on {host} deletes the data in an image's VOLUME when it replaces a container; upgrade it first"));
         }
+        if view.host.facts.published_format
+            && snapshot.replicas_of(&service.id).any(|it| it.host_id == view.host.id)
+        {
+            warnings.push(format!("{host} uses the published wire format, so an update keeps only the data in named volumes, not in an image's VOLUME"));
+        }
         warnings.extend(foreign_port(snapshot, release, view).map(|port| {
             format!(
                 "a process outside Muster listens on port {port} of {host}; stop it, or publish another port"

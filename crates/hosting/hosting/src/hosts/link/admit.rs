@@ -140,12 +140,14 @@ impl Connection {
         self.receivers = Some(
             services.live.register_connection(&self.id, self.link_start(at, hello.facts.docker.clone())),
         );
+        self.resume_published_tasks().await?;
         services.handle_hello(&self.id, hello).await?;
         services.update_mesh_member(&self.id, &hello.facts, self.peer.address).await?;
         let age = at.0.saturating_sub(self.peer.link.token_created_at.0);
         let host = self.load_host(hello).await?;
         let stored = StateVersion::new(services.epoch_of(&host), host.generation);
         self.stored = Some(stored.clone());
+        self.socket.edge.iter_mut().for_each(|it| it.settings.epoch.clone_from(&stored.epoch));
         let welcome = SessionParams {
             session_id: SessionId::generate(unsigned_millis(at), random()?),
             session_secret: secret,

@@ -1,6 +1,7 @@
 //! A host's WebSocket. This is the only module in the crate that uses the WebSocket codec directly.
 
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -10,12 +11,15 @@ use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use host_proto::join::SUBPROTOCOL;
 use host_proto::limits::{COMPRESSION_THRESHOLD, MAX_MESSAGE};
+use host_proto::message::CloseCode;
 use host_proto::stream::{Mux, Side};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use published_wire::server::{ServerEdge, Settings};
+use published_wire::{Data, Edge as _};
+use server_base::clock;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
-use yawc::close::CloseCode;
+use tokio::time::{Instant, Sleep};
 use yawc::frame::{Frame, OpCode};
 use yawc::{DeflatePool, Options, Role, WebSocket, WebSocketError};
 
@@ -33,6 +37,10 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of stream frames per write, which bounds the delay of a control message.
 const STREAM_BATCH_SIZE: usize = 4;
+/// How often a socket that its streams keep from being read is checked for one that has stalled.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum length of the reason in a close frame, in bytes.
+const MAX_CLOSE_REASON: usize = 123;
 
 pub(crate) struct Socket {
     ws: WebSocket<TokioIo<Upgraded>>,
@@ -40,6 +48,9 @@ pub(crate) struct Socket {
     pub(super) streams: Mux,
     /// When a stream frame was last reported to the session as activity.
     activity_reported_at: Instant,
+    /// Translates for a host of the published wire format.
+    pub(super) edge: Option<Box<ServerEdge>>,
+    stall_check: Option<Pin<Box<Sleep>>>,
 }
 
 impl Drop for Socket {
@@ -104,16 +115,19 @@ pub(crate) fn accept(request: &mut Request<Body>) -> Option<(Response<Body>, Pen
 }
 
 impl PendingUpgrade {
-    /// Completes the upgrade and returns the socket.
-    pub(crate) async fn open(self) -> Option<Socket> {
+    /// Completes the upgrade and returns the socket, which speaks the published wire format if it has settings for it.
+    pub(crate) async fn open(self, published: Option<Settings>) -> Option<Socket> {
         let stream = TokioIo::new(self.upgrade.await.ok()?);
         let extensions = self.extensions.as_deref();
         let ws = WebSocket::from_stream_with_extensions(stream, Role::Server, extensions, options()).ok()?;
+        let streams = Mux::new(Side::Server);
         Some(Socket {
             ws,
             probes: Vec::new(),
-            streams: Mux::new(Side::Server),
+            edge: published.map(|it| Box::new(ServerEdge::new(it, streams.clone()))),
+            streams,
             activity_reported_at: Instant::now(),
+            stall_check: None,
         })
     }
 }
@@ -141,24 +155,61 @@ impl Socket {
 
     /// Forwards stream frames in both directions, and returns the next frame for the session.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<Frame, WebSocketError>> {
+        self.transmit(cx)?;
+        loop {
+            if let Some(text) = self.edge.as_mut().and_then(|it| it.channel().next_for_session()) {
+                return Poll::Ready(Ok(Frame::text(text)));
+            }
+            ready!(self.poll_unblocked(cx));
+            let frame = ready!(self.ws.poll_next_frame(cx))?;
+            let is_binary = frame.opcode() == OpCode::Binary;
+            let (frame, is_stream_frame) = match &mut self.edge {
+                None => {
+                    let is_expected = is_binary && self.streams.receive(frame.payload());
+                    (frame, is_expected)
+                }
+                Some(edge) => translate(edge, frame),
+            };
+            if !is_stream_frame || self.activity_reported_at.elapsed() >= Duration::from_secs(1) {
+                self.activity_reported_at = Instant::now();
+                return Poll::Ready(Ok(frame));
+            }
+            if self.edge.is_some() {
+                // A frame can end a stream, which the peer is told.
+                self.transmit(cx)?;
+            }
+        }
+    }
+
+    fn transmit(&mut self, cx: &mut Context<'_>) -> Result<(), WebSocketError> {
         if self.ws.poll_flush_unpin(cx)?.is_ready() {
             for count in 0..STREAM_BATCH_SIZE {
-                let Poll::Ready(frame) = self.streams.poll_transmit(cx) else { break };
-                self.ws.start_send_unpin(Frame::binary(frame))?;
+                let next = match &mut self.edge {
+                    Some(edge) => edge.channel().poll_transmit(cx).map(to_frame),
+                    None => self.streams.poll_transmit(cx).map(Frame::binary),
+                };
+                let Poll::Ready(frame) = next else { break };
+                self.ws.start_send_unpin(frame)?;
                 if count == STREAM_BATCH_SIZE - 1 {
                     cx.waker().wake_by_ref();
                 }
             }
             let _ = self.ws.poll_flush_unpin(cx)?;
         }
-        loop {
-            let frame = ready!(self.ws.poll_next_frame(cx))?;
-            let is_stream_frame = frame.opcode() == OpCode::Binary && self.streams.receive(frame.payload());
-            if !is_stream_frame || self.activity_reported_at.elapsed() >= Duration::from_secs(1) {
-                self.activity_reported_at = Instant::now();
-                return Poll::Ready(Ok(frame));
-            }
+        Ok(())
+    }
+
+    /// The published wire format has no credit, so a host that sends too much is slowed by not reading its socket.
+    fn poll_unblocked(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while let Some(channel) = self.edge.as_mut().map(|it| it.channel()).filter(|it| it.is_blocked()) {
+            let check =
+                self.stall_check.get_or_insert_with(|| Box::pin(tokio::time::sleep(STALL_CHECK_INTERVAL)));
+            ready!(check.as_mut().poll(cx));
+            self.stall_check = None;
+            channel.streams.reset_stalled(now());
+            cx.waker().wake_by_ref();
         }
+        Poll::Ready(())
     }
 
     /// Lets the codec flush its queued close frame, which names the protocol error.
@@ -171,7 +222,12 @@ impl Socket {
     }
 
     pub(super) async fn send(&mut self, text: String) -> Result<(), SendFailed> {
-        self.send_frame(Frame::text(text)).await
+        let Some(edge) = &mut self.edge else { return self.send_frame(Frame::text(text)).await };
+        edge.send(now(), &text);
+        while let Some(data) = self.edge.as_mut().and_then(|it| it.channel().next_for_peer()) {
+            self.send_frame(to_frame(data)).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn ping(&mut self) -> Result<(), SendFailed> {
@@ -185,11 +241,41 @@ impl Socket {
     }
 
     /// Sends a close frame and briefly waits for the peer's reply.
-    pub(super) async fn close(&mut self, code: u16, reason: &str) {
-        if self.send_frame(Frame::close(CloseCode::from(code), reason)).await.is_err() {
+    pub(crate) async fn close(&mut self, code: CloseCode, reason: &str) {
+        let (code, reason) = self.edge.as_ref().map_or((code, reason), |it| it.close(code));
+        let reason = reason.get(..reason.floor_char_boundary(MAX_CLOSE_REASON)).unwrap_or_default();
+        let frame = Frame::close(yawc::close::CloseCode::from(code.number()), reason);
+        if self.send_frame(frame).await.is_err() {
             return;
         }
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, async { while self.ws.next().await.is_some() {} }).await;
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.ws.close()).await;
+    }
+}
+
+fn now() -> u64 {
+    hosting_core::services::allocate::unsigned_millis(clock::now())
+}
+
+fn to_frame(data: Data) -> Frame {
+    match data {
+        Data::Text(text) => Frame::text(text),
+        Data::Binary(bytes) => Frame::binary(bytes),
+        Data::Ping => Frame::ping(Bytes::new()),
+    }
+}
+
+/// Passes a host's frame to the edge. Returns what the session sees of it, and whether it is a stream frame.
+fn translate(edge: &mut ServerEdge, frame: Frame) -> (Frame, bool) {
+    let data = match (frame.opcode(), std::str::from_utf8(frame.payload())) {
+        (OpCode::Text, Ok(text)) => Data::Text(text.to_owned()),
+        (OpCode::Binary, _) => Data::Binary(frame.payload().to_vec()),
+        (OpCode::Ping | OpCode::Pong, _) => Data::Ping,
+        _ => return (frame, false),
+    };
+    edge.receive(now(), &data);
+    match edge.channel().next_for_session() {
+        Some(text) => (Frame::text(text), false),
+        None => (Frame::ping(Bytes::new()), matches!(data, Data::Binary(_))),
     }
 }

@@ -12,8 +12,10 @@ use host_proto::id::HostId;
 use host_proto::join::{
     JoinError, JoinRequest, JoinResponse, MAX_JOIN_BYTES, MeshAddress, RegistryAddress, TrustAnchor,
 };
+use host_proto::message::CloseCode;
 use host_proto::secret::Secret;
 use hosting_core::services::allocate::{random, unsigned_millis};
+use hosting_model::hosting::Host;
 use hosting_store::{JoinAttempt, JoinOutcome};
 use model::TokenHash;
 use serde_json::json;
@@ -47,12 +49,7 @@ pub(super) async fn join(
     };
     let bytes = axum::body::to_bytes(request.into_body(), MAX_JOIN_BYTES).await;
     let bytes = bytes.map_err(|_| ApiError::too_large(MAX_JOIN_BYTES))?;
-    let mut request: JoinRequest = parse_json(&bytes)
-        .map_err(|error| ApiError::malformed(format!("invalid join request: {}", error.detail())))?;
-    request.facts.trim();
-    if let Err(text) = validate_join_request(&request) {
-        return Err(ApiError::unprocessable(None, text));
-    }
+    let request = read_join_request(&bytes)?;
     let token = server_base::random::bytes::<32>().map_err(|error| ApiError::internal(&error))?;
     let host_token = link::host_token(&token);
     let joined = context
@@ -88,7 +85,7 @@ pub(super) async fn join(
                 connect_url: connect_url(&context.info.public_url),
                 trust_anchors: anchors(&context),
             };
-            Ok((StatusCode::CREATED, axum::Json(response)).into_response())
+            Ok(join_response(&context, &host, response))
         }
         JoinOutcome::Invalid => {
             let text = "the join token is unknown, revoked, or already used by another machine";
@@ -110,6 +107,28 @@ pub(super) async fn join(
             Ok(join_error(JoinError::SubnetExhausted, &text, None, None))
         }
     }
+}
+
+/// Reads a request in either wire format.
+fn read_join_request(body: &[u8]) -> Result<JoinRequest, ApiError> {
+    let published = published_wire::join::read_request(body);
+    let is_published = published.is_some();
+    let mut request: JoinRequest = published
+        .unwrap_or_else(|| parse_json(body).map_err(|error| error.detail().to_owned()))
+        .map_err(|reason| ApiError::malformed(format!("invalid join request: {reason}")))?;
+    request.facts.published_format = is_published;
+    request.facts.trim();
+    validate_join_request(&request).map_err(|text| ApiError::unprocessable(None, text))?;
+    Ok(request)
+}
+
+fn join_response(context: &Context, host: &Host, response: JoinResponse) -> Response {
+    if !host.facts.published_format {
+        return (StatusCode::CREATED, axum::Json(response)).into_response();
+    }
+    let (epoch, networks) = (context.services.epoch_of(host), context.services.networks.to_string());
+    let body = published_wire::join::write_response(&response, epoch, &networks);
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 fn registry(context: &Context) -> RegistryAddress {
@@ -145,19 +164,44 @@ pub(super) async fn connect(
     let token = bearer(request.headers()).ok_or_else(unauthorized)?;
     let hash = TokenHash::of(token);
     let link = context.store.host_of_token(hash, clock::now()).await?;
+    // An agent of ours may lose its subprotocol to a proxy, so its absence alone does not decide.
+    let is_published = !request.headers().contains_key(header::SEC_WEBSOCKET_PROTOCOL)
+        && (request.headers().contains_key(published_wire::VERSION_HEADER)
+            || link.as_ref().is_some_and(|it| it.host.facts.published_format));
     let Some(link) = link else {
         tracing::warn!(%address, "a host at {address} presented an unknown, revoked or expired token");
+        if is_published {
+            return close_as_unknown(&mut request).ok_or_else(unauthorized);
+        }
         return crate::mesh::clones::refuse_expired(&context.services, request.headers(), address)
             .ok_or_else(unauthorized);
     };
+    let published = is_published.then(|| link::published::settings(&context, &link.host, token));
     let Some((response, accepted)) = link::accept(&mut request) else {
         return Err(ApiError::parameter("upgrade", "this endpoint requires a WebSocket upgrade"));
     };
     tokio::spawn(async move {
-        let Some(socket) = accepted.open().await else { return };
+        let Some(socket) = accepted.open(published).await else { return };
         link::serve(&context, HostPeer { link, token: hash, address }, socket).await;
     });
     Ok(response)
+}
+
+/// In the published wire format, a refusal is the reason of a close frame.
+fn close_as_unknown(request: &mut Request<Body>) -> Option<Response> {
+    let (response, accepted) = link::accept(request)?;
+    tokio::spawn(async move {
+        if let Some(mut socket) = accepted.open(None).await {
+            socket.close(CloseCode::Unauthorized, "unknown_host").await;
+        }
+    });
+    Some(response)
+}
+
+/// Returns the host whose token a request carries.
+pub(crate) async fn authenticate(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
+    let token = TokenHash::of(bearer(headers).ok_or_else(unauthorized)?);
+    Ok(context.store.host_of_token(token, clock::now()).await?.ok_or_else(unauthorized)?.host.id)
 }
 
 /// Serves the install script.
@@ -255,15 +299,20 @@ fn entry(address: String) -> AuditEntry {
 
 /// Checks that identifiers that are stored and displayed are short and printable.
 fn validate_join_request(request: &JoinRequest) -> Result<(), String> {
+    let (machine_id, wg_public_key, minimum) = match request.facts.published_format {
+        true => ("machineId", "wgPublicKey", 1),
+        false => ("machine_id", "wg_public_key", 8),
+    };
     let texts = [
-        ("machine_id", &request.machine_id),
+        (machine_id, &request.machine_id),
         ("instance_id", &request.instance_id),
-        ("wg_public_key", &request.wg_public_key),
+        (wg_public_key, &request.wg_public_key),
     ];
     for (name, text) in texts {
-        let is_valid = (8..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+        let is_valid =
+            (minimum..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
         if !is_valid {
-            return Err(format!("{name} must be 8 to 128 printable characters"));
+            return Err(format!("{name} must be {minimum} to 128 printable characters"));
         }
     }
     Ok(())
@@ -287,13 +336,8 @@ pub(super) async fn blob(
     PathParam(sha256): PathParam,
     headers: HeaderMap,
 ) -> Result<Vec<u8>, ApiError> {
-    let token = bearer(&headers).ok_or_else(ApiError::invalid_host_token)?;
-    let link = context
-        .store
-        .host_of_token(TokenHash::of(token), clock::now())
-        .await?
-        .ok_or_else(ApiError::invalid_host_token)?;
-    let sealed = context.store.content_for_host(sha256.clone(), link.host.id).await?;
+    let host = authenticate(&context, &headers).await?;
+    let sealed = context.store.content_for_host(sha256.clone(), host).await?;
     let sealed = sealed.ok_or_else(|| ApiError::not_found("no replica on this host needs that blob"))?;
     let content = context
         .sealer

@@ -331,6 +331,7 @@ async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<Hos
     let disk = disks::image_disk(&disks, engine(&host, &status).or(host.facts.docker.as_ref()));
     let engine = engine(&host, &status).map(|it| it.version.clone());
     let since = status.connected_at.or(host.last_seen).map(rfc3339);
+    let missing = scheduler::published::MISSING_FEATURES.into_iter().filter(|_| host.facts.published_format);
     Ok(HostJson {
         state: state(&host, &status).into(),
         since,
@@ -338,6 +339,7 @@ async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<Hos
         adopting: host.adopting,
         mesh_ip: host.mesh_ip.to_string(),
         address: status.address.map(|ip| ip.to_string()),
+        missing_features: missing.map(str::to_owned).collect(),
         os: host.facts.os_release.clone(),
         kernel: host.facts.kernel.clone(),
         arch: host.facts.arch.clone(),
