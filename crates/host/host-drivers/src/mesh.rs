@@ -32,6 +32,8 @@ pub struct Identity {
     pub private_key: Secret,
     /// The mesh address.
     pub address: Ipv4Addr,
+    /// The UDP port to listen on.
+    pub port: u16,
     /// While this file exists, the key belongs to another machine and is not used.
     pub refused_marker: PathBuf,
 }

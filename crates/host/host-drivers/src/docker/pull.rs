@@ -28,6 +28,8 @@ pub trait BuiltInRegistry: std::fmt::Debug + Send + Sync {
     fn credential(&self) -> std::io::Result<RegistryAuth>;
     /// Makes the engine trust its certificate.
     fn trust(&self) -> std::io::Result<()>;
+    /// Whether a credential that the server sends for this registry takes precedence over the host's own.
+    fn is_fallback(&self) -> bool;
 }
 
 impl Engine {
@@ -43,14 +45,15 @@ impl Engine {
         real.unwrap_or_else(|| name.to_owned())
     }
 
-    /// Returns the state's credentials, preceded by the host's own if `registry_host` is the built-in registry.
+    /// Returns the state's credentials, with the host's own if `registry_host` is the built-in registry.
     fn with_own_credential(&self, registry: &Registry, registry_host: &str) -> Result<Registry, StepError> {
         let mut registry = registry.clone();
         if let Some(built_in) = &self.registry
             && let Some(credential) = built_in.credential().ok().filter(|it| it.is_for(registry_host))
         {
             built_in.trust().map_err(|error| retryable(format!("pull: {error}")))?;
-            registry.auth.insert(0, credential);
+            let position = if built_in.is_fallback() { registry.auth.len() } else { 0 };
+            registry.auth.insert(position, credential);
         }
         Ok(registry)
     }

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::FutureExt as _;
 use gotatun::device::{DefaultDeviceTransports, DeviceBuilder};
-use host_proto::mesh::{INTERFACE, PORT};
+use host_proto::mesh::INTERFACE;
 
 use super::Peer;
 use super::interface::Interface;
@@ -37,9 +37,9 @@ pub(super) enum Device {
 
 impl Device {
     /// A kernel interface outlives netd and is taken over with its sessions.
-    pub(super) async fn open(interface: &Interface, private_key: Key) -> io::Result<Self> {
+    pub(super) async fn open(interface: &Interface, private_key: Key, port: u16) -> io::Result<Self> {
         if interface.create_in_kernel().await {
-            return Kernel::open(private_key).map(Self::Kernel);
+            return Kernel::open(private_key, port).map(Self::Kernel);
         }
         let builder = DeviceBuilder::new()
             .with_default_udp()
@@ -51,8 +51,8 @@ impl Device {
             })?;
         let device = builder.with_private_key(private_key.into()).build().await.map_err(io::Error::other)?;
         // A device that is built without peers opens its socket only when the port changes.
-        device.set_listen_port(PORT).await.map_err(|error| match error {
-            gotatun::device::Error::Bind(cause, _) => io::Error::other(format!("UDP port {PORT}: {cause}")),
+        device.set_listen_port(port).await.map_err(|error| match error {
+            gotatun::device::Error::Bind(cause, _) => io::Error::other(format!("UDP port {port}: {cause}")),
             other => io::Error::other(other),
         })?;
         Ok(Self::Userspace(device))

@@ -6,7 +6,7 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use futures_util::TryStreamExt as _;
-use host_proto::mesh::{INTERFACE, PORT};
+use host_proto::mesh::INTERFACE;
 use host_proto::message::{SubnetUser, UsedSubnet};
 use nix::net::if_::if_nametoindex;
 use reconcile::firewall::Subnet;
@@ -57,11 +57,16 @@ impl Interface {
     }
 
     /// Brings the interface up with its routes. Returns a message for each subnet that cannot be routed.
-    pub(super) async fn configure(&self, address: Ipv4Addr, config: &Config) -> io::Result<Vec<String>> {
+    pub(super) async fn configure(
+        &self,
+        address: Ipv4Addr,
+        port: u16,
+        config: &Config,
+    ) -> io::Result<Vec<String>> {
         let index = if_nametoindex(INTERFACE)?;
         let link = LinkUnspec::new_with_index(index).mtu(config.mtu.into()).up().build();
         self.0.link().set(link).execute().await.map_err(io_error).map_err(|error| match error.kind() {
-            io::ErrorKind::AddrInUse => io::Error::other(format!("UDP port {PORT}: {error}")),
+            io::ErrorKind::AddrInUse => io::Error::other(format!("UDP port {port}: {error}")),
             _ => error,
         })?;
         let used_subnets = crate::used_subnets::from_interfaces_and_routes();

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
 
-use host_proto::mesh::{INTERFACE, PORT};
+use host_proto::mesh::INTERFACE;
 use netlink_packet_generic::ctrl::nlas::GenlCtrlAttrs;
 use netlink_packet_generic::ctrl::{GenlCtrl, GenlCtrlCmd};
 use netlink_packet_generic::{GenlFamily, GenlHeader, GenlMessage};
@@ -32,7 +32,7 @@ pub(super) struct Kernel {
 }
 
 impl Kernel {
-    pub(super) fn open(private_key: Key) -> io::Result<Self> {
+    pub(super) fn open(private_key: Key, port: u16) -> io::Result<Self> {
         let nlas = vec![GenlCtrlAttrs::FamilyName("wireguard".to_owned())];
         let replies = request(0, GenlCtrl { cmd: GenlCtrlCmd::GetFamily, nlas }, NLM_F_ACK)?;
         let family = replies.into_iter().flat_map(|it| it.nlas).find_map(|it| match it {
@@ -41,7 +41,7 @@ impl Kernel {
         });
         let kernel = Self { family: family.ok_or(io::ErrorKind::Unsupported)? };
         kernel.set(Attribute::PrivateKey(private_key))?;
-        kernel.set(Attribute::ListenPort(PORT))?;
+        kernel.set(Attribute::ListenPort(port))?;
         Ok(kernel)
     }
 

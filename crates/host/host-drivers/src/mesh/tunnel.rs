@@ -18,6 +18,7 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Tunnel {
     address: Ipv4Addr,
+    port: u16,
     interface: Interface,
     device: Device,
     prober: Prober,
@@ -40,9 +41,10 @@ impl Tunnel {
         let key = decode_key(identity.private_key.expose())
             .ok_or_else(|| io::Error::other("the private key is damaged; join this host again"))?;
         let interface = Interface::connect()?;
-        let device = Device::open(&interface, key).await?;
+        let device = Device::open(&interface, key, identity.port).await?;
         Ok(Self {
             address: identity.address,
+            port: identity.port,
             interface,
             device,
             prober: Prober::open()?,
@@ -57,7 +59,7 @@ impl Tunnel {
         let counters = self.device.counters().await?;
         if self.synced.as_ref().is_none_or(|(synced, at)| synced != config || at.elapsed() > RESYNC_INTERVAL)
         {
-            self.problems = self.interface.configure(self.address, config).await?;
+            self.problems = self.interface.configure(self.address, self.port, config).await?;
             self.synced = Some((config.clone(), Instant::now()));
         }
         let desired_keys: BTreeSet<_> = peers.iter().map(|it| it.key).collect();
