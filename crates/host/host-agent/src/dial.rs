@@ -50,6 +50,12 @@ impl Endpoint {
         Self { url, ..self.clone() }
     }
 
+    /// Resolves a URL that may be relative to this one. The error does not quote it, because it may hold a credential.
+    pub(crate) fn resolve(&self, url: &str) -> Result<Self, String> {
+        let resolved = self.url.join(url).ok().and_then(|it| Self::new(it.as_str()).ok());
+        resolved.ok_or_else(|| "the URL is invalid or does not use https".to_owned())
+    }
+
     /// Returns the request target: path and query.
     pub(crate) fn target(&self) -> &str {
         &self.url[url::Position::BeforePath..url::Position::AfterQuery]

@@ -55,6 +55,19 @@ pub struct Joined {
     /// The control plane's image registry.
     #[serde(default)]
     pub registry: RegistryAddress,
+    #[serde(default)]
+    pub format: WireFormat,
+}
+
+/// The encoding of the host protocol that a server and its host use.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WireFormat {
+    /// Muster's own.
+    #[default]
+    Native,
+    /// The one that was published with the protocol's specification. It expresses less.
+    Published,
 }
 
 /// An error from loading, saving or generating the identity.
@@ -178,6 +191,10 @@ impl Identity {
         Some(host_drivers::mesh::Identity {
             private_key: self.wg_private_key.clone(),
             address,
+            port: match joined.format {
+                WireFormat::Native => host_proto::mesh::PORT,
+                WireFormat::Published => joined.mesh.listen_port,
+            },
             refused_marker,
         })
     }
@@ -199,6 +216,7 @@ impl Identity {
             trust_anchors: response.trust_anchors,
             mesh: response.mesh,
             registry: response.registry,
+            format: WireFormat::Native,
         });
     }
 }

@@ -8,12 +8,13 @@ use bytes::Bytes;
 use host_proto::Secret;
 use host_proto::join::{JOIN_PATH, JoinError, JoinRequest, JoinResponse, TrustAnchor};
 use host_proto::message::Facts;
-use http::{Request, StatusCode, header};
+use http::{Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
 use rustls::ClientConfig;
 
 use crate::dial::{Connection, Endpoint};
-use crate::identity::{Identity, IdentityError, Joined};
+use crate::identity::{Identity, IdentityError, Joined, WireFormat};
 use crate::options::Options;
 use crate::socket::problem;
 use crate::trust::{self, TrustError};
@@ -36,6 +37,8 @@ pub struct JoinOptions {
     pub trust: Vec<TrustAnchor>,
     /// The requested host name. Defaults to the hostname.
     pub name: Option<String>,
+    /// The server's wire format. Detected if absent.
+    pub format: Option<WireFormat>,
 }
 
 /// Why a join failed.
@@ -106,8 +109,8 @@ pub async fn join(options: &JoinOptions) -> Result<Joined, JoinFailure> {
         facts: machine_facts(agent).await,
         requested_name: options.name.clone(),
     };
-    let result = tokio::time::timeout(JOIN_TIMEOUT, send_join_request(&endpoint, &tls, &request)).await;
-    let mut joined_response = result.map_err(|_| {
+    let result = tokio::time::timeout(JOIN_TIMEOUT, negotiate(&endpoint, &tls, &request, options)).await;
+    let (mut joined_response, format) = result.map_err(|_| {
         JoinFailure::Unreachable(format!(
             "{endpoint} did not respond within {} seconds",
             JOIN_TIMEOUT.as_secs()
@@ -117,17 +120,53 @@ pub async fn join(options: &JoinOptions) -> Result<Joined, JoinFailure> {
         joined_response.trust_anchors.clone_from(&options.trust);
     }
     identity.join(joined_response);
+    identity.joined = identity.joined.take().map(|joined| Joined { format, ..joined });
     identity.write(&agent.identity)?;
     let not_joined = || IdentityError::NotJoined { path: agent.identity.clone() };
     identity.joined.ok_or_else(|| JoinFailure::Identity(not_joined()))
 }
 
-async fn send_join_request(
+/// Sends the request in Muster's format, and again in the published one if the server does not understand it.
+async fn negotiate(
     endpoint: &Endpoint,
     tls: &Arc<ClientConfig>,
     request: &JoinRequest,
-) -> Result<JoinResponse, JoinFailure> {
-    let body = serde_json::to_vec(request).map_err(|error| JoinFailure::Unreachable(error.to_string()))?;
+    options: &JoinOptions,
+) -> Result<(JoinResponse, WireFormat), JoinFailure> {
+    if options.format != Some(WireFormat::Published) {
+        let body =
+            serde_json::to_vec(request).map_err(|error| JoinFailure::Unreachable(error.to_string()))?;
+        let (_connection, response) = post(endpoint, tls, body).await?;
+        if options.format.is_some() || !is_misunderstood(&response) {
+            let read =
+                |bytes: &[u8]| serde_json::from_slice(bytes).map_err(|_| "invalid join response".to_owned());
+            return Ok((read_response(response, read).await?, WireFormat::Native));
+        }
+    }
+    let data_dir = options.agent.data_dir.display().to_string();
+    let body = published_wire::join::write_request(request, env!("CARGO_PKG_VERSION"), &data_dir);
+    let (_connection, response) = post(endpoint, tls, body.into_bytes()).await?;
+    let read = |bytes: &[u8]| {
+        published_wire::join::read_response(bytes, request, &endpoint.authority())
+            .map_err(|reason| format!("invalid join response: {reason}"))
+    };
+    Ok((read_response(response, read).await?, WireFormat::Published))
+}
+
+/// A server of the published format finds unknown fields in Muster's request, or no token. Muster's server refuses
+/// with a problem document, and must not get a second request that would join the host with fewer features.
+fn is_misunderstood(response: &Response<Incoming>) -> bool {
+    let content_type = response.headers().get(header::CONTENT_TYPE);
+    matches!(response.status().as_u16(), 400 | 401 | 403 | 422)
+        && !content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/problem+json"))
+}
+
+/// The response's body can be read while the connection is kept.
+async fn post(
+    endpoint: &Endpoint,
+    tls: &Arc<ClientConfig>,
+    body: Vec<u8>,
+) -> Result<(Connection, Response<Incoming>), JoinFailure> {
     let mut connection = Connection::open(endpoint, tls).await.map_err(JoinFailure::Unreachable)?;
     let request = Request::post(endpoint.target())
         .header(header::HOST, endpoint.authority())
@@ -137,6 +176,13 @@ async fn send_join_request(
         .body(Full::new(Bytes::from(body)))
         .map_err(|error| JoinFailure::Unreachable(error.to_string()))?;
     let response = connection.send(endpoint, request).await.map_err(JoinFailure::Unreachable)?;
+    Ok((connection, response))
+}
+
+async fn read_response(
+    response: Response<Incoming>,
+    read: impl FnOnce(&[u8]) -> Result<JoinResponse, String>,
+) -> Result<JoinResponse, JoinFailure> {
     let status = response.status();
     if !matches!(status, StatusCode::OK | StatusCode::CREATED) {
         let problem = problem(response).await;
@@ -150,10 +196,7 @@ async fn send_join_request(
     }
     let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
     let bytes = body.map_err(|error| JoinFailure::Unreachable(error.to_string()))?.to_bytes();
-    serde_json::from_slice(&bytes).map_err(|_| JoinFailure::Unexpected {
-        status: status.as_u16(),
-        message: "invalid join response".to_owned(),
-    })
+    read(&bytes).map_err(|message| JoinFailure::Unexpected { status: status.as_u16(), message })
 }
 
 /// Returns the machine's facts. The engine's facts follow with the first connection.

@@ -24,6 +24,7 @@ use crate::handles::{CacheWriteDone, LinkHandle, Snapshot, ToLink, ToWorker};
 use crate::hostlog::{HostLog, LogSubject};
 use crate::identity::{Identity, Joined};
 use crate::options::Options;
+use crate::published::{SharedEdge, follow_upgrade};
 use crate::socket::{self, ConnectParams, SocketCommand, SocketEvent};
 use crate::status::StatusFile;
 use crate::streams::{self, Target};
@@ -41,6 +42,8 @@ pub(crate) struct LinkDeps {
     pub(crate) session: agent::Session,
     pub(crate) endpoint: Endpoint,
     pub(crate) tls: Arc<ClientConfig>,
+    /// Set if the server uses the published wire format.
+    pub(crate) edge: Option<SharedEdge>,
     pub(crate) cache: Cache,
     /// The last received state, initially from the cache.
     pub(crate) received: Option<ReceivedState>,
@@ -176,6 +179,13 @@ impl Link {
                     let (id, target) = (open.stream_id, self.target(&open.replica_id));
                     self.serve_stream(id, |stream| streams::tunnel(stream, target, open));
                 }
+                ToAgent::Upgrade(upgrade) if self.deps.edge.is_some() => {
+                    tokio::spawn(follow_upgrade(
+                        self.deps.upgrader.clone(),
+                        upgrade,
+                        self.deps.handle.clone(),
+                    ));
+                }
                 ToAgent::Upgrade(upgrade) => {
                     let status = self.deps.upgrader.handle(upgrade);
                     self.deps.handle.respond(frame.id, host_proto::message::ToServer::UpgradeStatus(status));
@@ -201,6 +211,7 @@ impl Link {
             token,
             host_id: joined.host_id.clone(),
             user_agent: crate::user_agent(),
+            edge: self.deps.edge.clone(),
         };
         let (commands, command_rx) = mpsc::unbounded_channel();
         let socket_events = self.socket_events.0.clone();

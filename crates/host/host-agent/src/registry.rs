@@ -8,7 +8,7 @@ use host_proto::desired::RegistryAuth;
 use host_proto::join::TrustAnchor;
 
 use crate::dial::Endpoint;
-use crate::identity::{Identity, Joined};
+use crate::identity::{Identity, Joined, WireFormat};
 
 /// Docker reads this on every pull and push, so it needs no restart.
 const CERTIFICATES: &str = "/etc/docker/certs.d";
@@ -31,6 +31,10 @@ impl BuiltInRegistry for ServerRegistry {
     fn credential(&self) -> io::Result<RegistryAuth> {
         let (registry, joined) = self.joined()?;
         Ok(RegistryAuth { registry, username: joined.host_id.to_string(), password: joined.host_token })
+    }
+
+    fn is_fallback(&self) -> bool {
+        self.joined().is_ok_and(|(_, joined)| joined.format == WireFormat::Published)
     }
 
     fn trust(&self) -> io::Result<()> {

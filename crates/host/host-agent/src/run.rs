@@ -29,6 +29,7 @@ use crate::link::{self, Link, Machine, chain};
 use crate::logs::{self, Logs};
 use crate::net::Net;
 use crate::options::{Options, create_private_dir};
+use crate::published::SharedEdge;
 use crate::status::StatusFile;
 use crate::tasks;
 use crate::telemetry::Telemetry;
@@ -89,6 +90,7 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result
     let log = HostLog::default();
     let cache = Cache::new(options.cache(), joined.host_id.clone(), identity.cache_key());
     let cached = load_cache(&cache, &log);
+    let edge = SharedEdge::open(&options, &joined, cached.as_ref().map(|it| &it.state))?;
     let machine = Machine {
         options: Arc::new(options.clone()),
         machine_id,
@@ -98,7 +100,8 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result
     };
     tracing::info!(host = %joined.host_id, "starting the agent for host {}", joined.name);
     let (program, upgrader) = (options.program.clone(), Upgrader::new(machine.options.clone(), last_upgrade));
-    let setup = AgentSetup { options, identity, joined, machine, range, endpoint, tls, cache, cached, log };
+    let setup =
+        AgentSetup { options, identity, joined, machine, range, endpoint, tls, edge, cache, cached, log };
     let mut staged = false;
     let stop = async {
         tokio::select! {
@@ -119,6 +122,7 @@ struct AgentSetup {
     range: Subnet,
     endpoint: Endpoint,
     tls: Arc<rustls::ClientConfig>,
+    edge: Option<SharedEdge>,
     cache: Cache,
     cached: Option<Cached>,
     log: HostLog,
@@ -175,6 +179,7 @@ impl AgentSetup {
             machine: self.machine,
             endpoint: self.endpoint,
             tls: self.tls,
+            edge: self.edge,
             cache: self.cache,
             received: self.cached.as_ref().map(received_state),
             clock,

@@ -56,7 +56,12 @@ async fn run_pump(
         tokio::select! {
             step = pump.step() => match step {
                 pump::Step::Event(input) => next = Some(input),
-                pump::Step::Ended(failure) => return failure,
+                pump::Step::Ended(failure) => {
+                    if let Some(input) = pump.explain(&failure) {
+                        let _ = events.send((number, input)).await;
+                    }
+                    return failure;
+                }
             },
             order = commands.recv() => match order {
                 Some(order) => pump.handle_command(order),

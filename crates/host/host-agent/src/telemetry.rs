@@ -138,6 +138,36 @@ fn collect_metrics(options: &Options, snapshot: &Snapshot, seq: u64, connects: u
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::handles::ToLink;
+
+    /// The seconds after connecting at which the first three `metrics` messages are sent.
+    async fn send_times(intervals: Intervals) -> Vec<u64> {
+        let dir = tempfile::tempdir().unwrap();
+        let (link, mut sent) = tokio::sync::mpsc::unbounded_channel();
+        let (_mesh, mesh) = watch::channel(None);
+        let (_snapshot, snapshot) = watch::channel(Snapshot::default());
+        let (_online, online) = watch::channel(Some(intervals));
+        let options = Arc::new(Options { run_dir: dir.path().to_owned(), ..Options::default() });
+        let (log, link) = (HostLog::default(), LinkHandle(link));
+        let task = tokio::spawn(Telemetry { options, log, mesh, snapshot, online, link }.run());
+        let (start, mut times) = (Instant::now(), Vec::new());
+        while times.len() < 3 {
+            if let ToLink::Send(frame) = sent.recv().await.unwrap()
+                && matches!(frame.body, ToServer::Metrics(_))
+            {
+                times.push(start.elapsed().as_secs());
+            }
+        }
+        task.abort();
+        times
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn req_8_metrics_are_sent_every_30_seconds_unless_the_server_sets_another_interval() {
+        let default = host_proto::server::Settings::default().intervals;
+        assert_eq!(send_times(default).await, [0, 30, 60]);
+        assert_eq!(send_times(Intervals { metrics_ms: 7_000, ..default }).await, [0, 7, 14]);
+    }
 
     #[test]
     fn req_8_counters_only_grow() {

@@ -78,6 +78,9 @@ pub(crate) struct JoinArgs {
     /// Name for this host [default: its hostname]
     #[arg(long)]
     pub(crate) name: Option<String>,
+    /// Wire format of the host protocol; a host of the published format has fewer features
+    #[arg(long, value_enum, default_value_t = JoinFormat::Auto)]
+    pub(crate) format: JoinFormat,
     /// Accept agent upgrades signed with this minisign public key, given as text or a file (repeatable)
     #[arg(long, value_name = "KEY", value_parser = super::public_key)]
     pub(crate) upgrade_key: Vec<String>,
@@ -86,6 +89,14 @@ pub(crate) struct JoinArgs {
     pub(crate) start: bool,
     #[command(flatten)]
     pub(crate) paths: HostAgentArgs,
+}
+
+/// The value of `muster agent join --format`.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub(crate) enum JoinFormat {
+    Auto,
+    Native,
+    Published,
 }
 
 /// `muster agent status`.

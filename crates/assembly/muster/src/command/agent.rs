@@ -10,13 +10,14 @@ use cli_base::{confirmation, output};
 use control_plane::doctor::{Finding, State};
 use host_agent::doctor::Check;
 use host_agent::upgrade::keys;
-use host_agent::{JoinFailure, JoinOptions, Options, Setting, units};
+use host_agent::{JoinFailure, JoinOptions, Options, Setting, WireFormat, units};
 use host_proto::Secret;
 use host_proto::join::TrustAnchor;
 
 use super::doctor;
 use crate::cli::agent::{
-    AgentArgs, AgentVerb, HostAccessArgs, HostAgentArgs, JoinArgs, LeaveArgs, StatusArgs, UpgradeKeysArgs,
+    AgentArgs, AgentVerb, HostAccessArgs, HostAgentArgs, JoinArgs, JoinFormat, LeaveArgs, StatusArgs,
+    UpgradeKeysArgs,
 };
 use crate::logging::{self, LogFormat};
 
@@ -59,7 +60,7 @@ pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
     }
 }
 
-fn options(agent_args: HostAgentArgs) -> Result<Options, Failure> {
+pub(super) fn options(agent_args: HostAgentArgs) -> Result<Options, Failure> {
     let HostAgentArgs { identity, data_dir, run_dir, docker, network_range, allow_host_path } = agent_args;
     Ok(Options {
         identity,
@@ -125,6 +126,11 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
         token: read_join_token(&args)?,
         trust: trust_anchors(&args)?,
         name: args.name.clone(),
+        format: match args.format {
+            JoinFormat::Auto => None,
+            JoinFormat::Native => Some(WireFormat::Native),
+            JoinFormat::Published => Some(WireFormat::Published),
+        },
     };
     let joined = host_agent::join(&options).await.map_err(|error| {
         let failure = Failure::of(&error);
@@ -139,6 +145,9 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
     })?;
     change_keys(&agent, &args.upgrade_key, &[])?;
     output::line(&format!("This machine joined as host {} ({}).", joined.name, joined.host_id))?;
+    if joined.format == WireFormat::Published {
+        output::line("It uses the published wire format, which has fewer features than Muster's own.")?;
+    }
     let mut problems = run_checks(&agent).await.unwrap_or_default();
     problems.retain(|it| it.state != State::Ok);
     if !problems.is_empty() {

@@ -24,6 +24,7 @@ use yawc::{DeflatePool, Options, Role, WebSocket};
 
 use super::pump::Pump;
 use crate::dial::{Connection, Endpoint};
+use crate::published::SharedEdge;
 
 /// Initial size of the read and write buffers, in bytes. They grow for large messages.
 const BUFFER_SIZE: usize = 4096;
@@ -40,6 +41,8 @@ pub(crate) struct ConnectParams {
     pub(crate) token: Secret,
     pub(crate) host_id: HostId,
     pub(crate) user_agent: String,
+    /// Set if the server uses the published wire format.
+    pub(crate) edge: Option<SharedEdge>,
 }
 
 pub(super) async fn open(params: &ConnectParams, streams: Mux) -> Result<Pump, Failure> {
@@ -63,7 +66,7 @@ pub(super) async fn open(params: &ConnectParams, streams: Mux) -> Result<Pump, F
     let socket =
         WebSocket::from_stream_with_extensions(stream, Role::Client, extensions.as_deref(), options())
             .map_err(|error| Failure::Protocol(format!("cannot set up the WebSocket: {error}")))?;
-    Ok(Pump::new(socket, connection, streams))
+    Ok(Pump::new(socket, connection, streams, params.edge.clone()))
 }
 
 fn options() -> Options {
@@ -87,16 +90,21 @@ fn request(params: &ConnectParams, key: &HeaderValue) -> Result<Request<Full<Byt
     let mut token = HeaderValue::from_str(&format!("Bearer {}", params.token.expose()))
         .map_err(|_| Failure::Protocol("cannot send the host token".to_owned()))?;
     token.set_sensitive(true);
-    Request::get(params.endpoint.target())
+    let request = Request::get(params.endpoint.target());
+    let request = match params.edge {
+        Some(_) => request.header(published_wire::VERSION_HEADER, env!("CARGO_PKG_VERSION")),
+        None => request
+            .header(HOST_ID_HEADER, params.host_id.as_str())
+            .header(header::SEC_WEBSOCKET_PROTOCOL, SUBPROTOCOL),
+    };
+    request
         .header(header::HOST, params.endpoint.authority())
         .header(header::USER_AGENT, &params.user_agent)
         .header(header::AUTHORIZATION, token)
-        .header(HOST_ID_HEADER, params.host_id.as_str())
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, "websocket")
         .header(header::SEC_WEBSOCKET_VERSION, "13")
         .header(header::SEC_WEBSOCKET_KEY, key)
-        .header(header::SEC_WEBSOCKET_PROTOCOL, SUBPROTOCOL)
         .header(header::SEC_WEBSOCKET_EXTENSIONS, EXTENSIONS)
         .body(Full::new(Bytes::new()))
         .map_err(|error| Failure::Protocol(format!("cannot build the handshake request: {error}")))
@@ -108,6 +116,8 @@ fn request(params: &ConnectParams, key: &HeaderValue) -> Result<Request<Full<Byt
 pub(crate) struct Problem {
     pub(crate) code: String,
     pub(crate) title: String,
+    /// The published wire format defines no error document, so the usual names count too.
+    #[serde(alias = "error", alias = "message")]
     pub(crate) detail: String,
 }
 

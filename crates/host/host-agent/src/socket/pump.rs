@@ -1,7 +1,7 @@
 //! Drives both directions of a connection, so that reads and writes never block each other.
 
 use std::future::poll_fn;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,12 +12,14 @@ use host_proto::stream::Mux;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use outbound::outbox::{self, Outbox};
+use published_wire::{Data, Edge as _};
 use yawc::close::CloseCode;
 use yawc::frame::OpCode;
 use yawc::{Frame, WebSocket, WebSocketError};
 
 use super::SocketCommand;
 use crate::dial::Connection;
+use crate::published::{SharedEdge, now};
 
 /// Maximum number of stream frames per write, which bounds the delay of a control message.
 const MAX_BATCH_FRAMES: usize = 4;
@@ -47,6 +49,10 @@ pub(super) struct Pump {
     socket: WebSocket<TokioIo<Upgraded>>,
     outbox: Outbox,
     streams: Mux,
+    /// Set if the server uses the published wire format.
+    edge: Option<SharedEdge>,
+    /// Whether the session waits until the translation of its last message is written.
+    is_sending: bool,
     /// When a stream frame was last reported as activity.
     activity_reported_at: Instant,
     /// Drives the underlying I/O, and closes the connection when dropped.
@@ -54,11 +60,21 @@ pub(super) struct Pump {
 }
 
 impl Pump {
-    pub(super) fn new(socket: WebSocket<TokioIo<Upgraded>>, connection: Connection, streams: Mux) -> Self {
+    pub(super) fn new(
+        socket: WebSocket<TokioIo<Upgraded>>,
+        connection: Connection,
+        streams: Mux,
+        edge: Option<SharedEdge>,
+    ) -> Self {
+        if let Some(edge) = &edge {
+            edge.lock().connected(streams.clone());
+        }
         Self {
             socket,
             outbox: Outbox::default(),
             streams,
+            edge,
+            is_sending: false,
             activity_reported_at: Instant::now(),
             _connection: connection,
         }
@@ -66,13 +82,27 @@ impl Pump {
 
     pub(super) fn handle_command(&mut self, command: SocketCommand) {
         match command {
-            SocketCommand::Text(text) => self.outbox.push(Frame::text(text), true),
+            SocketCommand::Text(text) => match &self.edge {
+                Some(edge) => {
+                    edge.lock().send(now(), &text);
+                    self.is_sending = true;
+                }
+                None => self.outbox.push(Frame::text(text), true),
+            },
             SocketCommand::Ping => self.outbox.push(Frame::ping(Bytes::new()), false),
             SocketCommand::Close(code, reason) => {
                 self.streams.close();
                 self.outbox.push(Frame::close(CloseCode::from(code.number()), reason), false);
             }
         }
+    }
+
+    /// The message that Muster's server would have sent before such a close frame.
+    pub(super) fn explain(&self, failure: &Failure) -> Option<Input> {
+        let (Some(edge), Failure::Closed { reason, .. }) = (&self.edge, failure) else { return None };
+        let mut edge = edge.lock();
+        edge.closed(reason);
+        edge.channel().next_for_session().map(Input::Text)
     }
 
     /// Waits for the next event. Cancel safe.
@@ -100,6 +130,9 @@ impl Pump {
         if let Err(error) = self.write_streams(cx) {
             return Poll::Ready(PollOutcome::End(End::Lost(broken(&error))));
         }
+        if let Some(edge) = self.edge.clone() {
+            return self.poll_published(cx, &edge);
+        }
         loop {
             match self.socket.poll_next_frame(cx) {
                 Poll::Pending => return Poll::Pending,
@@ -116,12 +149,48 @@ impl Pump {
         }
     }
 
-    /// Writes a batch of stream frames once all earlier data is flushed.
+    /// Reads a frame only when the session has everything that the earlier ones were translated to.
+    fn poll_published(&mut self, cx: &mut Context<'_>, edge: &SharedEdge) -> Poll<PollOutcome> {
+        let mut edge = edge.lock();
+        if let Some(text) = edge.channel().next_for_session() {
+            return Poll::Ready(PollOutcome::Event(Input::Text(text)));
+        }
+        if self.is_sending && edge.channel().is_flushed() {
+            self.is_sending = false;
+            return Poll::Ready(PollOutcome::Event(Input::Sent));
+        }
+        if edge.channel().is_blocked() {
+            return Poll::Pending;
+        }
+        let frame = match ready!(self.socket.poll_next_frame(cx)) {
+            Ok(frame) => frame,
+            Err(error) => return Poll::Ready(PollOutcome::End(read_error(&error))),
+        };
+        let data = match frame.opcode() {
+            OpCode::Close => return Poll::Ready(handle_frame(frame)),
+            OpCode::Text => Data::Text(String::from_utf8_lossy(frame.payload()).into_owned()),
+            OpCode::Binary => Data::Binary(frame.payload().to_vec()),
+            OpCode::Ping | OpCode::Pong | OpCode::Continuation => Data::Ping,
+        };
+        edge.receive(now(), &data);
+        Poll::Ready(PollOutcome::Event(Input::Activity))
+    }
+
+    fn poll_transmit(&self, cx: &mut Context<'_>) -> Poll<Frame> {
+        let Some(edge) = &self.edge else { return self.streams.poll_transmit(cx).map(Frame::binary) };
+        edge.lock().channel().poll_transmit(cx).map(|data| match data {
+            Data::Text(text) => Frame::text(text),
+            Data::Binary(bytes) => Frame::binary(bytes),
+            Data::Ping => Frame::ping(Bytes::new()),
+        })
+    }
+
+    /// Writes a batch of stream frames, or of translated ones, once all earlier data is flushed.
     fn write_streams(&mut self, cx: &mut Context<'_>) -> Result<(), WebSocketError> {
         if self.socket.poll_flush_unpin(cx)?.is_ready() {
             for count in 0..MAX_BATCH_FRAMES {
-                let Poll::Ready(frame) = self.streams.poll_transmit(cx) else { break };
-                self.socket.start_send_unpin(Frame::binary(frame))?;
+                let Poll::Ready(frame) = self.poll_transmit(cx) else { break };
+                self.socket.start_send_unpin(frame)?;
                 if count == MAX_BATCH_FRAMES - 1 {
                     cx.waker().wake_by_ref();
                 }

@@ -39,8 +39,7 @@ pub(super) async fn restore(task: &Task, items: &[RestoreItem]) -> Outcome {
 pub(super) async fn exec(task: &Task, replica: &ReplicaId, command: &Secret) -> Outcome {
     // Only standard error is logged.
     let command = Secret::new(format!("exec >&2\n{}", command.expose()));
-    let run = command::run(task, replica, &command, tokio::io::empty(), tokio::io::sink());
-    run_once(task, async { run.await.map(|()| Outcome::default()) }).await
+    run_once(task, command::run_to_exit(task, replica, &command, tokio::io::empty(), tokio::io::sink())).await
 }
 
 /// Runs `work` unless the task was resumed: a partial stream cannot be continued, and a restore command must not run

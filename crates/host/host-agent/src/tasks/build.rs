@@ -1,6 +1,8 @@
 //! Builds an image with BuildKit, through the Docker CLI, and pushes it. A build that an agent restart interrupted
 //! starts again from its cached layers.
 
+mod tarball;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -86,7 +88,8 @@ async fn build_and_push(
     if is_built_in || build.recipe.dockerfile.contains(&builtin_auth.registry) {
         registry.trust()?;
     }
-    auth.push(builtin_auth);
+    // The last credential for a registry wins.
+    auth.insert(if registry.is_fallback() { 0 } else { auth.len() }, builtin_auth);
     fs::write(private_dir.join("config.json"), docker_config(&auth))?;
     let mut docker = Docker::find(task, work_dir, private_dir).await?;
     docker.secrets = secrets_to_mask(build, &auth);
@@ -101,7 +104,12 @@ async fn build_and_push(
         let location = context(task, source, work_dir.join(index.to_string())).await?;
         arguments.push(format!("--build-context={}={location}", validate_name(name)?));
     }
-    if let Source::Archive(_) = recipe.context {
+    let mut context = context(task, &recipe.context, work_dir.join("context")).await?;
+    if let Source::Tarball { directory, .. } = &recipe.context {
+        let [directory, dockerfile] = tarball::locate(Path::new(&context), directory, &recipe.dockerfile)?;
+        arguments.push(format!("--file={}", dockerfile.display()));
+        context = directory.display().to_string();
+    } else if let Source::Archive(_) = recipe.context {
         fs::write(work_dir.join("Dockerfile"), &recipe.dockerfile)?;
         // The archive is already filtered, possibly by another ignore file than the one in it.
         fs::write(work_dir.join("Dockerfile.dockerignore"), "# nothing\n")?;
@@ -112,7 +120,6 @@ async fn build_and_push(
         }
         arguments.push(format!("--file={}", recipe.dockerfile));
     }
-    let context = context(task, &recipe.context, work_dir.join("context")).await?;
     arguments.extend([format!("--tag={image}"), "--".to_owned(), context]);
     task.context.collector.track_build(&task.engine().await, docker.run("build", &arguments)).await?;
     let pushed =
@@ -180,8 +187,10 @@ fn options(build: &Build) -> Vec<String> {
 async fn context(task: &Task, source: &Source, directory: PathBuf) -> io::Result<String> {
     let chunks = match source {
         Source::Remote(url) if is_remote(url) => return Ok(url.clone()),
-        Source::Remote(_) | Source::Tarball { .. } => {
-            return Err(io::Error::other("the build context is not a supported URL"));
+        Source::Remote(_) => return Err(io::Error::other("the build context is not a supported URL")),
+        Source::Tarball { url, .. } => {
+            tarball::fetch(&task.context.options.identity, url, &directory).await?;
+            return Ok(directory.display().to_string());
         }
         Source::Archive(chunks) => chunks.clone(),
     };
@@ -189,20 +198,21 @@ async fn context(task: &Task, source: &Source, directory: PathBuf) -> io::Result
     let download = move |sha256: String| download(ServerBlobs(identity.clone()), sha256);
     let blobs = stream::iter(chunks).map(download).buffered(4).map_ok(bytes::Bytes::from).boxed();
     let (reader, name) = (SyncIoBridge::new(StreamReader::new(blobs)), directory.display().to_string());
-    let unpack = move || {
-        fs::create_dir_all(&directory)?;
-        let mut archive = tar::Archive::new(reader);
-        // Setuid files are harmless here: only root can enter the task's directory.
-        archive.set_preserve_permissions(true);
-        // The archive has no times, and caches that compare them must see a change.
-        archive.set_preserve_mtime(false);
-        archive.unpack(directory)
-    };
-    let unpacked = tokio::task::spawn_blocking(unpack).await?;
+    let unpacked = tokio::task::spawn_blocking(move || unpack(reader, &directory)).await?;
     unpacked.map_err(|error| {
         io::Error::other(format!("cannot fetch the build context: {}", crate::link::chain(&error)))
     })?;
     Ok(name)
+}
+
+fn unpack(reader: impl io::Read, directory: &Path) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    let mut archive = tar::Archive::new(reader);
+    // Setuid files are harmless here: only root can enter the task's directory.
+    archive.set_preserve_permissions(true);
+    // The archive has no times, and caches that compare them must see a change.
+    archive.set_preserve_mtime(false);
+    archive.unpack(directory)
 }
 
 /// Retries for about four minutes, which outlasts a dropped link or a server restart.

@@ -8,23 +8,18 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use host_proto::upgrade::{DOWNLOAD_PATH, MAX_BINARY, Upgrade};
-use http::{Request, header};
-use http_body_util::{BodyExt as _, Full};
 use minisign_verify::{PublicKey, Signature};
 use sha2::{Digest as _, Sha256};
-use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 use super::keys;
-use crate::dial::{Connection, Endpoint};
-use crate::identity::Identity;
+use crate::download::{Error, SendToken, download};
 use crate::options::Options;
 
-/// How long a download may make no progress, and how long a new binary may take to print its version.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a new binary may take to print its version.
+const RUN_TIMEOUT: Duration = Duration::from_secs(30);
 const ATTEMPTS: u32 = 3;
-
-type Error = Box<dyn std::error::Error + Send + Sync>;
+const MAX_SIGNATURE: u64 = 16 << 10;
 
 /// Returns the staging path. It is on the same file system as the installed binary, so that a rename installs it.
 pub(super) fn staged_path(program: &Path) -> PathBuf {
@@ -41,8 +36,7 @@ pub(super) fn discard(options: &Options) {
 pub(super) async fn stage(options: &Options, request: &Upgrade) -> Result<Option<String>, String> {
     let program =
         options.program.clone().ok_or("this agent is part of `muster dev` and cannot be upgraded")?;
-    let signature =
-        Signature::decode(&request.signature).map_err(|error| format!("invalid signature: {error}"))?;
+    let signature = signature(options, request).await?;
     let key = signing_key(options, &signature)?;
     if matches_upgrade("/proc/self/exe".into(), request).await {
         return Ok(None);
@@ -50,7 +44,7 @@ pub(super) async fn stage(options: &Options, request: &Upgrade) -> Result<Option
     let staged = staged_path(&program);
     for attempt in 1.. {
         discard(options);
-        match download(options, request, &staged).await {
+        match download_binary(options, request, &staged).await {
             Ok(()) => break,
             Err(error) if attempt == ATTEMPTS => {
                 return Err(format!("cannot download to {}: {error}", staged.display()));
@@ -93,31 +87,26 @@ fn signing_key(options: &Options, signature: &Signature) -> Result<PublicKey, St
     Err(format!("{cause}; run there: sudo muster agent upgrade-keys --add PUBLIC-KEY"))
 }
 
-async fn download(options: &Options, request: &Upgrade, destination: &Path) -> Result<(), Error> {
-    let (_, joined) = Identity::read_joined(&options.identity)?;
-    let endpoint =
-        Endpoint::new(&joined.connect_url)?.with_path(&format!("{DOWNLOAD_PATH}/{}", request.sha256));
-    let tls = crate::trust::client_config(&joined.trust_anchors)?;
-    let get = Request::get(endpoint.target())
-        .header(header::HOST, endpoint.authority())
-        .header(header::USER_AGENT, crate::user_agent())
-        .header(header::AUTHORIZATION, format!("Bearer {}", joined.host_token.expose()))
-        .body(Full::default())?;
-    let mut connection = timeout(STALL_TIMEOUT, Connection::open(&endpoint, &tls)).await??;
-    let response = timeout(STALL_TIMEOUT, connection.send(&endpoint, get)).await??;
-    if !response.status().is_success() {
-        return Err(format!("{endpoint} returned {}", response.status()).into());
-    }
+async fn download_binary(options: &Options, request: &Upgrade, destination: &Path) -> Result<(), Error> {
+    let url = request.url.clone().unwrap_or_else(|| format!("{DOWNLOAD_PATH}/{}", request.sha256));
+    let limit = if request.size == 0 { MAX_BINARY } else { request.size.min(MAX_BINARY) };
     let file = tokio::fs::File::options().write(true).create_new(true).mode(0o600).open(destination).await?;
     let mut file = tokio::io::BufWriter::with_capacity(1 << 20, file);
-    let (mut body, mut remaining) = (response.into_body(), request.size.min(MAX_BINARY));
-    while let Some(frame) = timeout(STALL_TIMEOUT, body.frame()).await? {
-        let Ok(data) = frame?.into_data() else { continue };
-        remaining = remaining.checked_sub(data.len() as u64).ok_or("the binary is larger than announced")?;
-        file.write_all(&data).await?;
-    }
-    file.flush().await?;
+    download(&options.identity, &url, SendToken::ToServer, limit, &mut file).await?;
     Ok(file.get_ref().sync_all().await?)
+}
+
+/// A request of the published wire format has no signature, which must then be beside the binary.
+async fn signature(options: &Options, request: &Upgrade) -> Result<Signature, String> {
+    let mut text = request.signature.clone().into_bytes();
+    if let Some(url) = request.url.as_ref().filter(|_| text.is_empty()) {
+        let url = format!("{}.minisig", url.split('?').next().unwrap_or(url));
+        let fetched = download(&options.identity, &url, SendToken::ToServer, MAX_SIGNATURE, &mut text).await;
+        fetched.map_err(|error| {
+            format!("this agent runs only signed binaries, and cannot fetch the URL with .minisig appended: {error}")
+        })?;
+    }
+    Signature::decode(&String::from_utf8_lossy(&text)).map_err(|error| format!("invalid signature: {error}"))
 }
 
 fn verify(path: &Path, sha256: &str, key: &PublicKey, signature: &Signature) -> Result<(), Error> {
@@ -134,7 +123,7 @@ fn verify(path: &Path, sha256: &str, key: &PublicKey, signature: &Signature) -> 
 
 /// Whether a file is the binary of this upgrade.
 pub(super) async fn matches_upgrade(path: PathBuf, request: &Upgrade) -> bool {
-    if !std::fs::metadata(&path).is_ok_and(|it| it.len() == request.size) {
+    if !std::fs::metadata(&path).is_ok_and(|it| request.size == 0 || it.len() == request.size) {
         return false;
     }
     let actual = tokio::task::spawn_blocking(move || hash(&path, |_| ())).await;
@@ -158,8 +147,7 @@ fn hash(path: &Path, mut on_chunk: impl FnMut(&[u8])) -> io::Result<String> {
 async fn run(program: &Path, arguments: &[&str]) -> Result<String, String> {
     let mut command = tokio::process::Command::new(program);
     let output =
-        timeout(STALL_TIMEOUT, command.args(arguments).stdin(Stdio::null()).kill_on_drop(true).output())
-            .await;
+        timeout(RUN_TIMEOUT, command.args(arguments).stdin(Stdio::null()).kill_on_drop(true).output()).await;
     let output = output.map_err(|_| "it hangs")?.map_err(|error| error.to_string())?;
     let first_line = |bytes: &[u8]| String::from_utf8_lossy(bytes).lines().next().unwrap_or("").to_owned();
     match output.status.success() {

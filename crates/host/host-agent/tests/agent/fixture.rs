@@ -50,6 +50,7 @@ impl TestEnv {
             token: Secret::new("mst_join_secret"),
             trust: vec![trust],
             name: Some("berlin".to_owned()),
+            format: None,
         }
     }
 

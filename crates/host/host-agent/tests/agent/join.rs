@@ -1,10 +1,10 @@
 //! Joining a machine as a host.
 
-use host_agent::{Identity, JoinFailure};
+use host_agent::{Identity, JoinFailure, WireFormat};
 use host_proto::join::{JoinError, JoinRequest, TrustAnchor};
 use testkit::{FakeServer, TestCa};
 
-use crate::fixture::TestEnv;
+use crate::fixture::{Agent, TestEnv};
 
 async fn join(env: &TestEnv, trust: TrustAnchor) -> Result<host_agent::Joined, JoinFailure> {
     host_agent::join(&env.join_options(trust)).await
@@ -128,4 +128,41 @@ async fn join_requires_tls() {
     options.server = options.server.replace("https", "http");
     let text = host_agent::join(&options).await.unwrap_err().to_string();
     assert!(text.contains("must use https"), "{text}");
+}
+
+#[tokio::test]
+async fn a_server_of_the_published_format_is_detected_and_then_spoken_to_in_it() {
+    let env = TestEnv::new().await;
+    let (joined, request) = tokio::join!(join(&env, env.ca()), async {
+        let mut peer = env.server.accept().await;
+        peer.request().await;
+        peer.respond(401, &[], br#"{"error":"invalid token"}"#).await;
+        let mut peer = env.server.accept().await;
+        let request = peer.request().await;
+        let response =
+            br#"{"hostId":"h-7","hostToken":"first","roles":null,"mesh":{"address":"10.9.0.7/32"}}"#;
+        peer.respond(200, &[], response).await;
+        serde_json::from_slice::<serde_json::Value>(&request.body).unwrap()
+    });
+    assert_eq!([&request["token"], &request["hostname"]], ["mst_join_secret", "berlin"]);
+    assert_eq!(joined.unwrap().format, WireFormat::Published);
+
+    let agent = Agent::start(env.options());
+    let request = env.server.accept().await.request().await;
+    assert_eq!(request.header("authorization"), Some("Bearer first"));
+    assert_eq!(request.header("x-5050-agent-version"), Some(env!("CARGO_PKG_VERSION")));
+    assert_eq!(request.header("sec-websocket-protocol"), None);
+    agent.stop().await;
+}
+
+#[tokio::test]
+async fn a_refusal_of_our_own_server_is_not_retried_in_the_published_format() {
+    let env = TestEnv::new().await;
+    let (failed, ()) = tokio::join!(join(&env, env.ca()), async {
+        let mut peer = env.server.accept().await;
+        peer.request().await;
+        let problem = br#"{"title":"Bad request","detail":"invalid name"}"#;
+        peer.respond(400, &[("content-type", "application/problem+json")], problem).await;
+    });
+    assert_eq!(failed.unwrap_err().to_string(), "the control plane returned 400: invalid name");
 }

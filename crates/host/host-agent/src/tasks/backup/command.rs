@@ -7,6 +7,7 @@ use host_drivers::docker::exec::Exec;
 use host_proto::Secret;
 use host_proto::id::ReplicaId;
 use host_proto::stream::{Channel, ExecOpen};
+use host_proto::task::Outcome;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::tasks::Task;
@@ -19,9 +20,20 @@ pub(super) async fn run(
     task: &Task,
     replica: &ReplicaId,
     command: &Secret,
+    stdin: impl AsyncRead + Unpin,
+    stdout: impl AsyncWrite + Unpin,
+) -> Result<(), String> {
+    run_to_exit(task, replica, command, stdin, stdout).await?.error.map_or(Ok(()), Err)
+}
+
+/// Fails only if the command has no exit code.
+pub(super) async fn run_to_exit(
+    task: &Task,
+    replica: &ReplicaId,
+    command: &Secret,
     mut stdin: impl AsyncRead + Unpin,
     mut stdout: impl AsyncWrite + Unpin,
-) -> Result<(), String> {
+) -> Result<Outcome, String> {
     let (engine, desired) = (task.engine().await, task.context.snapshot.borrow().desired.clone());
     let spec = desired
         .as_ref()
@@ -64,11 +76,11 @@ pub(super) async fn run(
     };
     let drained: std::io::Result<()> = tokio::select! { never = feed => never, drained = drain => drained };
     drained.map_err(|error| format!("cannot copy the command's output: {error}"))?;
-    match process.exit_code().await.map_err(|it| it.text)? {
-        0 => Ok(()),
-        code => Err(format!(
-            "the command exited with {code}: {}",
-            String::from_utf8_lossy(&stderr).trim().replace('\n', "; ")
-        )),
-    }
+    let code = process.exit_code().await.map_err(|it| it.text)?;
+    let stderr = String::from_utf8_lossy(&stderr).trim().replace('\n', "; ");
+    let outcome = match code {
+        0 => Outcome::default(),
+        _ => Outcome::failed(format!("the command exited with {code}: {stderr}")),
+    };
+    Ok(Outcome { exit_code: Some(code.into()), ..outcome })
 }
