@@ -4,7 +4,7 @@ import { selfSigned } from '../sandbox/sample-domains.mjs';
 import { deploy } from '../sandbox/sample-hosts.mjs';
 import { until } from '../sandbox/server.mjs';
 import { signInTo } from './chromium.mjs';
-import { confirm, look, press, rejected, summary } from './steps.mjs';
+import { confirm, look, press, rejected, summary, unfold } from './steps.mjs';
 
 const NAME = 'shop.example.net';
 
@@ -26,7 +26,7 @@ async function lifecycle(page, server) {
   await confirm(page, 'Add');
   const [added] = (await server.api('GET', '/domains')).items;
   assert.deepEqual([added.max_body_bytes, added.timeout_ms], [2 * 2 ** 20, 7000]);
-  const row = page.locator(`tr[data-key="${NAME}"]`);
+  const row = page.getByRole('table', { name: 'Domain routes' }).locator(`tr[data-key="${NAME}"]`);
   await row.getByText('password for admin').waitFor();
   await row.getByText('DNS points to another address').waitFor();
   await summary(page, '1 domain; 1 with problems.');
@@ -87,7 +87,7 @@ async function accessRules(page, server) {
 /** Without a domain in the zone, the server does not contact the name server. */
 async function dnsProvider(page, server) {
   await signInTo(page, server, '/domains');
-  await press(page, 'Set DNS provider');
+  await press(await unfold(page, 'DNS provider'), 'Set DNS provider');
   await page.getByRole('combobox', { name: 'Provider' }).selectOption('rfc2136');
   await page.getByLabel('Zones').fill('example.net, example.org');
   await page.getByLabel('Primary name server').fill('127.0.0.1:5353');

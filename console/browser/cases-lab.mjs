@@ -2,7 +2,7 @@
 // command to the last thing removed. The machine is one of the lab's: tests/lab/test_console.py starts this on its wire.
 import assert from 'node:assert/strict';
 import { signIn } from './chromium.mjs';
-import { look, press, summary, unfold, write } from './steps.mjs';
+import { choose, look, press, summary, unfold, write } from './steps.mjs';
 
 const go = (page, name) => page.getByRole('navigation', { name: 'Pages' }).getByRole('link', { name, exact: true }).click();
 const heading = (page, name) => page.getByRole('heading', { level: 1, name }).waitFor();
@@ -130,7 +130,7 @@ async function removes(page, { machine }) {
   await machine('gone');
   await go(page, 'Hosts');
   await page.getByRole('link', { name: machine.name, exact: true }).click();
-  await page.getByRole('button', { name: 'Remove host' }).click();
+  await choose(page, 'Remove host');
   await page.getByLabel(`Type ${machine.name} to confirm`).fill(machine.name);
   await page.getByRole('button', { name: `Remove ${machine.name}` }).click();
   await summary(page, 'No hosts yet');

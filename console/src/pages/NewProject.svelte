@@ -27,6 +27,8 @@
     { id: 'image', icon: Container, label: 'Image', detail: 'From any registry' },
     { id: 'compose', icon: FileCode, label: 'Compose file', detail: 'Several services' },
   ];
+  /** The one line of a plan that choosing a database has already confirmed. */
+  const NEW_DATABASE = /starts on a new, empty volume($|; it does not use the one of project )/;
   const whyNoSource = session.whyNot('admin') ?? (session.scope && 'A user with a scope cannot add a repository.');
   let kind = $state(whyNoSource ? 'image' : 'repository');
   const git = $state({ url: '', branch: 'main', path: '', token: '', ca: '', key: '', knownHosts: '' });
@@ -70,7 +72,7 @@
     const { files, warnings } = await appFiles(name, { app: appOf(form), ...(kind === 'image' ? { image } : { files: [{ name: COMPOSE_FILE, text }] }) });
     if (kind === 'compose' && warnings.length > 0) throw new ApiError(409, 'Conflict', `${warnings.join('; ')}. Clear that choice to continue.`);
     await protect(form);
-    if (kind === 'image' && (await services.plan(name, { files })).destructive.length === 0) {
+    if (kind === 'image' && (await services.plan(name, { files })).destructive.every((line) => NEW_DATABASE.test(line))) {
       await services.deploy(name, { files, message: 'New project' });
       return projectHref(name);
     }

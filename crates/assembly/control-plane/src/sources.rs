@@ -312,7 +312,7 @@ struct Attempt<'a> {
     /// For deployments and revisions: the commit and its subject.
     message: String,
     /// The effects that a user has approved for this commit.
-    approved: &'a [String],
+    approved: Vec<String>,
     status: &'a mut Status,
 }
 

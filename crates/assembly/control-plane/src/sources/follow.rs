@@ -149,7 +149,7 @@ impl SourceTask {
             api: self.api.with_rights(self.source.row.scope.clone(), approved)?,
             is_repeated: for_commit.is_some_and(|it| it.is_repeated),
             message: format!("commit {}: {}", short_commit(&checkout.commit), checkout.subject),
-            approved,
+            approved: approved.to_vec(),
             status,
         };
         if self.source.settings.kind == SourceKind::Configs.as_str() {

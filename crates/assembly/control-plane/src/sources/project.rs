@@ -6,6 +6,7 @@ use std::time::Duration;
 use api_base::blobs::BlobList;
 use bundle::{Blobs, Options, Origin};
 use hosting_api::adoption::Adoption;
+use hosting_api::services::apps::App;
 use hosting_api::services::source::ProjectVariableList;
 use hosting_api::services::{Deploy, Deployment, Plan};
 use hosting_api::tasks::{Task, TaskList};
@@ -104,6 +105,8 @@ pub(super) async fn prepare(
     }
     let (plan, mut reasons) = plan_with_rights(attempt, &mut packed.request).await?;
     attempt.status.exceeds_scope = !reasons.is_empty();
+    attempt.approved.extend(requested_volumes(&attempt.source.app, &plan));
+    attempt.api = attempt.api.with_rights(attempt.api.caller.scope().cloned(), &attempt.approved)?;
     let removed = plan.services.iter().filter(|it| it.change == ServiceChange::Removed.as_str());
     reasons.extend(removed.map(|it| format!("{} is stopped and removed; its volumes are kept", it.name)));
     let emptied = packed.empty_binds.iter().filter(|it| attempt.status.uploads.contains(it));
@@ -123,6 +126,22 @@ pub(super) async fn prepare(
         }
     }
     Ok(Some(packed))
+}
+
+/// The lines of a plan that only say that a newly added database starts empty, which the admin who added it expects. A
+/// database that has run before, and any data that it could have had, still need approval.
+fn requested_volumes(app: &App, plan: &Plan) -> Vec<String> {
+    let added = plan.services.iter().filter(|it| it.change == ServiceChange::New.as_str());
+    let expected: Vec<_> = added
+        .filter(|it| app.databases.contains(&it.name))
+        .map(|it| format!("{0} (`{0}-data`) starts on a new, empty volume", it.name))
+        .collect();
+    // Every project's database has the same names, so that of another project is no likelier to be meant.
+    let is_expected = |line: &&String| {
+        let mut rests = expected.iter().filter_map(|it| line.strip_prefix(it.as_str()));
+        rests.any(|it| it.is_empty() || it.starts_with("; it does not use the one of project "))
+    };
+    plan.destructive.iter().filter(is_expected).cloned().collect()
 }
 
 /// Makes the request keep the services that an operator has changed and the commit has not. Returns whether anything is
@@ -183,7 +202,7 @@ async fn plan_with_rights(
     request.allow_host_access = true;
     plan = attempt.api.post(&path, request).await?;
     if !plan.refusals.is_empty() && attempt.source.row.scope.is_some() {
-        let unscoped = attempt.api.with_rights(None, attempt.approved)?;
+        let unscoped = attempt.api.with_rights(None, &attempt.approved)?;
         let unlimited: Plan = unscoped.post(&path, request).await?;
         if scope::can_be_lifted(attempt.sources, attempt.source).await.map_err(temporary)? {
             needs.extend(plan.refusals.iter().map(|it| format!("leaves the source's scope: {it}")));

@@ -272,6 +272,6 @@ fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source
     response.deployment = status.deployment;
     response.assignments = status.assignments.into_iter().map(|(id, _)| id).collect();
     response.checked_at = lock(&sources.sync_control(source).activity).checked_at.map(clock::rfc3339);
-    response.hook_url = format!("{}{BASE}/sources/{}/hook", sources.info.public_url, response.name);
+    response.hook_url = format!("{}{BASE}/sources/{}/hook", sources.console_url(), response.name);
     response
 }

@@ -77,6 +77,8 @@ async fn a_source_keeps_its_database_and_a_commit_that_loses_the_compose_file_wa
     std::fs::remove_file(repository.path("compose.yaml")).unwrap();
     sync(&api, &repository.commit(&[]), "waiting", "was deployed from compose.yaml").await;
     assert_eq!(api.service("web").await.image, "web:2");
+    let other = compose(2).replace("environment: [A=1]", "volumes: ['new:/new']") + "\nvolumes: {new: }";
+    sync(&api, &repository.commit(&[("compose.yaml", &other)]), "waiting", "(`new`) starts on a new").await;
     let restored = repository.commit(&[("compose.yaml", &compose(2))]);
     set(json!({})).await;
     assert_outcome(&api, &restored, "waiting", "valkey is stopped and removed").await;
