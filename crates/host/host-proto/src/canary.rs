@@ -10,6 +10,7 @@ pub const BUCKETS: usize = 32;
 
 /// The new release's part of a route. A host that does not support this field sends every request to the old release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Split {
     /// Identifies the stage. Routes with the same ID share their counters.
     pub id: String,
@@ -23,6 +24,7 @@ pub struct Split {
 
 /// The requests of one stage.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Comparison {
     /// Requests to the old release.
     pub baseline: Sample,
@@ -32,6 +34,7 @@ pub struct Comparison {
 
 /// The requests for one release.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Sample {
     /// Requests that got a 5xx status, or no response from the first replica that was tried.
     pub errors: u64,

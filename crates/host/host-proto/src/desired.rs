@@ -38,6 +38,7 @@ use crate::secret::Secret;
 
 /// What a host should run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct DesiredState {
     /// Identifies the sequence of generations. Created at install and at each restore, and compared only for equality
     /// (R31).
@@ -55,6 +56,7 @@ pub struct DesiredState {
     pub removals: Removals,
     /// SHA-256 of each section, to be echoed by the host.
     #[serde(default)]
+    #[cfg_attr(test, schema(value_type = std::collections::BTreeMap<String, String>))]
     pub section_hashes: SectionHashes,
     /// Replicas that may not start, even from the cache (R85).
     #[serde(default)]
@@ -147,6 +149,7 @@ impl DesiredState {
 /// Maximum numbers of managed objects that a host may remove to reach a state (R33), so that a list that is empty
 /// because of a bug cannot wipe a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Removals {
     pub replicas: u32,
@@ -159,6 +162,7 @@ pub struct Removals {
 
 /// A host's scheduling mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
     #[default]
@@ -176,6 +180,7 @@ pub enum Mode {
 
 /// A volume of a project on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Volume {
     /// Stored as a label on the volume.
     pub id: VolumeId,
@@ -217,6 +222,7 @@ fn default_driver() -> String {
 
 /// Whether a volume is kept or deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeState {
     /// Kept, and created if it is missing. An unlisted volume is also kept, but is not recreated.
@@ -231,6 +237,7 @@ pub enum VolumeState {
 
 /// A read-only file that is mounted into replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct File {
     /// Changes whenever the content changes.
     pub id: FileId,
@@ -261,6 +268,7 @@ fn default_file_mode() -> u32 {
 
 /// Credentials for registries.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Registry {
     /// The control plane's own registry, when there is one.
@@ -272,6 +280,7 @@ pub struct Registry {
 
 /// The credential for one registry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct RegistryAuth {
     /// Host and port as in an image reference; `docker.io` for references without one.
     pub registry: String,
@@ -282,6 +291,7 @@ pub struct RegistryAuth {
 
 /// Image garbage collection settings (R43).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Gc {
     /// Number of releases per service whose images are kept.

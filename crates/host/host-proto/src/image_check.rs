@@ -13,6 +13,7 @@ const MAX_TEXT: usize = 1_000;
 
 /// Look a tag up in its registry, without pulling it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ImageCheck {
     /// The image with its tag.
     pub image: String,
@@ -20,6 +21,7 @@ pub struct ImageCheck {
 
 /// Response to `ImageCheck`: a digest or an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct ImageChecked {
     /// The requested image.

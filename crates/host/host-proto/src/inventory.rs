@@ -12,6 +12,7 @@ const SYSTEM_PATHS: [&str; 7] = ["/dev", "/etc", "/proc", "/run", "/sys", "/tmp"
 
 /// A host's volumes and foreign containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Inventory {
     /// Names of all volumes except anonymous ones.
@@ -37,6 +38,7 @@ impl Inventory {
 
 /// A container that is not a replica of this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct ForeignContainer {
     /// The engine's id.
@@ -64,6 +66,7 @@ impl ForeignContainer {
 
 /// What Docker Compose records on a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct ComposeService {
     /// The project name.
@@ -80,6 +83,7 @@ pub struct ComposeService {
 
 /// A volume or host path in a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct StorageMount {
     /// What is mounted.
@@ -92,6 +96,7 @@ pub struct StorageMount {
 
 /// Host storage whose data outlives containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Storage {
     /// The engine's name of a volume; absent for a host path.

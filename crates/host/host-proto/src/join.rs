@@ -23,6 +23,7 @@ pub const MAX_JOIN_BYTES: usize = 256 * 1024;
 
 /// A machine's request to join as a host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct JoinRequest {
     /// Single-use token issued by an operator (JOIN-3).
     pub join_token: Secret,
@@ -34,6 +35,7 @@ pub struct JoinRequest {
     pub wg_public_key: String,
     /// Candidate WireGuard endpoints of the host.
     #[serde(default)]
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub wg_endpoints: Vec<SocketAddr>,
     pub facts: Facts,
     /// Defaults to the hostname.
@@ -43,6 +45,7 @@ pub struct JoinRequest {
 
 /// Response to a successful join.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct JoinResponse {
     pub host_id: HostId,
     pub name: String,
@@ -61,8 +64,10 @@ pub struct JoinResponse {
 
 /// A host's mesh address. Never changes for a host id (R55).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct MeshAddress {
     /// The host's own address.
+    #[cfg_attr(test, schema(value_type = String))]
     pub ip: std::net::IpAddr,
     /// Mesh subnet, such as `10.98.0.0/16`.
     pub subnet: String,
@@ -74,6 +79,7 @@ pub struct MeshAddress {
 
 /// The control plane's image registry.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct RegistryAddress {
     /// Host and port; none when there is no such registry.
@@ -86,6 +92,7 @@ pub struct RegistryAddress {
 
 /// A trust anchor for the server's certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum TrustAnchor {
     /// SHA-256 of the public key of the CA that the chain must end in.
@@ -104,6 +111,7 @@ pub enum TrustAnchor {
 
 /// Why a join failed. Sent as the `code` of a problem document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum JoinError {
     /// 401: the token is unknown or revoked, or its host was removed.

@@ -22,6 +22,8 @@ pub mod mesh;
 pub mod message;
 pub mod moment;
 pub mod report;
+#[cfg(test)]
+mod schema;
 pub mod secret;
 pub mod server;
 pub mod stream;

@@ -13,6 +13,7 @@ pub const MAX_REMAINING: usize = 4096;
 
 /// A drain request.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Maintenance {
     /// Echoed in the response.
@@ -23,6 +24,7 @@ pub struct Maintenance {
 
 /// Drain progress.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct MaintenanceStatus {
     /// The id of the request.

@@ -20,20 +20,24 @@ pub const OVERHEAD: u16 = 80;
 
 /// How a host's networks extend to its peers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Mesh {
     /// The tunnel MTU, which is the same on all hosts.
     pub mtu: u16,
     /// The mesh address of each peer.
+    #[cfg_attr(test, schema(value_type = BTreeMap<HostId, String>))]
     pub addresses: BTreeMap<HostId, Ipv4Addr>,
     /// For each local network, its subnets on other hosts.
     pub remote_subnets: BTreeMap<NetworkId, Vec<String>>,
     /// For replicas in a subnet that is not unique: their address, and the one that other hosts use for them.
+    #[cfg_attr(test, schema(value_type = BTreeMap<String, String>))]
     pub aliases: BTreeMap<Ipv4Addr, Ipv4Addr>,
 }
 
 /// A host's view of the mesh.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct MeshStatus {
     /// `kernel` or `userspace`; absent without an interface.
@@ -55,10 +59,12 @@ impl MeshStatus {
 
 /// The tunnel to one peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LinkStatus {
     pub host_id: HostId,
     pub state: LinkState,
     /// Where packets are sent.
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub endpoint: Option<SocketAddr>,
     /// Round-trip time of the last probe, in microseconds.
     pub rtt_us: Option<u32>,
@@ -70,6 +76,7 @@ pub struct LinkStatus {
 
 /// The result of probing a peer through its tunnel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LinkState {
     /// Probes are answered.

@@ -41,6 +41,13 @@ macro_rules! messages {
             $($(#[$what])* $variant($body),)*
         }
 
+        #[cfg(test)]
+        impl $name {
+            pub(crate) fn frame_schemas(definitions: &mut crate::schema::Definitions) -> Vec<serde_json::Value> {
+                vec![$(definitions.frame::<$body>($kind, stringify!($body)),)*]
+            }
+        }
+
         impl Body for $name {
             fn kind(&self) -> &'static str {
                 match self { $(Self::$variant(_) => $kind,)* }

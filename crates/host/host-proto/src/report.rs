@@ -10,6 +10,7 @@ use crate::id::{ReleaseId, ReplicaId, ServiceId};
 
 /// The observed state of one replica. Every container with Muster's labels has one, even if stopped (CONNECT-3).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ReplicaReport {
     pub replica_id: ReplicaId,
     pub service_id: ServiceId,
@@ -34,9 +35,11 @@ pub struct ReplicaReport {
     pub restarts: u64,
     /// Its address on its first network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub ip: Option<IpAddr>,
     /// Its other addresses, including those that it takes when it starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub other_ips: Vec<IpAddr>,
     /// The image that it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,6 +66,7 @@ pub struct ReplicaReport {
 
 /// The exact image behind a tag (R44).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ResolvedImage {
     /// The registry digest, or the image id of a local image.
     pub digest: String,
@@ -102,6 +106,7 @@ impl ReplicaReport {
 
 /// Lifecycle state of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicaState {
     /// Its image is being pulled or its container created.
@@ -130,6 +135,7 @@ pub enum ReplicaState {
 
 /// Health check status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HealthState {
     /// No health check.
@@ -146,6 +152,7 @@ pub enum HealthState {
 
 /// Overall result of applying a state (STATE-2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     /// Fully applied.
@@ -163,6 +170,7 @@ pub enum Outcome {
 
 /// Why a host refused all or part of a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RefusedReason {
     /// The generation is not higher than what was applied in this epoch (STATE-6).
@@ -176,6 +184,7 @@ pub enum RefusedReason {
 
 /// The result for one item of a state. Only unsuccessful items are reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ItemResult {
     pub section: Section,
     /// Its identifier in the state.
@@ -196,6 +205,7 @@ pub struct ItemResult {
 
 /// Status of an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ItemState {
     Applied,

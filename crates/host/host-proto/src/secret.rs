@@ -7,6 +7,7 @@ use zeroize::Zeroize;
 
 /// A token, password or secret file. `Debug` hides it; the memory is overwritten when it is dropped.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(transparent)]
 pub struct Secret(String);
 

@@ -29,6 +29,7 @@ pub const MAX_STREAMS: usize = 64;
 
 /// The size of a terminal, in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TerminalSize {
     pub cols: u16,
     pub rows: u16,
@@ -36,6 +37,7 @@ pub struct TerminalSize {
 
 /// Runs a command in a replica. The response is [`Payload::Opened`] or [`Payload::Reset`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ExecOpen {
     /// Higher than every earlier one on this connection.
     pub stream_id: u32,
@@ -58,6 +60,7 @@ pub struct ExecOpen {
 
 /// Connects to a port of a replica. The response is [`Payload::Opened`] or [`Payload::Reset`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TcpOpen {
     /// Higher than every earlier one on this connection.
     pub stream_id: u32,

@@ -34,6 +34,7 @@ pub const RESULT_WAIT: Duration = Duration::from_hours(1);
 
 /// Build an image and push it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Build {
     pub id: TaskId,
     /// Number of log bytes that the server already has.
@@ -60,6 +61,7 @@ pub struct Build {
 
 /// Everything that determines an image, except the values of secrets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Recipe {
     /// The build context.
@@ -86,6 +88,7 @@ pub struct Recipe {
 
 /// Where the files of a build context come from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
     /// A tar archive: the SHA-256 of its blobs, in order (R25).
@@ -118,6 +121,7 @@ pub fn is_remote(context: &str) -> bool {
 
 /// Run a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Job {
     pub id: TaskId,
     /// Number of log bytes that the server already has.
@@ -131,6 +135,7 @@ pub struct Job {
 
 /// What a job does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum JobKind {
     /// Start a container of the desired state before a release rolls out.
@@ -168,12 +173,14 @@ pub enum JobKind {
 
 /// Names a task, in `build_cancel`, `job_cancel` and `result_ack`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TaskRef {
     pub id: TaskId,
 }
 
 /// A chunk of a task's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TaskLog {
     pub id: TaskId,
     /// The position of `text` in the log, in bytes.
@@ -184,6 +191,7 @@ pub struct TaskLog {
 
 /// How a task ended. It follows the whole log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TaskResult {
     pub id: TaskId,
     /// The length of the log, in bytes.
@@ -194,6 +202,7 @@ pub struct TaskResult {
 
 /// The outcome of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = TaskOutcome))]
 pub struct Outcome {
     /// Success, or the kind of failure.
     pub status: Status,
@@ -225,6 +234,7 @@ impl Outcome {
 
 /// Success, or the kind of failure.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
     #[default]

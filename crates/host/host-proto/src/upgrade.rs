@@ -14,6 +14,7 @@ pub const MAX_BINARY: u64 = 1 << 30;
 
 /// A request to replace the agent's binary. The trusted signing keys are configured on the host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Upgrade {
     /// Identifies the attempt.
     pub upgrade_id: String,
@@ -32,6 +33,7 @@ pub struct Upgrade {
 
 /// Response to [`Upgrade`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct UpgradeStatus {
     pub upgrade_id: String,
     /// Progress of the attempt.
@@ -46,6 +48,7 @@ pub struct UpgradeStatus {
 
 /// Progress of a host's upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum UpgradePhase {
     /// The binary is being downloaded and verified.

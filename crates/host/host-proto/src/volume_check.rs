@@ -7,6 +7,7 @@ use crate::trim::{Trim, sanitize_line};
 
 /// A request for hosts with the feature [`crate::task::sync::FEATURE`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct VolumeCheck {
     /// Repeated in the response.
     pub check_id: u64,
@@ -20,6 +21,7 @@ pub struct VolumeCheck {
 
 /// Response to `VolumeCheck`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct VolumeChecked {
     pub check_id: u64,

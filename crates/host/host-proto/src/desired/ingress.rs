@@ -14,6 +14,7 @@ use crate::secret::Secret;
 
 /// What an ingress host serves. Its certificates are in [`super::DesiredState::certificates`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Ingress {
     /// Port for plain HTTP.
@@ -26,6 +27,7 @@ pub struct Ingress {
     pub trusted_proxies: Vec<String>,
     /// Thumbprint of the ACME account key, which is all that a host needs to answer HTTP-01 challenges.
     pub acme_thumbprint: String,
+    #[cfg_attr(test, schema(value_type = Vec<WireRoute>))]
     pub routes: Vec<HttpRoute>,
     /// The services whose requests go to a Collector, as `project/service`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -55,6 +57,7 @@ pub struct HttpRoute {
 
 /// A host name and path prefix of a service, with its proxy options.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Domain {
     /// Lower-case DNS name. A leading `*.` matches one label.
@@ -105,6 +108,7 @@ impl fmt::Display for Domain {
 
 /// The ACME account and its open orders.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Acme {
     /// The CA's directory URL.
@@ -118,6 +122,7 @@ pub struct Acme {
     /// Port on which a name must reach an ingress host before the CA is contacted; no check when absent.
     pub check_port: Option<u16>,
     /// Addresses of the ingress hosts, for error messages.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub addresses: Vec<IpAddr>,
     /// Each is attempted once. The server acknowledges a result by removing its order.
     pub orders: Vec<AcmeOrder>,
@@ -125,6 +130,7 @@ pub struct Acme {
 
 /// One attempt to obtain a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct AcmeOrder {
     /// Identifies the attempt and the resulting certificate.
     pub cert_id: CertificateId,

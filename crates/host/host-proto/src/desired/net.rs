@@ -9,6 +9,7 @@ use crate::secret::Secret;
 
 /// A project network on this host, backed by one engine bridge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Network {
     /// Stored as a label. Changes whenever a field that the engine stores changes (R35), i.e. any field except
     /// `egress`.
@@ -23,6 +24,7 @@ pub struct Network {
     /// Subnet in CIDR notation, such as `10.208.4.0/24`.
     pub subnet: String,
     /// Bridge address, which containers use as their DNS server.
+    #[cfg_attr(test, schema(value_type = String))]
     pub gateway: Ipv4Addr,
     /// MTU in bytes. Defaults to the engine's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,6 +46,7 @@ fn default_true() -> bool {
 
 /// Whether containers may connect to addresses outside their project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Egress {
     /// Allows external traffic, except to other projects and host services.
@@ -58,6 +61,7 @@ pub enum Egress {
 
 /// A firewall rule in addition to those implied by the networks. Unmatched traffic is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct FirewallRule {
     pub id: RuleId,
     pub chain: Chain,
@@ -77,6 +81,7 @@ pub struct FirewallRule {
 
 /// The chain that a rule belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Chain {
     /// From the mesh into networks.
@@ -94,6 +99,7 @@ pub enum Chain {
 
 /// The verdict of a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
     Accept,
@@ -106,6 +112,7 @@ pub enum Action {
 
 /// A transport protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Protocol {
     Tcp,
@@ -114,6 +121,7 @@ pub enum Protocol {
 
 /// Source or destination of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum AddressMatch {
     Any,
@@ -125,6 +133,7 @@ pub enum AddressMatch {
 
 /// An inclusive port range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PortRange {
     pub first: u16,
     pub last: u16,
@@ -132,6 +141,7 @@ pub struct PortRange {
 
 /// Another host of the mesh.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Peer {
     pub host_id: HostId,
     /// WireGuard public key in base64. Peers are matched by the full key (R55).
@@ -140,6 +150,7 @@ pub struct Peer {
     pub allowed_ips: Vec<String>,
     /// Candidate endpoints, in order of preference.
     #[serde(default)]
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub endpoints: Vec<SocketAddr>,
     /// NAT keepalive interval in seconds; 0 disables it.
     #[serde(default)]
@@ -154,6 +165,7 @@ pub struct Peer {
 
 /// DNS configuration for containers. Each snapshot replaces it entirely; there is no other writer (R60).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Dns {
     /// Parent zone of project names: `web.<project>.<domain>`.
@@ -162,6 +174,7 @@ pub struct Dns {
     pub ttl_s: u32,
     pub records: Vec<DnsRecord>,
     /// Upstream resolvers for other names. Defaults to the host's resolvers if empty (R58).
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub upstreams: Vec<SocketAddr>,
     /// Stable addresses that replace those in `records`. Only sent to hosts with the `SERVICE_ADDRESSES` feature.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -185,15 +198,19 @@ pub const SERVICE_ADDRESSES: &str = "service-addresses";
 
 /// An address of a service that outlives its replicas. The host translates it for the containers of one network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ServiceAddress {
     /// The address, in the network's subnet.
+    #[cfg_attr(test, schema(value_type = String))]
     pub ip: Ipv4Addr,
     pub network_id: NetworkId,
     /// The service. Its replicas resolve each other to their own addresses.
     pub service_id: ServiceId,
     /// Replica addresses that it replaces, in DNS answers and as the source address.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub replicas: Vec<Ipv4Addr>,
     /// Where new connections go, round robin. Without backends they are refused.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub backends: Vec<Ipv4Addr>,
     /// Whether the replicas keep their own addresses through updates. Such services reach each other directly.
     #[serde(default)]
@@ -202,6 +219,7 @@ pub struct ServiceAddress {
 
 /// A DNS record within a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct DnsRecord {
     /// The project that can resolve it.
     pub project_id: ProjectId,
@@ -219,6 +237,7 @@ pub struct DnsRecord {
 
 /// DNS record type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub enum RecordType {
     /// IPv4 addresses.
     A,
@@ -232,7 +251,9 @@ pub enum RecordType {
 
 /// One address of a DNS record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct DnsValue {
+    #[cfg_attr(test, schema(value_type = String))]
     pub ip: IpAddr,
     /// The network of the address. Only its containers receive this answer.
     pub network_id: NetworkId,
@@ -243,6 +264,7 @@ pub struct DnsValue {
 
 /// Order of the addresses in a DNS response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DnsPolicy {
     /// Shuffled for each response.
@@ -257,11 +279,13 @@ pub enum DnsPolicy {
 
 /// An ingress port or hostname. Published service ports are routes of kind `tcp` or `udp`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Route {
     pub id: RouteId,
     pub kind: RouteKind,
     /// Listen address for `tcp` and `udp`. Defaults to all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub listen_ip: Option<IpAddr>,
     /// Listen port. Required for `tcp` and `udp`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -275,6 +299,7 @@ pub struct Route {
 
 /// The protocol of a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RouteKind {
     /// HTTP, routed by hostname.
@@ -290,14 +315,17 @@ pub enum RouteKind {
 
 /// A backend replica of a route.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Upstream {
     pub replica_id: ReplicaId,
+    #[cfg_attr(test, schema(value_type = String))]
     pub ip: IpAddr,
     pub port: u16,
 }
 
 /// A certificate for routes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Certificate {
     pub id: CertificateId,
     /// DNS names that the certificate covers.

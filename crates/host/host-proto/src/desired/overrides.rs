@@ -63,6 +63,7 @@ pub const NAMESPACE_MODES: [&str; 3] = ["NetworkMode", "PidMode", "IpcMode"];
 
 /// Fields of the Engine API's container create request, under the API's own names.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct EngineOverrides {
     /// Top-level fields, such as `Tty`.

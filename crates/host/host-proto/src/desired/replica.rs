@@ -12,6 +12,7 @@ use crate::secret::Secret;
 /// The desired state of one container. `spec_hash` covers everything that the engine cannot change in a running
 /// container, so a different hash means a different container with a different replica id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ReplicaSpec {
     pub replica_id: ReplicaId,
     pub service_id: ServiceId,
@@ -110,6 +111,7 @@ fn default_true() -> bool {
 
 /// Whether a replica should run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DesiredRun {
     #[default]
@@ -127,6 +129,7 @@ pub enum DesiredRun {
 
 /// The kind of workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     /// A service with any number of replicas.
@@ -141,6 +144,7 @@ pub enum Kind {
 
 /// A replica's image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Image {
     /// The reference as the user wrote it, for display and pulling.
     #[serde(rename = "ref")]
@@ -154,6 +158,7 @@ pub struct Image {
 
 /// Image pull policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Pull {
     /// Pull if the image is not on the host.
@@ -170,6 +175,7 @@ pub enum Pull {
 
 /// A container mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Mount {
     #[serde(flatten)]
     pub source: MountSource,
@@ -183,6 +189,7 @@ pub struct Mount {
 
 /// Options of a mount; each applies to one kind of source.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct MountOptions {
     /// Volume: the image's files are not copied into it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -210,6 +217,7 @@ impl MountOptions {
 
 /// The source of a mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum MountSource {
     /// A volume from the desired state.
@@ -231,9 +239,11 @@ pub enum MountSource {
 
 /// A replica's attachment to a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Attachment {
     pub network_id: NetworkId,
     /// The replica's address in the network.
+    #[cfg_attr(test, schema(value_type = String))]
     pub ip: Ipv4Addr,
     /// Network aliases. They also appear as DNS records in the desired state.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -242,6 +252,7 @@ pub struct Attachment {
 
 /// Resource limits of a replica. For an absent field, Muster sets no limit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Resources {
     /// CPU limit in millicores.
@@ -269,6 +280,7 @@ pub struct Resources {
 
 /// A kernel resource limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Ulimit {
     pub soft: i64,
     pub hard: i64,
@@ -276,6 +288,7 @@ pub struct Ulimit {
 
 /// Restart behaviour when a container exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Restart {
     pub policy: RestartPolicy,
@@ -286,6 +299,7 @@ pub struct Restart {
 
 /// Container restart policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RestartPolicy {
     /// Always, including after a reboot, unless explicitly stopped (R38).
@@ -304,6 +318,7 @@ pub enum RestartPolicy {
 
 /// Health check configuration. Durations are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Health {
     #[serde(flatten)]
@@ -339,6 +354,7 @@ impl Default for Health {
 
 /// The kind of health check.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(tag = "check", rename_all = "snake_case")]
 pub enum HealthCheck {
     /// Uses the image's health check, if any.
@@ -369,6 +385,7 @@ pub enum HealthCheck {
 
 /// How a replica is stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Stop {
     /// Stop signal. Defaults to the image's.
@@ -386,6 +403,7 @@ impl Default for Stop {
 
 /// Order of operations when a replica is replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum UpdateOrder {
     /// The new replica is ready before the old one stops.
@@ -400,6 +418,7 @@ pub enum UpdateOrder {
 
 /// Log retention for a replica on its host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Logging {
     /// Maximum size of one log file.
@@ -416,6 +435,7 @@ impl Default for Logging {
 
 /// Security options of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Security {
     /// Capabilities added to the engine's defaults.

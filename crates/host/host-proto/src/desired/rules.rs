@@ -11,6 +11,7 @@ use crate::secret::Secret;
 
 /// Access rules for the requests under a path prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct AccessRules {
     /// Path prefix without a trailing slash; empty for all paths.
@@ -29,6 +30,7 @@ pub struct AccessRules {
 
 /// An authentication service, reached through its own route.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct ForwardAuth {
     /// Its DNS name.
@@ -44,6 +46,7 @@ pub struct ForwardAuth {
 /// Wire format of `HttpRoute`. If a route has access rules, its backends are serialized inside `guarded`, so an older
 /// agent or netd sees no backends and responds with 503.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = HttpRoute))]
 pub(super) struct WireRoute {
     domain: Domain,
     service_id: ServiceId,
@@ -57,6 +60,7 @@ pub(super) struct WireRoute {
 }
 
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Guarded {
     rules: Vec<AccessRules>,
     upstreams: Vec<Upstream>,

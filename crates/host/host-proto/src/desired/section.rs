@@ -14,6 +14,7 @@ pub type SectionHashes = BTreeMap<Section, String>;
 
 /// A part of the desired state that is applied, reported and compared on its own, in the order of STATE-2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Section {
     Networks,

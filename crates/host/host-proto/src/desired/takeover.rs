@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// The containers of one Compose project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Takeover {
     /// Unique for each adoption.
     pub id: String,
@@ -16,6 +17,7 @@ pub struct Takeover {
 
 /// A container before the adoption.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct OriginalContainer {
     /// The engine's id.
     pub id: String,

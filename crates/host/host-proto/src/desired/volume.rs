@@ -140,6 +140,7 @@ fn host_path(path: &str) -> VolumeKind<'_> {
 
 /// A volume that is identified by its engine name instead of our label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeOrigin {
     /// Used if it exists, else created. Deleted only if it was created for this project.
@@ -158,6 +159,7 @@ pub fn is_sha256(text: &str) -> bool {
 
 /// An uploaded file or directory inside a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Upload {
     /// Its path in the volume.
     pub path: String,

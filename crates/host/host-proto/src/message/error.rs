@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// An error report. The frame's `re` identifies the failed request. Never contains secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ErrorMessage {
     pub code: ErrorCode,
     /// Human-readable description.
@@ -18,6 +19,7 @@ pub struct ErrorMessage {
 
 /// Machine-readable error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorCode {
     /// Another machine holds this host's identity (CONNECT-7).

@@ -18,6 +18,7 @@ const MAX_REASON_CHARS: usize = 1_000;
 
 /// An order succeeded. The server reads names and validity from the certificate itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct CertIssued {
     pub cert_id: CertificateId,
     /// The certificate, then its intermediates.
@@ -28,6 +29,7 @@ pub struct CertIssued {
 
 /// An order failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct CertFailed {
     pub cert_id: CertificateId,
     /// Decides the backoff.
@@ -41,6 +43,7 @@ pub struct CertFailed {
 
 /// Why an order failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CertFailure {
     /// The name does not resolve to an ingress host. The CA was not contacted.
@@ -56,6 +59,7 @@ pub enum CertFailure {
 
 /// Sent on connect and on change. The server does not stop a draining replica that is listed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct IngressStatus {
     /// Replicas that the proxy routes to or still has requests in flight to.
@@ -70,6 +74,7 @@ pub struct IngressStatus {
 
 /// Requests for one service since a host's proxy started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ServiceTraffic {
     pub service_id: ServiceId,
     /// Finished requests.

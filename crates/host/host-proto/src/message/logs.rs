@@ -12,6 +12,7 @@ pub const LOG_ARCHIVE_PERIOD: std::time::Duration = std::time::Duration::from_ho
 
 /// A request for past log lines.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogsQuery {
     /// Echoed in each response.
     pub query_id: QueryId,
@@ -36,6 +37,7 @@ pub struct LogsQuery {
 
 /// The end of the log that `limit` counts from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
     /// The newest lines, still in chronological order.
@@ -50,6 +52,7 @@ pub enum Direction {
 
 /// One batch of a query's result. The last batch has `eof` set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogsResult {
     pub query_id: QueryId,
     /// Sequence number, from 0.
@@ -65,12 +68,14 @@ pub struct LogsResult {
 
 /// Cancels a log query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogsCancel {
     pub query_id: QueryId,
 }
 
 /// Subscribes to replica logs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogsSubscribe {
     /// Echoed in each batch.
     pub subscription_id: SubscriptionId,
@@ -102,6 +107,7 @@ fn default_window_batches() -> u32 {
 
 /// A batch of lines, at most 64 KiB.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogLines {
     pub subscription_id: SubscriptionId,
     /// Sequence number, from 1.
@@ -115,6 +121,7 @@ pub struct LogLines {
 
 /// Acknowledges log batches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogsAck {
     pub subscription_id: SubscriptionId,
     /// Acknowledges all batches up to this sequence number.
@@ -123,12 +130,14 @@ pub struct LogsAck {
 
 /// Ends a log subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogsUnsubscribe {
     pub subscription_id: SubscriptionId,
 }
 
 /// Reports that a subscription ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogsEnded {
     pub subscription_id: SubscriptionId,
     pub reason: EndReason,
@@ -138,6 +147,7 @@ pub struct LogsEnded {
 
 /// Why a subscription ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum EndReason {
     Unsubscribed,
@@ -152,6 +162,7 @@ pub enum EndReason {
 
 /// A replica's log line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogLine {
     pub ts_us: u64,
     pub replica_id: ReplicaId,
@@ -169,6 +180,7 @@ pub struct LogLine {
 
 /// A container output stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LogStream {
     /// Standard output.
@@ -182,6 +194,7 @@ pub enum LogStream {
 
 /// Recent host agent log lines (REQ-9). New lines are sent every 30 seconds, or immediately for level `deploy`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct HostLogsTail {
     /// Sequence number of the first line, counted from 1 since the agent started. A repeated number is a duplicate
     /// line.
@@ -192,6 +205,7 @@ pub struct HostLogsTail {
 
 /// A host agent log line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct HostLogLine {
     pub ts_us: u64,
     pub level: HostLogLevel,
@@ -207,6 +221,7 @@ pub struct HostLogLine {
 
 /// Severity of a host agent log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HostLogLevel {
     /// Something failed.
@@ -222,6 +237,7 @@ pub enum HostLogLevel {
 
 /// The component that produced a host log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HostLogSource {
     /// The agent.

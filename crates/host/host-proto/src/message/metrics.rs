@@ -7,6 +7,7 @@ use crate::id::ReplicaId;
 
 /// One metrics sample of a host.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Metrics {
     /// Sequence number, from 1 since the agent started.
@@ -34,6 +35,7 @@ pub struct Metrics {
 
 /// System-wide metrics.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct HostMetrics {
     /// Busy CPU time since boot across all CPUs, in microseconds.
@@ -52,6 +54,7 @@ pub struct HostMetrics {
 
 /// File system usage.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct DiskMetrics {
     /// Mount point.
@@ -65,6 +68,7 @@ pub struct DiskMetrics {
 
 /// Network interface counters.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct NetMetrics {
     pub iface: String,
@@ -76,6 +80,7 @@ pub struct NetMetrics {
 
 /// Container engine metrics.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct EngineMetrics {
     /// Number of containers, including foreign ones.
@@ -89,6 +94,7 @@ pub struct EngineMetrics {
 
 /// Metrics of the agent process.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct AgentMetrics {
     /// Resident memory in bytes.
@@ -107,6 +113,7 @@ pub struct AgentMetrics {
 
 /// Metrics of a running replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ReplicaMetrics {
     pub replica_id: ReplicaId,
     /// CPU time in microseconds.

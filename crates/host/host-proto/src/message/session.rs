@@ -11,6 +11,7 @@ use crate::secret::Secret;
 
 /// A protocol version. Each major version has its own URL; minor versions are additive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ProtocolVersion {
     /// Must match on both sides.
     pub major: u16,
@@ -25,6 +26,7 @@ impl ProtocolVersion {
 
 /// The first message of a host (CONNECT-3), at most five seconds after the upgrade.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Hello {
     pub protocol: ProtocolVersion,
     /// Supported features, such as `deflate`, `logs`, `nft` and `netd`.
@@ -43,6 +45,7 @@ pub struct Hello {
     pub generation: u64,
     /// Hashes of the applied sections.
     #[serde(default)]
+    #[cfg_attr(test, schema(value_type = std::collections::BTreeMap<String, String>))]
     pub section_hashes: SectionHashes,
     /// Whether the host is running from its cached state.
     #[serde(default)]
@@ -66,6 +69,7 @@ fn default_true() -> bool {
 
 /// Build information of the agent.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct AgentBuild {
     pub version: String,
@@ -79,6 +83,7 @@ pub struct AgentBuild {
 
 /// The identity of a machine (R11, R12).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Identity {
     /// `/etc/machine-id`.
     pub machine_id: String,
@@ -95,6 +100,7 @@ pub struct Identity {
 
 /// Facts about a machine, used for display and placement.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Facts {
     pub hostname: String,
@@ -116,8 +122,10 @@ pub struct Facts {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wg: Option<WireGuardFacts>,
     /// Publicly routable addresses.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub public_ips: Vec<IpAddr>,
     /// Other addresses.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub private_ips: Vec<IpAddr>,
     /// Virtualization type, such as `none`, `kvm` or `lxc`.
     pub virtualization: String,
@@ -137,6 +145,7 @@ pub struct Facts {
 
 /// A file system.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Disk {
     /// Mount point.
@@ -150,6 +159,7 @@ pub struct Disk {
 
 /// The container engine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct DockerFacts {
     pub version: String,
@@ -186,6 +196,7 @@ impl DockerFacts {
 
 /// A host's WireGuard support.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct WireGuardFacts {
     /// `kernel`, `userspace` or `none`.
@@ -197,6 +208,7 @@ pub struct WireGuardFacts {
 
 /// A summary of the unmanaged resources on a host: counts, ports and CIDR blocks. They are never modified.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Foreign {
     /// Containers without our labels.
@@ -212,6 +224,7 @@ pub struct Foreign {
 
 /// A CIDR block that an unmanaged resource on a host uses.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct UsedSubnet {
     /// The kind of resource that uses it.
     pub by: SubnetUser,
@@ -223,6 +236,7 @@ pub struct UsedSubnet {
 
 /// The kind of resource that uses a CIDR block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum SubnetUser {
     /// An engine network. The engine rejects overlapping networks.
@@ -238,6 +252,7 @@ pub enum SubnetUser {
 
 /// Response to `hello` (CONNECT-4).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct HelloAck {
     /// Correlates the logs of both sides.
     pub session_id: SessionId,
@@ -264,6 +279,7 @@ pub struct HelloAck {
 
 /// Protocol intervals, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Intervals {
     /// Ping interval of both sides (CONNECT-5).
@@ -286,6 +302,7 @@ impl Default for Intervals {
 
 /// Limits announced by the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Limits {
     /// Maximum message size (REQ-11).
@@ -300,6 +317,7 @@ impl Default for Limits {
 
 /// Application-level ping. Unlike a WebSocket ping, it is answered by the reconcile task (R18).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Ping {
     pub seq: u64,
@@ -309,6 +327,7 @@ pub struct Ping {
 
 /// Response to `ping`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Pong {
     /// Echoed from the ping.
@@ -322,6 +341,7 @@ pub struct Pong {
 
 /// Announces a graceful disconnect.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct Goodbye {
     /// Human-readable reason.
@@ -333,6 +353,7 @@ pub struct Goodbye {
 
 /// A new host token (TOKEN-1).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TokenRotate {
     pub host_token: Secret,
     /// How long the old token stays valid after the response (TOKEN-2).
@@ -341,6 +362,7 @@ pub struct TokenRotate {
 
 /// Whether the new token is on disk (TOKEN-3).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TokenRotated {
     pub ok: bool,
     /// Set if `ok` is false.

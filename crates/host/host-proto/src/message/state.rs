@@ -12,6 +12,7 @@ use crate::report::{ItemResult, Outcome, RefusedReason, ReplicaReport};
 
 /// The result of applying a state (STATE-2). Sent after each apply, and whenever the result changes later.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct StateApplied {
     pub epoch: String,
     pub generation: u64,
@@ -51,6 +52,7 @@ pub struct StateApplied {
 /// A managed volume that the current state does not list, because the control plane was restored from a backup or the
 /// machine used to be a different host. It is never deleted (R43).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct OrphanedVolume {
     /// The volume id that it was created with.
     pub volume_id: VolumeId,
@@ -62,6 +64,7 @@ pub struct OrphanedVolume {
 
 /// The result of applying one section.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct SectionResult {
     /// Whether the whole section is applied.
     pub ok: bool,
@@ -75,6 +78,7 @@ pub struct SectionResult {
 
 /// Result of a host's network self-test.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct NetSelftest {
     /// DNS queries are answered.
@@ -87,6 +91,7 @@ pub struct NetSelftest {
 
 /// Replica status changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ReplicaStatus {
     /// The changed replicas. Removed ones have the state `ReplicaState::Removed`.
     pub replicas: Vec<ReplicaReport>,
@@ -95,6 +100,7 @@ pub struct ReplicaStatus {
 /// The operator removed this host (R7). It discards its token; its containers stay until `muster agent leave
 /// --remove-containers`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default)]
 pub struct HostRemoved {
     /// Human-readable reason.

@@ -19,6 +19,7 @@ pub const XATTRS: &str = "xattrs";
 
 /// Back up a volume. The result's digest is that of the zstd stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Backup {
     pub backup_id: String,
     /// What to read.
@@ -30,6 +31,7 @@ pub struct Backup {
 
 /// Restore one backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct RestoreItem {
     pub backup_id: String,
     /// `sha256:…` of the zstd stream.
@@ -40,6 +42,7 @@ pub struct RestoreItem {
 
 /// Where the data of a backup is on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BackupLocation {
     /// The files of the volume with this name in the engine, as a tar archive.

@@ -10,6 +10,7 @@ pub const STREAM_PREFIX: &str = "sync/";
 
 /// One side of a pass. The result's digest covers the volumes as this host has read them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct SyncPass {
     /// The same for all passes of one copy.
     pub copy_id: String,
