@@ -13,6 +13,7 @@ use fleet_api::commands::MAX_CUSTOM_DATA_BYTES;
 use fleet_model::remote_config::{METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
 use model::UnixMillis;
 use opamp_proto::server::SendError;
+use opamp_proto::wire::Message as _;
 use opamp_proto::{InstanceUid, Part, wire};
 use opamp_server::{Direction, StatusReport};
 use server_base::{clock, lock};
@@ -108,6 +109,7 @@ impl CustomMessages {
         ) {
             self.handle_response(agent, message);
         } else if agent.data().is_approved()
+            && !is_unlisted(agent, &message.capability)
             && message.capability.len().max(message.r#type.len()) <= MAX_NAME_BYTES
         {
             lock(&self.log).push(agent.instance_uid(), Direction::FromAgent, message);
@@ -131,6 +133,14 @@ impl CustomMessages {
             .cloned()
             .collect()
     }
+}
+
+/// Whether the agent's list lacks the capability (CUST-16). A session may start without the list, or not cache it.
+fn is_unlisted(agent: &LiveAgent, capability: &str) -> bool {
+    let list = agent.read(|session| {
+        wire::CustomCapabilities::decode(session.part(Part::CustomCapabilities)?.whole()?).ok()
+    });
+    list.is_some_and(|list| !list.capabilities.iter().any(|name| name == capability))
 }
 
 /// A relay supports whatever the agent does, so the server announces the agent's own capabilities (CUST-3).

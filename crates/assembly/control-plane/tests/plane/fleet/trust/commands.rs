@@ -100,6 +100,21 @@ async fn cust_3_cust_4_custom_messages_are_ordered_and_bounded_in_both_direction
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cust_16_a_message_of_a_capability_outside_the_agents_list_is_ignored() {
+    let server = Server::start(json!({})).await;
+    let mut agent = server.agent(1);
+    agent.report.custom_capabilities = Some(wire::CustomCapabilities { capabilities: vec![PAUSE.into()] });
+    agent.exchange(&server).await;
+    for capability in ["com.example.pause", PAUSE] {
+        let message = wire::CustomMessage { capability: capability.into(), ..Default::default() };
+        agent.report.custom_message = Some(message);
+        assert_eq!(agent.exchange(&server).await.error_response, None);
+    }
+    let log = server.admin.custom_messages(&uid(1).to_string(), 0).await.unwrap().items;
+    assert_eq!(log.iter().map(|entry| entry.capability.as_str()).collect::<Vec<_>>(), [PAUSE]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn components_8_components_9_an_unknown_hash_is_requested_and_cached_and_the_preview_uses_it() {
     const REQUEST_FLAG: u64 = wire::ServerToAgentFlags::ReportAvailableComponents as u64;
     let server = Server::start(json!({})).await;
