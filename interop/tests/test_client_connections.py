@@ -97,6 +97,18 @@ def test_csr_4_our_client_requests_a_certificate_for_each_instance_uid(world: Wo
     equal(session.agent.event("certificate_refused")["reason"], "denied", "reason")
 
 
+def test_csr_2_our_client_sends_its_csr_over_ordinary_tls_only_to_a_verified_server(world: World) -> None:
+    ca, foreign = Ca(world), Ca(world, "foreign")
+    server = peers.GoServer(world, *ca.server_flags)
+    doubter = peers.our_agent(world, server.url("wss"), "--csr", "--state-dir", world.folder / "doubter", "--ca", foreign.file)
+    doubter.line("is not trusted")
+    doubter.stop()
+    equal(server.messages(), [], "messages to a server that is not trusted")
+    peers.our_agent(world, server.url("wss"), "--csr", "--state-dir", world.folder / "state", "--ca", ca.file)
+    peer = server.child.event("message", where=lambda it: "connectionSettingsRequest" in it["message"])["peer"]
+    check(peer["tls"] and not peer["certificate"], f"the CSR's connection: {peer}")
+
+
 def test_tls_4_our_client_applies_tls_settings_without_weakening_verification(world: World) -> None:
     old, new = Ca(world), Ca(world, "new")
     session = Session(world, "wss", "--connection-settings", ca=old)

@@ -77,6 +77,18 @@ def test_v1_v23_v28_supervisor_restarts_a_crashing_program_with_backoff_and_its_
     equal(start_supervisor(world, agent.file).process.wait(60), 0, "exit code")
 
 
+def test_health_5_health_8_supervisor_reports_a_start_time_only_while_the_program_runs(world):
+    stop, begun = world.folder / "stop", time.time_ns()
+    agent = generic(world, f"until test -e {stop}; do sleep 0.05; done; exit 7")
+    running = agent.latest("health", lambda it: it.get("healthy") and "startTimeUnixNano" in it)
+    stopped = time.time_ns()
+    check(begun <= int(running["startTimeUnixNano"]) <= int(running["statusTimeUnixNano"]) <= stopped, f"while it runs: {running}")
+    stop.touch()
+    exited = wait_for("the exit", lambda: [it for it in agent.received("health") if "exited with code 7" in it.get("lastError", "")])[0]
+    check("startTimeUnixNano" not in exited, f"a start time after the exit: {exited}")
+    check(stopped <= int(exited["statusTimeUnixNano"]) <= time.time_ns(), f"the time of the exit: {exited}")
+
+
 def test_v13_supervisor_ends_a_program_that_ignores_signals_and_its_children(world):
     ready = world.folder / "ready"
     agent = generic(world, f"trap '' TERM; sleep 600 & touch {ready}; wait", stop_grace_period="200ms")

@@ -31,6 +31,23 @@ async fn status(peer: &mut Peer) -> (String, i32, String) {
 }
 
 #[tokio::test]
+async fn cfg_6_an_agent_with_an_effective_config_announces_the_capability() {
+    let bit = opamp_client::proto::wire::AgentCapabilities::ReportsEffectiveConfig as u64;
+    for has_config in [true, false] {
+        let server = FakeServer::plain().await;
+        let mut agent = opamp_client::Client::builder(server.url("ws")).service("com.example.test", "1");
+        if has_config {
+            agent = agent.effective_config(AgentConfigMap::default());
+        }
+        let (_client, _events) = agent.start().await.unwrap();
+        let mut peer = server.accept().await;
+        peer.upgrade().await;
+        let first = peer.message().await;
+        assert_eq!([first.capabilities & bit != 0, first.effective_config.is_some()], [has_config; 2]);
+    }
+}
+
+#[tokio::test]
 async fn c18_rcfg_3_rcfg_5_successful_config_clears_the_previous_error() {
     let server = FakeServer::plain().await;
     let (client, mut events) = builder(server.url("ws")).start().await.unwrap();

@@ -70,9 +70,17 @@ fn estab_7_broken_websocket_reconnects_immediately() {
 fn estab_8_failed_immediate_reconnect_backs_off() {
     let mut agent = Agent::ws_online();
     agent.advance(secs(20));
-    agent.fail(broken());
-    assert_eq!(connects(&agent.fail(broken())), 0);
-    assert!(agent.next_delay() <= secs(1));
+    assert_eq!(connects(&agent.fail(broken())), 1);
+    let ceilings = [1, 2, 4, 8, 16, 32, 60, 60, 60, 60].map(secs);
+    let delays = ceilings.map(|_| {
+        assert_eq!(connects(&agent.fail(broken())), 0);
+        let delay = agent.next_delay();
+        assert_eq!(connects(&agent.advance(delay)), 1);
+        delay
+    });
+    assert!(delays.iter().zip(&ceilings).all(|(delay, ceiling)| delay <= ceiling), "{delays:?}");
+    assert!(delays.iter().any(|delay| *delay > secs(16)), "the delays grow: {delays:?}");
+    assert!(delays[6..].windows(2).any(|pair| pair[0] != pair[1]), "the delays have jitter: {delays:?}");
 }
 
 #[test]

@@ -116,6 +116,22 @@ fn dl_2_an_equal_aggregate_hash_ends_the_sync_unless_a_failure_is_a_minute_old()
 }
 
 #[test]
+fn dl_7_the_hash_of_an_installed_package_decides_and_not_its_version() {
+    for (version, hash, is_installed_again) in [("1", "1", false), ("2", "1", false), ("1", "rebuilt", true)]
+    {
+        let mut sync = PackageSync::default();
+        sync.add_installed("a".to_owned(), "1".to_owned(), "1".into());
+        let mut offered = single("a");
+        let package = offered.packages.get_mut("a").unwrap();
+        package.version = version.into();
+        package.hash = hash.into();
+        let expected = is_installed_again.then(|| Some(package.clone()));
+        sync.offer(Moment(0), offered);
+        assert_eq!(sync.next_step().map(|step| step.offer), expected, "version {version}, hash {hash}");
+    }
+}
+
+#[test]
 fn pkgstat_7_bad_names_fail_their_package_and_an_oversized_offer_fails_as_a_whole() {
     let mut sync = PackageSync::default();
     for name in ["..", "a/b", "/a", "_downloads", "a\0", &"a".repeat(129)] {

@@ -1,8 +1,12 @@
 //! Capability bit sets: all bits are preserved, and only defined ones are interpreted.
 
-use opamp_proto::wire;
-use opamp_proto::{AgentCapabilities, ServerCapabilities};
+use opamp_proto::agent::{Input, Settings, Transport};
+use opamp_proto::server::{self, ServerSession, SessionSettings};
+use opamp_proto::wire::{self, Message as _};
+use opamp_proto::{AgentCapabilities, Moment, RawAgentToServer, ServerCapabilities};
 use proptest::prelude::*;
+
+use crate::agent_driver::{Agent, ack, report, settings, uid};
 
 proptest! {
     #[test]
@@ -41,6 +45,24 @@ fn interop_6_a_set_made_of_known_bits_has_no_reserved_ones() {
     let server: ServerCapabilities = ServerCapabilities::KNOWN.iter().copied().collect();
     assert_eq!((server.bits(), server.unknown_bits()), (0x7f, 0));
     assert!(AgentCapabilities::default().is_unspecified());
+}
+
+#[test]
+fn interop_6_neither_side_sends_reserved_bits_that_its_application_sets() {
+    let capabilities = AgentCapabilities::from_bits(u64::MAX);
+    let mut agent = Agent::new(Settings { capabilities, ..settings(Transport::WebSocket) });
+    agent.input(Input::Start);
+    let first = report(&agent.input(Input::Connected));
+    assert_eq!(first.capabilities, 0xffff);
+    agent.receive(&ack());
+    let changed = Input::SetCapabilities(AgentCapabilities::from_bits(u64::MAX - 2));
+    assert_eq!(report(&agent.input(changed)).capabilities, 0xfffd);
+
+    let mut session = ServerSession::new(uid(), server::Transport::WebSocket);
+    session.receive(&RawAgentToServer::decode(&first.encode_to_vec()).unwrap()).unwrap();
+    let all = SessionSettings { capabilities: ServerCapabilities::from_bits(u64::MAX), ..Default::default() };
+    let reply = session.poll_reply(Moment(0), &all).unwrap();
+    assert_eq!(wire::ServerToAgent::decode(reply.encode(false)).unwrap().capabilities, 0x7f);
 }
 
 #[test]

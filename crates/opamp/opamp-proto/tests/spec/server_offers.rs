@@ -167,6 +167,20 @@ fn hash_7_hash_9_hashes_cover_everything_but_the_download_location() {
 }
 
 #[test]
+fn cust_9_cust_16_the_server_sends_only_messages_of_a_capability_in_the_agents_list() {
+    let mut session = ServerSession::new(uid(1), Transport::Http);
+    let message = wire::CustomMessage { capability: "echo/v2".into(), ..Default::default() };
+    for (list, is_sent) in [(None, false), (Some("echo"), false), (Some("echo/v2"), true)] {
+        let custom_capabilities =
+            list.map(|name| wire::CustomCapabilities { capabilities: vec![name.into()] });
+        receive(&mut session, AgentToServer { custom_capabilities, ..Default::default() });
+        let refusal = (!is_sent).then_some(SendError::Unsupported);
+        assert_eq!(session.send_custom_message(&message).err(), refusal, "{list:?}");
+        assert_eq!(poll(&mut session, 0).unwrap().custom_message.is_some(), is_sent, "{list:?}");
+    }
+}
+
+#[test]
 fn queued_messages_keep_their_order_and_errors_and_commands_are_sent_alone() {
     for transport in [Transport::WebSocket, Transport::Http] {
         let mut session = connect(transport, &[Bit::AcceptsRestartCommand]);
