@@ -14,6 +14,7 @@ async function scopedUser(page, server) {
   await look(page, 'a scope');
   await confirm(page, 'Save scope');
   await page.getByText('projects shop; hosts zone=a or zone=b; agents env=prod; configurations gateway or node').waitFor();
+  await server.api('PATCH', '/hosts/eu-2', { labels: { zone: 'c' } });
   await press(page, 'Sign out');
   await page.getByLabel('Username').waitFor();
 
@@ -34,8 +35,7 @@ async function scopedUser(page, server) {
   for (const path of ['/projects/shop', '/services/shop/web', '/hosts/eu-1', '/configs/gateway', `/agents/${uidOf(3)}`]) await visit(path);
   await open(page, '/packages');
   await page.getByRole('heading', { name: 'Outside your scope' }).waitFor();
-  // A project can run on a host that its owner cannot open.
-  await server.api('PATCH', '/hosts/eu-2', { labels: { zone: 'c' } });
+  // A project can run on a host, here eu-2, that its owner cannot open.
   for (const path of ['/services', '/projects/shop', '/services/shop/web']) {
     await page.goto(server.url + path);
     await page.getByRole('link', { name: 'eu-1' }).first().waitFor();

@@ -2,7 +2,7 @@
 // agents on its machine, hostile text, roles.
 import assert from 'node:assert/strict';
 import { signInTo } from './chromium.mjs';
-import { beforeNextPatch, choose, editResponses, look, open, press, rejected, RESTART_ERRORS, summary, uidOf, unfold } from './steps.mjs';
+import { beforeNextPatch, choose, editResponses, look, OFFLINE_SOON, open, press, rejected, RESTART_ERRORS, summary, uidOf, unfold } from './steps.mjs';
 
 const rowOf = (page, name) => page.locator(`tr[data-key="${name}"]`);
 const joinToken = async (page) => /mst_join_\w+/.exec(await page.getByRole('region', { name: 'join command' }).innerText())[0];
@@ -92,7 +92,7 @@ export const hostCases = [
     assert.equal(await page.locator('tbody tr').count(), 1);
     await page.getByText('CLI and API').click();
     await page.getByText('muster hosts list').waitFor();
-  }, { refusals: RESTART_ERRORS }],
+  }, { refusals: RESTART_ERRORS, flags: OFFLINE_SOON }],
 
   ['keys lead to the hosts and over their rows, and Esc back', async (page, server) => {
     await signInTo(page, server, '/agents');

@@ -7,7 +7,7 @@ import { deploy } from '../sandbox/sample-hosts.mjs';
 import { signInTo } from './chromium.mjs';
 import { inTurn, installCollector, startBackend, startCollector, validate } from './collector.mjs';
 import { fillCharts, fillRates } from './screens.mjs';
-import { choose, confirm, follow, FULL, isPlainText, look, open, press, rejected, rowOf, summary, unfold, write } from './steps.mjs';
+import { choose, confirm, follow, FULL, isPlainText, look, OFFLINE_SOON, open, press, rejected, rowOf, summary, unfold, write } from './steps.mjs';
 
 const sidebar = (page, name) => follow(page.getByRole('navigation', { name: 'Pages', exact: true }), name);
 const panel = (page, name) => page.getByRole('region', { name, exact: true });
@@ -375,7 +375,7 @@ export const taskCases = [
   ['task: the checklist leads from a token to throughput without YAML', withSimulatedCollector, { empty: true }],
   ['task: the CA certificate is downloaded, and the checklist stays hidden', certificate, { empty: true, tls: true }],
   ['task: the editor completes components and points out typos', typos],
-  ['task: the overview lists what needs attention, including a first rollout that was rolled back', allIsWell, { workers: 4 }],
+  ['task: the overview lists what needs attention, including a first rollout that was rolled back', allIsWell, { workers: 4, flags: OFFLINE_SOON }],
   ['task: an unhealthy agent shows why, since when, and its output', unhealthyAgent, { empty: true }],
   ['task: one variable is changed in five clicks, and Redeploy opens the stored file', oneVariable, { empty: true }],
   ['task: a service is restarted, stopped and started', stopAndStart, { empty: true }],

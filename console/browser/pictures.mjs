@@ -62,7 +62,7 @@ async function first(browser, out, theme, [width, height]) {
   await page.getByLabel('Username').waitFor();
   await page.screenshot({ path: join(out, `sign-in-${width}-${theme}.png`) });
   await signIn(page, sandbox);
-  await page.getByText('Waiting for an agent.').waitFor();
+  await page.getByRole('button', { name: 'Connect a Collector' }).waitFor();
   await page.screenshot({ path: join(out, `first-run-${width}-${theme}.png`), fullPage: true });
   await page.context().close();
   await sandbox.close();

@@ -113,7 +113,7 @@ async function runOnDevServer(browser) {
 async function runInSandboxes(browser, queue) {
   for (let one = queue.shift(); one; one = queue.shift()) {
     const [, , options = {}] = one;
-    const sandbox = await (options.dev ? startDevServer(options.dev) : options.empty ? Sandbox.empty(options) : Sandbox.sample());
+    const sandbox = await (options.dev ? startDevServer(options.dev) : options.empty ? Sandbox.empty(options) : Sandbox.sample(options));
     if (options.workers) sandbox.workers = await addWorkers(sandbox, options.workers);
     await runInOrder(browser, [one], sandbox);
   }

@@ -14,6 +14,9 @@ export const FULL = process.env.MUSTER_TEST_FULL === '1';
 /** What the browser logs while the server restarts. */
 export const RESTART_ERRORS = [502, 503, 'net::ERR_'];
 
+/** A server reports no host as offline in its first minute, which is as long as a case waits. */
+export const OFFLINE_SOON = ['--host-offline-after', '10s'];
+
 /** Waits for the status line below the page heading. */
 export const summary = (page, text) => page.locator('hgroup > p').filter({ hasText: text }).waitFor();
 

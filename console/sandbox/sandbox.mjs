@@ -35,14 +35,14 @@ export class Sandbox {
   }
 
   /** An installation with the sample fleet and hosts. */
-  static async sample() {
+  static async sample({ flags = [] } = {}) {
     const source = await (Sandbox.#sample ??= Sandbox.#seed());
     const sandbox = new Sandbox();
     sandbox.accounts = source.accounts;
     sandbox.#token = source.#token;
     sandbox.agents = source.agents.map(({ state }) => new Agent(structuredClone(state)));
     sandbox.hosts = source.hosts.map(({ state }) => new Host(structuredClone(state)));
-    await sandbox.#start(source.#flags, source.#directory);
+    await sandbox.#start([...source.#flags, ...flags], source.#directory);
     await Promise.all([resumeFleet(sandbox), hostsSettled(sandbox)]);
     return sandbox;
   }

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { replicaName } from '../lib/service-words';
   import type { Replica } from '../lib/services';
-  import { number, oneLine, visible } from '../lib/text';
+  import { number, visible } from '../lib/text';
   import Age from './Age.svelte';
   import CodeView from './CodeView.svelte';
   import HostLink from './HostLink.svelte';
