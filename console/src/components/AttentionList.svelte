@@ -43,6 +43,7 @@
   li > :first-child { display: flex; padding-top: 1px; }
   a { color: var(--text); font-weight: 500; text-decoration-line: none; }
   a:hover { text-decoration-line: underline; }
+  p.small { padding-top: var(--u2); }
   .bad { color: var(--bad); }
   .warn { color: var(--warn); }
   .well { display: flex; align-items: center; gap: var(--u2); padding: var(--u2) 0; color: var(--ok); }

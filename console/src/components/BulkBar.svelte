@@ -58,5 +58,5 @@
 {/if}
 
 <style>
-  .bulk { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u1) var(--u2); padding: var(--u1) var(--u2); background: var(--accent-bg); font-size: var(--size); }
+  .bulk { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u1) var(--u2); padding: var(--u1) var(--u2); border-radius: var(--radius); background: var(--accent-bg); font-size: var(--size); }
 </style>

@@ -47,7 +47,7 @@ export function agentSentence(agent: AgentDetail, now: number): string {
   const told = health === 'healthy' && agent.state === 'connected' && needsAttention(agent) ? 'needs attention' : reported;
   const since = agent.state === 'connected' && agent.connected_since ? Date.parse(agent.connected_since) : NaN;
   const state = capital(agent.state) + (Number.isNaN(since) ? '' : ` for ${span(now - since)}`);
-  return `${state}; it ${told}${tail}${standing(agent)}`;
+  return told === 'needs attention' && standing(agent) ? `${state}.${standing(agent)}` : `${state}; it ${told}${tail}${standing(agent)}`;
 }
 
 /** What is wrong with its configuration; nothing when nothing is. */

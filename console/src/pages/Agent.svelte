@@ -28,6 +28,8 @@
   const { uid }: { uid: string } = $props();
   const TABS = { '': 'Status', samples: 'Samples', offered: 'Offered configuration', effective: 'Effective configuration', details: 'Details', messages: 'Messages' };
   const tab = $derived(Object.keys(TABS).find((id) => id === new URLSearchParams(router.search).get('tab')) ?? '');
+  /** By config state, the condition that the Status tab explains in full. */
+  const EXPLAINED: Record<string, string> = { failed: 'Configured', drifted: 'InSync' };
   const loadSamples = () => import('../components/Samples.svelte');
   let agent = $state.raw<AgentDetail | null>(null);
   let error = $state.raw<ApiError | null>(null);
@@ -82,7 +84,7 @@
       <RestartAgent {agent} /><UpgradeCollector {agent} />
     </PageTitle>
     {#if agent.replaced_by}<Notice tone="warn" title="This agent was replaced."><a href={agentHref(agent.replaced_by)}>View its replacement</a></Notice>{/if}
-    <Conditions conditions={agent.conditions} />
+    <Conditions conditions={agent.conditions?.filter(({ type }) => tab !== '' || type !== EXPLAINED[agent?.config.state ?? ''])} />
     <PartsNav label="Agent pages" parts={Object.entries(TABS).map(([id, name]) => ({ name, href: agentHref(uid) + (id && `?tab=${id}`), here: id === tab }))} />
     {#if tab === ''}<Pipelines path="/agents/{encodeURIComponent(uid)}/pipelines" {uid} />{/if}
     {#if tab === 'offered'}<RenderedConfig {uid} />

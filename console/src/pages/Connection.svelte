@@ -7,6 +7,7 @@
   import ConnectionEditor from '../components/ConnectionEditor.svelte';
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
+  import Menu from '../components/Menu.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import RolloutList from '../components/RolloutList.svelte';
   import Section from '../components/Section.svelte';
@@ -51,7 +52,7 @@
       <ActButton look="primary" {why} onclick={() => (dialog = 'edit')}>Edit</ActButton>
       {#if !why}
         <a class="button" href="/new-assignment?config={config}&revision={profile.revision}">Assign to agents</a>
-        <ActButton look="danger" why={profile.assignments > 0 ? 'Delete its assignments first.' : null} onclick={() => (dialog = 'delete')}>Delete</ActButton>
+        <Menu><ActButton look="danger" why={profile.assignments > 0 ? 'Delete its assignments first.' : null} onclick={() => (dialog = 'delete')}>Delete</ActButton></Menu>
       {/if}
     {/if}
   </PageTitle>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import AsCommand from '../components/AsCommand.svelte';
   import CodeView from '../components/CodeView.svelte';
+  import DeploymentBars from '../components/DeploymentBars.svelte';
   import DeploymentTable from '../components/DeploymentTable.svelte';
   import Fault from '../components/Fault.svelte';
   import PageTitle from '../components/PageTitle.svelte';
@@ -42,6 +43,7 @@
   <Fault what="Could not load the list" error={list.error}><button type="button" class="button" onclick={() => list.soon()}>Try again</button></Fault>
   {#if project}<p class="small"><a href="/deployments">All projects</a></p>{/if}
   {#if list.value && list.value.items.length > 0}
+    <DeploymentBars deployments={list.value.items} />
     <DeploymentTable deployments={list.value.items} />
     {#if list.value.next}<p><a class="button" href={more(list.value.next)}>Older</a></p>{/if}
   {:else if list.value && !before}

@@ -6,6 +6,7 @@
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
   import Fingerprint from '../components/Fingerprint.svelte';
   import Fault from '../components/Fault.svelte';
+  import Menu from '../components/Menu.svelte';
   import PackageUpload from '../components/PackageUpload.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import RolloutList from '../components/RolloutList.svelte';
@@ -57,7 +58,7 @@
       <ActButton look="primary" {why} onclick={() => (dialog = 'upload')}>Upload version</ActButton>
       {#if !why}
         <a class="button" href="/new-assignment?config=package/{name}">Assign to agents</a>
-        <ActButton look="danger" why={item.assignments > 0 ? 'Delete its assignments first.' : null} onclick={() => (dialog = 'delete')}>Delete package</ActButton>
+        <Menu><ActButton look="danger" why={item.assignments > 0 ? 'Delete its assignments first.' : null} onclick={() => (dialog = 'delete')}>Delete package</ActButton></Menu>
       {/if}
     {/if}
   </PageTitle>
