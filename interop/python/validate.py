@@ -1,6 +1,7 @@
-"""Validates JSON values against a definition in a JSON Schema: `validate.py SCHEMA NAME`.
+"""Validates JSON values against the definitions in a JSON Schema: `validate.py SCHEMA`.
 
-Reads a list of values from standard input, and prints a list with each one's error, or null.
+Reads a list of pairs, a definition's name and a value, from standard input,
+and prints a list with each value's error, or null.
 """
 
 import json
@@ -11,6 +12,9 @@ import jsonschema  # type: ignore[import-untyped, import-not-found, unused-ignor
 
 schema = json.loads(pathlib.Path(sys.argv[1]).read_text())
 jsonschema.Draft202012Validator.check_schema(schema)
-validator = jsonschema.Draft202012Validator({"$ref": f"#/$defs/{sys.argv[2]}", "$defs": schema["$defs"]})
-errors = [jsonschema.exceptions.best_match(validator.iter_errors(value)) for value in json.load(sys.stdin)]
-print(json.dumps([error and f"{error.json_path}: {error.message}" for error in errors]))
+errors = []
+for name, value in json.load(sys.stdin):
+    validator = jsonschema.Draft202012Validator({"$ref": f"#/$defs/{name}", "$defs": schema["$defs"]})
+    error = jsonschema.exceptions.best_match(validator.iter_errors(value))
+    errors.append(error and f"{error.json_path}: {error.message}")
+print(json.dumps(errors))

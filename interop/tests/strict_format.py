@@ -40,7 +40,7 @@ TYPES = {
     "Restart": "policy:on_failure|always|never maxRetries:int",
     "Health": "path? host? intervalSec:int timeoutSec:int deadlineSec:int graceSec:int exec?:[str]",
     "Mount": "kind:volume|tool|asset|tmpfs source target readOnly:bool",
-    "File": "path content mode:int",
+    "File": "path content:base64 mode:int",
     "Volume": "name serviceId trash?:bool",
     "Ingress": """acmeEmail? acmeCa? acmePrimary:bool acmePrimaryAddr? certificates?:[Certificate] routes:[Route]
         upstreams:[Upstream] console?:any streamCloseDelaySec:int trustedProxies?:[str] private?:bool""",
@@ -141,6 +141,9 @@ def _value_faults(value: Any, kind: str, path: str) -> list[str]:
     if kind[0] in "[{" and isinstance(value, list if kind[0] == "[" else dict):
         items = value.items() if isinstance(value, dict) else enumerate(value)
         return [fault for key, item in items for fault in _value_faults(item, kind[1:-1], f"{path}[{key}]")]
+    if kind == "base64":
+        is_base64 = isinstance(value, str) and len(value) % 4 == 0 and re.fullmatch(r"[A-Za-z0-9+/]*={0,2}", value)
+        return [] if is_base64 else [f"{path} is not base64: {value!r}"]
     valid = value in kind.split("|") if "|" in kind else type(value) in PRIMITIVES.get(kind, ())
     return [] if valid else [f"{path} is not {kind}: {value!r}"]
 

@@ -180,7 +180,7 @@ class Peer:
         check(not self.faults, f"while waiting for {what}: " + "\n".join(self.faults))
         return found
 
-    def expect(self, kind: str, where: Callable[[Json], object] = lambda _: True, **values: object) -> Json:
+    def expect(self, kind: str, where: Callable[[Json], object] = lambda _: True, /, **values: object) -> Json:
         """The payload of the first message of this type that has these values."""
         def probe() -> list[Json]:
             found = [it for it in self.payloads(kind) if all(it.get(key) == value for key, value in values.items()) and where(it)]

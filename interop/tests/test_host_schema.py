@@ -14,9 +14,9 @@ from world import CACHE, INTEROP, ROOT, check, equal
 TRANSCRIPTS = ROOT / "crates/host/host-proto/transcripts/v1.0"
 
 
-def errors(definition, values):
-    command = [CACHE / "python/bin/python", INTEROP / "python/validate.py", ROOT / "docs/api/host-protocol.schema.json", definition]
-    return json.loads(subprocess.run(command, input=json.dumps(values), stdout=subprocess.PIPE, text=True, check=True).stdout)
+def errors(pairs):
+    command = [CACHE / "python/bin/python", INTEROP / "python/validate.py", ROOT / "docs/api/host-protocol.schema.json"]
+    return json.loads(subprocess.run(command, input=json.dumps(pairs), stdout=subprocess.PIPE, text=True, check=True).stdout)
 
 
 def recorded(sender, files="*"):
@@ -25,10 +25,8 @@ def recorded(sender, files="*"):
 
 
 def test_the_host_schema_accepts_recorded_sessions_and_refuses_damaged_messages(world):
-    for sender, definition in (("agent", "ToServer"), ("server", "ToAgent")):
-        messages = recorded(sender)
-        check(len({message["type"] for message in messages}) >= 13, "too few types")
-        equal([error for error in errors(definition, messages) if error], [], f"errors in the {sender}'s messages")
+    valid = [("ToServer", it) for it in recorded("agent")] + [("ToAgent", it) for it in recorded("server")]
+    equal(len({(definition, it["type"]) for definition, it in valid}), 26, "message types")
     hello = recorded("agent", "first-connection")[0]
     damaged = [
         hello | {"type": "hello_ack"},
@@ -36,18 +34,21 @@ def test_the_host_schema_accepts_recorded_sessions_and_refuses_damaged_messages(
         hello | {"data": {name: value for name, value in hello["data"].items() if name != "identity"}},
         hello | {"data": hello["data"] | {"facts": hello["data"]["facts"] | {"public_ips": [1]}}},
     ]
-    equal([bool(error) for error in errors("ToServer", damaged)], [True] * 4, "refusals")
+    found = errors([("ToServer", it) for it in damaged] + valid)
+    check(all(found[: len(damaged)]), f"a damaged message is valid: {found}")
+    equal(found[len(damaged) :], [None] * len(valid), "errors")
 
 
 def test_the_host_schema_accepts_what_the_server_sends_for_a_deployment(world):
     server, hello = Muster(world, tls=True), recorded("agent", "first-connection")[0]
     server.api("PATCH", "/api/v1/ingress", {"dns_check": False, "acme_directory": "https://127.0.0.1:9/directory"})
+    hello["data"]["facts"] |= {"ingress": True, "docker": hello["data"]["facts"]["docker"] | {"host_access": False}}
     identity = hello["data"]["identity"]
     identity["wg_public_key"] = "B" * 42 + "A="
     token = server.api("POST", "/api/v1/join-tokens", {})["token"]
     request = {"join_token": token, "facts": hello["data"]["facts"], **{key: identity[key] for key in ("machine_id", "instance_id", "wg_public_key")}}
     status, joined = server.call("POST", JOIN_PATH, request)
-    equal((status // 100, errors("JoinRequest", [request]), errors("JoinResponse", [joined])), (2, [None], [None]), f"the join ({joined})")
+    check(status < 300, f"the join: {joined}")
 
     address = ("127.0.0.1", server.console.port)
     connection = ssl.create_default_context(cafile=server.ca).wrap_socket(socket.create_connection(address, 60), server_hostname=address[0])
@@ -61,4 +62,5 @@ def test_the_host_schema_accepts_what_the_server_sends_for_a_deployment(world):
     equal(deploy.process.wait(60), 0, "the exit code of the deployment")
     while len(messages[-1]["data"].get("replicas", [])) < 2:
         messages.append(json.loads(link.receive()[1]))
-    equal([error for error in errors("ToAgent", messages) if error], [], "errors")
+    pairs = [("JoinRequest", request), ("JoinResponse", joined)] + [("ToAgent", it) for it in messages]
+    equal(errors(pairs), [None] * len(pairs), "errors")

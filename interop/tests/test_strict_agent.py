@@ -10,7 +10,7 @@ import sqlite3
 import subprocess
 import termios
 
-from client_harness import run
+from client_harness import b64, run
 from muster import Muster, binary
 from strict_agent import CHUNK, CLOSED_PORT, FLOOD_MIB, FLOOD_PORT, StrictAgent
 from strict_format import TO_AGENT, Style, complete, faults
@@ -50,7 +50,7 @@ class Operator:
         self.agent = StrictAgent(world, self.server, "strict", style)
         self.agent.join(self.token)
         self.agent.connect()
-        self.agent.until("a ready host", lambda: self.host()["ready"])
+        self.agent.until("a host in sync", lambda: self.agent.state["epoch"] and self.host()["in_sync"])
 
     def host(self):
         return self.api("GET", "/api/v1/hosts/strict")
@@ -86,7 +86,8 @@ class Operator:
 def deploys_and_updates(op):
     op.deploy("shop", SHOP.replace("VERSION", "1.27"))
     [web] = op.agent.replicas("web")
-    equal((web["env"]["GREETING"], web["health"]["exec"], len(web["files"]), web["mounts"][0]["target"]), ("hello", ["true"], 1, "/data"), "web")
+    equal((web["env"]["GREETING"], web["health"]["exec"], web["mounts"][0]["target"]), ("hello", ["true"], "/data"), "web")
+    equal([(it["path"], it["content"]) for it in web["files"]], [("/etc/page.txt", b64("a page"))], "its files")
     equal(op.agent.replicas("worker")[0]["restart"]["policy"], "always", "the worker's restart policy")
     op.deploy("shop", SHOP.replace("VERSION", "1.28"))
     op.agent.until("only the new replica", lambda: ["1.28" in it["image"] for it in op.agent.replicas("web")] == [True])
@@ -204,7 +205,8 @@ def upgrades(op):
     (op.world.folder / "agent").write_text("a binary")
     run(op.world.folder, "minisign -G -W -p release.pub -s release.key")
     run(op.world.folder, "minisign -S -s release.key -m agent")
-    check("1 of 1 hosts upgraded" in op.cli("hosts", "upgrade", "--binary", "agent", "--arch", "x86_64", "--yes"), "not upgraded")
+    op.cli("hosts", "upgrade", "--binary", "agent", "--arch", "x86_64", "--yes")
+    equal(op.host()["agent_version"], op.agent.expect("upgrade")["version"], "the host's version")
 
 
 STEPS = (
@@ -248,11 +250,12 @@ def test_wire_4_wire_5_our_server_refuses_a_second_machine_and_names_an_invalid_
     equal((op.agent.closes, op.host()["state"]), ([], "online"), "the first machine")
 
     op.agent.socket.send(TEXT, json.dumps({"t": "state_applied", "d": {"generation": "1", "epoch": ""}}).encode())
-    wait_for("the field in the log", lambda: any("state_applied" in line and "generation" in line for line in op.server.child.lines), 10)
+    wait_for("the field in the host's log", lambda: re.search("state_applied.*generation", op.cli("hosts", "log", "strict")))
     op.cli("hosts", "rm", "strict", "--yes")
     check(op.agent.until("a refusal", lambda: op.agent.closes)[0][1] in ("revoked", "unknown_host"), str(op.agent.closes))
 
 
+@full_only
 def test_wire_6_a_flooded_stream_is_complete_or_fails_and_the_host_stays_connected(world):
     op = Operator(world, Style())
     op.deploy("shop", "services: {web: {image: nginx}}")

@@ -6,9 +6,12 @@ import io
 import ssl
 import tarfile
 import threading
+import urllib.parse
+import uuid
 
 import sockets
 import wire
+from client_harness import b64
 from cluster import Cluster
 from muster import binary
 from pebble import ACME, Pebble, Visitor, self_signed
@@ -25,13 +28,13 @@ WEB = {
     "image": "lab/web:v1", "cmd": ["sh", "-c", "echo started; exec httpd -f -p 80 -h /www"], "env": {"GREETING": "hello"}, "port": 80,
     "ip": "10.128.1.10", "network": NETWORK["name"], "aliases": ["web"], "restart": {"policy": "always"}, "desired": "running",
     "health": {"path": "/healthz", "intervalSec": 1, "timeoutSec": 5, "deadlineSec": 60}, "stopGraceSec": 1,
-    "mounts": [{"kind": "volume", "source": "data", "target": "/data"}], "files": [{"path": "/etc/page", "content": "a page", "mode": 0o444}],
+    "mounts": [{"kind": "volume", "source": "data", "target": "/data"}], "files": [{"path": "/etc/page", "content": b64("a page"), "mode": 0o444}],
 }
 ROUTE = {"domain": "shop.test", "upstreamName": "web", "port": 80, "tls": "acme", "serviceId": "s-web"}
 
 
 class Registry(http.server.BaseHTTPRequestHandler):
-    """Accepts pushes, and keeps the digests of the manifests."""
+    """Accepts pushes, and keeps only sizes and the digests of manifests."""
 
     def handle(self):
         # Engines try TLS first.
@@ -44,16 +47,24 @@ class Registry(http.server.BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"] or 0))
         while self.headers["Transfer-Encoding"] and (size := int(self.rfile.readline(), 16)):
             body += self.rfile.read(size + 2)[:-2]
-        digest = f"sha256:{hashlib.sha256(body).hexdigest()}"
-        if self.command == "PUT" and "/manifests/" in self.path:
+        path, _, query = self.path.partition("?")
+        uploads, digest = self.server.uploads, urllib.parse.parse_qs(query).get("digest", [path.rpartition("/")[2]])[0]
+        if self.command == "POST":
+            path += uuid.uuid4().hex
+        if self.command == "PUT" and "/manifests/" in path:
+            digest = f"sha256:{hashlib.sha256(body).hexdigest()}"
             self.server.manifests.append(digest)
-        # Every blob counts as present, so only the manifest is uploaded.
-        self.send_response(201 if self.command == "PUT" else 404 if "/manifests/" in self.path else 200)
-        self.send_header("Docker-Content-Digest", digest if body else self.path.rpartition("/")[2])
-        self.send_header("Content-Length", "1" if self.command == "HEAD" else "0")
+        size = uploads[path] = uploads.get(path, 0) + len(body)
+        if self.command == "PUT":
+            uploads[digest] = size
+        found = 200 if path == "/v2/" or digest in uploads else 404
+        self.send_response({"POST": 202, "PATCH": 202, "PUT": 201}.get(self.command, found))
+        length = uploads.get(digest, 0) if self.command == "HEAD" else 0
+        for name, value in {"Location": path, "Range": f"0-{max(size - 1, 0)}", "Docker-Content-Digest": digest, "Content-Length": length}.items():
+            self.send_header(name, value)
         self.end_headers()
 
-    do_GET = do_HEAD = do_PUT = respond
+    do_GET = do_HEAD = do_POST = do_PATCH = do_PUT = respond
 
     def log_message(self, *_):
         pass
@@ -69,7 +80,7 @@ class Ground:
         self.pebble.point(ROUTE["domain"], self.host.ip)
         self.host.run("sh", "-c", f"cat {world.folder}/pebble.crt >>/etc/ssl/certs/ca-certificates.crt; cp {binary()} /usr/local/bin/muster")
         self.registry = wire.inside(self.host.netns, lambda: http.server.ThreadingHTTPServer(("127.0.0.1", 5000), Registry))
-        self.registry.manifests = []
+        self.registry.manifests, self.registry.uploads = [], {}
         threading.Thread(target=self.registry.serve_forever, daemon=True).start()
         world.later(self.registry.server_close)
         world.later(self.registry.shutdown)
@@ -167,14 +178,6 @@ def streams(g):
         check(server.expect("tcp_close", streamId=stream).get("error"), f"no error for {target}")
 
 
-def survives_a_flood(g):
-    g.server.send("exec_open", {"streamId": 6, "replicaId": "r-web", "cmd": ["sleep", "600"]})
-    for _ in range(1024):
-        g.server.send_data(EXEC, 6, bytes(32 << 10))
-    g.server.until("the stream's end", lambda: [it for kind in ("exec_exit", "exec_close") for it in g.server.payloads(kind) if it["streamId"] == 6])
-    equal((g.execute(7, "true")[0], len(g.server.payloads("hello"))), (0, 1), "the next session, and the connections")
-
-
 def runs_jobs(g):
     server = g.server
     job = {"kind": "pre_deploy", "image": "lab/busybox:1", "env": {"WHO": "job"}, "network": NETWORK["name"], "ip": "10.128.1.20", "timeoutSec": 60}
@@ -227,8 +230,8 @@ def stops_for_maintenance(g):
 
 def refuses_an_unsigned_upgrade(g):
     g.server.files["/agent"] = program = b"#!/bin/sh\ntouch /run/upgraded\n"
-    ack = g.server.ask("upgrade", {"version": "9.0.0", "url": f"{URL}/agent", "sha256": hashlib.sha256(program).hexdigest()}, "ack")
-    check(not ack["ok"] and ack["error"], str(ack))
+    g.server.send("upgrade", {"version": "9.0.0", "url": f"{URL}/agent", "sha256": hashlib.sha256(program).hexdigest()})
+    check(g.server.expect("event", kind="upgrade.failed")["text"], "no reason")
     check(not g.host.path("/run/upgraded").exists(), "the binary ran")
 
 
@@ -248,7 +251,7 @@ def rotates_restarts_and_removes(g):
 
 
 STEPS = (
-    reconciles, issues_a_certificate, reads_logs, streams, survives_a_flood, runs_jobs, builds, reports, stops_for_maintenance,
+    reconciles, issues_a_certificate, reads_logs, streams, runs_jobs, builds, reports, stops_for_maintenance,
     refuses_an_unsigned_upgrade, rotates_restarts_and_removes,
 )
 
@@ -258,6 +261,7 @@ def exchange_every_type(world, style):
     for step in STEPS:
         step(ground)
     ground.server.assert_every_type_was_exchanged()
+    check("join.join_token is unknown" in ground.server.refused_joins[0], "the agent did not try its own format first")
 
 
 @starts_first
@@ -268,3 +272,14 @@ def test_wire_2_our_agent_exchanges_every_message_type_with_a_strict_server(worl
 @full_only
 def test_wire_3_a_strict_server_may_omit_zero_values_and_fragment_its_messages(world):
     exchange_every_type(world, Style("omitted", deflate=False, fragment_bytes=200))
+
+
+@full_only
+def test_wire_6_our_agent_ends_a_flooded_stream_and_stays_connected(world):
+    g = Ground(world, Style())
+    reconciles(g)
+    g.server.send("exec_open", {"streamId": 2, "replicaId": "r-web", "cmd": ["sleep", "600"]})
+    for _ in range(1024):
+        g.server.send_data(EXEC, 2, bytes(32 << 10))
+    check(g.server.expect("exec_exit", streamId=2)["code"], "the session succeeded")
+    equal((g.execute(3, "true")[0], len(g.server.payloads("hello"))), (0, 1), "the next session, and the connections")
