@@ -98,7 +98,7 @@ async fn an_offline_host_is_one_message_with_its_services_across_a_restart() {
     let _host = start_host(&server, &joined, &machine).await;
     let about_host = || {
         let titles = all.received().into_iter().map(|it| it.json()["text"].as_str().unwrap().to_owned());
-        Some(titles.filter(|it| it.contains("host_offline")).collect::<Vec<_>>()).filter(|it| it.len() > 1)
+        Some(titles.filter(|it| it.contains("Host offline")).collect::<Vec<_>>()).filter(|it| it.len() > 1)
     };
     let sent = until_some("the resolution", async || about_host()).await;
     assert_eq!(sent, ["[CRITICAL] Host offline: h1", "[RESOLVED] Host offline: h1"]);
