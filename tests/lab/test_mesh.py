@@ -50,11 +50,11 @@ def is_isolated(cluster: Cluster, client: str, server: str) -> None:
         equal(fetch(cluster, client, f"{address}/id"), None, f"{server} at {address} from {client}")
 
 
-def link(cluster: Cluster, host: str, peer: str, state: str) -> Json:
+def link(cluster: Cluster, host: str, peer: str, state: str, seconds: int = 90) -> Json:
     def find() -> Json | None:
         return next((it for it in cluster.mesh()[host]["links"] if (it["peer"], it["state"]) == (peer, state)), None)
 
-    return wait_for(f"the link from {host} to {peer} to be {state}", find, 90, pause=0.3)
+    return wait_for(f"the link from {host} to {peer} to be {state}", find, seconds, pause=0.3)
 
 
 @on_each_engine
@@ -223,7 +223,8 @@ def test_h3_mesh_survives_an_engine_upgrade_and_reports_a_small_path_mtu(world: 
     two.reboot()
     reaches(cluster, "shop/web", "shop/db")
     cluster.lab.wire.nft("add rule bridge lab through udp length > 1380 drop")
-    check("--mtu" in link(cluster, "h1", "h2", "degraded")["problem"], "the status names the fix")
+    # An idle link gets a full-size probe only about every three minutes.
+    check("--mtu" in link(cluster, "h1", "h2", "degraded", 300)["problem"], "the status names the fix")
     cluster.plane.must("mesh", "set", "h2", "--mtu", "1280")
     cluster.until_meshed()
     reaches(cluster, "shop/web", "shop/db")

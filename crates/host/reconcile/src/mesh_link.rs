@@ -12,13 +12,26 @@ const DOWN_AFTER: Duration = Duration::from_secs(15);
 const ENDPOINT_HOLD_TIME: Duration = Duration::from_secs(30);
 /// WireGuard retries a handshake every 5 s, so each candidate gets at least one.
 const ENDPOINT_RETRY_INTERVAL: Duration = Duration::from_secs(6);
+/// A full-size probe follows this much sent traffic: every probe interval on a link in use, and about every three
+/// minutes on one that carries only probes.
+const FULL_SIZE_AFTER_BYTES: u64 = 8 << 10;
+
+/// What to send to a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Probe {
+    Small,
+    /// A small packet, and one that fills the MTU.
+    Both,
+}
 
 /// The state of one tunnel. All times are relative to its creation.
 #[derive(Debug, Clone, Default)]
 pub struct Link {
     last_reply: Option<Duration>,
-    /// Time of the last full-size reply, or the end of the last outage if that is later.
-    last_full_size_reply: Duration,
+    /// Since when full-size probes have gone unanswered while small ones were answered.
+    full_size_since: Option<Duration>,
+    /// The send counter at the last full-size probe; `None` if one is due.
+    tx_bytes: Option<u64>,
     rx_bytes: u64,
     rotate_at: Duration,
     attempts: usize,
@@ -27,15 +40,32 @@ pub struct Link {
 impl Link {
     /// Records the reply to a probe.
     pub fn on_reply(&mut self, now: Duration, full_size: bool) {
-        if full_size || self.last_reply.is_none_or(|at| now >= at + DOWN_AFTER) {
-            self.last_full_size_reply = now;
+        if full_size {
+            self.full_size_since = None;
+        } else if self.last_reply.is_none_or(|at| now >= at + DOWN_AFTER) {
+            // The path may be another one after an outage.
+            self.full_size_since = Some(now);
         }
         self.last_reply = Some(now);
     }
 
-    /// Whether to send probes on this tick.
-    pub fn needs_probe(&self, now: Duration) -> bool {
-        self.last_reply.is_none() || now >= self.last_full_size_reply + PROBE_INTERVAL
+    /// Makes the next probe a full-size one, because the MTU has changed.
+    pub const fn forget_size(&mut self) {
+        self.tx_bytes = None;
+    }
+
+    /// What to send on this tick, given the peer's send counter.
+    pub fn next_probe(&mut self, now: Duration, tx_bytes: u64) -> Option<Probe> {
+        if self.full_size_since.is_none() && self.last_reply.is_some_and(|at| now < at + PROBE_INTERVAL) {
+            return None;
+        }
+        let is_due = self.tx_bytes.is_none_or(|sent| tx_bytes.abs_diff(sent) >= FULL_SIZE_AFTER_BYTES);
+        if !is_due && self.full_size_since.is_none() {
+            return Some(Probe::Small);
+        }
+        self.tx_bytes = Some(tx_bytes);
+        self.full_size_since.get_or_insert(now);
+        Some(Probe::Both)
     }
 
     /// Returns the state derived from the probe replies.
@@ -44,7 +74,9 @@ impl Link {
             None if now < DOWN_AFTER => LinkState::Connecting,
             None => LinkState::Down,
             Some(at) if now >= at + DOWN_AFTER => LinkState::Down,
-            Some(at) if at >= self.last_full_size_reply + DOWN_AFTER => LinkState::Degraded,
+            Some(at) if self.full_size_since.is_some_and(|since| at >= since + DOWN_AFTER) => {
+                LinkState::Degraded
+            }
             Some(_) => LinkState::Up,
         }
     }

@@ -1,10 +1,11 @@
-//! ICMP echo through the mesh: one small packet, and one that fills the MTU.
+//! ICMP echo through the mesh: small packets, and packets that fill the MTU.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Instant;
 
 use host_proto::mesh::INTERFACE;
+use reconcile::mesh_link::Probe;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::UdpSocket;
 
@@ -38,14 +39,15 @@ impl Prober {
     }
 
     /// A probe that cannot be sent counts as lost.
-    pub(super) fn send(&self, destination: Ipv4Addr, mtu: u16) {
+    pub(super) fn send(&self, destination: Ipv4Addr, probe: Probe, mtu: u16) {
         let mut packet = [[ECHO_REQUEST, 0, 0, 0], self.tag, self.elapsed_us().to_be_bytes()].concat();
         let sum = packet.chunks(2).fold(0_u16, |sum, word| {
             let (sum, carry) = sum.overflowing_add(u16::from_be_bytes([word[0], word[1]]));
             sum + u16::from(carry)
         });
         packet[2..4].copy_from_slice(&(!sum).to_be_bytes());
-        for size in [ECHO_LEN, usize::from(mtu).saturating_sub(IP_HEADER_LEN)] {
+        let full_size = (probe == Probe::Both).then(|| usize::from(mtu).saturating_sub(IP_HEADER_LEN));
+        for size in [ECHO_LEN].into_iter().chain(full_size) {
             packet.resize(size, 0);
             let _ = SockRef::from(&self.socket).send_to(&packet, &SocketAddr::from((destination, 0)).into());
         }

@@ -57,6 +57,9 @@ impl Tunnel {
     /// Applies configuration changes, sends due probes and returns the status. Only `peers` get a tunnel.
     pub(super) async fn tick(&mut self, config: &Config, peers: &[Peer]) -> io::Result<MeshStatus> {
         let counters = self.device.counters().await?;
+        if self.synced.as_ref().is_some_and(|(synced, _)| synced.mtu != config.mtu) {
+            self.peers.values_mut().for_each(|it| it.link.forget_size());
+        }
         if self.synced.as_ref().is_none_or(|(synced, at)| synced != config || at.elapsed() > RESYNC_INTERVAL)
         {
             self.problems = self.interface.configure(self.address, self.port, config).await?;
@@ -79,8 +82,8 @@ impl Tunnel {
                 self.device.set_peer(peer, endpoint).await?;
                 peer_state.applied = Some(peer.clone());
             }
-            if peer_state.link.needs_probe(now) {
-                self.prober.send(peer.address, config.mtu);
+            if let Some(probe) = peer_state.link.next_probe(now, peer_counters.tx_bytes) {
+                self.prober.send(peer.address, probe, config.mtu);
             }
             let state = peer_state.link.state(now);
             links.push(LinkStatus {
