@@ -77,6 +77,19 @@ impl Store {
         .await
     }
 
+    /// The releases with these IDs that still exist, without their sealed values.
+    pub async fn releases_without_secrets(&self, ids: Vec<ReleaseId>) -> Result<Vec<Release>, StoreError> {
+        self.read_snapshot(move |reader| {
+            let sql = format!("SELECT {RELEASE} FROM service_release WHERE id = ?1");
+            let (mut statement, mut found) = (reader.conn.prepare_cached(&sql)?, Vec::new());
+            for id in &ids {
+                found.extend(json::first(&mut statement, [id.as_str()], |row| release(row, None))?);
+            }
+            Ok(found)
+        })
+        .await
+    }
+
     /// Returns the releases of a service that were deployed successfully.
     pub async fn successful_releases(&self, service: ServiceId) -> Result<BTreeSet<ReleaseId>, StoreError> {
         self.read_snapshot(move |reader| {

@@ -1,5 +1,7 @@
 //! /api/v1/projects and /api/v1/deployments: deployed projects and deployment progress.
 
+use std::collections::hash_map::{Entry, HashMap};
+
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -231,12 +233,14 @@ pub(super) async fn deployments(
         context.store.deployments_in(caller.scope(), project, before.unwrap_or(i64::MAX), limit).await?;
     let is_full_page = found.len() >= usize::try_from(limit).unwrap_or(usize::MAX);
     let next = found.last().filter(|_| is_full_page).map(|it| it.id.0.to_string());
-    let mut items = Vec::new();
+    let (mut items, mut projects) = (Vec::new(), HashMap::new());
     for deployment in found {
-        items.push(service_json::redact_for_caller(
-            &caller,
-            load_deployment_json(&context, &deployment).await?,
-        ));
+        let snapshot = match projects.entry(deployment.project_id.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(find(&context, deployment.project_id.as_str()).await?),
+        };
+        let json = deployment_json(&context, &deployment, snapshot).await?;
+        items.push(service_json::redact_for_caller(&caller, json));
     }
     Ok(Json(DeploymentList { items, next }))
 }
@@ -376,9 +380,10 @@ async fn deployment_json(
     deployment: &Deployment,
     snapshot: &ProjectSnapshot,
 ) -> Result<DeploymentJson, ApiError> {
+    let ids = deployment.items.iter().flat_map(|item| item.from.iter().chain(&item.to));
+    let releases = context.store.releases_without_secrets(ids.cloned().collect()).await?;
     let mut services = Vec::new();
     for item in &deployment.items {
-        let releases = context.store.releases(item.service_id.clone(), 1000).await?;
         let number = |id: &Option<host_proto::id::ReleaseId>| {
             let id = id.as_ref()?;
             releases.iter().find(|it| it.id == *id).map(|it| it.number)
