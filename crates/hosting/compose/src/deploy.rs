@@ -197,8 +197,11 @@ fn update_config(cursor: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>
                     problems.error(&value, text);
                 }
             },
-            "parallelism" if value.node.text() == Some("1") => {}
-            _ => unsupported(&value, &key, keys::UPDATE, &["order", "monitor", "failure_action"], problems),
+            "parallelism" => draft.update.parallelism = value.number_u32(u32::MAX, problems),
+            _ => {
+                let known = ["order", "monitor", "failure_action", "parallelism"];
+                unsupported(&value, &key, keys::UPDATE, &known, problems);
+            }
         }
     }
 }

@@ -49,7 +49,6 @@ pub(super) const DEPLOY: Table = &[
 pub(super) const UPDATE: Table = &[
     ("delay", Warn("each replica is updated as soon as the previous one is ready")),
     ("max_failure_ratio", Warn("the update stops at the first failed replica")),
-    ("parallelism", Warn("replicas are updated one at a time")),
 ];
 
 /// Keys of `deploy.placement:`.

@@ -29,7 +29,8 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
     if before.update.deadline_ms != after.update.deadline_ms {
         lines.push("update deadline".to_owned());
     }
-    let [old, new] = [before, after].map(|it| (it.update.monitor_ms, it.update.keeps_failed));
+    let [old, new] =
+        [before, after].map(|it| (it.update.monitor_ms, it.update.keeps_failed, it.update.parallelism));
     lines.extend((old != new).then(|| "update_config".to_owned()));
     lines.extend((before.update.backup != after.update.backup).then(|| "backup_before_deploy".to_owned()));
     lines.extend((before.update.reload != after.update.reload).then(|| "major_upgrade".to_owned()));

@@ -1,4 +1,4 @@
-//! Computes a project's next changes: adds missing replicas, replaces old ones with ready ones one at a time, and
+//! Computes a project's next changes: adds missing replicas, replaces old ones with ready ones, and
 //! completes or rolls back the deployment. It is stateless and derives everything from its inputs, so a restarted
 //! server continues where it left off.
 

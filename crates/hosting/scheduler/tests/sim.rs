@@ -79,6 +79,29 @@ fn update_replaces_one_replica_at_a_time_without_losing_capacity() {
 }
 
 #[test]
+fn update_replaces_one_replica_and_then_batches() {
+    for (parallelism, batch) in [(None, 3), (Some(1), 1), (Some(2), 2), (Some(0), 5)] {
+        let web = |image| {
+            spec(image).replicas(6).with_health_check().with(|it| it.update.parallelism = parallelism)
+        };
+        let (mut sim, most) = (Sim::new(), std::rc::Rc::new(std::cell::Cell::new(0)));
+        sim.deploy(&[("web", web("web:1"))]);
+        sim.finish();
+        sim.deploy(&[("web", web("web:2"))]);
+        let seen = most.clone();
+        sim.watch(move |sim| {
+            let starting = sim.images_in("web", Phase::Starting).len();
+            let is_proven = sim.images_in("web", Phase::Serving).iter().any(|it| it == "web:2");
+            assert!(sim.serving("web") >= 6 && (is_proven || starting <= 1), "{parallelism:?}");
+            seen.set(seen.get().max(starting));
+        });
+        sim.finish();
+        assert_eq!((sim.state(), most.get()), (DeploymentState::Done, batch), "{parallelism:?}");
+        assert_eq!(sim.images("web"), ["web:2"; 6]);
+    }
+}
+
+#[test]
 fn a_deployment_is_done_only_when_the_replaced_replica_is_gone() {
     let mut sim = Sim::new();
     sim.deploy(&[("web", spec("web:1"))]);

@@ -261,7 +261,7 @@ fn parses_deploy_replicas_and_resources() {
     assert_eq!((cpu_millis, memory_bytes, pids), (Some(500), Some(50 << 20), Some(100)));
     assert_eq!(placement.reserve, Reservation { cpu_millis: Some(250), memory_bytes: Some(20 << 20) });
     assert_eq!(container.restart, Restart::OnFailure { max_retries: Some(3) });
-    assert_eq!(update.order, Order::StopFirst);
+    assert_eq!((update.order, update.parallelism), (Order::StopFirst, Some(1)));
     assert_eq!(service("scale: 2").spec.scale, Scale::Replicas { count: 2 });
     assert_eq!(service("deploy: {replicas: 0}").spec.scale, Scale::Replicas { count: 0 });
     assert!(errors("deploy: {replicas: 1001}")[0].contains("from 0 to 1000"));

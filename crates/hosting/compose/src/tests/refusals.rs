@@ -55,7 +55,6 @@ networks: {back: {priority: 10}}",
     );
     let messages = lines(&project(&[&text]).warnings);
     let expected = [
-        "compose.yaml:7:23: warning: services.web.deploy.update_config.parallelism: replicas are updated one at a time",
         "compose.yaml:7:39: warning: services.web.deploy.update_config.delay: each replica is updated as \
          soon as the previous one is ready",
         "compose.yaml:8:7: warning: services.web.deploy.labels: service labels are not stored; use the \

@@ -101,10 +101,16 @@ pub struct Reservation {
     pub memory_bytes: Option<u64>,
 }
 
-/// Rolling update settings. Replicas are replaced one at a time.
+/// The most replicas that are replaced at once unless the file says otherwise.
+const MAX_DEFAULT_BATCH: u32 = 10;
+
+/// Rolling update settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
     pub order: Order,
+    /// See [`Self::batch`]. 0 means all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parallelism: Option<u32>,
     /// Timeout for a new replica to become ready. `None` derives it from the health check, with a minimum of one
     /// minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,6 +139,7 @@ impl Update {
     pub const fn new(order: Order) -> Self {
         Self {
             order,
+            parallelism: None,
             deadline_ms: None,
             replaces_running: false,
             monitor_ms: None,
@@ -140,6 +147,17 @@ impl Update {
             backup: None,
             reload: None,
         }
+    }
+
+    /// How many of `count` replicas may start beside their predecessors at once, after the first new one serves.
+    pub fn batch(self, count: u32) -> u32 {
+        let batch = match self.parallelism {
+            _ if self.order == Order::StopFirst => 1,
+            Some(0) => count,
+            Some(batch) => batch,
+            None => (count / 2).min(MAX_DEFAULT_BATCH),
+        };
+        batch.min(count.saturating_sub(1)).max(1)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Advances one service towards the desired number of working replicas of its desired release, replacing one at a time.
+//! Advances one service towards the desired number of working replicas of its desired release.
 
 use hosting_model::hosting::{Phase, Release, Replica};
 use hosting_model::service::{Condition, Order, Scale};
@@ -238,8 +238,7 @@ impl ServiceContext<'_> {
         if failed.contains_key(&self.service.id) && self.is_deploying() {
             return;
         }
-        // Replace one at a time: while a new replica is not ready, no other is replaced. Empty slots are filled
-        // immediately.
+        // While a new replica is not ready, only the rest of its batch is replaced. Empty slots are filled immediately.
         let replaced = |old: &Replica| {
             let has_replaced = |it: &&Replica| it.phase == Phase::Serving && it.number == old.number;
             replicas.iter().copied().filter(has_replaced).any(|it| self.is_current(it))
@@ -257,10 +256,10 @@ impl ServiceContext<'_> {
         let is_incoming =
             |it: &&Replica| it.is_pending() && self.is_current(it) && self.has_older(it, replicas);
         let awaited = replicas.iter().copied().find(|it| is_incoming(it) || is_leaving(it));
-        let mut budget =
-            Canary::of(self.snapshot, &self.service.id).map_or(usize::from(awaited.is_none()), |it| {
-                it.size(self.slots.len()).saturating_sub(replicas.iter().copied().filter(is_incoming).count())
-            });
+        let incoming = replicas.iter().copied().filter(is_incoming).count();
+        let mut budget = Canary::of(self.snapshot, &self.service.id)
+            .map_or(usize::from(awaited.is_none()), |it| it.size(self.slots.len()).saturating_sub(incoming));
+        let mut spare = self.batch(release, replicas).saturating_sub(incoming + budget);
         for number in self.slots.keys().copied() {
             let numbered: Vec<&Replica> = replicas.iter().copied().filter(|it| it.number == number).collect();
             let (new, old): (Vec<&Replica>, Vec<&Replica>) =
@@ -303,12 +302,27 @@ impl ServiceContext<'_> {
                         }
                         Order::StopFirst => self.add(step, failed, number, release, Phase::Preparing),
                     }
+                } else if spare > 0 && staying.iter().all(|it| !self.runs_desired(it)) {
+                    spare -= 1;
+                    // A replica that does not fit beside the others waits for its turn.
+                    self.add(step, &mut Failures::new(), number, release, Phase::Starting);
                 } else if let Some(other) = awaited {
                     let description = if other.is_pending() { "ready" } else { "removed from its host" };
                     step.wait(self.service, format!("replica {} to be {description}", other.number));
                 }
             }
         }
+    }
+
+    /// How many replicas may be replaced at once; 0 if they go singly. The first always does, so that a bad release
+    /// starts only once.
+    fn batch(&self, release: &Release, replicas: &[&Replica]) -> usize {
+        let is_proven =
+            replicas.iter().any(|it| it.phase == Phase::Serving && it.is_ready() && self.is_current(it));
+        let has_canary = Canary::of(self.snapshot, &self.service.id).is_some();
+        let batch = release.spec.update.batch(u32::try_from(self.slots.len()).unwrap_or(u32::MAX));
+        let is_parallel = batch > 1 && is_proven && !has_canary && self.order() == Order::StartFirst;
+        if is_parallel { batch as usize } else { 0 }
     }
 
     /// Waits for a slot's previous replica to be removed. Fails if its host is offline, because that host cannot

@@ -582,7 +582,10 @@ pub(crate) fn describe_update(planned: &ServicePlan) -> String {
         (Change::Unchanged, _) => "left as is".to_owned(),
         (Change::Scaled, _) if planned.after() == 0 => "it stops; volumes are kept".to_owned(),
         (Change::Scaled, _) => "replicas are kept".to_owned(),
-        (_, Order::StartFirst) if !planned.stop_first => "one replica at a time, start first".to_owned(),
+        (_, Order::StartFirst) if !planned.stop_first => match release.spec.update.batch(planned.after()) {
+            1 => "one replica at a time, start first".to_owned(),
+            batch => format!("one replica, then up to {batch} at a time, start first"),
+        },
         _ => "one replica at a time, stop first".to_owned(),
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    /// Net growth once the deployment finishes. Replicas are replaced one at a time, so the removed bytes are fully
+    /// Net growth once the deployment finishes. Replicas are replaced in batches, so the removed bytes are fully
     /// freed only after the last one.
     fn bytes(&self) -> usize {
         self.added.saturating_sub(self.removed)
