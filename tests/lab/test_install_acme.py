@@ -93,7 +93,7 @@ def test_install_with_acme_leads_to_a_trusted_login_and_uninstall_leaves_only_th
     says(cli("doctor"), "/var/lib/muster/muster.db is intact", f"public certificate: {CONSOLE} has a certificate")
     join_own_machine(host, cli)
     host.run("docker", "volume", "create", "precious")
-    host.run("tar", "-cf", "/run/collector.tar.gz", "-I", "gzip -1", "--transform=s/.*/otelcol-contrib/", "-C", "/run/lab/none", "/bin/true")
+    host.run("tar", "-cf", "/run/collector.tar.gz", "-I", "gzip -1", "--transform=s/.*/otelcol-contrib/", "/bin/true")
     script = f"export OPAMP_TOKEN={re.search('mst_[0-9a-f]+', first)[0]} no_proxy='*'; sh muster-join.sh --supervisor"
     join_with(host, f"{script} --server wss://{NAME}:4320/v1/opamp --collector=file:///run/collector.tar.gz")
     cli("backup", "--to", "/run/backup.tar.gz")
@@ -133,7 +133,7 @@ def test_install_acme_later_keeps_every_client_shares_port_80_with_the_ingress_a
     def deploy(version):
         build = f'{{dockerfile_inline: "FROM lab/web:v1\\nRUN echo {version} >/www/index.html"}}'
         host.run("mkdir", "-p", "/run/shop")
-        service = f"build: {build}, volumes: ['data:/data'], stop_grace_period: 0s, x-muster: {{domains: 'shop.test:80'}}"
+        service = f"build: {build}, volumes: ['data:/data'], stop_grace_period: 0s, x-muster: {{domains: [{{name: shop.test, port: 80}}]}}"
         host.path("/run/shop/compose.yaml").write_text(f"services: {{web: {{{service}}}}}\nvolumes: {{data: }}\n")
         cli("deploy", "-f", "/run/shop/compose.yaml", "-p", "shop", "--yes", "--wait")
 
@@ -151,7 +151,7 @@ def test_install_acme_later_keeps_every_client_shares_port_80_with_the_ingress_a
     deploy("two")
 
     says(cli("uninstall", "agent", "--yes", check=False), "add --remove-containers")
-    cli("uninstall", "agent", "--yes", "--remove-containers", "--delete-data")
+    cli("agent", "uninstall", "--yes", "--remove-containers", "--delete-data")
     equal((host.run("docker", "ps", "-aq")[1], host.run("ls", "-A", "/var/lib/5050")[1]), ("", ""), "containers and the agent's data")
     says(host.run("docker", "volume", "ls")[1], "data")
     key = host.path("/var/lib/muster/master.key").read_bytes()

@@ -126,13 +126,12 @@ pub async fn uninstall(options: &Options, remove_containers: bool) -> Result<(),
     teardown_net(options).await;
     let secrets = options.secrets();
     unmount_tmpfs(&secrets).map_err(|source| LeaveError::File { path: secrets.clone(), source })?;
-    remove_dir(&secrets)?;
-    // The first two would mislead the agent of a later join.
-    for path in [options.refused_marker(), options.upgrade_record(), options.netd_socket(), options.status()]
-    {
+    // A directory that the user chose may hold other files, and a reboot empties it anyway.
+    remove_dir(if options.run_dir == Options::default().run_dir { &options.run_dir } else { &secrets })?;
+    // These would mislead the agent of a later join.
+    for path in [options.refused_marker(), options.upgrade_record()] {
         let _ = std::fs::remove_file(path);
     }
-    let _ = std::fs::remove_dir(&options.run_dir);
     Ok(())
 }
 

@@ -32,6 +32,8 @@ pub(crate) enum AgentVerb {
     UpgradeKeys(UpgradeKeysArgs),
     /// Leave the control plane; containers are kept unless --remove-containers is set
     Leave(LeaveArgs),
+    /// The same as muster uninstall agent
+    Uninstall(Box<super::uninstall::UninstallAgentArgs>),
 }
 
 /// Paths and settings shared by the `muster agent` subcommands.

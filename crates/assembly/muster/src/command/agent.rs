@@ -19,6 +19,7 @@ use crate::cli::agent::{
     AgentArgs, AgentVerb, HostAccessArgs, HostAgentArgs, JoinArgs, JoinFormat, LeaveArgs, StatusArgs,
     UpgradeKeysArgs,
 };
+use crate::cli::uninstall::Role;
 use crate::logging::{self, LogFormat};
 
 /// Maximum join token length, in bytes.
@@ -57,6 +58,7 @@ pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
             doctor::report(&runtime.block_on(run_checks(&options(args.paths)?))?, args.output.format)
         }
         AgentVerb::Leave(args) => runtime.block_on(leave(args)),
+        AgentVerb::Uninstall(args) => super::uninstall(Role::Agent(args)),
     }
 }
 
