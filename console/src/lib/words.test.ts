@@ -46,7 +46,7 @@ test("an agent's sentence says state, health and age apart", () => {
   expect(agentSentence(detail({ state: 'disconnected', healthy: null, health: { healthy: false, status: '', last_error: '', start_time: null, status_time: null, attributes: [], components: {} } }), NOW)).toBe('Disconnected; it was last unhealthy, last seen 4 s ago.');
   expect(agentSentence(detail({ healthy: null, last_seen: null, connected_since: null }), NOW)).toBe('Connected; it reports no health.');
   const standing = { ...detail().config!, config: 'web', revision: 3 };
-  expect(agentSentence(detail({ config: { ...standing, state: 'failed' } }), NOW)).toMatch(/4 s ago\. It failed to apply web revision 3\.$/);
+  expect(agentSentence(detail({ config: { ...standing, state: 'failed' } }), NOW)).toMatch(/healthy\. It failed to apply web revision 3\.$/);
   expect(agentSentence(detail({ config: { ...standing, state: 'drifted' }, drift: [{ path: 'a', offered: '1', effective: '2' }] }), NOW)).toMatch(/ It has drifted from web revision 3 in 1 place\.$/);
 });
 
