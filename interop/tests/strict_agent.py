@@ -24,7 +24,7 @@ from strict_format import Json, Style, complete, faults
 from strict_link import EXEC, JOIN_PATH, TCP, Peer, WebSocket
 from world import World, check, equal
 
-FLOOD_PORT, CLOSED_PORT, FLOOD_MIB = 19, 9, 8
+FLOOD_PORT, CLOSED_PORT, FLOOD_MIB = 19, 9, 40
 CHUNK = bytes(range(256)) * 128
 
 

@@ -9,6 +9,7 @@ import socket
 import sqlite3
 import subprocess
 import termios
+import time
 
 from client_harness import b64, run
 from muster import Muster, binary
@@ -255,13 +256,27 @@ def test_wire_4_wire_5_our_server_refuses_a_second_machine_and_names_an_invalid_
     check(op.agent.until("a refusal", lambda: op.agent.closes)[0][1] in ("revoked", "unknown_host"), str(op.agent.closes))
 
 
+def test_wire_16_the_first_state_follows_the_generation_that_the_host_applied(world):
+    op = Operator(world, Style())
+    for name, epoch in (("ahead", op.agent.state["epoch"]), ("foreign", "another")):
+        agent = StrictAgent(world, op.server, name, Style())
+        agent.join(op.api("POST", "/api/v1/join-tokens", {})["token"])
+        agent.state = {"epoch": epoch, "generation": 100}
+        agent.connect()
+        state = agent.expect("desired_state")
+        equal((state["generation"], state["epoch"], state["adopt"]), (101, agent.expect("hello_ack")["epoch"], True), f"the state of {name}")
+
+
 @full_only
 def test_wire_6_a_flooded_stream_is_complete_or_fails_and_the_host_stays_connected(world):
     op = Operator(world, Style())
     op.deploy("shop", "services: {web: {image: nginx}}")
     with op.tunnel(FLOOD_PORT) as connection:
-        data = connection.makefile("rb").read()
-        check(data == CHUNK * (FLOOD_MIB * 32), f"a reader that keeps up got {len(data)} bytes")
+        data = bytearray()
+        while chunk := connection.recv(len(CHUNK)):
+            data += chunk
+            time.sleep(0.005)  # a reader that is slower than the sender
+        check(data == CHUNK * (FLOOD_MIB * 32), f"a slow reader got {len(data)} bytes")
 
     # Nobody reads this output, so the server must stop reading or end the stream.
     command = [binary(), "exec", "--no-stdin", "shop/web", "yes", "128"]
