@@ -2,7 +2,7 @@
 // in the console and once on the command line while the console looks on.
 import assert from 'node:assert/strict';
 import { cli } from './dev-server.mjs';
-import { look, pauseWithoutSoak, summary, write } from './steps.mjs';
+import { look, pauseWithoutSoak, summary, unfold, write } from './steps.mjs';
 
 const GOOD = 'receivers:\n  otlp:\nexporters:\n  debug:\nservice:\n  pipelines:\n    traces:\n      receivers: [otlp]\n      exporters: [debug]\n';
 /** The demo agent has no such exporter, and says so as a Collector does. */
@@ -118,7 +118,7 @@ async function byCommands(page, server) {
   await cli(server, ['assignments', 'rollback', id, '1', '--yes', '--wait']);
   await inSync(page, 'shop revision 1');
   // What happened and why stands on the agent's page, and the command says the same.
-  await page.getByRole('region', { name: 'Timeline' }).getByTitle('assignment.set-revision').first().waitFor();
+  await (await unfold(page, 'Timeline')).getByTitle('assignment.set-revision').first().waitFor();
   const { uid } = /agents\/(?<uid>[0-9a-f-]+)$/.exec(page.url()).groups;
   assert.match(await cli(server, ['agents', 'timeline', uid]), /assignment\.set-revision/);
   // It reports its health again and again, so there is soon a message.

@@ -50,7 +50,7 @@
   function toneOf(agent: Agent, assignment: Assignment): string {
     if (agent.connection !== 'connected') return 'idle';
     if (agent.state === 'failed' || agent.state === 'drifted') return 'bad';
-    return isUpdated(agent, assignment) ? 'warn' : 'ok';
+    return isUpdated(agent, assignment) ? 'info' : 'ok';
   }
 </script>
 
@@ -67,7 +67,7 @@
           <h2>Revision {assignment.revision} was rolled back automatically</h2>
           <p>
             It reached {number(assignment.stage?.reverted ?? 0)} of {count(agents.length, 'simulated Collector')}.
-            {#if assignment.pause}The gates stopped it at <bdi>{oneLine(assignment.pause.host ?? 'an agent')}</bdi>, because <bdi>{oneLine(assignment.pause.text)}</bdi>.{/if}
+            {#if assignment.pause}<bdi>{oneLine(assignment.pause.host ?? 'An agent')}</bdi> failed a gate: <bdi>{oneLine(assignment.pause.text)}</bdi>.{/if}
             <a href={assignmentHref(assignment.id)}>See the rollout</a>
           </p>
         {:else}
@@ -103,7 +103,7 @@
   figcaption { padding-top: 6px; color: var(--text-muted); font-size: var(--size); }
   .agents { display: grid; grid-template-columns: repeat(36, minmax(0, 1fr)); gap: 3px; }
   .agents span { display: grid; place-items: center; height: 28px; border-radius: 6px; background: var(--tone-bg); box-shadow: inset 0 -3px var(--tone-fill); color: var(--tone); font-size: var(--size-small); font-weight: 600; transition: background 0.4s; }
-  .agents .tone-warn { background: var(--tone); box-shadow: none; color: var(--bg); }
+  .agents .tone-info { background: var(--tone); box-shadow: none; color: var(--bg); }
   @media (max-width: 900px) {
     .agents { grid-template-columns: repeat(12, minmax(0, 1fr)); }
   }

@@ -113,7 +113,10 @@
 <div class="page">
   <PageTitle title="Overview" {...headline}>
     {#if next}<a class="button primary" href={next[1]}>{next[0]}</a>
-    {:else if hasDemo && hosts.length > 0}<a class="button" href="/new-project">Deploy an app on this machine</a>{/if}
+    {:else if hasDemo}
+      <a class="button" href="/connect">Connect your own Collector</a>
+      <a class="button" href={hosts.length > 0 ? '/new-project' : '/hosts/add'}>{hosts.length > 0 ? 'Deploy an app' : 'Add a Docker host'}</a>
+    {/if}
   </PageTitle>
   {#if !seen || !isLoaded}<p class="muted" role="status">Loading overview</p>
   {:else}

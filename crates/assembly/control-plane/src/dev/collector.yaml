@@ -8,6 +8,10 @@ receivers:
 exporters:
   debug: {}
 service:
+  telemetry:
+    metrics:
+      # The default reader listens on port 8888, which a Collector that runs as a service already uses.
+      readers: []
   pipelines:
     metrics:
       receivers: [hostmetrics]

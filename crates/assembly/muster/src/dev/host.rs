@@ -67,6 +67,7 @@ pub(super) async fn run(
             token: Secret::new(created.token),
             trust: vec![ca.clone()],
             name: None,
+            format: Some(host_agent::WireFormat::Native),
         };
         host_agent::join(&join_options).await?;
     }
