@@ -50,6 +50,11 @@ def sync(ground, head, state):
     return wait_for(f"the commit to be {state}", probe, 120, pause=0.3)
 
 
+def back_up(ground, database):
+    """Tries again if the schedule's first backup is in the way."""
+    wait_for("a backup", lambda: ground.plane.must("volumes", "backup", f"shop/{database}-data") or True, 120, pause=1)
+
+
 def variable(ground, name):
     return dict(it.split("=", 1) for it in ground.one("shop", "web")["Config"]["Env"])[name]
 
@@ -96,7 +101,7 @@ def test_in_the_browser_a_repository_with_a_dockerfile_becomes_an_app_with_postg
         return ground.inside("shop", "postgres", "psql", variable(ground, "DATABASE_URL"), "-qAtc", text).strip()
 
     sql("CREATE TABLE notes AS SELECT 42 AS n")
-    ground.plane.must("volumes", "backup", "shop/postgres-data")
+    back_up(ground, "postgres")
     database = ground.one("shop", "postgres")["Id"]
     sync(ground, commit(folder, {"index.html": "two"}), "synced")
     equal((site.page(), sql("TABLE notes"), ground.one("shop", "postgres")["Id"]), ("two", "42", database), "after a push")
@@ -117,12 +122,12 @@ def test_mariadb_and_valkey_outlast_a_compose_file_that_comes_and_goes_and_their
     check("OK" in ground.inside("shop", "valkey", "valkey-cli", "-u", variable(ground, "REDIS_URL"), "SET", "note", "42"), "Valkey refuses the URL")
     check("NOAUTH" in ground.inside("shop", "valkey", "valkey-cli", "PING", check_code=False)[1], "Valkey needs no password")
     for database, found in (("mariadb", "1 rows"), ("valkey", "1 keys")):
-        plane.must("volumes", "backup", f"shop/{database}-data")
+        back_up(ground, database)
         report = plane.must("volumes", "test-restore", f"shop/{database}-data", seconds=240)
         check(found in report, report)
 
     databases = [ground.one("shop", it)["Id"] for it in ("mariadb", "valkey")]
-    sync(ground, commit(folder, {"compose.yaml": 'services: {web: {build: ., ports: ["8080:3000"]}}'}), "synced")
+    sync(ground, commit(folder, {"compose.yaml": 'services: {web: {build: ., ports: ["8080:3000"], healthcheck: {disable: true}}}'}), "synced")
     equal(ground.page(8080), "one", "the page on the file's port")
     (folder / "compose.yaml").unlink()
     source = sync(ground, commit(folder, {"index.html": "two"}), "waiting")

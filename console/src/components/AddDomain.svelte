@@ -45,7 +45,7 @@
       </select>
     </label>
     <label>Container port <input class="field" type="number" min="1" max="65535" placeholder="automatic" bind:value={form.port} /></label>
-    <label>Password <input class="field" type="password" placeholder="none: the site is public" autocomplete="new-password" bind:value={login.password} /></label>
+    <label>Password <input class="field" type="password" minlength="8" placeholder="none: the site is public" autocomplete="new-password" bind:value={login.password} /></label>
     {#if login.password}
       <label>User name <input class="field" required autocomplete="off" autocapitalize="none" bind:value={login.name} /></label>
       {#if published.length > 0}

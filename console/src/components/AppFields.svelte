@@ -45,7 +45,7 @@
 </div>
 {#if isNewDomain && session.scope === null}
   <div class="pair">
-    <label>Site password <input class="field" type="password" bind:value={form.password} placeholder="none: the site is public" autocomplete="new-password" /></label>
+    <label>Site password <input class="field" type="password" minlength="8" bind:value={form.password} placeholder="none: the site is public" autocomplete="new-password" /></label>
     <label>Site user <input class="field" bind:value={form.user} required={form.password !== ''} autocomplete="off" autocapitalize="none" /></label>
   </div>
 {/if}

@@ -53,6 +53,9 @@
     {#if !variable.name}<label>Name <input class="field" bind:value={name} autocomplete="off" autocapitalize="characters" spellcheck="false" /></label>{/if}
     {#if !removing}<label>Value <textarea class="field mono" rows="2" bind:value autocomplete="off" autocapitalize="none" spellcheck="false"></textarea></label>{/if}
   </div>
+  {#if /^MUSTER_(POSTGRES|MARIADB)_PASSWORD$/.test(variable.name)}
+    <Notice tone="warn" title="The database keeps the password that it was created with.">Change it there first, or the app cannot connect.</Notice>
+  {/if}
   <div aria-live="polite">
     <Fault what="Could not compute the plan" {error} />
     {#each obstacles as obstacle, at (at)}<Notice tone="bad" title={obstacle} />{/each}

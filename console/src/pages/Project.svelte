@@ -78,11 +78,11 @@
     <PageTitle title={name} {summary} tone={summary ? tone : null} crumbs={[['/services', 'Services']]}>
       <OpenButton {url} />
       {#if all.length === 0 && syncing}<a class="button primary" href="/builds?project={encodeURIComponent(name)}">View builds</a>
-      {:else if project}<ActButton look={url ? '' : 'primary'} why={session.whyNot('operator')} onclick={() => router.go(again)}>Redeploy</ActButton>{/if}
+      {:else if project && (all.length > 0 || !source)}<ActButton look={url ? '' : 'primary'} why={session.whyNot('operator')} onclick={() => router.go(again)}>Redeploy</ActButton>{/if}
     </PageTitle>
     <Fault what="Could not load data" error={missing ? git.error : (watched.error ?? git.error)}><button type="button" class="button" onclick={() => (watched.soon(), git.soon())}>Try again</button></Fault>
     {#if source?.state === 'failed' || source?.state === 'waiting'}
-      <Notice tone={source.state === 'failed' ? 'bad' : 'warn'} title={source.state === 'failed' ? 'The latest commit was not deployed.' : 'The latest commit waits for approval.'}>
+      <Notice tone={source.state === 'failed' ? 'bad' : 'warn'} title={source.state === 'failed' ? 'Could not deploy from the repository.' : 'The latest commit waits for approval.'}>
         {#each source.reasons as reason, at (at)}<p><bdi>{oneLine(reason, 600)}</bdi></p>{/each}
         {#if source.state === 'waiting'}<a href="/sources">Review it</a>
         {:else if source.deployment}<a href={deploymentHref(source.deployment)}>See deployment {source.deployment}</a>
