@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { scan } from './axe.mjs';
 import { signIn, signInTo } from './chromium.mjs';
-import {  } from './steps.mjs';
+import { unfold } from './steps.mjs';
 import { story } from './story.mjs';
 
 export const realCases = [
@@ -17,9 +17,9 @@ export const realCases = [
     const uid = await row.getAttribute('data-key');
     await scan(page, 'the agents');
     await row.getByRole('link').click();
-    await page.getByRole('heading', { name: 'Identity' }).waitFor();
+    const identity = await unfold(page, 'Identity');
     assert.ok(page.url().endsWith(`/agents/${uid}`));
-    await page.getByText(uid, { exact: true }).first().waitFor();
+    await identity.getByText(uid, { exact: true }).first().waitFor();
     await scan(page, 'the agent');
     await page.getByRole('link', { name: 'Details' }).click();
     await page.getByRole('heading', { name: 'Capabilities' }).waitFor();
