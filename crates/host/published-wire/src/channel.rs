@@ -195,7 +195,7 @@ impl Channel {
         self.deliver(&Frame::notification(body));
     }
 
-    /// Answers the session for the peer, once that has answered a WebSocket ping. The session sends its own with a `ping`.
+    /// Answers the session for the peer, once that has answered a WebSocket ping. A `ping` comes with one.
     pub(crate) fn answer<M: Body>(&mut self, body: M) {
         self.to_peer.extend((self.answers.is_empty() && body.kind() != "pong").then_some(Data::Ping));
         self.answers.extend(Frame::notification(body).encode().ok());

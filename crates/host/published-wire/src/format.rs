@@ -149,7 +149,9 @@ types! {
         network: String, ip: String, mounts: Vec<Mount>, files: Vec<File>, volumes: Strings, user: String,
         mem_limit_mb: u64, replica_id: String, stdin: Secret
     }
-    JobResult = "job_result" { job_id: String, exit_code: i64, timed_out: bool, duration_ms: u64; error: String, output: String }
+    JobResult = "job_result" {
+        job_id: String, exit_code: i64, timed_out: bool, duration_ms: u64; error: String, output: String
+    }
     BuildLog = "build_log" { build_id: String, lines: Strings }
     JobLog = "job_log" { job_id: String, lines: Strings }
     BuildCancel = "build_cancel" { build_id: String }
@@ -166,7 +168,9 @@ types! {
     LogLines = "log_lines" { sub_id: String, lines: Vec<Record>; dropped: u64 }
     HostLogsTail = "host_logs_tail" { lines: Vec<Record> }
 
-    ExecOpen = "exec_open" { stream_id: u64, replica_id: String, cmd: Strings, tty: bool, cols: u16, rows: u16; session: String }
+    ExecOpen = "exec_open" {
+        stream_id: u64, replica_id: String, cmd: Strings, tty: bool, cols: u16, rows: u16; session: String
+    }
     ExecResize = "exec_resize" { stream_id: u64, cols: u16, rows: u16 }
     ExecExit = "exec_exit" { stream_id: u64, code: i32 }
     TcpOpen = "tcp_open" { stream_id: u64, target: String }

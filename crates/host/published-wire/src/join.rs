@@ -71,7 +71,8 @@ pub fn read_response(body: &[u8], request: &JoinRequest, authority: &str) -> Res
         "host_token": set(it.host_token).ok_or("hostToken is missing")?,
         "name": request.requested_name.as_ref().unwrap_or(&request.facts.hostname),
         "mesh": {
-            "ip": ip, "subnet": it.mesh.address, "listen_port": set(it.mesh.listen_port).unwrap_or(PORT), "mtu_max": MAX_MTU,
+            "ip": ip, "subnet": it.mesh.address, "mtu_max": MAX_MTU,
+            "listen_port": set(it.mesh.listen_port).unwrap_or(PORT),
         },
         "registry": { "address": set(it.registry_address) }, "connect_url": format!("wss://{authority}{CONNECT_PATH}"),
     }))

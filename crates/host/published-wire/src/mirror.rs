@@ -71,7 +71,8 @@ mirror! {
             ours.arch = ARCHITECTURES.iter().find(|known| known.0 == it.arch).map_or(&*it.arch, |it| it.1).into();
             let engine = DockerFacts { host_access: Some(false), ..DockerFacts::default() };
             ours.docker = set(it.docker.clone()).map(|version| DockerFacts { version, ..engine });
-            ours.wg = Some(WireGuardFacts { mode: if it.wireguard { "kernel" } else { "userspace" }.into(), mtu: None });
+            let mode = if it.wireguard { "kernel" } else { "userspace" }.to_owned();
+            ours.wg = Some(WireGuardFacts { mode, mtu: None });
             ours.private_ips.retain(|ip| !ours.public_ips.contains(ip));
         }
     }
@@ -92,7 +93,8 @@ mirror! {
         endpoint = endpoints: first();
     }
     Network = Network {
-        "id": "net_0", "name": "", "bridge": "", "project_id": "prj_0", "project": "", "subnet": "", "gateway": "0.0.0.0"
+        "id": "net_0", "name": "", "bridge": "", "project_id": "prj_0", "project": "", "subnet": "",
+        "gateway": "0.0.0.0"
     } {
         name = name: same(), subnet = subnet: same(), gateway = gateway: text(), mtu = mtu: optional(),
         egress = egress: names(&[("blocked", Egress::Deny), ("allowed", Egress::Allow), ("", Egress::Allow)]);
@@ -104,8 +106,8 @@ mirror! {
         exit_code = exit_code: optional(), oom_killed = oom_killed: same(), restarts = restarts: same(),
         diagnosis = last_error: optional(), state = state: names(&[
             ("starting", Starting), ("pulling", Creating), ("running", Running), ("healthy", Running),
-            ("running", Removing), ("running", Stuck), ("unhealthy", Unhealthy), ("exited", Exited), ("stopped", Exited),
-            ("crashed", Restarting), ("crashed", Failed), ("removed", Removed),
+            ("running", Removing), ("running", Stuck), ("unhealthy", Unhealthy), ("exited", Exited),
+            ("stopped", Exited), ("crashed", Restarting), ("crashed", Failed), ("removed", Removed),
         ]);
         write_state, read_state
     }

@@ -142,7 +142,7 @@ impl ServerEdge {
             "upgrade" => self.known.upgrade.1 = Some(error),
             "tsk" => self.finish(request, host_proto::task::Outcome::failed(error)),
             "sub" => self.end_subscription(request, Some(error)),
-            _ => self.log_error(format!("the host refused the request {request}: {error}")),
+            _ => self.log_error(format!("the request {request:?} failed: {error}")),
         }
     }
 

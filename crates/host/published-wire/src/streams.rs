@@ -1,5 +1,5 @@
-//! Exec sessions and tunnels. The published format has no credit, so the edge acknowledges local data as the socket takes
-//! it, and keeps the peer's data until the local stream has room. Beyond a limit, the socket is not read.
+//! Exec sessions and tunnels. The published format has no credit, so the edge acknowledges local data as the socket
+//! takes it, and keeps the peer's data until the local stream has room. Beyond a limit, the socket is not read.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, ready};

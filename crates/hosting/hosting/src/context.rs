@@ -6,10 +6,13 @@ pub mod scope;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use axum::http::{HeaderMap, header};
+use host_proto::id::HostId;
 use hosting_core::services::Services;
 use hosting_model::hosting::Host;
-use model::Role;
+use model::{Role, TokenHash};
 use server_base::blobs::files::FileBlobs;
+use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 
@@ -52,4 +55,17 @@ pub fn hide_task_output(caller: &Caller, error: &mut Option<String>) {
 pub async fn find_host(context: &Context, name: &str) -> Result<Host, ApiError> {
     let host = context.store.host(name).await?;
     host.ok_or_else(|| ApiError::not_found(format!("there is no host {name}")))
+}
+
+/// Returns the host whose token a request carries.
+pub(crate) async fn authenticate_host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
+    let token = TokenHash::of(bearer(headers).ok_or_else(ApiError::invalid_host_token)?);
+    let link = context.store.host_of_token(token, clock::now()).await?;
+    Ok(link.ok_or_else(ApiError::invalid_host_token)?.host.id)
+}
+
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = value.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }

@@ -1,4 +1,4 @@
-//! Logs and events. The format selects logs by service and has no defined filter syntax, so lines are also filtered here.
+//! Logs and events. The format selects logs by service and defines no filter syntax, so lines are also filtered here.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,6 +15,11 @@ use crate::format::{self, Record, micros, set, timestamp, unit_ns};
 
 /// Maximum number of queries that wait for their result.
 const MAX_QUERIES: usize = 64;
+/// The year 2100, for a query without an end. A host could take 0 literally.
+const NEVER_US: u64 = 4_102_444_800_000_000;
+
+/// A start and an end in Unix microseconds.
+type Period = [Option<u64>; 2];
 
 #[derive(Debug, Default)]
 pub(super) struct Requests {
@@ -50,11 +55,11 @@ fn batch(lines: &mut Vec<LogLine>) -> Vec<LogLine> {
 
 impl ServerEdge {
     /// Times are in the host's own unit.
-    fn query(&self, replicas: &[ReplicaId], times_us: [Option<u64>; 2], limit: u32) -> format::LogsQuery {
+    fn query(&self, replicas: &[ReplicaId], [since_us, until_us]: Period, limit: u32) -> format::LogsQuery {
         let services = replicas.iter().filter_map(|it| self.spec(it)).map(|it| it.service_id.to_string());
         let service_ids = BTreeSet::from_iter(services).into_iter().collect();
         let convert = |time_us: u64| timestamp(time_us.saturating_mul(1000) / unit_ns(self.known.clock));
-        let [since, until] = times_us.map(|it| it.map_or(0, convert));
+        let (since, until) = (since_us.map_or(0, convert), convert(until_us.unwrap_or(NEVER_US)));
         let (limit, streams) =
             (limit.min(MAX_LOG_QUERY_LINES), ["stdout", "stderr"].map(str::to_owned).into());
         format::LogsQuery { service_ids, since, until, limit, streams, ..format::LogsQuery::default() }

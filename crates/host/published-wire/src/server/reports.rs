@@ -47,6 +47,9 @@ impl ServerEdge {
         it.started_at = set(micros(status.started_at) / 1000).map(self.settings.codecs.format_time);
         it.warning =
             status.loopback_only.first().map(|port| format!("it listens on port {port} only at 127.0.0.1"));
+        if matches!(it.state, ReplicaState::Exited | ReplicaState::Restarting) {
+            it.last_log_lines = status.diagnosis.lines().map(str::to_owned).collect();
+        }
         // An agent need not create the container of a stopped replica, but the server waits for one.
         if it.state.is_active() || matches!(status.state.as_str(), "stopped" | "exited") {
             it.container_id.get_or_insert_with(|| "none".to_owned());

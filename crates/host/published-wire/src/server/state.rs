@@ -53,8 +53,9 @@ impl ServerEdge {
         let attachment = spec.networks.first().ok_or("networks")?;
         let network = state.networks.iter().find(|it| it.id == attachment.network_id).ok_or("networks")?;
         (it.environment_id, it.project_id) = (network.id.to_string(), network.project_id.to_string());
-        (it.network, it.ip, it.aliases) =
-            (network.name.clone(), attachment.ip.to_string(), attachment.aliases.clone());
+        it.network = network.name.clone();
+        it.ip = attachment.ip.to_string();
+        it.aliases = attachment.aliases.clone();
         it.labels.insert("muster.project".to_owned(), spec.project.clone());
         (it.image, it.processes) = (self.image(&it.image), 1);
         // A replica that runs must not be replaced when another host resolves its tag.
@@ -82,12 +83,8 @@ impl ServerEdge {
                     ("tmpfs".to_owned(), String::new())
                 }
             };
-            it.mounts.push(format::Mount {
-                kind,
-                source,
-                target: mount.target.clone(),
-                read_only: mount.read_only,
-            });
+            let (target, read_only) = (mount.target.clone(), mount.read_only);
+            it.mounts.push(format::Mount { kind, source, target, read_only });
         }
         Ok(it)
     }
@@ -144,11 +141,8 @@ impl ServerEdge {
         let user = self.state.replicas.iter().find(|spec| spec.mounts.iter().any(|it| it.source == source));
         let (name, service_id) =
             (it.name.clone(), user.map(|it| it.service_id.to_string()).unwrap_or_default());
-        (if trash { is_own } else { limits::volume(it).is_ok() }).then_some(format::Volume {
-            name,
-            service_id,
-            trash,
-        })
+        let is_listed = if trash { is_own } else { limits::volume(it).is_ok() };
+        is_listed.then_some(format::Volume { name, service_id, trash })
     }
 
     fn ingress(&self, ours: &Ingress, sent: &mut Sent) -> Option<format::Ingress> {
@@ -190,43 +184,32 @@ impl ServerEdge {
     fn publish(&self, sent: &mut Sent) -> format::DesiredState {
         let (state, mut it) = (&self.state, format::DesiredState::default());
         let result = limits::state(state).and(state.networks.iter().try_for_each(limits::network));
-        sent.admit(
-            Section::Networks,
-            "",
-            "the network",
-            result.and(state.peers.iter().try_for_each(limits::peer)),
-        );
-        (it.epoch, it.generation, it.host, it.dns) =
-            (state.epoch.clone(), state.generation, self.host(), self.dns());
+        let result = result.and(state.peers.iter().try_for_each(limits::peer));
+        sent.admit(Section::Networks, "", "the network", result);
+        it.epoch = state.epoch.clone();
+        it.generation = state.generation;
+        it.host = self.host();
+        it.dns = self.dns();
         it.networks = state.networks.iter().map(|it| self.network(it)).collect();
         it.volumes = state.volumes.iter().filter_map(|it| self.volume(it)).collect();
         it.ingress = state.ingress.as_ref().and_then(|it| self.ingress(it, sent));
         it.mesh.own = join::mesh_self(self.settings.mesh_ip, &it.host.pod_cidr);
-        (it.mesh.enabled, it.mesh.peers) =
-            (state.mesh.is_some(), state.peers.iter().map(format::Peer::of).collect());
+        it.mesh.enabled = state.mesh.is_some();
+        it.mesh.peers = state.peers.iter().map(format::Peer::of).collect();
         it.mesh.mtu = state.mesh.as_ref().map_or(host_proto::mesh::MAX_MTU, |it| it.mtu);
-        for spec in
-            state.replicas.iter().filter(|it| matches!(it.desired, DesiredRun::Running | DesiredRun::Stopped))
-        {
-            let name = format!("replica {}", spec.name);
-            it.replicas.extend(sent.admit(
-                Section::Replicas,
-                spec.replica_id.as_str(),
-                &name,
-                self.replica(spec),
-            ));
+        let is_listed = |it: &&ReplicaSpec| matches!(it.desired, DesiredRun::Running | DesiredRun::Stopped);
+        for spec in state.replicas.iter().filter(is_listed) {
+            let (id, name) = (spec.replica_id.as_str(), format!("replica {}", spec.name));
+            it.replicas.extend(sent.admit(Section::Replicas, id, &name, self.replica(spec)));
         }
         for route in &state.routes {
-            let upstreams =
-                route.upstreams.iter().map(|it| SocketAddr::new(it.ip, it.port).to_string()).collect();
-            let host_port = route.listen_port.unwrap_or(0);
-            let proxy = limits::port(route).map(|()| format::TcpProxy { host_port, upstreams });
-            it.tcp_proxies.extend(sent.admit(
-                Section::Routes,
-                route.id.as_str(),
-                &format!("port {host_port}"),
-                proxy,
-            ));
+            let upstreams = route.upstreams.iter().map(|it| SocketAddr::new(it.ip, it.port).to_string());
+            let proxy = format::TcpProxy {
+                host_port: route.listen_port.unwrap_or(0),
+                upstreams: upstreams.collect(),
+            };
+            let (id, name) = (route.id.as_str(), format!("port {}", proxy.host_port));
+            it.tcp_proxies.extend(sent.admit(Section::Routes, id, &name, limits::port(route).and(Ok(proxy))));
         }
         let existing = self.known.statuses.values().filter(|it| !it.container_id.is_empty());
         let removed = existing.filter(|status| it.replicas.iter().all(|it| it.id != status.replica_id));

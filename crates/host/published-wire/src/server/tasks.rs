@@ -95,10 +95,11 @@ impl ServerEdge {
     }
 
     pub(super) fn build(&self, build: &Build) -> Result<Data> {
-        limits::build(build)?;
+        limits::build(build).and(limits::recipe(&build.recipe))?;
         let (recipe, mut it) = (&build.recipe, format::Build::default());
-        (it.build_id, it.image, it.env) =
-            (build.id.to_string(), self.image(&build.image), recipe.args.clone());
+        it.build_id = build.id.to_string();
+        it.image = self.image(&build.image);
+        it.env = recipe.args.clone();
         // A service's first build precedes its ID, so the repository stands for it.
         it.service_id =
             ids::derived::<ServiceId>(build.image.rsplit_once(':').unwrap_or_default().0)?.to_string();
@@ -120,14 +121,18 @@ impl ServerEdge {
             _ => return Err("backups, restores and moves".to_owned()),
         };
         let (spec, mut it) = (self.spec(id).ok_or("a job without a container")?, format::Job::default());
-        (it.job_id, it.kind, it.timeout_sec) =
-            (job.id.to_string(), kind.to_owned(), job.timeout_ms.div_ceil(1000));
+        it.job_id = job.id.to_string();
+        it.kind = kind.to_owned();
+        it.timeout_sec = job.timeout_ms.div_ceil(1000);
         if let Some(command) = command {
             (it.replica_id, it.cmd) = (id.to_string(), ["/bin/sh", "-c", command].map(str::to_owned).into());
         } else {
             let own = limits::job(spec).and_then(|()| self.replica(spec))?;
-            (it.image, it.cmd, it.env, it.user, it.labels) =
-                (own.image, own.cmd, own.env, own.user, own.labels);
+            it.image = own.image;
+            it.cmd = own.cmd;
+            it.env = own.env;
+            it.user = own.user;
+            it.labels = own.labels;
             (it.network, it.ip, it.mem_limit_mb) = (own.network, own.ip, own.mem_limit_mb);
             (it.mounts, it.files) = (own.mounts, own.files);
         }

@@ -28,7 +28,7 @@ pub(crate) async fn download(
     PathParam(id): PathParam,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let host = crate::hosts::routes::authenticate(&context, &headers).await?;
+    let host = crate::context::authenticate_host(&context, &headers).await?;
     let build = running_build(&context, &id, &host).await?;
     let recipe = build.ok_or_else(|| ApiError::not_found("this host has no such running build"))?.recipe;
     let Source::Archive(blobs) = recipe.context else {

@@ -73,6 +73,7 @@ pub(crate) async fn serve(context: &Context, peer: HostPeer, socket: Socket) {
         receivers: None,
         epoch_due: false,
         stored: None,
+        generation_floor: 0,
         subscribers: Vec::new(),
         retry_at: None,
         needs_resync: false,
@@ -125,6 +126,8 @@ struct Connection {
     epoch_due: bool,
     /// The latest version that the database is known to have had. An older one means that it has lost history.
     stored: Option<StateVersion>,
+    /// The generation that every state must exceed, whatever its epoch. Only the published wire format has one.
+    generation_floor: u64,
     /// When to recompute the desired state after a failure.
     retry_at: Option<Instant>,
     /// A state report could not be stored. Hosts report only changes, so it will not arrive again by itself.
@@ -321,6 +324,7 @@ impl Connection {
             self.stored = None;
         }
         self.update_acme_primary().await?;
+        let plan = Plan { above: plan.above.max(self.generation_floor), ..plan };
         let session = &self.session;
         let would_send = |state: &host_proto::DesiredState| session.would_send(state);
         match self.services.next_state(&self.id, self.number, plan, &mut self.stored, would_send).await? {

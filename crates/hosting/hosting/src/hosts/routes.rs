@@ -7,7 +7,6 @@ mod supervisor;
 
 use axum::Router;
 use axum::routing::{get, post};
-pub(crate) use endpoint::authenticate;
 use published_wire::server::UPLOADS_PATH;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;

@@ -79,7 +79,7 @@ pub(crate) async fn download(
     match (offered_binary(&context, signed.unwrap_or(&sha256)).await?, signed) {
         (Some(binary), Some(_)) => return Ok(binary.signature.into_response()),
         (Some(_), None) => {}
-        (None, _) => drop(crate::hosts::routes::authenticate(&context, &headers).await?),
+        (None, _) => drop(crate::context::authenticate_host(&context, &headers).await?),
     }
     let size = context.store.agent_binary_size(sha256.clone()).await?;
     size.ok_or_else(|| ApiError::not_found("no agent binary has this hash"))?;

@@ -48,6 +48,12 @@ async fn connect_7_a_published_agent_is_refused_by_close_reasons_and_by_the_name
     first.send("replica_status", json!({ "replicaId": "rep_1", "state": "sleeping" }));
     let log = async || api.call("GET", "/hosts/h1/log", None).await.1.to_string();
     until_async("the refusal", async || log().await.contains("replica_status: state is not valid")).await;
+    let mut ahead = hello("h1", "1");
+    (ahead["d"]["epoch"], ahead["d"]["applied"]) = (first.state(|_| true).await["epoch"].take(), 100.into());
+    let first = Agent::connect(&server, &first.token, &ahead).await;
+    let state = first.state(|_| true).await;
+    assert_eq!((&state["generation"], &state["adopt"]), (&json!(101), &json!(true)), "{state}");
+    assert_eq!(first.wait("hello_ack").await["d"]["epoch"], state["epoch"]);
     let (_, host) = api.call("GET", "/hosts/h1", None).await;
     assert!(host["state"] == "online" && host["missing_features"].to_string().contains("backups"), "{host}");
     assert!(api.call("DELETE", "/hosts/h1", None).await.0.is_success());
@@ -88,11 +94,11 @@ async fn a_setting_that_the_format_lacks_is_refused_by_its_key_or_placed_on_anot
             "{text}"
         );
     }
-    deploy_ok(&api, &web("mem_limit: 64m")).await;
+    deploy_ok(&api, &web("mem_limit: 64m, restart: always")).await;
     assert_eq!(agent.state(|it| replicas(it) == 1).await["replicas"][0]["memLimitMb"], 64);
 
     let _native = api.live_host("h2").await;
-    let kept = refusal(&web("mem_limit: 64m, ports: ['53:53/udp']")).await;
+    let kept = refusal(&web("mem_limit: 64m, restart: always, ports: ['53:53/udp']")).await;
     assert!(kept.contains("ports (UDP)"), "a new port would not move the replica: {kept}");
     deploy_ok(&api, &web("read_only: true")).await;
     agent.state(|it| replicas(it) == 0).await;
@@ -110,7 +116,11 @@ async fn req_12_a_job_is_sent_once_and_its_log_and_result_arrive_over_a_new_conn
     let (_, deployment) =
         api.deploy(&web("x-muster: {jobs: {migrate: {command: migrate, pre_deploy: true}}}")).await;
     let job = agent.wait("job").await["d"].clone();
-    assert_eq!((&job["kind"], &job["image"]), (&json!("pre_deploy"), &json!("web:1")), "{job}");
+    assert_eq!(
+        (&job["kind"], &job["image"]),
+        (&json!("pre_deploy"), &json!("docker.io/library/web:1")),
+        "{job}"
+    );
     let path = format!("/tasks/{}/log", job["jobId"].as_str().unwrap());
     let log = async || api.call("GET", &path, None).await.1["text"].clone();
     agent.send("job_log", json!({ "jobId": job["jobId"], "lines": ["one"] }));

@@ -24,6 +24,8 @@ use super::Connection;
 const REMOVED_REASON: &str = "this host was removed or replaced by another machine";
 /// Timeout for an existing connection to answer a liveness probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(6);
+/// Leaves room for generations that readers with floating-point numbers can tell apart.
+const MAX_GENERATION_FLOOR: u64 = 1 << 52;
 
 impl Connection {
     /// Admits or refuses the host.
@@ -147,7 +149,11 @@ impl Connection {
         let host = self.load_host(hello).await?;
         let stored = StateVersion::new(services.epoch_of(&host), host.generation);
         self.stored = Some(stored.clone());
-        self.socket.edge.iter_mut().for_each(|it| it.settings.epoch.clone_from(&stored.epoch));
+        if let Some(edge) = &mut self.socket.edge {
+            edge.settings.epoch.clone_from(&stored.epoch);
+            self.generation_floor =
+                hello.generation.max(self.peer.link.host.generation).min(MAX_GENERATION_FLOOR);
+        }
         let welcome = SessionParams {
             session_id: SessionId::generate(unsigned_millis(at), random()?),
             session_secret: secret,
@@ -188,7 +194,8 @@ impl Connection {
         if status != SyncStatus::Known && last_seen > self.history.lost_at() {
             self.report_rollback().await?;
         }
-        if status != SyncStatus::OtherEpoch {
+        // The `hello_ack` of the published wire format names the epoch, so a new one must begin before it.
+        if status == SyncStatus::Known || (status == SyncStatus::Ahead && self.socket.edge.is_none()) {
             return Ok(host);
         }
         services.handle_lost_history(&id).await?;

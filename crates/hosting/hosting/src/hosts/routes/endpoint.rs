@@ -27,7 +27,7 @@ use store::{Actor, ActorKind, AuditEntry};
 use tokio::time::Instant;
 use tokio_util::io::ReaderStream;
 
-use crate::context::Context;
+use crate::context::{Context, authenticate_host, bearer};
 use crate::hosts::link::{self, HostPeer};
 
 /// Maximum length of a host name.
@@ -198,12 +198,6 @@ fn close_as_unknown(request: &mut Request<Body>) -> Option<Response> {
     Some(response)
 }
 
-/// Returns the host whose token a request carries.
-pub(crate) async fn authenticate(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
-    let token = TokenHash::of(bearer(headers).ok_or_else(unauthorized)?);
-    Ok(context.store.host_of_token(token, clock::now()).await?.ok_or_else(unauthorized)?.host.id)
-}
-
 /// Serves the install script.
 pub(super) async fn script(State(context): State<Context>) -> Result<Response, ApiError> {
     let text = tokio::task::spawn_blocking(move || {
@@ -238,12 +232,6 @@ pub(super) async fn binary(
 
 fn unauthorized() -> ApiError {
     ApiError::invalid_host_token()
-}
-
-pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, token) = value.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
 /// Converts `https://muster.example` to `wss://muster.example/api/agent/v1/connect`.
@@ -336,7 +324,7 @@ pub(super) async fn blob(
     PathParam(sha256): PathParam,
     headers: HeaderMap,
 ) -> Result<Vec<u8>, ApiError> {
-    let host = authenticate(&context, &headers).await?;
+    let host = authenticate_host(&context, &headers).await?;
     let sealed = context.store.content_for_host(sha256.clone(), host).await?;
     let sealed = sealed.ok_or_else(|| ApiError::not_found("no replica on this host needs that blob"))?;
     let content = context
