@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 
 use host_proto::desired::DesiredRun;
 use host_proto::id::{HostId, ReplicaId, TaskId};
-use host_proto::message::{ErrorCode, Hello, Pong, ProtocolVersion, TokenRotate};
+use host_proto::message::{ErrorCode, ErrorMessage, Hello, Ping, Pong, ProtocolVersion, TokenRotate};
 use host_proto::report::ReplicaReport;
 use host_proto::report::ReplicaState::{Creating, Exited, Held, Removed};
 use host_proto::stream::{Mux, Side, TcpOpen, TerminalSize};
@@ -78,9 +78,8 @@ impl AgentEdge {
             "revoked" => ErrorCode::HostRemoved,
             _ => return,
         };
-        let error =
-            parse(json!({ "code": code, "message": reason, "fatal": true, "retry_after_ms": 60_000 }));
-        error.into_iter().for_each(|it| self.channel.notify(ToAgent::Error(it)));
+        let (message, retry_after_ms) = (reason.to_owned(), Some(60_000));
+        self.channel.notify(ToAgent::Error(ErrorMessage { code, message, fatal: true, retry_after_ms }));
     }
 
     fn hello(&mut self, hello: Hello) {
@@ -117,9 +116,8 @@ impl AgentEdge {
         if is_idle && spec.is_none_or(|it| it.desired == DesiredRun::Stopped) {
             status.state = "stopped".to_owned();
         }
-        let cause =
-            report.last_error.iter().chain(&report.held_reason).chain(report.last_log_lines.last()).next();
-        status.diagnosis = cause.cloned().unwrap_or_default();
+        let mut all = report.last_error.iter().chain(&report.held_reason).chain(report.last_log_lines.last());
+        status.diagnosis = all.next().cloned().unwrap_or_default();
         status.image = spec.map(|it| it.image.reference.clone()).unwrap_or_default();
         let started_at = report.started_at.as_deref().and_then(self.settings.codecs.parse_time);
         status.started_at = started_at.map_or(0, timestamp);
@@ -230,16 +228,10 @@ impl Edge for AgentEdge {
     }
 
     fn translate(&mut self, Frame { re, body, .. }: Frame<ToServer>) {
-        let now = self.channel.now;
         match body {
             ToServer::Hello(hello) => return self.hello(*hello),
-            ToServer::Ping(it) => {
-                self.channel.answer(ToAgent::Pong(Pong {
-                    seq: it.seq,
-                    t_us: it.t_us,
-                    reconcile_lag_ms: None,
-                }));
-                self.channel.streams.reset_stalled(now);
+            ToServer::Ping(Ping { seq, t_us }) => {
+                self.channel.answer(ToAgent::Pong(Pong { seq, t_us, reconcile_lag_ms: None }));
             }
             ToServer::TokenRotated(it) => {
                 self.channel.ack(&re.unwrap_or_default(), it.error.map_or(Ok(()), Err))
@@ -255,7 +247,7 @@ impl Edge for AgentEdge {
             ToServer::HostLogsTail(tail) => return self.host_logs(&tail.lines),
             ToServer::Metrics(mut sample) => {
                 sample.replicas.retain(|it| !tasks::is_job(it.replica_id.as_str()));
-                self.channel.publish(&self.metrics.0.write(*sample, self.metrics.1, now));
+                self.channel.publish(&self.metrics.0.write(*sample, self.metrics.1, self.channel.now));
             }
             ToServer::UpgradeStatus(it) => {
                 it.error.into_iter().for_each(|it| self.event("upgrade.failed", String::new(), it));

@@ -53,6 +53,8 @@ pub(super) struct Pump {
     edge: Option<SharedEdge>,
     /// Whether the session waits until the translation of its last message is written.
     is_sending: bool,
+    /// Ticks while a stream of that format blocks the socket.
+    stall_check: tokio::time::Interval,
     /// When a stream frame was last reported as activity.
     activity_reported_at: Instant,
     /// Drives the underlying I/O, and closes the connection when dropped.
@@ -69,12 +71,15 @@ impl Pump {
         if let Some(edge) = &edge {
             edge.lock().connected(streams.clone());
         }
+        let mut stall_check = tokio::time::interval(Duration::from_secs(1));
+        stall_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         Self {
             socket,
             outbox: Outbox::default(),
             streams,
             edge,
             is_sending: false,
+            stall_check,
             activity_reported_at: Instant::now(),
             _connection: connection,
         }
@@ -160,6 +165,10 @@ impl Pump {
             return Poll::Ready(PollOutcome::Event(Input::Sent));
         }
         if edge.channel().is_blocked() {
+            if self.stall_check.poll_tick(cx).is_ready() {
+                edge.channel().streams.reset_stalled(now());
+                cx.waker().wake_by_ref();
+            }
             return Poll::Pending;
         }
         let frame = match ready!(self.socket.poll_next_frame(cx)) {

@@ -1,6 +1,6 @@
 //! Published routes as ours. The format leaves it to the primary ingress host when to order a certificate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use host_proto::desired::{AcmeOrder, Certificate, Domain, HttpRoute, Ingress, Upstream};
@@ -15,8 +15,8 @@ use crate::format::{self, CertStatus, DomainStatus, set, timestamp};
 use crate::{Result, ids};
 
 const DEFAULT_CA: &str = "https://acme-v02.api.letsencrypt.org/directory";
-/// The pause after a failed order, which keeps within a CA's limits.
-const RETRY_MS: u64 = 15 * 60_000;
+/// The pause after a first order, whose challenge may have reached another host too early, and after later ones.
+const RETRY_MS: [u64; 2] = [60_000, 20 * 60_000];
 
 fn certificate(it: &format::Certificate) -> Result<Certificate> {
     let (id, names) =
@@ -96,6 +96,8 @@ pub(super) struct Certificates {
     /// When to order again, and the result of the last order.
     orders: BTreeMap<String, (u64, Result<format::Certificate>)>,
     status: CertStatus,
+    /// The names of the last applied state. The proxy could not answer the challenge for another.
+    pub(super) served: BTreeSet<String>,
 }
 
 impl Certificates {
@@ -126,6 +128,7 @@ impl Certificates {
             let (order_at, result) = self.orders.get(name).map_or((0, None), |it| (it.0, Some(&it.1)));
             let (text, error) = match result {
                 _ if is_valid => ("active", ""),
+                None if !self.served.contains(name) => ("issuing", ""),
                 _ if order_at <= channel.now => {
                     let order = |cert_id| AcmeOrder { cert_id, name: name.clone(), replaces: None };
                     acme.orders.extend(ids::derived(&format!("{name} {order_at}")).map(order));
@@ -153,6 +156,7 @@ impl AgentEdge {
         });
         result.iter().for_each(|it| self.channel.publish(it));
         let now = self.channel.now;
-        self.certs.orders.insert(name, (renew_at.filter(|it| *it > now).unwrap_or(now + RETRY_MS), result));
+        let retry_at = now + RETRY_MS[usize::from(self.certs.orders.contains_key(&name))];
+        self.certs.orders.insert(name, (renew_at.filter(|it| *it > now).unwrap_or(retry_at), result));
     }
 }

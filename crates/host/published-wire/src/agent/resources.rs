@@ -68,9 +68,8 @@ impl Fresh {
                 Ok(json!({ "ip": ids::field::<IpAddr>("dns.ips", ip)?, "network_id": network.id }))
             };
             let values = ips.iter().map(value).collect::<Result<Vec<_>>>()?;
-            for name in
-                [name.clone()].into_iter().chain((!name.contains('.')).then(|| format!("{name}.internal")))
-            {
+            let qualified = (!name.contains('.')).then(|| format!("{name}.internal"));
+            for name in qualified.iter().chain([name]) {
                 self.state.dns.records.push(parse(json!({
                     "project_id": network.project_id, "name": name, "type": "A", "values": values, "forward_only": true,
                 }))?);
@@ -82,18 +81,16 @@ impl Fresh {
 
     /// A replica that this agent cannot run gets a status that says why. A container that it has is left as it is.
     fn add_replica(&mut self, it: &format::Replica) -> Result {
-        let ignored = [
-            (!it.probe.is_empty(), "does not run database probes"),
-            (
-                !it.health.exec.is_empty() && !it.health.path.is_empty(),
-                "checks health.exec, but not health.path too",
-            ),
-        ];
-        let ignored = ignored.into_iter().filter(|(is_used, _)| *is_used);
-        self.errors.extend(ignored.map(|(_, text)| format!("replica {}: this agent {text}", it.id)));
+        let mut report = |text: &str| self.errors.push(format!("replica {}: {text}", it.id));
+        if !it.probe.is_empty() {
+            report("this agent does not run database probes");
+        }
+        if !it.health.exec.is_empty() && !it.health.path.is_empty() {
+            report("this agent checks health.exec, but not health.path too");
+        }
         let spec = replica(it, &mut self.state).or_else(|diagnosis| -> Result<_> {
             let spec: ReplicaSpec = format::Replica { id: it.id.clone(), ..Default::default() }.read()?;
-            self.errors.push(format!("replica {}: {diagnosis}", it.id));
+            report(&diagnosis);
             let [replica_id, deployment_id, state] =
                 [&*it.id, &it.deployment_id, "crashed"].map(str::to_owned);
             self.refused.push(Status { replica_id, deployment_id, state, diagnosis, ..Status::default() });
@@ -109,10 +106,8 @@ impl Fresh {
             let peer: Peer = it.read()?;
             let address = it.allowed_ips.iter().find_map(|it| it.strip_suffix("/32")?.parse().ok());
             if address.is_none() || (peer.endpoints.is_empty() && !it.endpoint.is_empty()) {
-                self.errors.push(format!(
-                    "peer {}: endpoint must be IP:port, and allowedIps needs a /32",
-                    it.host_id
-                ));
+                let reason = "endpoint must be IP:port, and allowedIps needs a /32";
+                self.errors.push(format!("peer {}: {reason}", it.host_id));
             }
             mesh.addresses.extend(address.map(|it| (peer.host_id.clone(), it)));
             self.state.peers.push(peer);
@@ -169,12 +164,8 @@ pub(super) fn replica(it: &format::Replica, state: &mut DesiredState) -> Result<
         spec.engine.host_config.insert("NetworkMode".to_owned(), "none".into());
     }
     let mut mount = |source, target: &String, read_only| {
-        spec.mounts.push(Mount {
-            source,
-            target: target.clone(),
-            read_only,
-            options: MountOptions::default(),
-        });
+        let (target, options) = (target.clone(), MountOptions::default());
+        spec.mounts.push(Mount { source, target, read_only, options });
     };
     for it in &it.mounts {
         let source = match &*it.kind {
@@ -192,9 +183,9 @@ pub(super) fn replica(it: &format::Replica, state: &mut DesiredState) -> Result<
     }
     spec.name = format!("5050-{}", it.id);
     spec.project = it.labels.get("muster.project").unwrap_or(&it.project_id).clone();
-    // Stopping a container, or a new epoch in its labels, must not replace it.
-    let fixed = ReplicaSpec { desired: DesiredRun::Running, labels: [].into(), ..spec.clone() };
-    spec.spec_hash = ids::digest(json!(fixed).to_string().as_bytes());
+    // Only what the server sent is hashed, so that an upgrade of the agent replaces no container.
+    let fixed = format::Replica { desired: String::new(), labels: [].into(), aliases: vec![], ..it.clone() };
+    spec.spec_hash = ids::digest(serde_json::to_string(&fixed).unwrap_or_default().as_bytes());
     let names = ["replica", "deployment", "service", "environment", "epoch"].map(|it| format!("5050.{it}"));
     let values = [&it.id, &it.deployment_id, &it.service_id, &it.environment_id, &state.epoch];
     spec.labels.extend(names.into_iter().zip(values.map(String::clone)));

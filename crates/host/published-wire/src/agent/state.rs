@@ -6,7 +6,8 @@ use host_proto::desired::RestartPolicy::{No, OnFailure, UnlessCompleted, UnlessS
 use host_proto::desired::{DesiredRun, MountSource, ReplicaSpec, Volume, VolumeOrigin, VolumeState};
 use host_proto::message::StateApplied;
 use host_proto::report::ItemState::{Failed, Refused};
-use host_proto::report::{ReplicaReport, ReplicaState};
+use host_proto::report::ReplicaReport;
+use host_proto::report::ReplicaState::{Creating, Exited};
 use host_proto::{DesiredState, ToAgent};
 
 use super::tasks::is_job;
@@ -57,19 +58,17 @@ impl States {
 impl AgentEdge {
     pub(super) fn receive_state(&mut self, message: &mut Envelope) {
         let (epoch, generation) = (self.local.epoch.clone(), self.local.base_generation.unwrap_or(0));
-        let accepted = message.read().and_then(|it: format::DesiredState| match it.generation < generation {
-            true if it.epoch == epoch => {
-                Err(format!("generation {} is lower than the applied one", it.generation))
-            }
-            _ => self.accept(&it),
-        });
-        if let Err(error) = accepted {
+        if let Err(error) = message.read().and_then(|it| self.accept(&it)) {
             let errors = vec![format!("the state was refused: {error}")];
             self.channel.publish(&format::StateApplied { generation, epoch, errors, unknown: Vec::new() });
         }
     }
 
     fn accept(&mut self, published: &format::DesiredState) -> Result {
+        let is_same_epoch = self.local.generation > 0 && self.local.epoch == published.epoch;
+        if is_same_epoch && Some(published.generation) < self.local.base_generation {
+            return Err(format!("generation {} is lower than the applied one", published.generation));
+        }
         let (mut fresh, now) = (resources::translate(published)?, self.channel.now);
         fresh.refused.drain(..).for_each(|it| self.channel.publish(&Status { at: timestamp(now), ..it }));
         self.certs.receive(&mut fresh.state, &self.settings);
@@ -84,7 +83,7 @@ impl AgentEdge {
             self.start_maintenance(None, format::Maintenance { on, order });
         }
         // The session adopts the first state of an epoch, whatever it says, so it gets that one twice.
-        if !published.adopt && (self.local.generation == 0 || self.local.epoch != published.epoch) {
+        if !published.adopt && !is_same_epoch {
             self.apply();
         }
         self.states.digest.clear();
@@ -169,6 +168,8 @@ impl AgentEdge {
     pub(super) fn state_applied(&mut self, applied: &StateApplied) {
         let (local, is_current) = (&self.local, applied.generation >= self.states.since);
         let Some(fresh) = self.states.fresh.as_ref().filter(|_| is_current) else { return };
+        let routes = local.ingress.iter().flat_map(|it| &it.routes);
+        self.certs.served = routes.map(|it| it.domain.name.clone()).collect();
         let failed =
             applied.items.iter().filter(|it| matches!(it.state, Failed | Refused) && !is_job(&it.id));
         let failed = failed.map(|it| {
@@ -178,10 +179,9 @@ impl AgentEdge {
         let blocked =
             applied.sections.iter().filter_map(|(name, it)| Some(format!("{name}: {}", it.error.as_ref()?)));
         let errors = fresh.errors.iter().cloned().chain(failed).chain(blocked).collect();
-        let is_unknown = |it: &&ReplicaReport| {
-            local.adopt && local.replicas.iter().all(|spec| spec.replica_id != it.replica_id)
-        };
-        let unknown = self.reports.values().filter(is_unknown).filter_map(|it| self.status(it)).collect();
+        let is_listed = |id| local.replicas.iter().any(|it| it.replica_id == id);
+        let unknown = self.reports.values().filter(|it| local.adopt && !is_listed(it.replica_id.clone()));
+        let unknown = unknown.filter_map(|it| self.status(it)).collect();
         let (generation, epoch) = (local.base_generation.unwrap_or(0), local.epoch.clone());
         let result = format::StateApplied { generation, epoch, errors, unknown };
         if self.states.applied.replace(result.clone()).as_ref() != Some(&result) {
@@ -191,11 +191,7 @@ impl AgentEdge {
 }
 
 fn will_start(spec: &ReplicaSpec, report: &ReplicaReport) -> bool {
-    let is_idle = match (report.state, spec.restart.policy) {
-        (ReplicaState::Exited, UnlessCompleted) => report.exit_code != Some(0),
-        (state, policy) => {
-            state == ReplicaState::Creating || (state, policy) == (ReplicaState::Exited, UnlessStopped)
-        }
-    };
-    is_idle && spec.desired == DesiredRun::Running
+    let policy = spec.restart.policy;
+    let restarts = policy == UnlessStopped || (policy == UnlessCompleted && report.exit_code != Some(0));
+    spec.desired == DesiredRun::Running && (report.state == Creating || (report.state == Exited && restarts))
 }

@@ -9,9 +9,10 @@ use host_proto::task::{Job, JobKind, Outcome, Source, Status, TaskLog, TaskRef};
 use host_proto::{Secret, ToAgent};
 use serde_json::json;
 
-use super::{AgentEdge, resources};
+use super::AgentEdge;
+use super::resources::{add_volume, replica, replica_at};
 use crate::channel::{Channel, Envelope, encode, parse};
-use crate::format::{self, set};
+use crate::format::{self, BuildResult, set};
 use crate::{Data, Result, ids};
 
 const JOB_PREFIX: &str = "rep_job-";
@@ -19,6 +20,7 @@ const JOB_PREFIX: &str = "rep_job-";
 const LABELS: [&str; 3] = ["5050.job", "5050.request", "5050.timeout"];
 /// Maximum size of a result's `output`, and of a line that waits for its end.
 const MAX_OUTPUT: usize = 64 << 10;
+const ONLY_DOCKERFILES: &str = "this agent lacks Railpack, Nixpacks, buildCommand or envFile";
 
 #[derive(Debug, Default)]
 pub(super) struct Task {
@@ -67,10 +69,10 @@ pub(super) fn resume(spec: &ReplicaSpec) -> Option<(TaskId, Task)> {
 }
 
 impl Task {
-    /// Sends the unfinished line's first `end` bytes.
+    /// Sends the first `end` bytes of the text that waits.
     fn flush(&mut self, channel: &mut Channel, id: &TaskId, end: usize) {
-        let (id, lines) =
-            (ids::published(id), self.line.drain(..end).as_str().lines().map(str::to_owned).collect());
+        let lines = self.line.drain(..end).as_str().lines().map(str::to_owned).collect();
+        let id = ids::published(id);
         match self.image {
             _ if end == 0 => {}
             Some(_) => channel.reply(&self.reference, &format::BuildLog { build_id: id, lines }),
@@ -132,33 +134,23 @@ impl AgentEdge {
         task.output.drain(..task.output.ceil_char_boundary(task.output.len().saturating_sub(MAX_OUTPUT)));
         task.line += new;
         let end = task.line.rfind('\n').map_or(0, |it| it + 1);
-        task.flush(
-            &mut self.channel,
-            &log.id,
-            if task.line.len() - end > MAX_OUTPUT { task.line.len() } else { end },
-        );
+        let end = if task.line.len() - end > MAX_OUTPUT { task.line.len() } else { end };
+        task.flush(&mut self.channel, &log.id, end);
     }
 
     pub(super) fn finish_task(&mut self, id: &TaskId, outcome: Outcome) {
         let Some(task) = self.tasks.get_mut(id).filter(|it| it.result.is_none()) else { return };
         task.flush(&mut self.channel, id, task.line.len());
-        let (id, ok, error) =
-            (ids::published(id), outcome.status == Status::Succeeded, outcome.error.unwrap_or_default());
+        let (id, error) = (ids::published(id), outcome.error.unwrap_or_default());
         let duration_ms = task.since.map_or(0, |it| self.channel.now.saturating_sub(it));
         let result = if let Some(image) = task.image.clone() {
-            let (digest, provider) = (outcome.digest.unwrap_or_default(), "dockerfile".to_owned());
-            let (build_id, is_node, diagnosis) = (id, false, error);
-            let it = format::BuildResult {
-                build_id,
-                ok,
-                is_node,
-                duration_ms,
-                image,
-                digest,
-                provider,
-                diagnosis,
-            };
-            encode("", &task.reference, &it)
+            let (ok, digest) = (outcome.status == Status::Succeeded, outcome.digest.unwrap_or_default());
+            let it = BuildResult { build_id: id, ok, duration_ms, image, digest, ..Default::default() };
+            encode(
+                "",
+                &task.reference,
+                &BuildResult { provider: "dockerfile".into(), diagnosis: error, ..it },
+            )
         } else {
             let (exit_code, error) = outcome.exit_code.map_or((-1, error), |code| (code, String::new()));
             let (timed_out, output) = (outcome.status == Status::TimedOut, std::mem::take(&mut task.output));
@@ -214,12 +206,10 @@ impl AgentEdge {
         it.ip = set(it.ip).or_else(|| self.free_address(&job.network)).unwrap_or_default();
         let values = [job.job_id, request.to_owned(), job.timeout_sec.to_string()];
         it.labels.extend(LABELS.map(str::to_owned).into_iter().zip(values));
-        if let Some(fresh) = &mut self.states.fresh {
-            job.volumes
-                .iter()
-                .try_for_each(|name| resources::add_volume(&mut fresh.state, name).map(drop))?;
+        for name in &job.volumes {
+            add_volume(self.states.fresh.as_mut().map_or(&mut self.local, |it| &mut it.state), name)?;
         }
-        let mut spec = resources::replica(&it, &mut self.local)?;
+        let mut spec = replica(&it, &mut self.local)?;
         spec.desired = DesiredRun::Job;
         spec.stop = Stop::default();
         spec.restart.policy = RestartPolicy::No;
@@ -231,12 +221,11 @@ impl AgentEdge {
 
     /// The highest unused address of a network, since servers assign them from the lowest.
     fn free_address(&self, network: &str) -> Option<String> {
-        let (base, prefix) =
-            self.local.networks.iter().find(|it| it.name == network)?.subnet.split_once('/')?;
-        let (base, size) =
-            (base.parse::<Ipv4Addr>().ok()?.to_bits(), u32::MAX.checked_shr(prefix.parse().ok()?)?);
-        let mut all = (2..size).rev().map(|host| Ipv4Addr::from_bits(base | host));
-        all.find(|ip| resources::replica_at(&self.local, (*ip).into()).is_none()).map(|it| it.to_string())
+        let network = self.local.networks.iter().find(|it| it.name == network)?;
+        let mask = u32::MAX.checked_shr(network.subnet.split_once('/')?.1.parse().ok()?)?;
+        let base = network.gateway.to_bits() & !mask;
+        let mut all = (2..mask).rev().map(|host| Ipv4Addr::from_bits(base | host));
+        all.find(|ip| replica_at(&self.local, (*ip).into()).is_none()).map(|it| it.to_string())
     }
 }
 
@@ -254,18 +243,12 @@ fn context(it: &format::Build) -> Result<(Source, String)> {
     let relative =
         |path: &str| path.split('/').filter(|it| !matches!(*it, "" | ".")).collect::<Vec<_>>().join("/");
     let (directory, dockerfile) = (relative(&it.root_dir), set(relative(&it.dockerfile_path)));
+    let is_dockerfile = matches!(&*it.builder, "dockerfile" | "auto") && it.build_command.is_empty();
     let source = match (&it.git, set(it.tarball_url.clone()), set(&*it.source_image)) {
         (None, None, Some(image)) if !image.contains(char::is_whitespace) => {
             return Ok((Source::default(), format!("FROM {image}\n")));
         }
-        _ if !matches!(&*it.builder, "dockerfile" | "auto")
-            || !it.build_command.is_empty()
-            || it.env_file =>
-        {
-            return Err(
-                "this agent builds only Dockerfiles: no Railpack, Nixpacks, buildCommand or envFile".into()
-            );
-        }
+        _ if !is_dockerfile || it.env_file => return Err(ONLY_DOCKERFILES.to_owned()),
         (Some(git), ..) => {
             let login = set(git.token.expose()).map(|it| format!("x-access-token:{it}@")).unwrap_or_default();
             let url = git.url.trim_end_matches(".git").replacen("://", &format!("://{login}"), 1);

@@ -167,9 +167,11 @@ fn req_10_the_primary_orders_a_certificate_once_and_pauses_after_a_failure() {
     let status = |sent: &[Value]| sent.last().unwrap()["d"]["domains"]["a.test"]["status"].clone();
     let orders = |host: &Host| host.state.ingress.clone().unwrap().acme.unwrap().orders;
     assert_eq!(status(&host.receive("desired_state", json!({ "ingress": ingress }))), "issuing");
+    assert!(orders(&host).is_empty(), "the proxy does not listen yet");
+    host.applied();
     let failed = json!({ "cert_id": orders(&host)[0].cert_id, "code": "ca_error", "message": "no" });
     assert_eq!(status(&host.send(ToServer::CertFailed(from(failed)))), "error");
-    host.ping(60_000);
+    host.ping(59_000);
     assert!(orders(&host).is_empty());
     host.ping(HOUR);
     let chain = (NOW + 9 * HOUR).to_string();
@@ -228,5 +230,19 @@ fn what_the_agent_cannot_do_is_named_in_the_answer() {
     ] {
         let sent = host.receive(kind, request).pop().unwrap();
         assert!(sent["t"] == answer && sent["ref"] == "r1" && sent.to_string().contains(reason), "{sent}");
+    }
+}
+
+/// Another hash would make an upgraded agent replace every container.
+#[test]
+fn a_replicas_hash_depends_only_on_what_the_server_sent() {
+    let mut host = Host::new(None);
+    for (epoch, desired) in [("a", "running"), ("b", "stopped")] {
+        let replica = json!({ "id": "rep_1", "desired": desired });
+        host.receive("desired_state", json!({ "epoch": epoch, "replicas": [replica] }));
+        assert_eq!(
+            host.state.replicas[0].spec_hash,
+            "dd1dad3ca247f7ebb9b3454a8c0b713b610fcf2f254ff4cb0c96d6bc5df0acb6"
+        );
     }
 }

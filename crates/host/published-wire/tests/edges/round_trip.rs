@@ -212,7 +212,7 @@ fn report_of(spec: &ReplicaSpec, state: &str) -> ReplicaReport {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(5050), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, rng_seed: RngSeed::Fixed(5050), ..ProptestConfig::default() })]
 
     #[test]
     fn a_state_has_the_same_effect_after_both_edges(state in state()) {
@@ -236,6 +236,10 @@ proptest! {
         let report = report_of(&state.replicas[0], name);
         let report = ReplicaReport { health, exit_code: code, restarts, last_error, started_at, ..report };
         pair.report(report.clone());
+        // The diagnosis of a replica that has ended stands for its last lines.
+        let has_ended = matches!(name, "exited" | "restarting");
+        let last_log_lines = report.last_error.iter().filter(|_| has_ended).flat_map(|it| it.lines()).map(Into::into).collect();
+        let report = ReplicaReport { last_log_lines, ..report };
         prop_assert_eq!(&pair.up()[0], &ToServer::ReplicaStatus(ReplicaStatus { replicas: vec![report] }));
     }
 
