@@ -6,6 +6,8 @@ import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 
 const BUDGET_KB = 100;
+/** For what blocks the first paint, which a font does not. */
+const BLOCKING_BUDGET_KB = 60;
 const dist = process.env.MUSTER_CONSOLE_DIR || fileURLToPath(new URL('../dist', import.meta.url));
 const html = readFileSync(join(dist, 'index.html'), 'utf8');
 
@@ -18,6 +20,8 @@ console.log(`${total.toFixed(1).padStart(7)} kB  first load, gzip (budget ${BUDG
 
 const faults = [];
 if (total > BUDGET_KB) faults.push(`the first load is ${total.toFixed(1)} kB, more than ${BUDGET_KB} kB`);
+const blocking = sizes.filter(([name]) => !fonts.includes(name)).reduce((sum, [, size]) => sum + size, 0) / 1000;
+if (blocking > BLOCKING_BUDGET_KB) faults.push(`the first load without fonts is ${blocking.toFixed(1)} kB, more than ${BLOCKING_BUDGET_KB} kB`);
 if (/<script(?![^>]*\ssrc=)[^>]*>/.test(html)) faults.push('index.html holds inline script');
 if (/<style|\sstyle=/.test(html)) faults.push('index.html holds inline style');
 for (const name of readdirSync(join(dist, 'assets'))) {
