@@ -499,6 +499,43 @@ export interface components {
             /** @description The caller's tokens, or all tokens for administrators; newest first. */
             items: components["schemas"]["ApiToken"][];
         };
+        /** @description What Muster adds to a project's Compose files, or to the file that it generates for a Dockerfile or an image. */
+        App: {
+            /**
+             * @description The target of their backups. Default: `server`.
+             * @default null
+             */
+            backup_target?: string | null;
+            /**
+             * @description `postgres` or `mariadb`, and `valkey`. Each gets a volume, a health check, a daily backup, and a random password
+             *     in the project variable `MUSTER_NAME_PASSWORD`, unless that is set.
+             * @default []
+             */
+            databases?: string[];
+            /**
+             * @description A domain, served over HTTPS. Without one, a generated service publishes its port.
+             * @default null
+             */
+            domain?: string | null;
+            /**
+             * Format: int32
+             * @description Its HTTP port. Default: the one that its Compose file or Dockerfile declares.
+             * @default null
+             */
+            port?: number | null;
+            /**
+             * @description The service that gets the domain and the connection variables. Default: `web`, or the only likely one.
+             * @default null
+             */
+            service?: string | null;
+        };
+        /** @description Response of `POST /projects/{project}/app-files`. */
+        AppFiles: {
+            /** @description All the files to deploy. */
+            files: components["schemas"]["TextFile"][];
+            /** @description What was assumed or left out. */
+            warnings: string[];
+        };
         /** @description Response of `GET /app-telemetry`. */
         AppTelemetry: {
             /** @description The backend's OTLP/HTTP URL; `null` until it is set. */
@@ -2379,6 +2416,8 @@ export interface components {
             memory_bytes: number;
             /** @description Its address in the mesh. */
             mesh_ip: string;
+            /** @description What the host lacks because its agent speaks the published wire format; absent for other hosts. */
+            missing_features?: string[];
             /** @description `normal`, `cordoned` (no new replicas), `draining` or `maintenance`. */
             mode: components["schemas"]["HostMode"];
             /** @description Display name. */
@@ -3055,6 +3094,30 @@ export interface components {
             role: components["schemas"]["Role"];
             scope?: components["schemas"]["Scope"] | null;
         };
+        /** @description Body of `POST /projects/{project}/app-files`. It has either `image` or `files`. */
+        NewApp: {
+            /**
+             * @description What to add.
+             * @default {
+             *       "backup_target": null,
+             *       "databases": [],
+             *       "domain": null,
+             *       "port": null,
+             *       "service": null
+             *     }
+             */
+            app?: components["schemas"]["App"];
+            /**
+             * @description Compose files to add to.
+             * @default []
+             */
+            files?: components["schemas"]["TextFile"][];
+            /**
+             * @description The image to run.
+             * @default null
+             */
+            image?: string | null;
+        };
         /** @description Body of `POST /assignments`. */
         NewAssignment: {
             /**
@@ -3387,6 +3450,8 @@ export interface components {
             ca_fingerprint: string | null;
             /** @description Agent counts by configuration state. */
             config: components["schemas"]["ConfigCounts"];
+            /** @description Present and true if the server is `muster dev`. */
+            development?: boolean;
             /**
              * @description The 10 most frequent errors of agents that failed in the last hour and are still failing. Reset when
              *     the server restarts.
@@ -4896,6 +4961,7 @@ export interface components {
         };
         /** @description Body of `PUT /sources/{name}`. Omitted credentials are kept unless the URL changes; empty ones are removed. */
         SetSource: {
+            app?: components["schemas"]["App"] | null;
             /** @description Replace the secret of the push hook. */
             new_hook_secret?: boolean;
             scope?: components["schemas"]["Scope"] | null;
@@ -4980,6 +5046,7 @@ export interface components {
         };
         /** @description A Git source and the state of its latest commit. */
         Source: {
+            app?: components["schemas"]["App"] | null;
             /** @description The assignments that the commit describes. */
             assignments: string[];
             /** @description Time of the last successful repository check since this server started, RFC 3339. */
