@@ -126,7 +126,7 @@ def test_install_acme_later_keeps_every_client_shares_port_80_with_the_ingress_a
     cli = log_in(host, first)
     join_own_machine(host, cli)
     flags = ["-url", f"wss://{NAME}:4320/v1/opamp", "-token", re.search("mst_[0-9a-f]+", first)[0], "-name", "web"]
-    world.start("agent", with_lab_dns(world, host.lab, BIN / "goagent", *flags, "-ca", host.path("/var/lib/muster/ca.pem")))
+    agent = world.start("agent", with_lab_dns(world, host.lab, BIN / "goagent", *flags, "-ca", host.path("/var/lib/muster/ca.pem")))
     cli("ingress", "set", "--acme-directory", ca.directory, "--acme-ca", ca.root)
     ca.point("shop.test", host.ip)
 
@@ -143,11 +143,12 @@ def test_install_acme_later_keeps_every_client_shares_port_80_with_the_ingress_a
     says(install(host, "--release-url", RELEASE_URL, "--public-url", f"https://{NAME}", *acme_options(ca)), "cannot listen on 0.0.0.0:443")
     says(cli("doctor", check=False), f"FAILED    public certificate: https://{NAME} is not served")
     wait_for("the condition", lambda: "cannot listen on 0.0.0.0:443" in cli("status", check=False), 60, pause=0.5)
+    connections = len(agent.of("connected"))
     host.run("sed", "-i", "/^MUSTER_ACME_URL=/d", "/etc/default/muster")
     host.run("systemctl", "restart", "muster")
     old = wait_for("the public certificate", lambda: serial(world, host.lab, ca, host.ip), 60, pause=0.5)
     wait_for("its renewal", lambda: serial(world, host.lab, ca, host.ip) != old, 90, pause=1)
-    wait_for("the agent", lambda: '"connected": true' in cli("agents", "list", "-o", "json"), 60, pause=0.5)
+    wait_for("the agent to connect again", lambda: len(agent.of("connected")) > connections, 60, pause=0.5)
     deploy("two")
 
     says(cli("uninstall", "agent", "--yes", check=False), "add --remove-containers")
