@@ -84,7 +84,14 @@ class StrictAgent(Peer):
                 "hostId": self.identity["hostId"], **self.machine, "facts": self.facts, "epoch": self.state["epoch"],
                 "applied": self.state["generation"], "cached": bool(self.state["epoch"]), "replicas": list(self.statuses.values()),
             })
-        threading.Thread(target=self.serve, args=(self.socket,), daemon=True).start()
+        self.reader = threading.Thread(target=self.serve, args=(self.socket,), daemon=True)
+        self.reader.start()
+
+    def reconnect(self) -> None:
+        self.socket.close()
+        if threading.current_thread() is not self.reader:
+            self.reader.join()
+        self.connect()
 
     def on_message(self, message: Json) -> None:
         getattr(self, f"on_{message['t']}")(message["d"], message.get("id"))
@@ -160,8 +167,7 @@ class StrictAgent(Peer):
         equal(hashlib.sha256(self.download(request["url"])).hexdigest(), request["sha256"], "the binary's hash")
         self.send("ack", {"ok": True}, ref=ref)
         self.facts["version"] = request["version"]
-        self.socket.close()
-        self.connect()
+        self.reconnect()
 
     def _result(self, kind: str, result: Json, ref: str | None) -> None:
         self.send(kind, result | {"durationMs": 5}, ref=ref if self.style.results_have_ref else None)

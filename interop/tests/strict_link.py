@@ -162,8 +162,9 @@ class Peer:
         message = json.loads(data)
         found = faults(message, "Envelope", "envelope") or faults(message.get("d"), self.reads[message["t"]], message["t"])
         check(not found, "; ".join(found))
-        self.received.append(message)
         self.on_message(message)
+        # Last, so that a test that waits for the message cannot overtake the answer to it.
+        self.received.append(message)
 
     def on_message(self, message: Json) -> None:
         raise NotImplementedError

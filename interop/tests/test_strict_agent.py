@@ -187,17 +187,17 @@ def rotates_the_token(op):
     agent, old = op.agent, op.agent.identity["hostToken"]
     with contextlib.closing(sqlite3.connect(op.server.data / "muster.db", timeout=30)) as database, database:
         database.execute("UPDATE host_token SET created_at = created_at - 31 * 86400000")
-    for what, probe in (("a new token", lambda: agent.identity["hostToken"] != old), ("a state", lambda: len(agent.payloads("hello_ack")) == 3)):
-        generation = agent.state["generation"]
-        agent.socket.close()
-        agent.connect()
-        agent.until(what, lambda probe=probe, generation=generation: probe() and agent.state["generation"] > generation)
+    agent.reconnect()
+    check(agent.expect("token_rotate")["token"] != old, "the token is the same")
+    generation = agent.state["generation"]
+    agent.reconnect()
+    agent.until("a session with the new token", lambda: len(agent.payloads("hello_ack")) == 3 and agent.state["generation"] > generation)
 
 
 def drains(op):
     op.cli("hosts", "drain", "strict", "--stop", "--yes")
     op.agent.expect("maintenance", on=True)
-    equal({status["state"] for status in op.agent.statuses.values()} - {"stopped"}, set(), "states after a drain")
+    equal({status["state"] for status in list(op.agent.statuses.values())} - {"stopped"}, set(), "states after a drain")
     op.cli("hosts", "undrain", "strict")
     op.agent.until("the shop to run", lambda: all(it["ready"] == 1 for it in op.api("GET", "/api/v1/services")["items"]))
 
