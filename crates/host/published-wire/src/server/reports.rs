@@ -26,11 +26,11 @@ pub(super) fn item((section, id, name): Subject<'_>, state: ItemState, error: St
 impl ServerEdge {
     pub(super) fn hello(&mut self, it: format::Hello, request: &str) -> Result {
         let facts = Facts { hostname: self.settings.hostname.clone(), ..it.facts.read()? };
-        let time = (self.settings.codecs.format_time)(self.channel.now);
+        // The format has no time here, so the skew of the host's clock stays unknown.
         let hello = parse(json!({
-            "protocol": ProtocolVersion::CURRENT, "time_at": time, "facts": facts, "epoch": set(it.epoch),
+            "protocol": ProtocolVersion::CURRENT, "time_at": "", "facts": facts, "epoch": set(it.epoch),
             "features": ["builds", "jobs", "exec_jobs", "logs", "maintenance", "streams", "upgrade"],
-            "agent": { "version": it.facts.version, "arch": facts.arch, "os": "linux", "started_at": time },
+            "agent": { "version": it.facts.version, "arch": facts.arch, "os": "linux" },
             "identity": {
                 "machine_id": set(it.machine_id).ok_or("machineId is missing")?, "instance_id": INSTANCE_ID,
                 "wg_public_key": set(it.wg_public_key).ok_or("wgPublicKey is missing")?, "boot_id": INSTANCE_ID,
