@@ -47,7 +47,10 @@ fn distinguishes_unknown_types_from_malformed_frames() {
 #[test]
 fn an_invalid_message_names_its_field() {
     let error = |text: &str| Frame::<ToAgent>::decode(text).unwrap_err().to_string();
-    assert_eq!(error(r#"{"type":"ping","data":{"t_us":1}}"#), "cannot decode `ping`: seq is missing");
+    assert_eq!(
+        error(r#"{"type":"token_rotate","data":{"grace_ms":1}}"#),
+        "cannot decode `token_rotate`: host_token is missing"
+    );
     assert_eq!(
         error(r#"{"type":"desired_state","data":{"epoch":"e","generation":1,"dns":{"ttl_s":"hunter2"}}}"#),
         "cannot decode `desired_state`: dns.ttl_s has the wrong type or value"
