@@ -2,10 +2,9 @@
 //! load the whole fleet.
 
 mod config;
-mod detail;
+pub mod detail;
 pub(crate) mod expiry;
 pub(crate) mod heartbeat;
-mod messages;
 pub(crate) mod monitor;
 pub mod sessions;
 pub(crate) mod silence;
@@ -19,7 +18,6 @@ use agent_config::scrub;
 use bytes::Bytes;
 use fleet_api::agents::{AgentSummary, Drift, Offered};
 use fleet_store::{AgentQuery, ForgetOutcome, Store};
-pub use messages::messages;
 use model::{RevisionId, UnixMillis};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;

@@ -9,7 +9,8 @@ mod state;
 mod write_behind;
 mod write_queue;
 
-pub(crate) use capture::{CaptureSnapshot, CapturedMessage, MessageCaptures};
+pub(crate) use capture::MessageCaptures;
+pub use capture::{CaptureSnapshot, CapturedMessage};
 pub use endpoint::Endpoint;
 pub(crate) use endpoint::{AgentQuota, LiveAgent, transport_of};
 pub(crate) use origin::{OfferedCredential, RequestOrigin};

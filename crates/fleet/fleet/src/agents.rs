@@ -3,6 +3,7 @@
 mod history;
 mod inventory;
 mod labels;
+mod messages;
 mod overview;
 mod views;
 

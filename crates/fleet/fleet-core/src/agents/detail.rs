@@ -60,7 +60,7 @@ fn decode_part<M: Message + Default>(parts: &AgentParts, part: Part) -> Option<M
     M::decode(parts.get(part)?.clone()).ok()
 }
 
-pub(super) fn description(wire: wire::AgentDescription) -> Description {
+pub fn description(wire: wire::AgentDescription) -> Description {
     let Attributes { identifying, non_identifying } = wire.into();
     Description { identifying: attributes(identifying), non_identifying: attributes(non_identifying) }
 }
@@ -105,7 +105,7 @@ fn attribute_value(key: &str, value: &AttributeValue) -> Value {
     }
 }
 
-pub(super) fn health(tree: HealthTree) -> Health {
+pub fn health(tree: HealthTree) -> Health {
     let HealthTree { healthy, status, last_error, start_time, status_time, attributes: list, components } =
         tree;
     Health {
@@ -131,7 +131,7 @@ fn effective_config(bytes: &Bytes) -> Option<EffectiveConfig> {
     })
 }
 
-pub(super) fn config_file(name: String, file: wire::AgentConfigFile) -> ConfigFile {
+pub fn config_file(name: String, file: wire::AgentConfigFile) -> ConfigFile {
     let wire::AgentConfigFile { body, content_type, role: _ } = file;
     let (body, redacted, encoding) = match std::str::from_utf8(&body) {
         Ok(text) => {
@@ -148,7 +148,7 @@ pub(super) fn config_file(name: String, file: wire::AgentConfigFile) -> ConfigFi
     ConfigFile { name, content_type, body, redacted, encoding: encoding.into() }
 }
 
-pub(super) fn components(available: wire::AvailableComponents) -> Components {
+pub fn components(available: wire::AvailableComponents) -> Components {
     let wire::AvailableComponents { components, hash } = available;
     Components { hash: hex::encode(hash), tree: component_map(components) }
 }
@@ -163,7 +163,7 @@ fn component(details: wire::ComponentDetails) -> Value {
     json!({ "metadata": metadata, "components": component_map(sub_component_map) })
 }
 
-pub(super) fn package_statuses(statuses: wire::PackageStatuses) -> Value {
+pub fn package_statuses(statuses: wire::PackageStatuses) -> Value {
     let wire::PackageStatuses { packages, server_provided_all_packages_hash, error_message } = statuses;
     let packages: Map<_, _> =
         packages.into_iter().map(|(name, status)| (name, package_status(status))).collect();
@@ -201,7 +201,7 @@ fn package_status(status: wire::PackageStatus) -> Value {
     })
 }
 
-pub(super) fn connection_settings_status(status: wire::ConnectionSettingsStatus) -> Value {
+pub fn connection_settings_status(status: wire::ConnectionSettingsStatus) -> Value {
     let wire::ConnectionSettingsStatus { last_connection_settings_hash, status, error_message } = status;
     let prefix = "ConnectionSettingsStatuses_";
     json!({
@@ -211,7 +211,7 @@ pub(super) fn connection_settings_status(status: wire::ConnectionSettingsStatus)
     })
 }
 
-pub(super) fn remote_config_status(state: RemoteConfigState) -> RemoteConfigStatus {
+pub fn remote_config_status(state: RemoteConfigState) -> RemoteConfigStatus {
     let RemoteConfigState { status, hash, error } = state;
     RemoteConfigStatus {
         hash: hex::encode(hash),

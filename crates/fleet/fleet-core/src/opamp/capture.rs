@@ -22,20 +22,20 @@ const WATCH_DURATION: Duration = Duration::from_secs(60);
 
 /// A captured message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct CapturedMessage {
-    pub(crate) at: UnixMillis,
-    pub(crate) direction: Direction,
-    pub(crate) size: usize,
+pub struct CapturedMessage {
+    pub at: UnixMillis,
+    pub direction: Direction,
+    pub size: usize,
     /// `None` if the message was too large.
-    pub(crate) bytes: Option<Bytes>,
+    pub bytes: Option<Bytes>,
 }
 
 /// An agent's captured messages, and when the capture expires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaptureSnapshot {
-    pub(crate) until: UnixMillis,
+    pub until: UnixMillis,
     /// The newest first.
-    pub(crate) messages: Vec<CapturedMessage>,
+    pub messages: Vec<CapturedMessage>,
 }
 
 #[derive(Debug)]

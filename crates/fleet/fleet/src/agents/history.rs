@@ -46,5 +46,5 @@ pub(super) async fn messages(
     let wait = Duration::from_secs(60);
     let capture =
         capture.ok_or_else(|| ApiError::unavailable("too many agents are being watched at once", wait))?;
-    Ok(Json(fleet_core::agents::messages(capture, &context.configs.plan().secrets.scrubber)))
+    Ok(Json(super::messages::messages(capture, &context.configs.plan().secrets.scrubber)))
 }

@@ -7,6 +7,8 @@ use agent_config::scrub::Scrub;
 use agent_config::secret::Scrubber;
 use bytes::Bytes;
 use fleet_api::history::{AgentMessage, Messages};
+use fleet_core::agents::detail;
+use fleet_core::opamp::{CaptureSnapshot, CapturedMessage};
 use fleet_model::states::MessageDirection;
 use opamp_proto::wire::{self, Message};
 use opamp_proto::{AgentCapabilities, InstanceUid};
@@ -15,11 +17,8 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use server_base::clock::rfc3339;
 
-use super::detail;
-use crate::opamp::{CaptureSnapshot, CapturedMessage};
-
 /// Converts an agent's captured messages to the API type.
-pub fn messages(capture: CaptureSnapshot, scrubber: &Scrubber) -> Messages {
+pub(super) fn messages(capture: CaptureSnapshot, scrubber: &Scrubber) -> Messages {
     Messages {
         kept_until: rfc3339(capture.until),
         items: capture.messages.into_iter().map(|captured| message(captured, scrubber)).collect(),
