@@ -14,6 +14,7 @@ pub mod drift;
 pub mod effects;
 pub mod expectations;
 pub mod files;
+pub mod gate;
 pub mod graph;
 pub mod layers;
 mod merge;

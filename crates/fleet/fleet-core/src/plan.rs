@@ -9,10 +9,10 @@ pub(crate) mod secrets;
 pub(crate) mod stack;
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use agent_config::bridge::{self, Contents};
-use agent_config::{ConfigFile, ConfigFiles, InvalidFiles, layers, restore};
+use agent_config::{ConfigFile, ConfigFiles, InvalidFiles, gate, layers, restore};
 use baselines::Baselines;
 use catalogue::Catalogue;
 use compose::Compositions;
@@ -46,6 +46,7 @@ pub struct LoadedRevision {
     pub(super) contents: Option<Contents>,
     /// Whether it uses or sets variables.
     pub needs_rendering: bool,
+    gate_effects: OnceLock<gate::Effects>,
 }
 
 /// The part of a revision that is delivered to agents.
@@ -60,6 +61,11 @@ enum Payload {
 }
 
 impl LoadedRevision {
+    /// Parsed once, because each new rollout asks for those of all other slots.
+    pub(crate) fn gate_effects(&self) -> gate::Effects {
+        *self.gate_effects.get_or_init(|| gate::Effects::of(self.files.as_ref()))
+    }
+
     /// The offer, if this is a configuration without variables.
     pub(crate) const fn offer(&self) -> Option<&Arc<ConfigOffer>> {
         if let Payload::Config(offer) = &self.payload { Some(offer) } else { None }
@@ -220,9 +226,16 @@ impl Plan {
                 Payload::Config(offer.unwrap_or_else(|| ConfigOffer::new(config_map(files))))
             };
             let (number, needs_rendering) = (row.number, matches!(payload, Payload::Template));
-            let contents = readable.as_ref().map(contents);
-            let loaded =
-                LoadedRevision { config, number, payload, files: readable, contents, needs_rendering };
+            let (contents, gate_effects) = (readable.as_ref().map(contents), OnceLock::new());
+            let loaded = LoadedRevision {
+                config,
+                number,
+                payload,
+                files: readable,
+                contents,
+                needs_rendering,
+                gate_effects,
+            };
             self.revisions.insert(id, Arc::new(loaded));
         }
         self.has_variables = self.revisions.values().any(|loaded| loaded.needs_rendering);

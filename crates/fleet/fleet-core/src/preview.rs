@@ -5,7 +5,7 @@ pub mod missing_components;
 pub(crate) mod render;
 pub mod view;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use fleet_model::assignment::{ApprovalState, DEFAULT_BATCH_PERCENT, Strategy};
 use fleet_model::{Assignment, AssignmentState, Slot};
@@ -87,10 +87,14 @@ impl Configs {
         Ok(self.preview(proposal, revision, 1).await?.would_apply)
     }
 
-    /// How many agents each assignment matches.
-    pub async fn match_counts(&self, plan: &Plan) -> Result<HashMap<AssignmentId, MatchCounts>, StoreError> {
+    /// How many agents each assignment in these slots matches.
+    pub async fn match_counts(
+        &self,
+        plan: &Plan,
+        wanted: HashSet<Slot>,
+    ) -> Result<HashMap<AssignmentId, MatchCounts>, StoreError> {
         let mut slots: HashMap<Slot, Vec<_>> = HashMap::new();
-        for assignment in plan.assignments() {
+        for assignment in plan.assignments().iter().filter(|one| wanted.contains(&one.slot)) {
             slots.entry(assignment.slot).or_default().push((assignment.id, assignment.selector.clone()));
         }
         let mut counts = HashMap::new();

@@ -1,14 +1,11 @@
-//! Gate coverage: how a revision affects a Collector's own metrics, and how many agents each gate would cover.
+//! Gate coverage: what the telemetry gate expects of a revision, and how many agents each gate would cover.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use agent_config::{ConfigFiles, document, yaml};
+use agent_config::gate::{Effects, MAX_HOLD, have_same_exporters};
 use fleet_model::assignment::delivery::{Baseline, Expectations};
 use fleet_model::assignment::rollout::Coverage;
 use fleet_model::{Assignment, Slot};
-use model::document::tree::Node;
 use model::{RevisionId, Selector};
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -22,92 +19,21 @@ use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::route;
 use crate::plan::{Plan, to_config_files};
 
-/// The longest buffering time or scrape interval that the gate waits for.
-const MAX_HOLD: Duration = Duration::from_secs(480);
-
-/// Settings that make components buffer data, by section and component ID prefix.
-const BUFFER_SETTINGS: [(&str, &str, &[&str]); 6] = [
-    ("exporters", "", &["sending_queue", "batch", "flush_timeout"]),
-    ("processors", "batch", &["timeout"]),
-    ("processors", "groupbytrace", &["wait_duration"]),
-    ("processors", "interval", &["interval"]),
-    ("processors", "logdedup", &["interval"]),
-    ("processors", "tail_sampling", &["decision_wait"]),
-];
-
-/// A revision's effects on the telemetry gate.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct Effects {
-    /// How long it may buffer data by design.
-    hold: Duration,
-    /// Its longest scrape interval.
-    #[serde(default)]
-    scrape: Duration,
-    /// Under any supervisor but Muster's, its readers replace the one that reports to the server.
-    has_readers: bool,
-    disables_metrics: bool,
-}
-
-impl Effects {
-    fn of(files: Option<&ConfigFiles>) -> Self {
-        let Some(root) = merged(files) else { return Self::default() };
-        let longest = |(section, kind, path): (&str, &str, &[&str])| {
-            let components = root.at(&[section])?.entries().iter().filter(|one| one.key.starts_with(kind));
-            components
-                .filter_map(|one| Some(model::duration::parse(one.value.at(path)?.text()?)?.min(MAX_HOLD)))
-                .max()
-        };
-        let metrics = |key| root.at(&["service", "telemetry", "metrics", key]);
-        Self {
-            hold: BUFFER_SETTINGS.into_iter().filter_map(longest).sum(),
-            scrape: root.at(&["receivers"]).and_then(longest_scrape).unwrap_or_default().min(MAX_HOLD),
-            has_readers: metrics("readers").is_some(),
-            disables_metrics: metrics("level")
-                .and_then(Node::text)
-                .is_some_and(|it| it.eq_ignore_ascii_case("none")),
-        }
-    }
-
-    /// Returns the effects of an assignment's goal revision.
-    pub(super) fn of_goal(plan: &Plan, assignment: &Assignment) -> Self {
-        Self::of(assignment.goal().and_then(|id| plan.revision(id)?.files.as_ref()))
-    }
-}
-
-fn merged(files: Option<&ConfigFiles>) -> Option<Arc<Node>> {
-    let files = files.into_iter().flat_map(ConfigFiles::in_merge_order);
-    document::merge(files.filter_map(|file| yaml::parse(file.body.as_bytes()).ok()?))
-}
-
-/// Whether an assignment's goal has the same exporters as its settled revision, and the same extensions, which
-/// authenticate them.
-fn keeps_exporters(plan: &Plan, assignment: &Assignment) -> bool {
-    let roots = [assignment.settled, assignment.goal()].map(|id| merged(plan.revision(id?)?.files.as_ref()));
-    let [Some(old), Some(new)] = roots else { return false };
-    assignment.settled != assignment.goal()
-        && ["exporters", "extensions"].into_iter().all(|section| match (old.get(section), new.get(section)) {
-            (Some(old), Some(new)) => old.is_equivalent(new),
-            (old, new) => old.is_none() && new.is_none(),
-        })
-}
-
-/// The longest scrape interval that is set anywhere in a node. Prometheus sets it per job.
-fn longest_scrape(node: &Node) -> Option<Duration> {
-    let set =
-        ["collection_interval", "scrape_interval"].map(|key| model::duration::parse(node.get(key)?.text()?));
-    let children = node.entries().iter().map(|entry| &entry.value).chain(node.items());
-    children.map(|child| longest_scrape(child)).chain(set).max().flatten()
+/// What an assignment's goal revision does to a Collector's own metrics.
+pub(super) fn goal_effects(plan: &Plan, assignment: &Assignment) -> Effects {
+    assignment.goal().and_then(|id| plan.revision(id)).map(|goal| goal.gate_effects()).unwrap_or_default()
 }
 
 /// What the gate expects of an assignment's revision. Those that its agents run alongside it may buffer data too.
 pub(super) fn expectations(plan: &Plan, assignment: &Assignment) -> Expectations {
     let others = plan.assignments().iter().filter(|one| one.slot != assignment.slot);
-    let others = others.map(|one| Effects::of_goal(plan, one).hold).max().unwrap_or_default();
-    let own = Effects::of_goal(plan, assignment);
+    let others = others.map(|one| goal_effects(plan, one).hold).max().unwrap_or_default();
+    let (own, goal) = (goal_effects(plan, assignment), assignment.goal());
+    let [old, new] = [assignment.settled, goal].map(|id| plan.revision(id?)?.files.as_ref());
     Expectations {
         hold: (own.hold + others).min(MAX_HOLD),
         scrape: own.scrape,
-        keeps_exporters: keeps_exporters(plan, assignment),
+        keeps_exporters: assignment.settled != goal && have_same_exporters(old, new),
     }
 }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use store::StoreError;
 
 use super::Rollouts;
-use super::coverage::Effects;
+use super::coverage::goal_effects;
 use crate::configs::baselines::BaselineCandidate;
 use crate::configs::offers::installed_package;
 use crate::configs::{ConfigTracker, Configs};
@@ -101,7 +101,7 @@ impl Configs {
         let (selector, mut by_hash, mut prepared) = (canary(assignment), HashMap::new(), Vec::new());
         let (mut baseline_candidates, local_only) =
             (Vec::new(), restore::local_only().map(|files| files.hash()));
-        let effects = Effects::of_goal(&plan, assignment);
+        let effects = goal_effects(&plan, assignment);
         for &Uid(uid) in &request.agents {
             let Some(agent) = server.agents().get(uid) else { continue };
             if selector.as_ref().is_none_or(|selector| plan.matches(selector, uid, &attributes(&agent))) {

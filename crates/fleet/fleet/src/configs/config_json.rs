@@ -134,12 +134,14 @@ impl AssignmentStats {
         plan: &Arc<Plan>,
         assignments: impl IntoIterator<Item = &'a Assignment>,
     ) -> Result<Self, StoreError> {
-        let stopped_by = assignments.into_iter().filter_map(|one| one.pause.as_ref()?.agent).collect();
+        let assignments: Vec<_> = assignments.into_iter().collect();
+        let slots = assignments.iter().map(|one| one.slot).collect();
+        let stopped_by = assignments.iter().filter_map(|one| one.pause.as_ref()?.agent).collect();
         let counts = context.store.assignment_counts().await?;
         let statuses = server_base::lock(&context.configs.statuses).clone();
         Ok(Self {
             plan: plan.clone(),
-            matches: context.configs.match_counts(plan).await?,
+            matches: context.configs.match_counts(plan, slots).await?,
             agents: context.store.agent_names(stopped_by).await?,
             evidence: Evidence::load(context, plan, &counts, &statuses).await?,
             base: context.base.clone(),
