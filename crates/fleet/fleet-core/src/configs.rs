@@ -120,6 +120,8 @@ pub struct Configs {
     pub(crate) change_lock: tokio::sync::Mutex<()>,
     /// Agents whose placement changed or that reported a new status.
     updates: Mutex<AgentUpdates>,
+    /// The current layers of agents whose stored layers may be from an earlier session. Lock `updates` first.
+    pub(crate) joined_layers: Mutex<HashMap<InstanceUid, Vec<Slot>>>,
     /// Agents whose own reports recently changed their desired configuration.
     dampers: Mutex<HashMap<InstanceUid, Damper>>,
     /// Recent failures.
@@ -160,6 +162,7 @@ impl Configs {
             plan: RwLock::new(Arc::new(plan)),
             change_lock: tokio::sync::Mutex::default(),
             updates: Mutex::default(),
+            joined_layers: Mutex::default(),
             dampers: Mutex::default(),
             failures: Failures::default(),
             rejections,

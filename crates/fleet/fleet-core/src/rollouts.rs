@@ -32,8 +32,8 @@ use model::{AssignmentId, RevisionId, UnixMillis};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 pub(crate) use release::{Prepare, Prepared};
-use server_base::clock;
 use server_base::events::Hub;
+use server_base::{clock, lock};
 use steps::{audit_entry, describe};
 use store::StoreError;
 use tokio::time::Instant;
@@ -81,6 +81,8 @@ pub(crate) struct Rollouts {
     faults: HashMap<(InstanceUid, Slot), String>,
     /// Empty buffer, reused for draining updates.
     update_buffer: AgentUpdates,
+    /// Agents whose other layers must be deleted from the store before more placements are written.
+    retained_layers: HashMap<InstanceUid, Vec<Slot>>,
     /// Agents waiting for a drift check.
     drift_queue: VecDeque<InstanceUid>,
     /// When this server became leader or the membership last changed. Agents may have been unable to respond before
@@ -117,6 +119,7 @@ impl Rollouts {
             sampled: HashMap::new(),
             faults: HashMap::new(),
             update_buffer: AgentUpdates::new(),
+            retained_layers: HashMap::new(),
             drift_queue: VecDeque::new(),
             started: clock::now(),
             last_presence_check: Instant::now(),
@@ -200,8 +203,13 @@ impl Rollouts {
     /// fleet in each iteration costs more than processing it.
     fn drain_updates(&mut self, placements: &mut PendingPlacements) {
         let mut updates = std::mem::take(&mut self.update_buffer);
-        std::mem::swap(&mut updates, &mut *self.configs.updates());
-        if updates.is_empty() {
+        // Taken together, so that each list has every layer for which an update is current.
+        let joined = {
+            let mut queued = self.configs.updates();
+            std::mem::swap(&mut updates, &mut *queued);
+            std::mem::take(&mut *lock(&self.configs.joined_layers))
+        };
+        if updates.is_empty() && joined.is_empty() {
             return;
         }
         let plan = self.configs.plan();
@@ -216,6 +224,12 @@ impl Rollouts {
             }
         }
         self.update_buffer = updates;
+        if !joined.is_empty() {
+            placements.retain(|(uid, slot), _| {
+                !slot.is_layer() || joined.get(uid).is_none_or(|layers| layers.contains(slot))
+            });
+            self.retained_layers.extend(joined);
+        }
     }
 
     /// Passes an agent's update to the state machines. The agent may have disconnected since.
@@ -249,10 +263,21 @@ impl Rollouts {
 
     /// Persists placements, keeping those that fail for a retry. Transient states are delayed briefly: most agents
     /// respond to an offer immediately, so only the result is written.
-    async fn persist_placements(&self, placements: &mut PendingPlacements) {
+    async fn persist_placements(&mut self, placements: &mut PendingPlacements) {
         if let Err(error) = self.configs.rejections.flush(&self.store, &self.configs.peers).await {
             tracing::debug!(error = &error as &dyn std::error::Error, "cannot store rejected offers");
         }
+        let retained: Vec<_> = self.retained_layers.clone().into_iter().collect();
+        for chunk in retained.chunks(WRITE_CHUNK) {
+            if let Err(error) = self.store.retain_layers(chunk.to_vec()).await {
+                return tracing::debug!(
+                    error = &error as &dyn std::error::Error,
+                    "cannot delete former layers"
+                );
+            }
+            self.hub.changed(chunk.iter().map(|(uid, _)| *uid));
+        }
+        self.retained_layers = HashMap::new();
         let is_transient = |placement: &ConfigPlacement| {
             matches!(placement.state, ConfigState::Offered | ConfigState::Applying)
                 && placement.reason.is_empty()

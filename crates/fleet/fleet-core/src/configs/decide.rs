@@ -11,6 +11,7 @@ use model::{AssignmentId, Attributes};
 use opamp_proto::Part;
 use opamp_proto::server::OfferState;
 use opamp_server::StatusReport;
+use server_base::lock;
 
 use super::{AgentUpdate, ConfigTracker, Configs};
 use crate::opamp::LiveAgent;
@@ -148,8 +149,7 @@ impl Configs {
             .map(Box::new)
     }
 
-    /// Replaces an agent's stack and reports the layers that it lost. With `is_unknown`, reports every layer that it
-    /// lacks.
+    /// Replaces an agent's stack and reports the layers that it lost. With `is_unknown`, it may have had any layer.
     fn set_stack(
         &self,
         agent: &LiveAgent,
@@ -161,9 +161,19 @@ impl Configs {
         let (uid, healthy) = (agent.instance_uid(), agent.data().health());
         let previous_slots = tracker.stack.iter().flat_map(|old| old.layers()).map(|part| part.slot);
         let assignments = if is_unknown && plan.has_stacks() { plan.assignments() } else { &[] };
-        for slot in previous_slots
-            .chain(assignments.iter().map(|assignment| assignment.slot).filter(|slot| slot.is_layer()))
-        {
+        let may_have_released = assignments.iter().filter(|one| {
+            one.slot.is_layer()
+                && one.state == AssignmentState::Rolling
+                && (one.has_implicit_grants() || plan.grant(one.id, uid).is_some())
+        });
+        if plan.has_stacks() {
+            let mut joined = lock(&self.joined_layers);
+            if is_unknown || joined.contains_key(&uid) {
+                joined.insert(uid, stack.iter().flat_map(|new| new.layers()).map(|part| part.slot).collect());
+                self.wake.notify_one();
+            }
+        }
+        for slot in previous_slots.chain(may_have_released.map(|one| one.slot)) {
             if stack.as_ref().is_none_or(|new| new.layers().iter().all(|part| part.slot != slot)) {
                 self.record_update((uid, slot), AgentUpdate::of(&SlotStatus::UNMANAGED, healthy, false));
             }

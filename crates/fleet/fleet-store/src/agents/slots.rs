@@ -52,6 +52,22 @@ impl Store {
         .await
     }
 
+    /// Deletes each agent's placements in all layers but the given ones. Write-behind.
+    pub async fn retain_layers(&self, agents: Vec<(InstanceUid, Vec<Slot>)>) -> Result<(), StoreError> {
+        self.write(Durability::WriteBehind, agents.len(), move |db| {
+            let mut delete = db.conn.prepare_cached(
+                "DELETE FROM agent_slot WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1)
+                 AND slot LIKE 'layer/%' AND CAST(?2 AS TEXT) NOT LIKE ('%,' || slot || ',%')",
+            )?;
+            for (uid, layers) in &agents {
+                let layers: Vec<_> = layers.iter().map(Slot::to_string).collect();
+                delete.submit((uid.as_bytes(), format!(",{},", layers.join(","))))?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// The state of one agent's packages and connection settings.
     pub async fn agent_slots(&self, uid: InstanceUid) -> Result<Vec<ConfigPlacement>, StoreError> {
         self.read(move |reader| {
