@@ -155,7 +155,9 @@ impl Runtime {
         let mut threads = Vec::new();
         for (number, socket) in sockets.into_iter().enumerate() {
             let server = self.server.clone();
-            let runtime = coalescing::runtime(move || server.websockets())?;
+            let runtime = coalescing::runtime(&socket, move || {
+                (server.websockets(), server.traffic().accepted().get())
+            })?;
             let agents = AgentThread {
                 server: self.server.clone(),
                 tls: tls.clone(),

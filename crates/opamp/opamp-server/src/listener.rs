@@ -39,6 +39,7 @@ pub(crate) async fn accept_all<H: Handler>(
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
+                shared.traffic.accepted().add(1);
                 tokio::spawn(handle_connection(shared.clone(), stream, address, tls.clone()));
             }
             Err(error) if is_transient(&error) => {}

@@ -107,6 +107,7 @@ pub struct Traffic {
     websocket: Flow,
     http: Flow,
     refused: [Count; Reason::ALL.len()],
+    accepted: Count,
 }
 
 impl Traffic {
@@ -116,6 +117,11 @@ impl Traffic {
             Transport::WebSocket => &self.websocket,
             Transport::Http => &self.http,
         }
+    }
+
+    /// Returns the counter of connections that [`crate::Server::serve`] has accepted.
+    pub const fn accepted(&self) -> &Count {
+        &self.accepted
     }
 
     /// Returns the refusal counter for a reason.
