@@ -6,6 +6,7 @@ mod cli;
 mod command;
 mod completion;
 mod dev;
+mod huge_pages;
 mod installed;
 mod logging;
 mod ready_file;

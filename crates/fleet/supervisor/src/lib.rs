@@ -12,7 +12,7 @@ mod description;
 mod driver;
 mod generic;
 mod health_endpoint;
-pub mod huge_pages;
+mod huge_pages;
 pub mod install;
 mod machine;
 mod output;

@@ -27,6 +27,9 @@ const MAX_TOKEN_BYTES: u64 = 4096;
 
 /// `muster agent`.
 pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
+    if matches!(args.verb, AgentVerb::Run(_) | AgentVerb::Netd(_)) {
+        crate::huge_pages::reexec_without_thp();
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(|error| Failure::of(&error))?;
     match args.verb {

@@ -16,7 +16,7 @@ pub(crate) fn supervisor(args: SupervisorArgs, global: &Global) -> Result<(), Fa
         Some(SupervisorVerb::Uninstall(args)) => return super::uninstall(Role::Supervisor(args)),
         None => {}
     }
-    ::supervisor::huge_pages::reexec_without_thp();
+    crate::huge_pages::reexec_without_thp();
     let settings = Settings::load(&args.config.unwrap_or_default());
     let mut settings = settings.map_err(|reason| Failure::new(Kind::Content, reason))?;
     settings.run_as = args.user.or(settings.run_as);

@@ -292,3 +292,24 @@ fn not_found_and_usage_errors_have_their_exit_codes() {
             .contains("--mesh-range")
     );
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_agent_and_netd_run_without_huge_pages() {
+    for verb in ["run", "netd"] {
+        let sandbox = Sandbox::new();
+        // Reading a FIFO blocks, so the process stays at its start and does nothing to this machine.
+        nix::unistd::mkfifo(&sandbox.path("identity"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+        let mut command = sandbox.command(&["agent", verb]);
+        for name in ["identity", "data-dir", "run-dir", "docker"] {
+            command.arg(format!("--{name}")).arg(sandbox.path(name));
+        }
+        let mut child = command.spawn().unwrap();
+        let status = || std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
+        let has_started = |it: &String| !it.contains("Threads:\t1\n");
+        let status = crate::process::wait_until_some(status, || Some(status()).filter(has_started));
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(status.contains("THP_enabled:\t0"), "{verb}: {status}");
+    }
+}
