@@ -3,6 +3,8 @@
 use std::io::{Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base64::Engine as _;
 
@@ -13,6 +15,7 @@ pub const TOKEN: &str = "token-of-the-repository";
 
 pub struct Repository {
     dir: tempfile::TempDir,
+    fetches: Arc<AtomicUsize>,
     pub url: String,
 }
 
@@ -21,8 +24,10 @@ impl Repository {
     pub async fn serve() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().to_owned();
-        let address = serve(move |request| backend(&root, request)).await;
-        let this = Self { dir, url: format!("http://{address}/.git") };
+        let fetches = Arc::<AtomicUsize>::default();
+        let counter = fetches.clone();
+        let address = serve(move |request| backend(&root, &counter, request)).await;
+        let this = Self { dir, fetches, url: format!("http://{address}/.git") };
         this.git(&["init", "-q", "-b", "main"]);
         this
     }
@@ -34,6 +39,11 @@ impl Repository {
         let output = git(self.dir.path()).envs(dates).args(identity).args(arguments).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    /// The number of packs that have been sent.
+    pub fn fetches(&self) -> usize {
+        self.fetches.load(Ordering::Relaxed)
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -59,7 +69,7 @@ fn git(directory: &Path) -> Command {
     command
 }
 
-fn backend(root: &Path, request: &Request) -> Reply {
+fn backend(root: &Path, fetches: &AtomicUsize, request: &Request) -> Reply {
     let expected = base64::engine::general_purpose::STANDARD.encode(format!("git:{TOKEN}"));
     if request.header("authorization") != Some(&format!("Basic {expected}")) {
         return (401, vec![("www-authenticate", "Basic".to_owned())], Vec::new());
@@ -77,6 +87,7 @@ fn backend(root: &Path, request: &Request) -> Reply {
         ("CONTENT_TYPE", request.header("content-type").unwrap_or_default()),
     ];
     let output = git(root).arg("http-backend").envs(variables).stdin(input).output().unwrap().stdout;
+    fetches.fetch_add(usize::from(output.windows(4).any(|it| it == b"PACK")), Ordering::Relaxed);
     let end = output.windows(4).position(|it| it == b"\r\n\r\n").unwrap();
     let kind =
         str::from_utf8(&output[..end]).unwrap().lines().find_map(|it| it.strip_prefix("Content-Type: "));

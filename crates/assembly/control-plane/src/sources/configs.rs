@@ -2,6 +2,7 @@
 //! revision is saved, and previewed before the first rollout starts. Nothing is ever deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use fleet_api::assignments::{
     Assignment, AssignmentPage, AssignmentPatch, Companion, NewAssignment, Preview, PreviewRequest,
@@ -85,7 +86,7 @@ impl AppliedConfigs {
     }
 }
 
-pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Checkout) -> Result<(), SyncError> {
+pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Arc<Checkout>) -> Result<(), SyncError> {
     let (api, path) = (&attempt.api.clone(), attempt.source.settings.path.clone());
     let loaded = tokio::task::spawn_blocking(move || manifest::load(&checkout, &path));
     let mut configs = loaded.await.map_err(temporary)?.map_err(SyncError::Permanent)?;

@@ -11,7 +11,7 @@ use server_base::{clock, error_chain, lock};
 use tokio::time::Instant;
 
 use super::calls::{LocalApi, temporary};
-use super::git::Git;
+use super::git::{Checkout, Git};
 use super::services::AppliedServices;
 use super::settings::Credentials;
 use super::{
@@ -34,6 +34,8 @@ struct SourceTask {
     credentials: Credentials,
     /// Whether the commit's deployment is known to have reached its last state.
     is_settled: bool,
+    /// The files of a commit that is retried. Each retry judges them anew, so it sees any fix without a fetch.
+    checkout: Option<Arc<Checkout>>,
 }
 
 /// Follows one version of a source. It starts from the stored status, also after a panic.
@@ -56,7 +58,8 @@ pub(super) async fn run(sources: Sources, api: Router, key: (String, i64)) {
         return;
     };
     let control = sources.sync_control(&source);
-    let mut task = SourceTask { sources, source, control, api, credentials, is_settled: false };
+    let mut task =
+        SourceTask { sources, source, control, api, credentials, is_settled: false, checkout: None };
     loop {
         let requested = {
             let mut activity = lock(&task.control.activity);
@@ -93,6 +96,7 @@ impl SourceTask {
         };
         lock(&self.control.activity).checked_at = Some(clock::now());
         status.unreachable = None;
+        self.checkout.take_if(|it| it.commit != head || requested.is_some() || !status.retry);
         let is_new = status.commit.as_ref() != Some(&head) || status.state() == SourceState::Syncing;
         if !is_new && requested.is_none() && !status.retry {
             if status.services.is_none() && settings.project.is_some() && status.was_applied() {
@@ -124,6 +128,7 @@ impl SourceTask {
                 (SourceState::Failed, vec![reason])
             }
         };
+        self.checkout.take_if(|_| !status.retry);
         status.state = Some(state);
         status.reasons = reasons;
         self.is_settled = false;
@@ -131,14 +136,18 @@ impl SourceTask {
     }
 
     async fn apply(
-        &self,
+        &mut self,
         git: Git<'_>,
         head: &str,
         requested: Option<&SyncRequest>,
         status: &mut Status,
     ) -> Result<(), SyncError> {
         let permit = self.sources.shared.checkouts.acquire().await.map_err(temporary)?;
-        let checkout = git.check_out(head).await?;
+        let checkout = match self.checkout.take() {
+            Some(kept) => kept,
+            None => Arc::new(git.check_out(head).await?),
+        };
+        self.checkout = Some(checkout.clone());
         status.commit = Some(checkout.commit.clone());
         status.subject = Some(checkout.subject.clone());
         let for_commit = requested.filter(|it| it.commit == checkout.commit);

@@ -126,6 +126,9 @@ impl<'a> Git<'a> {
         self.run(&unpack, FETCH_TIMEOUT).await?;
         let line = self.run(&["log", "-1", "--format=%H %s", "FETCH_HEAD"], QUERY_TIMEOUT).await?;
         let (commit, subject) = line.split_once(' ').unwrap_or((&line, ""));
+        // The checkout can be kept for retries, which need neither the objects nor the key.
+        let _ = tokio::fs::remove_dir_all(self.directory.path().join("git")).await;
+        let _ = tokio::fs::remove_file(self.directory.path().join("key")).await;
         Ok(Checkout {
             root: self.directory.path().join("files"),
             commit: commit.to_owned(),

@@ -1,6 +1,7 @@
 //! Deploys the Compose project of a commit, using the same steps as `muster deploy`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_base::blobs::BlobList;
@@ -47,7 +48,7 @@ fn project_path(source: &StoredSource) -> String {
     format!("/projects/{}", project_name(source))
 }
 
-async fn read(api: &LocalApi, source: &StoredSource, checkout: Checkout) -> Result<Packed, SyncError> {
+async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) -> Result<Packed, SyncError> {
     let (base, settings) = (project_path(source), source.settings.clone());
     let variables: ProjectVariableList = api.get(&format!("{base}/variables")).await?.unwrap_or_default();
     let variables = variables.items.into_iter().filter_map(|it| Some((it.name, it.value?))).collect();
@@ -74,7 +75,7 @@ pub(super) async fn describe_applied(
     source: &StoredSource,
     checkout: Checkout,
 ) -> Result<AppliedServices, SyncError> {
-    let (project, packed) = (project_name(source), read(api, source, checkout).await?);
+    let (project, packed) = (project_name(source), read(api, source, Arc::new(checkout)).await?);
     let started = deployment(api, source.status.deployment.as_deref()).await?;
     let releases = running_releases(api, project).await?;
     AppliedServices::default().after(
@@ -95,7 +96,7 @@ pub(super) async fn deployment(api: &LocalApi, id: Option<&str>) -> Result<Optio
 /// Packs and plans the project, and stores its blobs if it may be deployed. `None` if there is nothing to deploy.
 pub(super) async fn prepare(
     attempt: &mut Attempt<'_>,
-    checkout: Checkout,
+    checkout: Arc<Checkout>,
 ) -> Result<Option<Packed>, SyncError> {
     let mut packed = read(&attempt.api, attempt.source, checkout).await?;
     packed.request.message = attempt.message.clone();

@@ -108,6 +108,49 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_commit_is_fetched_once_and_deploys_when_its_cause_is_fixed() {
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = api.live_host("h1").await;
+    let place_on = async |host: &str| {
+        let body = json!({ "variables": { "HOST": host } });
+        assert!(api.call("PATCH", "/projects/shop/variables", Some(body)).await.0.is_success());
+    };
+    place_on("absent").await;
+    let file = compose("web:1", "x-muster: {placement: {host: '${HOST}'}}");
+    let commit = repository.commit(&[("app/compose.yaml", &file)]);
+    let secret = set_source(&api, &repository, "project").await;
+    assert_outcome(&api, &commit, "failed", "no eligible host").await;
+    let source = async || api.call("GET", "/sources/shop", None).await.1;
+    // A hook causes a poll, and the next poll starts only after it has ended.
+    let poll = async || {
+        let before = source().await["checked_at"].clone();
+        let request = reqwest::Client::new().post(format!("{}/api/v1/sources/shop/hook", server.url()));
+        request.header("x-gitlab-token", &secret).body("{}").send().await.unwrap();
+        let polled = poll_until_some(async || (source().await["checked_at"] != before).then_some(()));
+        within(TIMEOUT, "a poll", polled).await;
+    };
+    for _ in 0..3 {
+        poll().await;
+    }
+    assert_eq!(repository.fetches(), 1);
+    sync(&api, &commit, "failed", "no eligible host").await;
+    assert_eq!(repository.fetches(), 2);
+    let commit = repository.commit(&[]);
+    poll().await;
+    assert_outcome(&api, &commit, "failed", "no eligible host").await;
+
+    place_on("h1").await;
+    poll().await;
+    let synced = poll_until_some(async || (source().await["synced_commit"] == commit).then_some(()));
+    within(TIMEOUT, "the deployment", synced).await;
+    assert_eq!(repository.fetches(), 3);
+    assert_eq!(std::fs::read_dir(dir.path().join("git-checkouts")).unwrap().count(), 0);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removals_and_new_host_access_wait_for_approval_of_their_commit() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let server = TestServer::start(dir.path()).await;
