@@ -7,6 +7,8 @@ export type MeshSettings = Schema['MeshSettings'];
 export type MeshHost = Schema['MeshHost'];
 
 export const mesh = {
-  get: () => api.get<Schema['Mesh']>('/mesh'),
+  /** Every host without its links, whose number is the square of the hosts'. */
+  summary: () => api.get<Schema['Mesh']>('/mesh?links=false'),
+  host: async (id: string) => (await api.get<Schema['Mesh']>(`/mesh?host=${encodeURIComponent(id)}`)).hosts[0] ?? null,
   configure: (host: string, settings: MeshSettings) => api.write('PUT', `/mesh/hosts/${encodeURIComponent(host)}`, settings),
 };

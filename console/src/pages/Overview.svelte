@@ -41,19 +41,21 @@
   const list = async <T,>(path: string): Promise<T[]> => (await api.get<{ items: T[] }>(path)).items;
   const status = new Watched(() => api.get<Schema['Status']>('/status'), { gapMs: 2000, repeatMs: 10_000 });
   const ofHosting = new Watched(async () => {
-    const [hosts, services, domains] = await Promise.all([list<Host>('/hosts'), list<Service>('/services'), list<Domain>('/domains')]);
-    return { hosts, services, domains };
+    const [hosts, services] = await Promise.all([list<Host>('/hosts'), list<Service>('/services')]);
+    return { hosts, services };
   }, { gapMs: 2000 });
+  const domains = new Watched(() => list<Domain>('/domains'), { gapMs: 2000 });
   const demo = new Watched(() => api.get<Demo>('/dev/demo'));
   const mayHaveDemo = $derived(seen?.development === true && !session.scope);
   untrack(() => fleet.refresh());
   $effect(() => status.follow('agents', 'assignments', 'hosts', 'projects', 'alerts'));
   $effect(() => ofHosting.follow('hosts', 'projects'));
+  $effect(() => domains.follow('projects'));
   $effect(() => (mayHaveDemo ? demo.follow() : undefined));
 
   const hosts = $derived(ofHosting.value?.hosts ?? []);
   const services = $derived(ofHosting.value?.services ?? []);
-  const served = $derived([...new Set(ofHosting.value?.domains.map(({ project, service }) => servicePath(project, service)))]);
+  const served = $derived([...new Set(domains.value?.map(({ project, service }) => servicePath(project, service)))]);
   const agents = $derived(seen?.agents.total ?? 0);
   const hasDemo = $derived(mayHaveDemo && (demo.value?.agents ?? 0) > 0);
   const isLoaded = $derived(seen !== null && [ofHosting, ...(mayHaveDemo ? [demo] : [])].every(({ value, error }) => value ?? error));

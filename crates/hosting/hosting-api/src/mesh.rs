@@ -41,6 +41,14 @@ pub struct MeshHost {
     pub networks: Vec<MeshNetwork>,
     /// Its tunnels, as it reports them.
     pub links: Vec<MeshLink>,
+    /// The number of its tunnels, also if `links` is left empty.
+    #[serde(default)]
+    #[schema(required)]
+    pub links_total: usize,
+    /// How many of them are up.
+    #[serde(default)]
+    #[schema(required)]
+    pub links_up: usize,
 }
 
 /// Overrides for one host; `null` means detected.

@@ -22,13 +22,16 @@ struct Member<'a> {
 
 type Members<'a> = BTreeMap<&'a HostId, Member<'a>>;
 
-async fn health(services: &Services) -> Result<Mesh, StoreError> {
+/// Describes the host with the name or ID `only`, or all hosts.
+async fn health(services: &Services, only: Option<&str>, with_links: bool) -> Result<Mesh, StoreError> {
     let (hosts, topology) = (services.store.mesh_hosts().await?, services.topology.get());
     let members = hosts.iter().map(|it| &it.host).filter(|it| topology.is_member(&it.id));
     let members: Members<'_> = members
         .map(|it| (&it.id, Member { name: &it.name, online: services.live.status(&it.id).online }))
         .collect();
-    let hosts = hosts.iter().map(|it| host_health(services, it, &members, &topology)).collect();
+    let hosts =
+        hosts.iter().filter(|it| only.is_none_or(|only| it.host.name == only || it.host.id.as_str() == only));
+    let hosts = hosts.map(|it| host_health(services, it, &members, &topology, with_links)).collect();
     Ok(Mesh { range: services.mesh.to_string(), mtu: topology.mtu(), hosts })
 }
 
@@ -37,6 +40,7 @@ fn host_health(
     stored: &stored::MeshHost,
     members: &Members<'_>,
     topology: &Topology,
+    with_links: bool,
 ) -> MeshHost {
     let host = &stored.host;
     let live = services.live.status(&host.id);
@@ -67,8 +71,9 @@ fn host_health(
         subnet: it.network.subnet.to_string(),
         mesh_subnet: topology.routed_subnet(&it.network.id).map(|it| it.to_string()),
     };
-    let mut links: Vec<_> =
-        status.links.iter().filter_map(|it| Some(link(it, members.get(&it.host_id)?))).collect();
+    let tunnels: Vec<_> =
+        status.links.iter().filter_map(|it| Some((it, members.get(&it.host_id)?))).collect();
+    let mut links: Vec<_> = tunnels.iter().filter(|_| with_links).map(|(it, peer)| link(it, peer)).collect();
     links.sort_by(|a, b| a.peer.cmp(&b.peer));
     MeshHost {
         id: host.id.to_string(),
@@ -81,6 +86,8 @@ fn host_health(
         settings: settings_json(stored.settings),
         networks: stored.segments.iter().map(network).collect(),
         links,
+        links_total: tunnels.len(),
+        links_up: tunnels.iter().filter(|(it, _)| it.state == LinkState::Up).count(),
     }
 }
 

@@ -1,9 +1,14 @@
 //! The event stream: change notifications, and resuming after a disconnect.
 
+use host_proto::ToServer;
+use host_proto::mesh::{LinkState, LinkStatus, MeshStatus};
+use host_proto::message::{EngineMetrics, Metrics};
 use reqwest::Response;
-use testkit::with_deadline;
+use serde_json::json;
+use testkit::{until_async, with_deadline};
 
 use crate::fixture::{TestServer, full_report, uid};
+use crate::hosting::hosts::Api;
 
 struct EventSubscriber {
     response: Response,
@@ -81,4 +86,48 @@ async fn open_event_stream_does_not_delay_shutdown() {
     server.stop().await;
     // Connections that stay open get a three-second drain timeout.
     assert!(started.elapsed() < std::time::Duration::from_millis(2500), "{:?}", started.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mesh_counters_raise_no_event_and_links_can_be_left_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (mut host, _peer) = (api.sim_host("h1").await, api.sim_host("h2").await);
+    let (id, peer) = (api.host("h1").await.id, api.host("h2").await.id);
+    let mesh = async |query: &str| api.call("GET", &format!("/mesh{query}"), None).await.1["hosts"].clone();
+    let mut report = async |state, rx_bytes| {
+        let host_id = peer.parse().unwrap();
+        let link = LinkStatus { host_id, state, endpoint: None, rtt_us: None, rx_bytes, tx_bytes: 0 };
+        let status = Some(MeshStatus { links: vec![link], ..MeshStatus::default() });
+        let engine = EngineMetrics { containers: 0, up: true, facts: None };
+        host.send(ToServer::Metrics(Box::new(Metrics { mesh: status, engine, ..Metrics::default() }))).await;
+        until_async("the report", async || mesh("").await[0]["links"][0]["rx_bytes"] == rx_bytes).await;
+    };
+    let mut stream = EventSubscriber::open(&server, None).await;
+    // Events are ordered, so the second of these follows every event that was due before the first.
+    let mut drain = async || {
+        let mut text = String::new();
+        for _ in 0..2 {
+            api.call("PATCH", "/projects/shop/variables", Some(json!({ "variables": { "A": "1" } }))).await;
+            text += &stream.until("event: projects\n").await;
+        }
+        text
+    };
+    report(LinkState::Up, 1_u64).await;
+    drain().await;
+    for rx_bytes in 2..5 {
+        report(LinkState::Up, rx_bytes).await;
+    }
+    let text = drain().await;
+    assert!(!text.contains(&id), "{text}");
+    let summary = mesh("?links=false").await;
+    let counts = json!([summary[0]["links"], summary[0]["links_up"], summary[0]["links_total"]]);
+    assert_eq!((counts, &summary[1]["name"]), (json!([[], 1, 1]), &json!("h2")));
+
+    report(LinkState::Down, 5).await;
+    assert!(drain().await.contains(&id));
+    let one = mesh("?host=h1").await;
+    assert_eq!((&one, &one[0]["links_up"]), (&json!([mesh("").await[0]]), &json!(0)));
+    server.stop().await;
 }

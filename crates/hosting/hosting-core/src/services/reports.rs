@@ -219,12 +219,15 @@ impl Services {
 
     /// Handles a host's metrics report.
     pub async fn handle_metrics(&self, id: &HostId, metrics: Metrics) -> Result<(), StoreError> {
-        if metrics.mesh.as_ref().is_some_and(|it| !it.links.is_empty() || !it.problems.is_empty()) {
-            self.hub.hosts_changed([id.to_string()]);
-        }
+        // Counters and round-trip times differ in every report, so consoles poll for them.
+        let same_mesh = |before: &Metrics| match (&before.mesh, &metrics.mesh) {
+            (Some(before), Some(now)) => before.same_health(now),
+            (before, now) => before.is_none() && now.is_none(),
+        };
         let disk_problems = |metrics: &Metrics| crate::live::disks::problems(&metrics.host.disk);
         if self.live.with_entry(id, |entry| {
-            entry.state.metrics.as_ref().map(disk_problems).unwrap_or_default() != disk_problems(&metrics)
+            let before = entry.state.metrics.as_ref();
+            !before.is_some_and(|it| same_mesh(it) && disk_problems(it) == disk_problems(&metrics))
         }) {
             self.hub.hosts_changed([id.to_string()]);
         }

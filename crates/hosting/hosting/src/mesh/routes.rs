@@ -9,7 +9,7 @@ use hosting_api::mesh::{Mesh, MeshSettings};
 use model::Role;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use server_base::http::request::{Body, PathParam};
+use server_base::http::request::{Body, Parameters, PathParam};
 use store::StoreError;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -22,9 +22,16 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
 
 /// Shows the health of the tunnels between hosts.
 #[utoipa::path(get, path = "/mesh", operation_id = "show_mesh", tag = "hosts",
+    params(("host" = Option<String>, Query, description = "Only the host with this name or id."),
+        ("links" = Option<bool>, Query, description = "With `false`, tunnels are counted but not listed.")),
     responses((status = OK, description = "Every host with its tunnels.", body = Mesh)))]
-async fn show(State(context): State<Context>, _: Caller) -> Result<Json<Mesh>, ApiError> {
-    Ok(Json(super::health(&context.services).await?))
+async fn show(
+    State(context): State<Context>,
+    _: Caller,
+    parameters: Parameters,
+) -> Result<Json<Mesh>, ApiError> {
+    let with_links = parameters.parse("links", "true or false", |it| it.parse().ok())?.unwrap_or(true);
+    Ok(Json(super::health(&context.services, parameters.get("host"), with_links).await?))
 }
 
 /// Overrides a host's detected endpoint and MTU. Requires the operator role.
