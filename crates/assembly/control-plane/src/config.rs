@@ -62,10 +62,10 @@ pub struct RawConfig {
     pub agent_expiry: String,
     /// `--audit-retention`: how long audit entries are kept; 0: forever.
     pub audit_retention: String,
-    /// `--release-retention`: how long releases are kept; 0: forever.
-    pub release_retention: String,
-    /// `--deployment-retention`: how long deployments are kept; 0: forever.
-    pub deployment_retention: String,
+    /// `--release-retention`: how long releases are kept; 0: forever. `None`: the installation's default.
+    pub release_retention: Option<String>,
+    /// `--deployment-retention`: how long deployments are kept; 0: forever. `None`: the installation's default.
+    pub deployment_retention: Option<String>,
     /// `--revision-retention`: how long revisions are kept; 0: forever.
     pub revision_retention: String,
     /// `--trash-retention`: how long the trash keeps what is deleted; 0: until it is purged.
@@ -115,7 +115,7 @@ pub struct Config {
     pub(crate) max_message: MessageLimit,
     pub(crate) max_agents: Option<u64>,
     pub(crate) agent_expiry: Option<Duration>,
-    pub(crate) retention: store::Retention,
+    pub(crate) retention: server_base::retention::Periods,
     pub(crate) trash_retention: hosting::TrashRetention,
     pub(crate) rollout_patience: Option<Duration>,
     pub(crate) timers: hosting::Timers,
@@ -205,8 +205,8 @@ impl RawConfig {
             max_agents: 0,
             agent_expiry: "30d".to_owned(),
             audit_retention: "0".to_owned(),
-            release_retention: "0".to_owned(),
-            deployment_retention: "0".to_owned(),
+            release_retention: None,
+            deployment_retention: None,
             revision_retention: "0".to_owned(),
             rollout_patience: "5m".to_owned(),
             trash_retention: "48h".to_owned(),
@@ -228,7 +228,10 @@ impl RawConfig {
 
     /// Validates each setting and their combination.
     pub fn check(self) -> Result<Config, ConfigError> {
-        let retention = retention(&self)?;
+        let retention = server_base::retention::Periods {
+            without_defaults: retention(&self, "0")?,
+            with_defaults: retention(&self, "90d")?,
+        };
         let opamp_listen = parse_listen_address("--opamp-listen", &self.opamp_listen, 4320)?;
         let listen = parse_listen_address("--listen", &self.listen, 5050)?;
         if opamp_listen == listen && listen.port() != 0 {
@@ -479,11 +482,14 @@ fn duration(flag: &'static str, text: &str) -> Result<Option<Duration>, ConfigEr
     }
 }
 
-fn retention(raw: &RawConfig) -> Result<store::Retention, ConfigError> {
+fn retention(raw: &RawConfig, default: &str) -> Result<store::Retention, ConfigError> {
     Ok(store::Retention {
         audit: duration("--audit-retention", &raw.audit_retention)?,
-        releases: duration("--release-retention", &raw.release_retention)?,
-        deployments: duration("--deployment-retention", &raw.deployment_retention)?,
+        releases: duration("--release-retention", raw.release_retention.as_deref().unwrap_or(default))?,
+        deployments: duration(
+            "--deployment-retention",
+            raw.deployment_retention.as_deref().unwrap_or(default),
+        )?,
         revisions: duration("--revision-retention", &raw.revision_retention)?,
     })
 }

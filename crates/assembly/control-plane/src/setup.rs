@@ -161,6 +161,7 @@ async fn initialize(
     key: Option<MasterKey>,
     backend: Backend,
 ) -> Result<Prepared, SetupError> {
+    server_base::retention::initialize(&store).await?;
     let sealer = match key {
         Some(key) => Sealer::new(&key),
         None => sealer(config, &store).await?,

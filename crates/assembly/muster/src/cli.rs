@@ -276,12 +276,14 @@ pub(crate) struct CommonArgs {
     /// Retention period for audit log entries (12h, 365d); 0 keeps them forever
     #[arg(long, env = "MUSTER_AUDIT_RETENTION", default_value = "0", value_name = "DURATION")]
     pub(crate) audit_retention: String,
-    /// Retention period for releases that are no longer used; 0 keeps them forever
-    #[arg(long, env = "MUSTER_RELEASE_RETENTION", default_value = "0", value_name = "DURATION")]
-    pub(crate) release_retention: String,
-    /// Retention period for finished deployments; 0 keeps them forever
-    #[arg(long, env = "MUSTER_DEPLOYMENT_RETENTION", default_value = "0", value_name = "DURATION")]
-    pub(crate) deployment_retention: String,
+    /// Retention period for releases that are no longer used; 0 keeps them forever. Default: 90d, but 0 for an
+    /// installation from before this default
+    #[arg(long, env = "MUSTER_RELEASE_RETENTION", value_name = "DURATION")]
+    pub(crate) release_retention: Option<String>,
+    /// Retention period for finished deployments; 0 keeps them forever. Default: 90d, but 0 for an installation from
+    /// before this default
+    #[arg(long, env = "MUSTER_DEPLOYMENT_RETENTION", value_name = "DURATION")]
+    pub(crate) deployment_retention: Option<String>,
     /// Retention period for revisions that are no longer used; 0 keeps them forever
     #[arg(long, env = "MUSTER_REVISION_RETENTION", default_value = "0", value_name = "DURATION")]
     pub(crate) revision_retention: String,

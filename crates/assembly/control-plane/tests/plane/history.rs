@@ -2,7 +2,7 @@
 //! the binary, which rejoins its cluster.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
 use std::time::Duration;
 
@@ -91,6 +91,42 @@ async fn retention_waits_after_a_restore_until_a_person_releases_it() {
     release(&first_admin(&server).await).await;
     assert_eq!(after(&server, HOUR).await, (0, false));
     server.stop().await;
+}
+
+#[tokio::test]
+async fn default_retention_applies_only_to_a_new_installation_also_after_a_restore() {
+    simulate();
+    for (is_new, flag, kept) in
+        [(true, None, 2), (true, Some("0"), 4), (false, None, 4), (false, Some("30d"), 2)]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        if !is_new {
+            // An earlier version has started on the database.
+            fs::DirBuilder::new().mode(0o700).create(&data).unwrap();
+            let options = store::OpenOptions::serve(data.join("muster.db"), "earlier");
+            store::Store::open(options, clock::now()).unwrap().close();
+        }
+        let server = TestServer::start(&data).await;
+        let api = Api::admin(&server).await;
+        let (_, _, host) = api.live_host("h1").await;
+        for tag in 1..=4 {
+            deploy_ok(&api, &format!("services: {{web: {{image: 'web:{tag}'}}}}")).await;
+        }
+        api.disconnect("h1", host).await;
+        let flag = flag.map(str::to_owned);
+        let configure =
+            |raw| RawConfig { release_retention: flag.clone(), deployment_retention: flag.clone(), ..raw };
+        let (server, admin) = restore(server, dir.path(), configure).await;
+        release(&admin).await;
+        let deployments_after = async |days: u32| {
+            after(&server, days * 24 * HOUR).await;
+            items(&first_admin(&server).await, "/deployments").await.len()
+        };
+        assert_eq!(deployments_after(29).await, 4);
+        assert_eq!(deployments_after(62).await, kept, "{is_new} {flag:?}");
+        server.stop().await;
+    }
 }
 
 #[tokio::test]

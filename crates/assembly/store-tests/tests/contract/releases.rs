@@ -13,6 +13,7 @@ use hosting_model::service::{
 use hosting_store::{NewDeployment, ProjectWrite, Store};
 use model::UnixMillis;
 use store::vault::Cipher;
+use store::writer::Durability;
 use store::{Expected, Retention, SealedSecret, StoreError};
 
 use crate::fixture::{entry, open};
@@ -178,6 +179,33 @@ async fn retention_keeps_running_recent_and_rollback_releases_and_deployments() 
     assert!(store.successful_releases(web().id).await.unwrap().contains(&old_release(&web(), 3).id));
     let deleted = deploy(store, 201, 1, Done).await;
     assert!(matches!(deleted, Err(StoreError::Changed(_))), "{deleted:?}");
+}
+
+#[tokio::test]
+async fn retention_keeps_what_an_undo_needs_while_its_backup_exists() {
+    let fixture = open().await;
+    let store = &fixture.hosting;
+    let backup = async |document: &'static str| {
+        let sql = "INSERT INTO volume_backup VALUES ('b', 'shop', FALSE, ?1) ON CONFLICT (id) DO UPDATE SET document = ?1";
+        store.write(Durability::Durable, 1, move |db| Ok(db.conn.execute(sql, [document])?)).await.unwrap();
+    };
+    let remaining = async || {
+        let month = Some(Duration::from_hours(30 * 24));
+        let retention = Retention { releases: month, deployments: month, ..Retention::default() };
+        store.prune_history(retention, day(200)).await.unwrap();
+        let releases = store.releases(web().id, 99).await.unwrap();
+        let deployments = store.deployments(None, i64::MAX, 99).await.unwrap();
+        let releases: Vec<_> = releases.iter().rev().map(|it| it.number).collect();
+        (releases, deployments.iter().rev().map(|it| it.id.0).collect::<Vec<_>>())
+    };
+    for number in 1..=7 {
+        let end = if number == 4 { DeploymentState::RolledBack } else { DeploymentState::Done };
+        deploy(store, number, number, end).await.unwrap();
+    }
+    backup(r#"{"deployment":3}"#).await;
+    assert_eq!(remaining().await, ((2..=7).collect(), (2..=7).collect()));
+    backup(r#"{"deployment":null}"#).await;
+    assert_eq!(remaining().await, (vec![6, 7], vec![6, 7]));
 }
 
 /// Reverses the text, and uses its name as the key ID.
