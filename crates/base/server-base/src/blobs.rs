@@ -1,7 +1,8 @@
 //! The blob store: uploads under /api/v1/blobs, and expiry of blobs that nothing refers to.
-//! Small blobs are sealed in the database; [`files`] holds large ones, and [`download`] serves those.
+//! Small blobs are sealed in the database as [`chunks`]; [`files`] holds large ones, and [`download`] serves those.
 
 pub mod backend;
+pub mod chunks;
 pub mod claim;
 pub mod download;
 pub mod files;
@@ -59,15 +60,9 @@ pub(super) async fn put(
             format!("checksum mismatch: the body has SHA-256 {actual}"),
         ));
     }
-    let sealed =
-        context.sealer.seal(&seal_name(&sha256), &content).map_err(|error| ApiError::internal(&error))?;
+    let sealed = chunks::seal(&context.sealer, &content).map_err(|error| ApiError::internal(&error))?;
     context.store.put_content(sha256, sealed, clock::now()).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// The name that a blob is sealed under.
-pub fn seal_name(sha256: &str) -> String {
-    format!("blob/{sha256}")
 }
 
 /// How long an uploaded blob waits for a release to refer to it.

@@ -59,6 +59,7 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0045_moves.sql"),
     include_str!("../migrations/0046_rehearsals.sql"),
     include_str!("../migrations/0047_samples.sql"),
+    include_str!("../migrations/0048_chunks.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.

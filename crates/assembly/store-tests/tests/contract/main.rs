@@ -9,6 +9,7 @@ mod api_tokens;
 mod assignments;
 mod audit;
 mod batches;
+mod blobs;
 mod charts;
 mod configs;
 mod credentials;

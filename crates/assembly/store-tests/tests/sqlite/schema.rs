@@ -191,7 +191,7 @@ fn newer_schema_is_rejected_with_the_version_and_backup_path() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, but this build supports up to 47; run muster 7.1.0 or newer, \
+            "the database {} has schema 99, but this build supports up to 48; run muster 7.1.0 or newer, \
              or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )

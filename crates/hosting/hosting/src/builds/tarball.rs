@@ -58,8 +58,7 @@ async fn running_build(context: &Context, id: &str, host: &HostId) -> Result<Opt
 async fn blob(context: Context, sha256: String, host: HostId) -> io::Result<Vec<u8>> {
     let sealed = context.store.content_for_host(sha256.clone(), host).await.map_err(io::Error::other)?;
     let sealed = sealed.ok_or_else(|| io::Error::other("a blob of the build context is gone"))?;
-    let content = context.sealer.open(&server_base::blobs::seal_name(&sha256), &sealed);
-    Ok(content.map_err(io::Error::other)?.to_vec())
+    server_base::blobs::chunks::open(&context.sealer, &sha256, &sealed).map_err(io::Error::other)
 }
 
 /// Copies an archive that arrives in pieces. It has no times, and a builder that compares sizes and times must see a

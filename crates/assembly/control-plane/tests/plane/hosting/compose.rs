@@ -1,5 +1,7 @@
 //! Uploads, agent capabilities and accurate status in deployments, on simulated hosts.
 
+use std::collections::BTreeMap;
+
 use host_proto::ToServer;
 use host_proto::message::{DockerFacts, EngineMetrics, Metrics, ReplicaStatus};
 use host_proto::report::{ReplicaReport, ReplicaState};
@@ -60,6 +62,46 @@ async fn an_upload_is_verified_sealed_and_served_only_to_a_capable_host_that_nee
         let bytes = std::fs::read(file.unwrap().path()).unwrap_or_default();
         assert!(!bytes.windows(content.len()).any(|it| it == content));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changing_one_file_of_a_large_bind_mount_stores_little_more_than_that_file() {
+    let (dir, project) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let server = TestServer::start(dir.path()).await;
+    let (api, admin) = (Api::admin(&server).await, server.admin().await);
+    let (_, joined, _host) = api.live_host("h1").await;
+    std::fs::write(project.path().join("compose.yaml"), format!("name: shop\n{BIND}")).unwrap();
+    std::fs::create_dir(project.path().join("a")).unwrap();
+    let write = |file: u32, blocks: u32| {
+        let content = (0..blocks).flat_map(|block| Sha256::digest(format!("{file} {blocks} {block}")));
+        std::fs::write(project.path().join(format!("a/{file:03}")), content.collect::<Vec<u8>>()).unwrap();
+    };
+    // Deploys, and returns the size of the database.
+    let push = async |copy: &str| {
+        let (origin, options) = (bundle::Origin::Local(|_| {}), bundle::Options::default());
+        let sources = bundle::Project::open(&origin, project.path(), &options).unwrap().read(BTreeMap::new());
+        let (request, blobs) = sources.unwrap().pack(&origin, &options, &[]).unwrap();
+        for (hash, content) in &blobs {
+            admin.put_blob(hash, content.clone()).await.unwrap();
+        }
+        let (_, deployment) = api.call("POST", "/projects/shop/deployments", Some(json!(request))).await;
+        assert_eq!(api.outcome(&deployment["id"]).await.state, "done");
+        for (hash, content) in &blobs {
+            let get = reqwest::Client::new().get(format!("{}/api/agent/v1/blobs/{hash}", server.url()));
+            let served = get.bearer_auth(joined.host_token.expose()).send().await.unwrap().bytes().await;
+            assert!(served.unwrap() == *content, "{hash}");
+        }
+        store::DatabaseCopy::create(&dir.path().join("muster.db"), &project.path().join(copy)).unwrap();
+        std::fs::metadata(project.path().join(copy)).unwrap().len()
+    };
+    (0..500).for_each(|file| write(file, 625));
+    let before = push("before").await;
+    // The first file grows, which moves all others and so changes every blob.
+    write(0, 700);
+    let added = push("after").await - before;
+    println!("the first push left {before} bytes, and the second added {added}");
+    assert!(before > 10_000_000 && added < 500_000, "{before} + {added}");
+    server.stop().await;
 }
 
 #[tokio::test]

@@ -69,7 +69,7 @@ impl Services {
         for chunk in &archive.chunks {
             let sealed = self.store.content(chunk.clone()).await?;
             let opened =
-                sealed.and_then(|it| self.sealer.open(&server_base::blobs::seal_name(chunk), &it).ok());
+                sealed.and_then(|it| server_base::blobs::chunks::open(&self.sealer, chunk, &it).ok());
             let Some(bytes) = opened else { return Ok(None) };
             stream = Box::new(stream.chain(io::Cursor::new(bytes)));
         }

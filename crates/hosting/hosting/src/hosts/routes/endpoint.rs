@@ -327,9 +327,6 @@ pub(super) async fn blob(
     let host = authenticate_host(&context, &headers).await?;
     let sealed = context.store.content_for_host(sha256.clone(), host).await?;
     let sealed = sealed.ok_or_else(|| ApiError::not_found("no replica on this host needs that blob"))?;
-    let content = context
-        .sealer
-        .open(&server_base::blobs::seal_name(&sha256), &sealed)
-        .map_err(|error| ApiError::internal(&error))?;
-    Ok(content.to_vec())
+    server_base::blobs::chunks::open(&context.sealer, &sha256, &sealed)
+        .map_err(|error| ApiError::internal(&error))
 }
