@@ -10,6 +10,7 @@ mod channels;
 pub mod charts;
 pub mod clock;
 pub mod cluster;
+pub mod coalescing;
 pub mod events;
 pub mod history;
 pub mod http;

@@ -1,8 +1,6 @@
 //! Loads the fleet's state and serves agents. Each listening socket has its own thread and single-threaded runtime;
 //! background tasks run on the caller's runtime.
 
-mod coalescing;
-
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,11 +14,11 @@ use opamp_proto::wire::ServerCapabilities as Bit;
 use opamp_server::{Server, TlsSource};
 use server_base::blobs::files::FileBlobs;
 use server_base::cluster::{Cluster, Member};
-use server_base::error_chain;
 use server_base::events::Hub;
 use server_base::http::client_address::TrustedProxies;
 use server_base::secrets::Sealer;
 use server_base::tasks::stopped;
+use server_base::{coalescing, error_chain};
 use store::StoreError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;

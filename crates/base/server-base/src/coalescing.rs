@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
-use server_base::lock;
 use tokio::runtime::{Builder, Runtime};
+
+use crate::lock;
 
 /// With fewer connections, heartbeats rarely fall in the same period.
 const MIN_CONNECTIONS: u64 = 2_000;
@@ -28,7 +29,7 @@ thread_local! {
 
 /// A single-threaded runtime that pauses before it waits for its sockets again. `counts` returns the number of open
 /// connections, and of those accepted so far.
-pub(super) fn runtime(
+pub fn runtime(
     listener: &TcpListener,
     counts: impl Fn() -> (usize, u64) + Send + Sync + 'static,
 ) -> io::Result<Runtime> {
