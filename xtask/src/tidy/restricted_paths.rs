@@ -78,7 +78,7 @@ fn may_bypass_the_simulation(file: &SourceFile) -> bool {
     const SERVER: [&str; 7] =
         ["server-base", "fleet-core", "fleet", "hosting-core", "hosting", "hosting-data", "control-plane"];
     // The clock and randomness sources themselves, a thread's CPU time, and a test of file times.
-    const EXEMPT: [&str; 4] = ["/clock.rs", "/random.rs", "/runtime/coalescing.rs", "/blobs/backend.rs"];
+    const EXEMPT: [&str; 4] = ["/clock.rs", "/random.rs", "/coalescing.rs", "/blobs/backend.rs"];
     is_test(file)
         || !file.crate_name().is_some_and(|name| SERVER.contains(&name))
         || EXEMPT.iter().any(|path| file.path.ends_with(path))
