@@ -9,12 +9,15 @@ pub mod params;
 mod row;
 pub mod scopes;
 mod statement;
+mod work;
 
 pub use error::{Error, OptionalExtension, Result};
 pub use params::{Params, params_from_iter};
 pub use row::{Row, Rows};
 pub use rusqlite::params;
 pub use statement::Statement;
+pub(crate) use work::Meter;
+pub use work::Work;
 
 use crate::postgres::{self, Session};
 
@@ -25,6 +28,11 @@ pub enum Connection {
 }
 
 impl Connection {
+    /// An empty SQLite database, for tests.
+    pub fn in_memory() -> Result<Self> {
+        Ok(Self::Sqlite(rusqlite::Connection::open_in_memory()?))
+    }
+
     pub const fn is_postgres(&self) -> bool {
         matches!(self, Self::Postgres(_))
     }

@@ -19,7 +19,7 @@ use crate::options::{OpenOptions, Purpose};
 use crate::postgres::{self, Session, SessionRole, Target};
 use crate::queue::Queue;
 use crate::reader::{self, ReadQueue, Reader};
-use crate::sql::Connection;
+use crate::sql::{Connection, Meter, Work};
 use crate::vault::Vault;
 use crate::writer::{self, Body, Db, Durability, Extension, Job, Kind, Outcome, WriteQueue};
 
@@ -46,6 +46,7 @@ struct Inner {
     /// Whether the attribute index has deferred updates.
     index_stale: Arc<AtomicBool>,
     vault: Vault,
+    meter: Arc<Meter>,
     blocks_caller: bool,
     /// With `blocks_caller`, SQLite is read on the caller's thread, which saves two context switches per call.
     own_reader: Mutex<Option<Reader>>,
@@ -112,6 +113,7 @@ impl Store {
             // Assume a stale index until the writer has checked.
             index_stale: Arc::new(AtomicBool::new(is_server)),
             vault: Vault::default(),
+            meter: Arc::default(),
             blocks_caller: options.blocks_caller,
             own_reader: Mutex::new(own_reader.map(Reader::only)),
         };
@@ -216,8 +218,10 @@ impl Store {
         durability: Durability,
         weight: usize,
         kind: Kind,
-        body: Body,
+        mut body: Body,
     ) -> oneshot::Receiver<Outcome> {
+        let meter = Arc::clone(&self.inner.meter);
+        let body: Body = Box::new(move |db, extension| meter.measure(|| body(db, extension)));
         let (reply, response) = oneshot::channel();
         self.inner.writes.push(Job { durability, weight, kind, body, value: None, reply });
         response
@@ -257,9 +261,10 @@ impl Store {
 
     async fn run_on(&self, queue: &ReadQueue, body: ReadBody) -> Outcome {
         let (reply, response) = oneshot::channel();
+        let meter = Arc::clone(&self.inner.meter);
         let job = move |reader: &Reader| {
             // The caller may have been cancelled.
-            let _ = reply.send(body(reader));
+            let _ = reply.send(meter.measure(|| body(reader)));
         };
         match self.inner.blocks_caller.then(|| self.inner.own_reader()).as_deref() {
             Some(Some(reader)) => job(reader),
@@ -291,6 +296,11 @@ impl Store {
             body(reader)
         })
         .await
+    }
+
+    /// The work of all calls since the store was opened.
+    pub fn work(&self) -> Work {
+        self.inner.meter.total()
     }
 
     pub fn vault(&self) -> Vault {

@@ -60,13 +60,15 @@ pub enum Rows<'s> {
 impl Rows<'_> {
     #[inline]
     pub fn next_row(&mut self) -> Result<Option<Row<'_>>> {
-        match self {
-            Self::Sqlite(rows) => Ok(rows.next()?.map(Row::Sqlite)),
+        let row = match self {
+            Self::Sqlite(rows) => rows.next()?.map(Row::Sqlite),
             Self::Postgres(table, returned) => {
                 *returned += 1;
-                Ok(table.row(*returned - 1).map(Row::Postgres))
+                table.row(*returned - 1).map(Row::Postgres)
             }
-        }
+        };
+        super::work::count(0, row.is_some().into());
+        Ok(row)
     }
 }
 

@@ -1,7 +1,7 @@
 //! A prepared statement on either database.
 
 use super::row::MappedRows;
-use super::{Error, Params, Result, Row, Rows};
+use super::{Error, Params, Result, Row, Rows, work};
 use crate::postgres::Session;
 
 pub enum Statement<'c> {
@@ -13,6 +13,7 @@ pub enum Statement<'c> {
 impl Statement<'_> {
     /// Returns the number of changed rows.
     pub fn execute(&mut self, params: impl Params) -> Result<usize> {
+        work::count(1, 0);
         match self {
             Self::Sqlite(statement) => {
                 params.bind_sqlite(statement)?;
@@ -59,6 +60,7 @@ impl Statement<'_> {
     }
 
     pub fn query(&mut self, params: impl Params) -> Result<Rows<'_>> {
+        work::count(1, 0);
         match self {
             Self::Sqlite(statement) => {
                 params.bind_sqlite(statement)?;
