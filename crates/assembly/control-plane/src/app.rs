@@ -161,6 +161,11 @@ impl App {
         &self.config
     }
 
+    /// The store with hosting's cache, for tests. In a cluster, the leader has a cache of its own.
+    pub fn store(&self) -> hosting_store::Store {
+        self.hosting.as_ref().map_or_else(|| self.store.base().into(), |it| it.store().clone())
+    }
+
     /// Adds the routes of `muster dev`.
     pub fn enable_dev(&mut self) -> Dev {
         self.dev.get_or_insert_default().clone()

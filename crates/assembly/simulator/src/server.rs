@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use control_plane::{Addresses, App, FirstStart, Port, RawConfig};
+use control_plane::{Addresses, App, FirstStart, Port, RawConfig, Store};
 use tempfile::TempDir;
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, oneshot};
@@ -16,6 +16,8 @@ pub(crate) struct Server {
     pub(crate) console: SocketAddr,
     /// The data directory of the running or next server.
     pub(crate) data_dir: PathBuf,
+    /// The store of the running server.
+    pub(crate) store: Option<Store>,
     root: TempDir,
     directories: u32,
     accepted: Rc<RefCell<mpsc::UnboundedSender<(Port, DuplexStream)>>>,
@@ -34,6 +36,7 @@ impl Server {
             opamp,
             console,
             data_dir: root.path().join("data"),
+            store: None,
             root,
             directories: 0,
             accepted,
@@ -51,6 +54,7 @@ impl Server {
         std::fs::create_dir_all(self.data_dir.join("agents")).unwrap();
         std::fs::write(self.data_dir.join(format!("agents/muster-{}", std::env::consts::ARCH)), "").unwrap();
         let first_start = app.first_start().clone();
+        self.store = Some(app.store());
         let (accepted, connections) = mpsc::unbounded_channel();
         self.accepted.replace(accepted);
         let addresses = Addresses {
@@ -64,6 +68,7 @@ impl Server {
     }
 
     pub(crate) async fn stop(&mut self) {
+        self.store = None;
         self.accepted.replace(mpsc::unbounded_channel().0);
         if let Some((stop, task)) = self.running.take() {
             drop(stop);

@@ -60,6 +60,8 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0046_rehearsals.sql"),
     include_str!("../migrations/0047_samples.sql"),
     include_str!("../migrations/0048_chunks.sql"),
+    include_str!("../migrations/0049_project_domains.sql"),
+    include_str!("../migrations/0050_hosting_changes.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.

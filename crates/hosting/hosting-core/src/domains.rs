@@ -1,5 +1,6 @@
 //! Domains, ingress hosts and certificates. Every ingress host needs the routes of every project, so they are computed
-//! once into a [`Snapshot`], which is rebuilt from the store when something that it depends on has changed.
+//! once into a [`Snapshot`], which is rebuilt from the store when something that it depends on has changed. A
+//! change of backends only replaces its project.
 
 mod canary;
 pub mod certificates;
@@ -50,7 +51,10 @@ pub struct Ingress {
     guard: Arc<Guard>,
     /// This lock also serializes read-modify-write updates of ingress state.
     snapshot: tokio::sync::Mutex<Option<Arc<Snapshot>>>,
+    /// Set if the snapshot must be rebuilt.
     stale: AtomicBool,
+    /// Set if projects or hosts may differ from the snapshot's.
+    unchecked: AtomicBool,
     wake: Notify,
     /// The projects in the snapshot. `None` until a rebuild completes, when any change may matter.
     watched: Mutex<Option<BTreeSet<ProjectId>>>,
@@ -77,6 +81,7 @@ impl Ingress {
             guard,
             snapshot,
             stale,
+            unchecked: AtomicBool::new(false),
             wake,
             watched,
             reports,
@@ -104,15 +109,20 @@ impl Ingress {
         self.wake.notify_one();
     }
 
+    pub(crate) fn domains_changed(&self) {
+        self.unchecked.store(true, SeqCst);
+        self.wake.notify_one();
+    }
+
     pub fn project_changed(&self, id: &ProjectId) {
         if lock(&self.watched).as_ref().is_none_or(|it| it.contains(id)) {
-            self.invalidate();
+            self.domains_changed();
         }
     }
 
     pub fn hosts_changed(&self) {
         if lock(&self.watched).as_ref().is_none_or(|it| !it.is_empty()) {
-            self.invalidate();
+            self.domains_changed();
         }
     }
 
@@ -120,10 +130,22 @@ impl Ingress {
     pub async fn snapshot(&self) -> Result<Arc<Snapshot>, StoreError> {
         let mut cached = self.snapshot.lock().await;
         let fresh = !self.stale.swap(false, SeqCst) && lock(&self.watched).is_some();
-        if let Some(snapshot) = cached.as_ref().filter(|_| fresh) {
+        let is_checked = !self.unchecked.swap(false, SeqCst);
+        if let Some(snapshot) = cached.as_ref().filter(|_| fresh && is_checked) {
             return Ok(snapshot.clone());
         }
-        *lock(&self.watched) = None;
+        let watched = lock(&self.watched).take();
+        if let Some(old) = cached.clone().filter(|_| fresh)
+            && let Some((new, rerouted)) = Box::pin(old.refresh(&self.store, &self.live, &self.guard)).await?
+        {
+            *cached = Some(new.clone());
+            *lock(&self.watched) = watched;
+            if !rerouted.is_empty() {
+                new.hosts.iter().for_each(|host| self.live.state_changed(&host.id));
+                self.hub.projects_changed(rerouted);
+            }
+            return Ok(new);
+        }
         let suggested = lock(&self.suggested_renewals).clone();
         let new = Arc::new(
             Box::pin(Snapshot::build(&self.store, &self.sealer, &self.live, &self.guard, &suggested)).await?,
@@ -131,7 +153,7 @@ impl Ingress {
         let projects = || new.rows.domains.projects.iter().map(|it| &it.project);
         *lock(&self.watched) = Some(projects().map(|it| it.id.clone()).collect());
         if let Some(old) = cached.replace(new.clone()).filter(|old| !old.is_equivalent(&new)) {
-            old.hosts.iter().chain(&new.hosts).for_each(|host| self.live.state_changed(&host.id));
+            old.hosts.iter().chain(new.hosts.iter()).for_each(|host| self.live.state_changed(&host.id));
             self.hub.projects_changed(projects().map(|it| it.name.clone()));
         }
         Ok(new)
@@ -205,7 +227,9 @@ impl Ingress {
         let snapshot = self.snapshot().await?;
         let reports = lock(&self.reports);
         let used_by = |replica: &Replica| {
-            let routed = || snapshot.routes.iter().any(|it| it.service_id == replica.service_id);
+            let routed = || {
+                snapshot.routes(&snapshot.rows.domains).iter().any(|it| it.service_id == replica.service_id)
+            };
             let uses =
                 |host: &HostId| reports.get(host).map_or_else(routed, |it| it.backends.contains(&replica.id));
             snapshot

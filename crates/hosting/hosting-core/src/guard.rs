@@ -79,7 +79,7 @@ pub struct Held {
 /// The projects that a host may be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Admitted {
-    pub(crate) projects: Vec<ProjectSnapshot>,
+    pub(crate) projects: Vec<Arc<ProjectSnapshot>>,
     /// The parts that differ from those last sent.
     pub(crate) changes: Vec<SentProject>,
     /// Whether the changes must be recorded even if the desired state stays the same, as when a deployment ends.
@@ -248,18 +248,29 @@ impl Guard {
         Ok(held)
     }
 
-    /// Loads a project of other hosts as they are to run it.
-    pub(crate) async fn project(&self, id: &ProjectId) -> Result<Option<ProjectSnapshot>, StoreError> {
-        let stored = self.store.project(id.as_str()).await?;
-        let held = if self.is_marked(id) { self.check(id, stored.as_ref()).await? } else { None };
-        Ok(held.map(|it| it.running).or(stored))
+    /// Loads projects of other hosts as they are to run them.
+    pub(crate) async fn projects(
+        &self,
+        ids: Vec<ProjectId>,
+    ) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut found = self.store.shared_projects(ids.clone()).await?.into_iter().peekable();
+        let mut projects = Vec::new();
+        for id in ids {
+            let stored = found.next_if(|it| it.project.id == id);
+            let held = if self.is_marked(&id) { self.check(&id, stored.as_deref()).await? } else { None };
+            projects.extend(held.map(|it| Arc::new(it.running)).or(stored));
+        }
+        Ok(projects)
     }
 
     /// Checks the projects that the database has on a host, and those that it no longer has there.
     pub(crate) async fn admit(
         &self,
         host: &HostId,
-        projects: Vec<ProjectSnapshot>,
+        projects: Vec<Arc<ProjectSnapshot>>,
     ) -> Result<Admitted, StoreError> {
         let (mut admitted, mut missing) = (Admitted::default(), self.projects_on(host));
         for stored in projects {
@@ -270,7 +281,7 @@ impl Guard {
                 sent.as_ref().map_or_else(|| !stored.is_on(host), |it| stored.has_part(host, it));
             if is_unchanged && !self.is_marked(&id) {
                 admitted.projects.push(stored);
-            } else if self.admit_change(host, &id, Some(&stored), &mut admitted).await? {
+            } else if self.admit_change(host, &id, Some(&*stored), &mut admitted).await? {
                 if !is_unchanged {
                     admitted.must_record |= sent.is_none_or(|it| it.services != stored.services);
                     let part = stored.is_on(host).then(|| stored.part_on(host));
@@ -309,7 +320,7 @@ impl Guard {
             return Ok(true);
         };
         admitted.newly_held.extend((!was_held).then(|| id.clone()));
-        admitted.projects.push(held.running);
+        admitted.projects.push(Arc::new(held.running));
         Ok(false)
     }
 
@@ -406,15 +417,15 @@ impl Guard {
         let (sent, text) = self.sent_domains().await?;
         let marked: BTreeSet<ProjectId> = lock(&self.held).keys().cloned().collect();
         let stored: BTreeSet<_> =
-            domains.projects.iter().flat_map(|it| &it.replicas).map(|it| it.id.clone()).collect();
+            domains.projects.iter().flat_map(|it| &it.replicas).map(|it| &it.id).collect();
         let may_be_held = |part: &ProjectSnapshot| {
-            let has_domains = part.releases.values().any(|it| !it.spec.domains.is_empty())
-                || sent.iter().any(|(service, _)| has_service(part, service));
-            has_domains
-                && (marked.contains(&part.project.id)
-                    || part.replicas.iter().any(|it| it.is_active() && !stored.contains(&it.id)))
+            (marked.contains(&part.project.id)
+                || part.replicas.iter().any(|it| it.is_active() && !stored.contains(&it.id)))
+                && (part.releases.values().any(|it| !it.spec.domains.is_empty())
+                    || sent.iter().any(|(service, _)| has_service(part, service)))
         };
-        for Held { running, .. } in self.held_among(may_be_held).await? {
+        let held = self.held_among(may_be_held).await?;
+        for Held { running, .. } in held {
             for entry in sent.iter().filter(|(service, _)| has_service(&running, service)) {
                 // A domain that was removed from an existing service stays removed.
                 let is_forgotten = !domains.projects.iter().any(|it| has_service(it, &entry.0));
@@ -423,9 +434,9 @@ impl Guard {
                 }
             }
             domains.projects.retain(|it| it.project.id != running.project.id);
-            domains.projects.push(running);
+            domains.projects.push(Arc::new(running));
         }
-        if domains.manual.len() != sent.len() || domains.manual.iter().any(|it| !sent.contains(it)) {
+        if domains.manual != sent {
             let new = serde_json::to_string(&domains.manual).map_err(|_| StoreError::Corrupt("domain"))?;
             self.store.swap_setting(SENT_DOMAINS, text, new, None).await?;
         }

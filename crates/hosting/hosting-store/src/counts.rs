@@ -1,14 +1,20 @@
 //! Queries for monitoring hosts and services.
 
+use std::sync::Arc;
+
 use host_proto::id::{HostId, ProjectId, ServiceId};
 use hosting_model::hosting::{Deployment, DeploymentId, ProjectSnapshot};
 use model::UnixMillis;
 use store::error::StoreError;
-use store::sql::Row;
+use store::sql::{Connection, Row};
 use store::writer::Durability;
 
-use super::json;
+use super::cache::Query;
+use super::{json, projects};
 use crate::Store;
+
+static LATEST_DEPLOYMENTS: Query<Vec<Deployment>> =
+    Query { name: "latest deployments", load: |conn, _, id| latest_deployments(conn, id).map(Some) };
 
 /// The host fields that monitoring needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,33 +52,28 @@ impl Store {
     }
 
     /// Loads every project, except isolated copies.
-    pub async fn project_snapshots(&self) -> Result<Vec<ProjectSnapshot>, StoreError> {
-        let mut snapshots = Vec::new();
-        for id in self.project_ids().await? {
-            snapshots.extend(self.project(id.as_str()).await?.filter(|it| !it.project.is_copy()));
-        }
+    pub async fn project_snapshots(&self) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
+        let mut snapshots = self.shared_projects(self.project_ids().await?).await?;
+        snapshots.retain(|it| !it.project.is_copy());
         Ok(snapshots)
     }
 
-    /// Returns the latest finished deployment of each of a project's services, if it finished after `since` and was
-    /// not dismissed.
+    /// For each project, returns the latest finished deployment of each of its services, if it finished after `since`
+    /// and was not dismissed.
     pub async fn latest_deployments(
         &self,
-        project: ProjectId,
+        projects: Vec<ProjectId>,
         since: UnixMillis,
-    ) -> Result<Vec<Deployment>, StoreError> {
-        let ids = self.read(move |reader| {
-            let sql = "SELECT id FROM deployment WHERE dismissed = 0 AND id IN (
-                 SELECT max(d.id) FROM deployment d JOIN deployment_item i ON i.deployment_id = d.id
-                 WHERE d.project_id = ?1 AND d.finished_at > ?2 GROUP BY i.service_id)";
-            let id = |row: &Row<'_>| Ok(DeploymentId(row.get(0)?));
-            json::rows(&mut reader.conn.prepare_cached(sql)?, (project.as_str(), since.0), id)
-        });
-        let mut deployments = Vec::new();
-        for id in ids.await? {
-            deployments.extend(self.deployment(id).await?);
-        }
-        Ok(deployments)
+    ) -> Result<Vec<Vec<Deployment>>, StoreError> {
+        self.read_cached(move |view| {
+            let mut found = Vec::new();
+            for project in &projects {
+                let latest = view.get(&LATEST_DEPLOYMENTS, project.as_str())?.unwrap_or_default();
+                found.push(latest.iter().filter(|it| it.finished_at > Some(since)).cloned().collect());
+            }
+            Ok(found)
+        })
+        .await
     }
 
     /// Records that a project's rolled-back deployments need no more attention. Durable.
@@ -84,4 +85,13 @@ impl Store {
         })
         .await
     }
+}
+
+fn latest_deployments(conn: &Connection, project: &str) -> Result<Vec<Deployment>, StoreError> {
+    let sql = "SELECT id FROM deployment WHERE dismissed = 0 AND id IN (
+                   SELECT (SELECT i.deployment_id FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
+                       WHERE i.service_id = s.id AND d.finished_at IS NOT NULL ORDER BY i.deployment_id DESC LIMIT 1)
+                   FROM service s WHERE s.project_id = ?1) ORDER BY id";
+    let ids = json::rows(&mut conn.prepare_cached(sql)?, [project], |row| Ok(DeploymentId(row.get(0)?)))?;
+    ids.into_iter().filter_map(|id| projects::deployment_by_id(conn, id).transpose()).collect()
 }

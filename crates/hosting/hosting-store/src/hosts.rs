@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use host_proto::id::{HostId, ProjectId};
 use hosting_model::hosting::{Host, HostMode};
@@ -16,12 +17,22 @@ use store::value::{millis, optional_millis, signed, unsigned};
 use store::version::Expected;
 use store::writer::Durability;
 
+use super::cache::Query;
 use super::json;
 use crate::Store;
 
 pub(super) const COLUMNS: &str =
     "id, name, machine_id, instance_id, wg_public_key, mesh_ip, labels, facts, agent_version, mode,
     allowed_paths, adopting, generation, joined_at, last_seen, version, epoch, maintenance_since";
+
+static PROFILES: Query<Vec<Host>> = Query {
+    name: "profiles",
+    load: |conn, _, _| {
+        let sql = format!("SELECT {COLUMNS} FROM host ORDER BY name");
+        let profile = |row: &Row<'_>| Ok(Host { generation: 0, last_seen: None, ..host(row)? });
+        json::rows(&mut conn.prepare_cached(&sql)?, [], profile).map(Some)
+    },
+};
 
 /// A partial update of a host; `None` leaves a field unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -67,6 +78,11 @@ impl Store {
             json::rows(&mut reader.conn.prepare_cached(&sql)?, [], host)
         })
         .await
+    }
+
+    /// Like `hosts`, but cached, and therefore without `generation` and `last_seen`.
+    pub async fn host_profiles(&self) -> Result<Arc<Vec<Host>>, StoreError> {
+        Ok(self.read_cached(|view| view.get(&PROFILES, "hosts")).await?.unwrap_or_default())
     }
 
     /// The host with this identifier or name.

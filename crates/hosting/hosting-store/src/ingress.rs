@@ -1,9 +1,10 @@
 //! Ingress settings, domains, certificates and ACME orders. The transaction that claims a domain checks that it is free.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use host_proto::desired::Domain;
-use host_proto::id::{CertificateId, ProjectId};
+use host_proto::id::{CertificateId, ProjectId, ServiceId};
 use hosting_model::hosting::Service;
 use hosting_model::hosting::ingress::{Certificate, DnsProvider, Domains, Order, Rules, Settings, TxtRecord};
 use model::UnixMillis;
@@ -15,8 +16,22 @@ use store::sql::{Connection, Row};
 use store::value::millis;
 use store::writer::Durability;
 
+use super::cache::{Query, View};
 use super::{json, projects};
 use crate::Store;
+
+/// The projects that have or had a domain.
+static PROJECTS: Query<Vec<String>> = Query {
+    name: "projects",
+    load: |conn, _, _| {
+        let sql = "SELECT project_id FROM ingress_project ORDER BY project_id";
+        query_all(conn, sql, |row| Ok(row.get(0)?)).map(Some)
+    },
+};
+static MANUAL: Query<Vec<(ServiceId, Domain)>> = Query {
+    name: "manual domains",
+    load: |conn, _, _| query_all(conn, "SELECT service_id, spec FROM manual_domain", manual).map(Some),
+};
 
 /// A snapshot of all ingress state.
 #[derive(Debug, Clone)]
@@ -24,9 +39,9 @@ pub struct IngressRows {
     pub settings: Settings,
     pub domains: Domains,
     /// The certificates, oldest first.
-    pub certificates: Vec<Certificate>,
+    pub certificates: Arc<Vec<Certificate>>,
     /// Their sealed keys.
-    pub keys: BTreeMap<CertificateId, SealedSecret>,
+    pub keys: Arc<BTreeMap<CertificateId, SealedSecret>>,
     /// The orders, by name.
     pub orders: Vec<Order>,
     /// The access rules, by name and path.
@@ -67,8 +82,8 @@ pub enum IngressWrite {
 impl Store {
     /// Reads all ingress state.
     pub async fn ingress(&self) -> Result<IngressRows, StoreError> {
-        self.read_snapshot(|reader| {
-            let conn = &reader.conn;
+        self.read_cached(|view| {
+            let conn = view.conn;
             let settings = query_all(conn, "SELECT value FROM setting WHERE name = 'ingress'", |row| json::read(row, 0, "setting"))?.pop();
             let sql = "SELECT id, names, chain_pem, issuer, acme_directory, not_before, not_after, c.created_at, key_id,
                        ciphertext FROM ingress_certificate c JOIN secret s ON s.name = c.sealed_as ORDER BY id";
@@ -80,9 +95,9 @@ impl Store {
             let txt = |row: &Row<'_>| Ok(TxtRecord { name: row.get(0)?, value: row.get(1)?, created_at: millis(row, 2)? });
             Ok(IngressRows {
                 settings: settings.unwrap_or_default(),
-                domains: domains(conn)?,
-                certificates,
-                keys,
+                domains: domains(view)?,
+                certificates: Arc::new(certificates),
+                keys: Arc::new(keys),
                 orders: query_all(conn, sql, order)?,
                 rules: query_all(conn, "SELECT spec FROM domain_rules ORDER BY name, path", |row| json::read(row, 0, "access rules"))?,
                 dns_secret: query_all(conn, &secret, |row| Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? }))?.pop(),
@@ -90,6 +105,11 @@ impl Store {
             })
         })
         .await
+    }
+
+    /// Reads only the domains. A project that has not changed keeps its address while it is cached.
+    pub async fn domains(&self) -> Result<Domains, StoreError> {
+        self.read_cached(domains).await
     }
 
     /// Applies changes in one transaction. Durable.
@@ -117,15 +137,39 @@ pub(super) fn claim(conn: &Connection, project: &ProjectId, adds: bool) -> Resul
         return Ok(());
     }
     conn.execute("INSERT INTO ingress_project VALUES (?1) ON CONFLICT DO NOTHING", [project.as_str()])?;
-    let domains = domains(conn)?;
-    let (own, others): (Vec<_>, Vec<_>) =
-        domains.claims().into_iter().partition(|it| it.service.project_id == *project);
-    let own: BTreeSet<_> = own.iter().map(|it| it.domain.key()).collect();
-    if others.iter().any(|it| own.contains(&it.domain.key())) {
-        Err(StoreError::Exists("the domain"))
-    } else {
-        Ok(())
+    let own = domains_of(conn, project.as_str())?;
+    let mut insert =
+        conn.prepare_cached("INSERT INTO project_domain VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING")?;
+    let releases = own.projects.iter().flat_map(|it| it.releases.values());
+    for (name, path) in releases.flat_map(|it| &it.spec.domains).map(Domain::key).collect::<BTreeSet<_>>() {
+        insert.execute((name, path, project.as_str()))?;
     }
+    let claimed: BTreeSet<_> = own.claims().into_iter().map(|it| it.domain.key()).collect();
+    let mut select = conn.prepare_cached(
+        "SELECT project_id FROM project_domain WHERE name = ?1 AND path = ?2 UNION
+         SELECT s.project_id FROM manual_domain m JOIN service s ON s.id = m.service_id WHERE m.name = ?1 AND m.path = ?2",
+    )?;
+    let mut rivals = BTreeSet::new();
+    for key in &claimed {
+        rivals.extend(json::rows(&mut select, *key, |row| Ok(row.get::<_, String>(0)?))?);
+    }
+    rivals.remove(project.as_str());
+    for rival in rivals {
+        if domains_of(conn, &rival)?.claims().iter().any(|it| claimed.contains(&it.domain.key())) {
+            return Err(StoreError::Exists("the domain"));
+        }
+    }
+    Ok(())
+}
+
+/// The domains of one project, as this transaction sees them.
+fn domains_of(conn: &Connection, project: &str) -> Result<Domains, StoreError> {
+    let sql = "SELECT m.service_id, m.spec FROM service s JOIN manual_domain m ON m.service_id = s.id
+               WHERE s.project_id = ?1";
+    Ok(Domains {
+        projects: projects::load_without_secrets(conn, project)?.into_iter().map(Arc::new).collect(),
+        manual: json::rows(&mut conn.prepare_cached(sql)?, [project], manual)?,
+    })
 }
 
 fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {
@@ -195,15 +239,18 @@ fn query_all<T>(
     json::rows(&mut conn.prepare_cached(sql)?, [], read)
 }
 
-fn domains(conn: &Connection) -> Result<Domains, StoreError> {
-    let project = |row: &Row<'_>| {
-        projects::load_without_secrets(conn, &row.get::<_, String>(0)?)?.ok_or(StoreError::Corrupt("project"))
-    };
-    let manual = |row: &Row<'_>| Ok((json::parsed(row, 0, "service id")?, json::read(row, 1, "domain")?));
+fn domains(view: &View<'_>) -> Result<Domains, StoreError> {
+    let ids = view.get(&PROJECTS, "domains")?.unwrap_or_default();
+    let project =
+        |id: &String| view.get(&projects::WITHOUT_SECRETS, id)?.ok_or(StoreError::Corrupt("project"));
     Ok(Domains {
-        projects: query_all(conn, "SELECT project_id FROM ingress_project ORDER BY project_id", project)?,
-        manual: query_all(conn, "SELECT service_id, spec FROM manual_domain", manual)?,
+        projects: ids.iter().map(project).collect::<Result<_, StoreError>>()?,
+        manual: view.get(&MANUAL, "domains")?.map(Arc::unwrap_or_clone).unwrap_or_default(),
     })
+}
+
+fn manual(row: &Row<'_>) -> Result<(ServiceId, Domain), StoreError> {
+    Ok((json::parsed(row, 0, "service id")?, json::read(row, 1, "domain")?))
 }
 
 fn certificate(row: &Row<'_>) -> Result<(Certificate, SealedSecret), StoreError> {

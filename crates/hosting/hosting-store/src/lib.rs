@@ -4,6 +4,7 @@
 mod adoption;
 pub mod backups;
 mod blobs;
+mod cache;
 mod copies;
 pub mod counts;
 mod data_steps;
@@ -45,13 +46,16 @@ pub use links::{HostLink, HostSession};
 pub use loads::{HostLoad, HostPorts, HostRows};
 pub use steps::{ProjectWrite, TimedReport};
 
-/// The shared store, extended with the hosting queries.
+/// The shared store, extended with the hosting queries. Clones share a cache.
 #[derive(Debug, Clone)]
-pub struct Store(store::Store);
+pub struct Store {
+    base: store::Store,
+    cache: std::sync::Arc<cache::Cache>,
+}
 
 impl From<store::Store> for Store {
     fn from(store: store::Store) -> Self {
-        Self(store)
+        Self { base: store, cache: Default::default() }
     }
 }
 
@@ -59,6 +63,6 @@ impl std::ops::Deref for Store {
     type Target = store::Store;
 
     fn deref(&self) -> &Self::Target {
-        &self.0
+        &self.base
     }
 }

@@ -1,6 +1,7 @@
 //! Snapshot reads of hosts: their load, for scheduling, and the inputs to one host's desired state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use host_proto::id::{HostId, ProjectId, VolumeId};
 use host_proto::inventory::Inventory;
@@ -11,8 +12,12 @@ use store::error::StoreError;
 use store::secrets::SealedSecret;
 use store::sql::{Connection, Params, Row};
 
+use super::cache::{Query, View};
 use super::{files, hosts, json, projects, trash};
 use crate::Store;
+
+static NETWORKS: Query<Vec<(String, NetworkPlacement)>> =
+    Query { name: "networks", load: |conn, _, host| networks_on(conn, host).map(Some) };
 
 /// A host and the resources on it.
 #[derive(Debug, Clone, PartialEq)]
@@ -23,7 +28,7 @@ pub struct HostLoad {
     /// Number of replicas across all projects.
     pub replicas: usize,
     /// The networks of all projects on it, each with the name under which it can be joined.
-    pub networks: Vec<(String, NetworkPlacement)>,
+    pub networks: Arc<Vec<(String, NetworkPlacement)>>,
     /// Releases that publish ports and have replicas on it; empty unless requested.
     pub ports: Vec<HostPorts>,
     /// Its named volumes and foreign containers, if it has reported them.
@@ -45,7 +50,7 @@ pub struct HostPorts {
 pub struct HostRows {
     pub host: Host,
     /// Projects with resources on it.
-    pub projects: Vec<ProjectSnapshot>,
+    pub projects: Vec<Arc<ProjectSnapshot>>,
     /// Its volumes that are in the trash.
     pub trash: Vec<trash::Entry>,
     /// Every credential for a registry with its sealed password.
@@ -59,11 +64,11 @@ impl Store {
         among: Option<Vec<HostId>>,
         ports: bool,
     ) -> Result<Vec<HostLoad>, StoreError> {
-        self.read_snapshot(move |reader| match among {
-            None => loads(&reader.conn, "TRUE", [], ports),
+        self.read_cached(move |view| match among {
+            None => loads(view, "TRUE", [], ports),
             Some(ids) => {
                 let ids = json::encode(&ids, "host id")?;
-                loads(&reader.conn, "{} IN (SELECT value FROM json_each(?1))", [&ids], ports)
+                loads(view, "{} IN (SELECT value FROM json_each(?1))", [&ids], ports)
             }
         })
         .await
@@ -84,15 +89,14 @@ impl Store {
 
     /// Returns the inputs to a host's desired state.
     pub async fn host_rows(&self, id: HostId) -> Result<Option<HostRows>, StoreError> {
-        let vault = self.vault();
-        self.read_snapshot(move |reader| {
-            let Some(host) = hosts::by_id(&reader.conn, &id)? else { return Ok(None) };
-            let projects = projects::on_host(&reader.conn, &id, &vault)?;
+        self.read_cached(move |view| {
+            let Some(host) = hosts::by_id(view.conn, &id)? else { return Ok(None) };
+            let projects = projects::on_host(view, &id)?;
             Ok(Some(HostRows {
                 host,
                 projects,
-                trash: trash::on_host(&reader.conn, &id)?,
-                registries: files::registries(&reader.conn)?,
+                trash: trash::on_host(view.conn, &id)?,
+                registries: files::registries(view.conn)?,
             }))
         })
         .await
@@ -101,12 +105,12 @@ impl Store {
 
 /// `condition` is SQL in which `{}` stands for the host ID column.
 pub(super) fn loads<P: Params + Copy>(
-    conn: &Connection,
+    view: &View<'_>,
     condition: &str,
     params: P,
     ports: bool,
 ) -> Result<Vec<HostLoad>, StoreError> {
-    let columns = hosts::COLUMNS;
+    let (conn, columns) = (view.conn, hosts::COLUMNS);
     let sql = format!(
         "SELECT {columns}, scoped_labels FROM host WHERE {} ORDER BY name",
         condition.replace("{}", "id")
@@ -115,23 +119,6 @@ pub(super) fn loads<P: Params + Copy>(
     let row = |row: &Row<'_>| Ok((hosts::host(row)?, json::read(row, last_column, "label")?));
     let found = json::rows(&mut conn.prepare_cached(&sql)?, params, row)?;
     let on_host = condition.replace("{}", "host_id");
-    let sql = format!(
-        "SELECT id, name, networks, volumes, created_at, version FROM project
-         WHERE id IN (SELECT project_id FROM network_place WHERE {on_host})"
-    );
-    let owners = json::rows(&mut conn.prepare_cached(&sql)?, params, projects::project)?;
-    let owners: BTreeMap<_, _> = owners.iter().map(|it| (&it.id, it)).collect();
-    let sql = format!(
-        "SELECT id, project_id, host_id, spec, subnet FROM network_place WHERE {on_host} ORDER BY id"
-    );
-    let mut networks: BTreeMap<HostId, Vec<_>> = BTreeMap::new();
-    for placement in json::rows(&mut conn.prepare_cached(&sql)?, params, projects::network)? {
-        let owner = owners.get(&placement.project_id).ok_or(StoreError::Corrupt("network"))?;
-        networks
-            .entry(placement.host_id.clone())
-            .or_default()
-            .push((placement.global_name(owner), placement));
-    }
     let sql = format!("SELECT host_id, inventory FROM host_inventory WHERE {on_host}");
     let row = |row: &Row<'_>| Ok((json::parsed(row, 0, "host id")?, json::read(row, 1, "inventory")?));
     let mut inventories =
@@ -165,13 +152,29 @@ pub(super) fn loads<P: Params + Copy>(
             used.entry(host).or_default().push(host_ports);
         }
     }
-    let load = |(host, scoped_labels): (Host, ScopedLabels)| HostLoad {
-        scoped_labels,
-        replicas: counts.get(&host.id).copied().unwrap_or(0),
-        networks: networks.remove(&host.id).unwrap_or_default(),
-        ports: used.remove(&host.id).unwrap_or_default(),
-        inventory: inventories.remove(&host.id),
-        host,
+    let load = |(host, scoped_labels): (Host, ScopedLabels)| -> Result<HostLoad, StoreError> {
+        Ok(HostLoad {
+            scoped_labels,
+            replicas: counts.get(&host.id).copied().unwrap_or(0),
+            networks: view.get(&NETWORKS, host.id.as_str())?.unwrap_or_default(),
+            ports: used.remove(&host.id).unwrap_or_default(),
+            inventory: inventories.remove(&host.id),
+            host,
+        })
     };
-    Ok(found.into_iter().map(load).collect())
+    found.into_iter().map(load).collect()
+}
+
+fn networks_on(conn: &Connection, host: &str) -> Result<Vec<(String, NetworkPlacement)>, StoreError> {
+    let sql = "SELECT id, name, networks, volumes, created_at, version FROM project
+               WHERE id IN (SELECT project_id FROM network_place WHERE host_id = ?1)";
+    let owners = json::rows(&mut conn.prepare_cached(sql)?, [host], projects::project)?;
+    let owners: BTreeMap<_, _> = owners.iter().map(|it| (&it.id, it)).collect();
+    let sql =
+        "SELECT id, project_id, host_id, spec, subnet FROM network_place WHERE host_id = ?1 ORDER BY id";
+    json::rows(&mut conn.prepare_cached(sql)?, [host], |row| {
+        let placement = projects::network(row)?;
+        let owner = owners.get(&placement.project_id).ok_or(StoreError::Corrupt("network"))?;
+        Ok((placement.global_name(owner), placement))
+    })
 }

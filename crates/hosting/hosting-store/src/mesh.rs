@@ -17,12 +17,12 @@ use crate::Store;
 impl Store {
     /// Every host with its networks, by name.
     pub async fn mesh_hosts(&self) -> Result<Vec<MeshHost>, StoreError> {
-        self.read_snapshot(|reader| {
+        self.read_cached(|view| {
             let sql = "SELECT id, mesh_alias FROM network_place WHERE mesh_alias IS NOT NULL";
             let row =
                 |row: &Row<'_>| Ok((json::parsed(row, 0, "network id")?, json::parsed(row, 1, "subnet")?));
             let aliases: BTreeMap<NetworkId, Subnet> =
-                json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)?.into_iter().collect();
+                json::rows(&mut view.conn.prepare_cached(sql)?, [], row)?.into_iter().collect();
             let segment = |(name, network): (String, NetworkPlacement)| Segment {
                 name,
                 alias: aliases.get(&network.id).copied(),
@@ -32,13 +32,13 @@ impl Store {
             let row = |row: &Row<'_>| {
                 Ok((json::parsed_optional(row, 0, "address")?, json::read(row, 1, "mesh settings")?))
             };
-            let columns = json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)?;
-            let hosts = loads(&reader.conn, "TRUE", [], false)?.into_iter().zip(columns);
+            let columns = json::rows(&mut view.conn.prepare_cached(sql)?, [], row)?;
+            let hosts = loads(view, "TRUE", [], false)?.into_iter().zip(columns);
             let hosts = hosts.map(|(load, (observed_ip, settings))| MeshHost {
                 host: load.host,
                 observed_ip,
                 settings,
-                segments: load.networks.into_iter().map(segment).collect(),
+                segments: load.networks.iter().cloned().map(segment).collect(),
             });
             Ok(hosts.collect())
         })

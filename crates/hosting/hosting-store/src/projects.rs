@@ -1,6 +1,7 @@
 //! Reads projects, releases and deployments. A project is loaded as one consistent snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId};
 use hosting_model::hosting::{
@@ -14,9 +15,15 @@ use store::sql::{Connection, Row};
 use store::value::{millis, optional_millis, unsigned};
 use store::vault::Vault;
 
+use super::cache::{Query, View};
 use super::json;
 use super::trash::{LIVE, is_hidden};
 use crate::Store;
+
+pub(super) static SNAPSHOT: Query<ProjectSnapshot> =
+    Query { name: "snapshot", load: |conn, vault, id| load_snapshot(conn, id, Some(vault)) };
+pub(super) static WITHOUT_SECRETS: Query<ProjectSnapshot> =
+    Query { name: "snapshot without secrets", load: |conn, _, id| load_without_secrets(conn, id) };
 
 impl Store {
     /// Every project except isolated copies and those in the trash, by name.
@@ -31,15 +38,36 @@ impl Store {
 
     /// Returns the snapshot of a project by name or ID.
     pub async fn project(&self, key: impl Into<String>) -> Result<Option<ProjectSnapshot>, StoreError> {
-        let (key, vault) = (key.into(), self.vault());
-        let found = self.read_snapshot(move |reader| load_snapshot(&reader.conn, &key, Some(&vault))).await?;
-        Ok(found.filter(|it| !is_hidden(&it.project.name)))
+        let key = key.into();
+        let found = self.read_cached(move |view| {
+            if let Some(snapshot) = view.peek(&SNAPSHOT, &key) {
+                return Ok(Some(snapshot));
+            }
+            let mut select = view.conn.prepare_cached("SELECT id FROM project WHERE id = ?1 OR name = ?1")?;
+            let id = json::first(&mut select, [&key], |row| Ok(row.get::<_, String>(0)?))?;
+            id.map_or(Ok(None), |id| view.get(&SNAPSHOT, &id))
+        });
+        Ok(found.await?.filter(|it| !is_hidden(&it.project.name)).map(Arc::unwrap_or_clone))
+    }
+
+    /// Returns those of these projects that exist and are not in the trash, without copying them.
+    pub async fn shared_projects(
+        &self,
+        ids: Vec<ProjectId>,
+    ) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
+        let mut found = self.read_cached(move |view| snapshots(view, &ids)).await?;
+        found.retain(|it| !is_hidden(&it.project.name));
+        Ok(found)
     }
 
     /// Returns the projects with resources on a host.
     pub async fn projects_on(&self, host: HostId) -> Result<Vec<ProjectSnapshot>, StoreError> {
-        let vault = self.vault();
-        self.read_snapshot(move |reader| on_host(&reader.conn, &host, &vault)).await
+        Ok(self.shared_projects_on(host).await?.into_iter().map(Arc::unwrap_or_clone).collect())
+    }
+
+    /// Like `projects_on`, without copying them.
+    pub async fn shared_projects_on(&self, host: HostId) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
+        self.read_cached(move |view| on_host(view, &host)).await
     }
 
     /// Returns the IDs of all projects, which a server reconciles at startup.
@@ -161,7 +189,8 @@ impl Store {
         .await
     }
 
-    /// Returns a project's finished deployments whose watch ends after `after`, newest first, and their releases.
+    /// Returns a project's finished deployments whose watch ends after `after`, newest first, and their releases. Those
+    /// that are done are left out once no replica runs a container that they introduced.
     pub async fn watched_deployments(
         &self,
         project: ProjectId,
@@ -170,8 +199,16 @@ impl Store {
         let vault = self.vault();
         self.read_snapshot(move |reader| {
             let conn = &reader.conn;
-            let sql =
-                format!("SELECT {DEPLOYMENT} FROM deployment WHERE project_id = ?1 AND watch_until > ?2");
+            // CROSS JOIN makes SQLite begin with the replicas, not with the project's history.
+            let sql = format!(
+                "SELECT {DEPLOYMENT} FROM deployment WHERE watch_until > ?2 AND id IN (
+                     SELECT id FROM deployment WHERE project_id = ?1 AND state = 'failed'
+                     UNION SELECT i.deployment_id FROM service_release l CROSS JOIN service_release t
+                     CROSS JOIN deployment_item i
+                     WHERE l.id IN (SELECT release_id FROM replica WHERE project_id = ?1)
+                         AND t.service_id = l.service_id AND t.container_hash = l.container_hash
+                         AND i.to_release = t.id AND (i.from_release IS NULL OR i.from_release <> i.to_release))"
+            );
             let mut found =
                 json::rows(&mut conn.prepare_cached(&sql)?, (project.as_str(), after.0), deployment)?;
             found.sort_by_key(|it| std::cmp::Reverse(it.id));
@@ -190,13 +227,17 @@ impl Store {
     }
 
     pub async fn deployment(&self, id: DeploymentId) -> Result<Option<Deployment>, StoreError> {
-        self.read_snapshot(move |reader| {
-            let sql = format!("SELECT {DEPLOYMENT} FROM deployment WHERE id = ?1");
-            let found = json::first(&mut reader.conn.prepare_cached(&sql)?, [id.0], deployment)?;
-            found.map(|it| with_items(&reader.conn, it)).transpose()
-        })
-        .await
+        self.read_snapshot(move |reader| deployment_by_id(&reader.conn, id)).await
     }
+}
+
+pub(super) fn deployment_by_id(
+    conn: &Connection,
+    id: DeploymentId,
+) -> Result<Option<Deployment>, StoreError> {
+    let sql = format!("SELECT {DEPLOYMENT} FROM deployment WHERE id = ?1");
+    let found = json::first(&mut conn.prepare_cached(&sql)?, [id.0], deployment)?;
+    found.map(|it| with_items(conn, it)).transpose()
 }
 
 const RELEASE: &str =
@@ -207,19 +248,18 @@ const REPLICA: &str =
     "id, service_id, release_id, host_id, number, phase, phase_since, addresses, created_at, report,
     reported_since, history";
 
-pub(super) fn on_host(
-    conn: &Connection,
-    host: &HostId,
-    vault: &Vault,
-) -> Result<Vec<ProjectSnapshot>, StoreError> {
+pub(super) fn on_host(view: &View<'_>, host: &HostId) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
     let sql = "SELECT project_id FROM replica WHERE host_id = ?1
                UNION SELECT project_id FROM network_place WHERE host_id = ?1
                UNION SELECT project_id FROM volume_place WHERE host_id = ?1
                UNION SELECT project_id FROM adoption WHERE host_id = ?1";
-    let ids: Vec<String> =
-        json::rows(&mut conn.prepare_cached(sql)?, [host.as_str()], |row| Ok(row.get(0)?))?;
-    let snapshots = ids.iter().map(|id| load_snapshot(conn, id, Some(vault)));
-    Ok(snapshots.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
+    let id = |row: &Row<'_>| json::parsed(row, 0, "project id");
+    let ids: Vec<ProjectId> = json::rows(&mut view.conn.prepare_cached(sql)?, [host.as_str()], id)?;
+    snapshots(view, &ids)
+}
+
+fn snapshots(view: &View<'_>, ids: &[ProjectId]) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
+    ids.iter().filter_map(|id| view.get(&SNAPSHOT, id.as_str()).transpose()).collect()
 }
 
 /// Loads a project without its releases' sealed parts: environment, commands, labels, health check and jobs.
@@ -257,8 +297,8 @@ pub(super) fn load_snapshot(
     let sql = "SELECT id, project_id, host_id, spec, doomed, created_at FROM volume_place WHERE project_id = ?1 ORDER BY id";
     let volumes = json::rows(&mut conn.prepare_cached(sql)?, [id], volume)?;
     let sql = format!(
-        "SELECT {DEPLOYMENT} FROM deployment WHERE project_id = ?1 AND state IN ('running', 'rolling back')
-         ORDER BY id DESC LIMIT 1"
+        "SELECT {DEPLOYMENT} FROM deployment INDEXED BY deployment_by_state WHERE project_id = ?1
+         AND state IN ('running', 'rolling back') ORDER BY id DESC LIMIT 1"
     );
     let deployment = json::first(&mut conn.prepare_cached(&sql)?, [id], deployment)?;
     let deployment = deployment.map(|it| with_items(conn, it)).transpose()?;

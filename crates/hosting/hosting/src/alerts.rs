@@ -41,11 +41,15 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
         subjects.push(Subject::new(&host.name, owner, path, host::conditions(&facts)));
         hosts.insert(host.id.clone(), facts.presence);
     }
-    for snapshot in &projects {
+    let ids = projects.iter().map(|it| it.project.id.clone()).collect();
+    let deployments = conditions::recent_deployments(&context, ids).await?;
+    for (snapshot, deployments) in projects.iter().zip(&deployments) {
         let project = &snapshot.project.name;
         let owner = || Owner::Project(project.clone());
-        for (service, found) in
-            snapshot.services.iter().zip(conditions::of_services(&context, snapshot, &hosts).await?)
+        for (service, found) in snapshot
+            .services
+            .iter()
+            .zip(conditions::judge_services(&context, snapshot, &hosts, deployments).await?)
         {
             let name = service::subject(snapshot, service);
             subjects.push(Subject::new(&name, owner(), format!("/services/{name}"), found));

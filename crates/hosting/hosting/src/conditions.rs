@@ -1,8 +1,11 @@
 //! Loads what `scheduler::conditions` needs to judge services, hosts and jobs. Lists, pages and alerts all come here.
 
+use std::borrow::Borrow;
+
+use host_proto::id::ProjectId;
 use hosting_core::live::disks;
 use hosting_core::services::image_updates::wants_updates;
-use hosting_model::hosting::{Host, ProjectSnapshot, Replica, Service, Task, TaskKind};
+use hosting_model::hosting::{Deployment, Host, ProjectSnapshot, Replica, Service, Task, TaskKind};
 use hosting_store::tasks::TaskFilter;
 use hosting_store::upgrades::Upgrade;
 use model::condition::Condition;
@@ -22,8 +25,25 @@ pub(crate) async fn of_services(
     snapshot: &ProjectSnapshot,
     hosts: &Hosts,
 ) -> Result<Vec<Vec<Condition>>, StoreError> {
+    let deployments = recent_deployments(context, vec![snapshot.project.id.clone()]).await?.concat();
+    judge_services(context, snapshot, hosts, &deployments).await
+}
+
+/// Returns the deployments that [`judge_services`] needs for each of these projects.
+pub(crate) async fn recent_deployments(
+    context: &Context,
+    projects: Vec<ProjectId>,
+) -> Result<Vec<Vec<Deployment>>, StoreError> {
+    context.store.latest_deployments(projects, clock::now().before(FAILURE_RETENTION)).await
+}
+
+pub(crate) async fn judge_services(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    hosts: &Hosts,
+    deployments: &[Deployment],
+) -> Result<Vec<Vec<Condition>>, StoreError> {
     let (store, project, now) = (&context.store, &snapshot.project.id, clock::now());
-    let deployments = store.latest_deployments(project.clone(), now.before(FAILURE_RETENTION)).await?;
     let mut backups = Vec::new();
     if !snapshot.volumes.is_empty() && !snapshot.replicas.iter().all(Replica::is_ready) {
         // Projects can share a volume, so this includes the backups of other projects.
@@ -38,7 +58,7 @@ pub(crate) async fn of_services(
     let facts = ServiceFacts {
         snapshot,
         hosts,
-        deployments: &deployments,
+        deployments,
         backups: &backups,
         image_checks: &image_checks,
         is_image_update_due: snapshot.deployment.is_some() || matches!(update, Ok(Some(_))),
@@ -54,16 +74,18 @@ pub(crate) async fn recent_upgrade(context: &Context) -> Result<Option<Upgrade>,
 }
 
 /// Collects the facts about a host. `projects` must include those that have something on it.
-pub(crate) async fn host_facts<'a>(
+pub(crate) async fn host_facts<'a, P: Borrow<ProjectSnapshot> + Sync>(
     context: &Context,
     host: &'a Host,
-    projects: &'a [ProjectSnapshot],
+    projects: &'a [P],
     upgrade: Option<&Upgrade>,
 ) -> Result<HostFacts<'a>, StoreError> {
     let live = &context.services.live;
     let leftover = context.services.orphaned_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
     let has_failed =
         |upgrade: &&Upgrade| upgrade.plan.hosts.iter().any(|it| it.id == host.id && it.has_failed());
+    let projects: Vec<&ProjectSnapshot> =
+        projects.iter().map(P::borrow).filter(|it: &&ProjectSnapshot| it.is_on(&host.id)).collect();
     let status = live.status(&host.id);
     let disk_problems = disks::problems(&disks::latest(&host.facts, status.metrics.as_ref()));
     Ok(HostFacts {
@@ -71,7 +93,7 @@ pub(crate) async fn host_facts<'a>(
         presence: live.host_presence(host),
         is_connected: status.connected_at.is_some(),
         offline_after: live.timers.offline_after,
-        projects: projects.iter().filter(|it| it.is_on(&host.id)).collect(),
+        projects,
         trash: if disk_problems.is_empty() { None } else { trash_usage(context, host).await? },
         disk_problems,
         incidents: status.alerts,

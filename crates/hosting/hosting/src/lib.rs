@@ -123,6 +123,10 @@ impl Runtime {
         );
     }
 
+    pub fn store(&self) -> &Store {
+        &self.services.store
+    }
+
     /// Waits until every host has disconnected.
     pub async fn disconnected(&self) {
         self.services.live.wait_until_disconnected().await;

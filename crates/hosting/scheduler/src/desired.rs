@@ -38,14 +38,14 @@ const MAX_NETWORK_REMOVALS: u32 = 1_024;
 
 /// Inputs for computing one host's desired state.
 #[derive(Debug, Clone)]
-pub struct HostInputs<'a> {
+pub struct HostInputs<'a, P = ProjectSnapshot> {
     pub host: &'a Host,
     /// The epoch that `generation` belongs to.
     pub epoch: &'a str,
     /// The generation of this state.
     pub generation: u64,
     /// Projects that have something on the host.
-    pub projects: &'a [ProjectSnapshot],
+    pub projects: &'a [P],
     /// The files that their replicas mount.
     pub files: &'a BTreeMap<FileId, FileContent>,
     /// Credentials for registries.
@@ -69,7 +69,8 @@ pub struct FileContent {
 }
 
 /// Computes the desired state of a host, without its hashes.
-pub fn desired_state(inputs: &HostInputs<'_>) -> DesiredState {
+pub fn desired_state<P: std::borrow::Borrow<ProjectSnapshot>>(inputs: &HostInputs<'_, P>) -> DesiredState {
+    let projects: Vec<&ProjectSnapshot> = inputs.projects.iter().map(P::borrow).collect();
     let mut state = DesiredState::empty(inputs.epoch, inputs.generation);
     state.adopt = inputs.host.adopting;
     state.mode = match inputs.host.mode {
@@ -85,13 +86,13 @@ pub fn desired_state(inputs: &HostInputs<'_>) -> DesiredState {
         networks: MAX_NETWORK_REMOVALS,
         ..Removals::default()
     };
-    for project in inputs.projects {
+    for project in &projects {
         add_project(inputs, project, &mut state, &mut removals);
     }
     for spec in &mut state.replicas {
-        replicas::join_other_projects(inputs.projects, inputs.host, spec);
+        replicas::join_other_projects(&projects, inputs.host, spec);
     }
-    shared_networks::merge(inputs.projects, &mut state);
+    shared_networks::merge(&projects, &mut state);
     state.removals = removals;
     // Send a host only the credentials that its own images need.
     let needs = |auth: &&RegistryAuth| state.replicas.iter().any(|spec| auth.is_for(spec.image.registry()));
@@ -102,8 +103,8 @@ pub fn desired_state(inputs: &HostInputs<'_>) -> DesiredState {
     state
 }
 
-fn add_project(
-    inputs: &HostInputs<'_>,
+fn add_project<P>(
+    inputs: &HostInputs<'_, P>,
     project: &ProjectSnapshot,
     state: &mut DesiredState,
     removals: &mut Removals,
@@ -156,7 +157,7 @@ fn add_project(
     );
 }
 
-fn content(inputs: &HostInputs<'_>, file_use: &replicas::FileUse) -> Option<File> {
+fn content<P>(inputs: &HostInputs<'_, P>, file_use: &replicas::FileUse) -> Option<File> {
     let content = inputs.files.get(&file_use.file)?;
     Some(File {
         id: file_use.id.clone(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use host_proto::Secret;
 use host_proto::desired::telemetry::{RequestExport, Telemetry};
@@ -96,7 +97,7 @@ pub(crate) fn server_rules<'a>(
 
 /// Where an ingress host reports each service's requests: to its own Collector, or to another through the mesh.
 pub fn exports(
-    projects: &[ProjectSnapshot],
+    projects: &[Arc<ProjectSnapshot>],
     host: Option<&Host>,
     address: impl Fn(&Replica) -> Option<Ipv4Addr>,
 ) -> BTreeMap<String, RequestExport> {

@@ -31,6 +31,8 @@ pub(crate) struct TestServer {
     pub(crate) first_start: FirstStart,
     pub(crate) ca_fingerprint: Option<String>,
     pub(crate) supervisor: Supervisor,
+    /// Its `work()` counts the statements of the whole server.
+    pub(crate) store: hosting_store::Store,
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<()>,
 }
@@ -113,13 +115,14 @@ impl TestServer {
         let app = App::build(config).await.unwrap();
         let (first_start, ca_fingerprint, supervisor) =
             (app.first_start().clone(), app.ca_fingerprint(), app.supervisor().clone());
+        let store = app.store();
         let (stop, stopped) = oneshot::channel();
         let stopped = async { drop(stopped.await) };
         let (opamp, console, task) = match listeners {
             Some(listeners) => serve(app, listeners, stopped).await,
             None => serve_in_memory(app, stopped),
         };
-        Self { opamp, console, first_start, ca_fingerprint, supervisor, stop: Some(stop), task }
+        Self { opamp, console, first_start, ca_fingerprint, supervisor, store, stop: Some(stop), task }
     }
 
     /// Shuts the server down gracefully.

@@ -169,8 +169,22 @@ pub(super) async fn read(world: &mut World) {
     }
 }
 
+/// Whatever the server has cached must equal what it would load.
+async fn check_cache(world: &World) {
+    let Some(store) = &world.server.store else { return };
+    let stale = store.stale_results().await.unwrap();
+    if !stale.is_empty() {
+        world.violations.report(
+            Invariant::TrueStatus,
+            "the cache differs from the database",
+            stale.join(", "),
+        );
+    }
+}
+
 pub(crate) async fn check(world: &mut World) {
     read(world).await;
+    check_cache(world).await;
     let model = &world.hosting;
     let mut suspicions: Vec<_> =
         model.shown.services.iter().filter_map(|it| false_health(model, it)).collect();

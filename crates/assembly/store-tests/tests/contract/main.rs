@@ -22,6 +22,7 @@ mod lists;
 mod odd_text;
 mod outbox;
 mod postgres;
+mod projects;
 mod releases;
 mod replacement;
 mod samples;

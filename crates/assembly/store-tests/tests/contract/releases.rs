@@ -23,7 +23,7 @@ fn back_network(internal: bool) -> NetworkSpec {
 }
 
 /// A legacy release without network and volume definitions.
-fn old_release(service: &Service, number: u8) -> Release {
+pub(crate) fn old_release(service: &Service, number: u8) -> Release {
     let mut container = ContainerSpec::new(format!("web:{number}").parse().unwrap());
     container.networks.push(Attachment {
         network: "back".to_owned(),
@@ -65,7 +65,7 @@ async fn begin_deployment(store: &Store, service: &Service, version: u64, intern
     store.begin_deployment(deployment(service, version, internal, release), entry()).await.unwrap();
 }
 
-fn deployment(service: &Service, version: u64, internal: bool, release: Release) -> NewDeployment {
+pub(crate) fn deployment(service: &Service, version: u64, internal: bool, release: Release) -> NewDeployment {
     let project = Project {
         id: service.project_id.clone(),
         name: "shop".to_owned(),

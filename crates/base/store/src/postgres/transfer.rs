@@ -19,7 +19,7 @@ use crate::migrate::{self, TableSchema};
 use crate::sql::Connection;
 
 /// Tables with the state of running servers. Without their leases, every epoch of the source counts as evicted.
-const NOT_COPIED: [&str; 2] = ["server_lease", "notice"];
+const NOT_COPIED: [&str; 3] = ["server_lease", "notice", "hosting_change"];
 
 /// A table's row count and a checksum that does not depend on the order of rows.
 #[derive(Debug, Default, PartialEq, Eq)]

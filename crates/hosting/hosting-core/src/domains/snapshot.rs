@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use host_proto::DesiredState;
 use host_proto::desired::{Acme, AcmeOrder, Certificate, HttpRoute, Ingress};
 use host_proto::id::{CertificateId, HostId};
-use hosting_model::hosting::ingress::Order;
-use hosting_model::hosting::{Host, Replica};
+use hosting_model::hosting::ingress::{Domains, Order};
+use hosting_model::hosting::{Host, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::IngressRows;
 use model::UnixMillis;
@@ -26,14 +27,14 @@ use crate::live::LiveHosts;
 pub struct Snapshot {
     pub rows: IngressRows,
     /// The ingress hosts; none while there is no domain.
-    pub hosts: Vec<Host>,
+    pub hosts: Arc<Vec<Host>>,
     pub primary: Option<HostId>,
-    /// Routes before per-host mesh address translation.
-    pub(super) routes: Vec<HttpRoute>,
+    /// All hosts; `None` while there is no domain.
+    all_hosts: Option<Arc<Vec<Host>>>,
     /// The names that each certificate is served for.
-    served: BTreeMap<CertificateId, Vec<String>>,
-    reachable: BTreeMap<HostId, bool>,
-    account: Option<Account>,
+    served: Arc<BTreeMap<CertificateId, Vec<String>>>,
+    reachable: Arc<BTreeMap<HostId, bool>>,
+    account: Option<Arc<Account>>,
     deadline: Option<UnixMillis>,
 }
 
@@ -45,6 +46,11 @@ pub fn own_address(replica: &Replica) -> Option<Ipv4Addr> {
 /// The addresses that DNS should point to.
 pub fn addresses(host: &Host) -> &[IpAddr] {
     if host.facts.public_ips.is_empty() { &host.facts.private_ips } else { &host.facts.public_ips }
+}
+
+fn has_same_exports(one: &[Arc<ProjectSnapshot>], other: &[Arc<ProjectSnapshot>]) -> bool {
+    use scheduler::telemetry::exports;
+    exports(one, None, own_address) == exports(other, None, own_address)
 }
 
 impl Snapshot {
@@ -59,8 +65,12 @@ impl Snapshot {
         loop {
             let (mut rows, now) = (store.ingress().await?, clock::now());
             guard.keep_domains(&mut rows.domains).await?;
-            rows.certificates.iter_mut().for_each(|it| it.suggested_renewal = suggested.get(&it.id).copied());
-            let all = if rows.domains.claims().is_empty() { Vec::new() } else { store.hosts().await? };
+            for certificate in Arc::make_mut(&mut rows.certificates) {
+                certificate.suggested_renewal = suggested.get(&certificate.id).copied();
+            }
+            let all_hosts =
+                if rows.domains.claims().is_empty() { None } else { Some(store.host_profiles().await?) };
+            let all = all_hosts.clone().unwrap_or_default();
             let reachable: BTreeMap<_, _> =
                 all.iter().map(|it| (it.id.clone(), live.is_reachable(&it.id))).collect();
             let is_up = |host: &HostId| reachable.get(host) == Some(&true);
@@ -96,8 +106,65 @@ impl Snapshot {
             let account = if routes.is_empty() { None } else { Account::load(store, sealer).await? };
             let (deadline, primary) =
                 (inputs.next_deadline(now), primary(&candidates, &rows.orders).cloned());
-            return Ok(Self { rows, hosts, primary, routes, served, reachable, account, deadline });
+            let (hosts, served, reachable) = (Arc::new(hosts), Arc::new(served), Arc::new(reachable));
+            let account = account.map(Arc::new);
+            return Ok(Self { rows, hosts, primary, all_hosts, served, reachable, account, deadline });
         }
+    }
+
+    /// Replaces the projects that have changed, and names those whose routes or exports differ. Returns `None` if a
+    /// rebuild is needed, because hosts or domains have changed.
+    pub(super) async fn refresh(
+        self: &Arc<Self>,
+        store: &Store,
+        live: &LiveHosts,
+        guard: &Guard,
+    ) -> Result<Option<(Arc<Self>, Vec<String>)>, StoreError> {
+        let (mut domains, hosts) = (store.domains().await?, store.host_profiles().await?);
+        guard.keep_domains(&mut domains).await?;
+        let old = &self.rows.domains;
+        if self.is_outdated(live, clock::now())
+            || self.all_hosts.as_ref().is_some_and(|it| !Arc::ptr_eq(it, &hosts))
+            || old.projects.len() != domains.projects.len()
+            || old.manual != domains.manual
+        {
+            return Ok(None);
+        }
+        let (mut is_same, mut rerouted) = (true, Vec::new());
+        for (before, after) in old.projects.iter().zip(&domains.projects).filter(|(a, b)| !Arc::ptr_eq(a, b))
+        {
+            let (was, is) = (old.of_project(before), old.of_project(after));
+            let (old_routes, new_routes) = (self.routes(&was), self.routes(&is));
+            let has_same_domains =
+                old_routes.iter().map(|it| &it.domain).eq(new_routes.iter().map(|it| &it.domain));
+            if before.project.id != after.project.id || !has_same_domains {
+                return Ok(None);
+            }
+            is_same = false;
+            if old_routes != new_routes || !has_same_exports(&was.projects, &is.projects) {
+                rerouted.push(after.project.name.clone());
+            }
+        }
+        if is_same {
+            return Ok(Some((self.clone(), rerouted)));
+        }
+        let new = Self {
+            rows: IngressRows { domains, ..self.rows.clone() },
+            hosts: self.hosts.clone(),
+            primary: self.primary.clone(),
+            all_hosts: self.all_hosts.clone(),
+            served: self.served.clone(),
+            reachable: self.reachable.clone(),
+            account: self.account.clone(),
+            deadline: self.deadline,
+        };
+        Ok(Some((Arc::new(new), rerouted)))
+    }
+
+    /// Routes before per-host mesh address translation.
+    pub(super) fn routes(&self, domains: &Domains) -> Vec<HttpRoute> {
+        let address = |it: &Replica| own_address(it).filter(|_| self.is_reachable(&it.host_id));
+        scheduler::ingress::routes(domains, address).into_iter().map(|(_, route)| route).collect()
     }
 
     /// The certificates that are served.
@@ -120,11 +187,11 @@ impl Snapshot {
     }
 
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
-        let exports = |it: &Self| scheduler::telemetry::exports(&it.rows.domains.projects, None, own_address);
-        (&self.routes, &self.served, &self.rows.settings, &self.rows.orders)
-            == (&other.routes, &other.served, &other.rows.settings, &other.rows.orders)
+        (&self.served, &self.rows.settings, &self.rows.orders)
+            == (&other.served, &other.rows.settings, &other.rows.orders)
+            && self.routes(&self.rows.domains) == other.routes(&other.rows.domains)
             && self.rows.rules == other.rows.rules
-            && exports(self) == exports(other)
+            && has_same_exports(&self.rows.domains.projects, &other.rows.domains.projects)
             && self.hosts.iter().map(|it| &it.id).eq(other.hosts.iter().map(|it| &it.id))
     }
 
@@ -186,7 +253,7 @@ impl Snapshot {
 
     /// The ACME account, without orders.
     pub(super) fn account(&self, sealer: &Sealer) -> Option<Acme> {
-        self.with_account(self.account.as_ref()?, sealer)
+        self.with_account(self.account.as_deref()?, sealer)
     }
 
     pub(super) fn with_account(&self, account: &Account, sealer: &Sealer) -> Option<Acme> {

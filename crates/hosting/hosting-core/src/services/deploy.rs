@@ -345,7 +345,7 @@ impl Services {
         };
         let deployment = self.store.begin_deployment(new, host_access::audit_entry(entry, plan)).await?;
         if plan.planned.iter().any(|it| !domains::domains_of(it).is_empty()) {
-            self.ingress.invalidate();
+            self.ingress.domains_changed();
         }
         self.hub.projects_changed([plan.project.name.clone()]);
         self.enqueue_reconcile(plan.project.id.clone());

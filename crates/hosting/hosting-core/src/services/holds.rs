@@ -1,5 +1,6 @@
 //! Decisions on held projects, and hosts that are ahead of the database.
 
+use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 use host_proto::id::{HostId, ReplicaId};
@@ -40,12 +41,16 @@ impl Services {
 
     /// Returns the replicas that an adopting host is not sent. They are from before the database fell behind, and
     /// listing them would start a container that the host has removed, or stop one that it has started since.
-    pub fn withheld_replicas(&self, hold: &HostHold, projects: &[ProjectSnapshot]) -> BTreeSet<ReplicaId> {
+    pub fn withheld_replicas<P: Borrow<ProjectSnapshot>>(
+        &self,
+        hold: &HostHold,
+        projects: &[P],
+    ) -> BTreeSet<ReplicaId> {
         self.live.with_entry(&hold.host_id, |entry| {
             let is_reported = |id: &ReplicaId| {
                 entry.state.reports.get(id).is_some_and(|it| it.state != ReplicaState::Unknown)
             };
-            let replicas = projects.iter().flat_map(ProjectSnapshot::containers);
+            let replicas = projects.iter().map(P::borrow).flat_map(ProjectSnapshot::containers);
             replicas
                 .filter(|it| it.phase != Phase::Removing && hold.replicas.contains(&it.id))
                 .filter(|it| it.phase == Phase::Preparing || !is_reported(&it.id))

@@ -2,6 +2,7 @@
 //! so it is kept only until it is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -118,7 +119,7 @@ impl Services {
                 granted.any(|it| specs_on(it, id).any(|spec| auth.is_for(spec.container.image.registry())))
             });
         }
-        let local = projects.iter().flat_map(ProjectSnapshot::containers).filter(|it| it.host_id == *id);
+        let local = projects.iter().flat_map(|it| it.containers()).filter(|it| it.host_id == *id);
         let mut departing = DepartingReplicas::default();
         for replica in local {
             match replica.phase {
@@ -155,11 +156,11 @@ impl Services {
     async fn withhold_replicas(
         &self,
         id: &HostId,
-        projects: &mut [ProjectSnapshot],
+        projects: &mut [Arc<ProjectSnapshot>],
     ) -> Result<(), StoreError> {
         let Some(hold) = self.store.host_holds(Some(id.clone())).await?.pop() else { return Ok(()) };
-        let withheld = self.withheld_replicas(&hold, projects);
-        for ProjectSnapshot { replicas, jobs, .. } in projects {
+        let withheld = self.withheld_replicas(&hold, &*projects);
+        for ProjectSnapshot { replicas, jobs, .. } in projects.iter_mut().map(Arc::make_mut) {
             let containers = replicas.iter_mut().chain(jobs.iter_mut().map(|it| &mut it.replica));
             containers.filter(|it| withheld.contains(&it.id)).for_each(|it| it.phase = Phase::Removing);
         }
@@ -170,7 +171,7 @@ impl Services {
     async fn decrypt_files(
         &self,
         host: &HostId,
-        projects: &[ProjectSnapshot],
+        projects: &[Arc<ProjectSnapshot>],
     ) -> Result<BTreeMap<FileId, FileContent>, StoreError> {
         let mut file_ids = BTreeSet::new();
         for project in projects {

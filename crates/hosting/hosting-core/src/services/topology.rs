@@ -1,5 +1,6 @@
 //! The mesh topology, cached from the store. Only the controller rebuilds it, because that allocates subnets.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -93,16 +94,14 @@ impl Services {
         &self,
         state: &mut DesiredState,
         id: &HostId,
-        local: &[ProjectSnapshot],
+        local: &[Arc<ProjectSnapshot>],
     ) -> Result<(), StoreError> {
         let topology = self.topology.get();
-        let mut remote = Vec::new();
-        for project in topology.projects_sharing_with(id) {
-            if !local.iter().any(|it| it.project.id == *project) {
-                remote.extend(self.guard.project(project).await?);
-            }
-        }
-        let projects: Vec<_> = local.iter().chain(&remote).collect();
+        let known: BTreeSet<_> = local.iter().map(|it| &it.project.id).collect();
+        let sharing = topology.projects_sharing_with(id);
+        let remote: Vec<ProjectId> = sharing.into_iter().filter(|it| !known.contains(it)).cloned().collect();
+        let remote = self.guard.projects(remote).await?;
+        let projects: Vec<&ProjectSnapshot> = local.iter().chain(&remote).map(Arc::as_ref).collect();
         topology.extend(state, id, &projects, |host| self.live.is_reachable(host));
         Ok(())
     }

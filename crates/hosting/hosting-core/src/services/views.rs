@@ -77,10 +77,10 @@ impl Services {
                     // If several networks share a name, the oldest is joined.
                     shared: load
                         .networks
-                        .into_iter()
+                        .iter()
                         .rev()
                         .filter(|(_, it)| it.project_id != query.project.id)
-                        .map(|(name, it)| (name, it.subnet))
+                        .map(|(name, it)| (name.clone(), it.subnet))
                         .collect(),
                     local: crate::live::local_subnets(&load.host.facts),
                     planned: BTreeMap::new(),

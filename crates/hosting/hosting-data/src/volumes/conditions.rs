@@ -1,10 +1,12 @@
 //! Loads what `scheduler::storage::conditions` needs, for the volume list, the status and the alerts.
 
+use std::collections::BTreeMap;
+
 use host_proto::id::VolumeId;
 use hosting_api::volumes::BackupMode;
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::schedule::Schedule;
-use hosting_store::backups::Filter;
+use hosting_store::backups::{Filter, Record};
 use model::UnixMillis;
 use model::alert::{Owner, Rule};
 use model::condition::{Condition, Subject};
@@ -29,9 +31,16 @@ pub(crate) fn watch(context: &Context) {
 async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
     let (hosts, mut subjects, mut has_backups) =
         (context.services.volume_hosts(None).await?, Vec::new(), false);
-    for project in context.store.projects().await? {
-        let Some(snapshot) = context.store.project(project.id.as_str()).await? else { continue };
-        let protection = Protection::load(&context, &snapshot).await?;
+    let mut backups = by_project::<BackupRecord>(&context).await?;
+    let mut tests = by_project::<TestRecord>(&context).await?;
+    let schedules = by_project::<ScheduleRecord>(&context).await?;
+    for snapshot in context.store.project_snapshots().await? {
+        let name = &snapshot.project.name;
+        let protection = Protection {
+            schedules: declared::effective(&snapshot, schedules.get(name).map_or(&[], Vec::as_slice)),
+            backups: backups.remove(name).into_iter().flatten().filter(|it| !it.temporary).collect(),
+            tests: tests.remove(name).unwrap_or_default(),
+        };
         has_backups |= protection.backups.iter().any(BackupRecord::is_restorable);
         subjects.extend(protection.conditions(&snapshot, &hosts).into_iter().map(|it| it.1));
     }
@@ -44,6 +53,15 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
         subjects.push(Subject::new("backup key", Owner::Server, "/volumes", vec![condition]));
     }
     Ok(subjects)
+}
+
+/// The records of all projects by name, the newest first.
+async fn by_project<R: Record>(context: &Context) -> Result<BTreeMap<String, Vec<R>>, StoreError> {
+    let mut grouped = BTreeMap::<String, Vec<R>>::new();
+    for record in context.store.records::<R>(Filter::Project(None)).await? {
+        grouped.entry(record.project().to_owned()).or_default().push(record);
+    }
+    Ok(grouped)
 }
 
 /// A project's schedules, its lasting backups and its restore tests, the newest first.

@@ -1,5 +1,8 @@
 //! Stored ingress state: settings, which service claims which domain, access rules, certificates and ACME orders.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use host_proto::desired::{AccessRules, Domain};
 use host_proto::id::{CertificateId, HostId, ServiceId};
 use model::time::UnixMillis;
@@ -171,7 +174,7 @@ impl Default for Settings {
 #[derive(Debug, Clone, Default)]
 pub struct Domains {
     /// Every project that has or had one.
-    pub projects: Vec<ProjectSnapshot>,
+    pub projects: Vec<Arc<ProjectSnapshot>>,
     /// Domains added outside Compose files.
     pub manual: Vec<(ServiceId, Domain)>,
 }
@@ -195,10 +198,20 @@ impl Claim<'_> {
 }
 
 impl Domains {
+    /// One project, with those of the manual domains that belong to it.
+    #[must_use]
+    pub fn of_project(&self, project: &Arc<ProjectSnapshot>) -> Self {
+        let manual = self.manual.iter().filter(|(id, _)| project.services.iter().any(|it| it.id == *id));
+        Self { projects: vec![project.clone()], manual: manual.cloned().collect() }
+    }
+
     /// Returns all claims. For each service, the order is: current release, release being deployed, manual domains. A
     /// domain that a deployment removes stays claimed until the deployment ends, because it may roll back.
     pub fn claims(&self) -> Vec<Claim<'_>> {
-        let mut claims = Vec::new();
+        let (mut claims, mut manual) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for (service, domain) in &self.manual {
+            manual.entry(service).or_default().push(domain);
+        }
         for project in &self.projects {
             for service in &project.services {
                 let current = service.current.as_ref().and_then(|id| project.releases.get(id));
@@ -206,7 +219,7 @@ impl Domains {
                     project.desired(service).release.filter(|it| Some(&it.id) != service.current.as_ref());
                 let declared =
                     current.into_iter().chain(next).flat_map(|it| &it.spec.domains).map(|it| (it, false));
-                let added = self.manual.iter().filter(|(id, _)| *id == service.id).map(|(_, it)| (it, true));
+                let added = manual.get(&service.id).into_iter().flatten().map(|it| (*it, true));
                 claims.extend(declared.chain(added).map(|(domain, manual)| Claim {
                     project,
                     service,

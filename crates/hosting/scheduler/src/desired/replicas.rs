@@ -146,7 +146,7 @@ fn join(project: &ProjectSnapshot, host: &Host, service: &str, spec: &mut wire::
 }
 
 /// Like `join`, for `container:PROJECT/SERVICE`, which is sent to the host as that container's name.
-pub(super) fn join_other_projects(projects: &[ProjectSnapshot], host: &Host, spec: &mut wire::ReplicaSpec) {
+pub(super) fn join_other_projects(projects: &[&ProjectSnapshot], host: &Host, spec: &mut wire::ReplicaSpec) {
     let job_hash = (spec.desired == wire::DesiredRun::Job).then(|| spec.spec_hash.clone());
     for field in wire::NAMESPACE_MODES {
         let mode = spec.engine.host_config.get(field).and_then(|it| it.as_str()).map(str::to_owned);
@@ -155,9 +155,12 @@ pub(super) fn join_other_projects(projects: &[ProjectSnapshot], host: &Host, spe
         else {
             continue;
         };
-        if let Some(target) =
-            follow_namespace_owner(projects.iter().find(|it| it.project.name == project), host, service, spec)
-        {
+        if let Some(target) = follow_namespace_owner(
+            projects.iter().copied().find(|it| it.project.name == project),
+            host,
+            service,
+            spec,
+        ) {
             let name = super::container_name(project, service, target.number, &target.id);
             spec.engine.host_config.insert(field.to_owned(), format!("container:{name}").into());
         }

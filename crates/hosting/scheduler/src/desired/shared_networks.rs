@@ -7,7 +7,7 @@ use host_proto::id::NetworkId;
 use hosting_model::hosting::ProjectSnapshot;
 
 /// Replaces joined networks by the ones they join.
-pub(super) fn merge(projects: &[ProjectSnapshot], state: &mut DesiredState) {
+pub(super) fn merge(projects: &[&ProjectSnapshot], state: &mut DesiredState) {
     let placements = projects.iter().flat_map(|it| &it.networks).filter(|it| it.spec.joined.is_some());
     let joined: BTreeMap<&NetworkId, &NetworkId> = placements.map(|it| (&it.id, it.engine_id())).collect();
     if joined.is_empty() {

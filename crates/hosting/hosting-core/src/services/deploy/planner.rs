@@ -255,7 +255,11 @@ impl Services {
             (placed, hosts) = (plan, self.host_views(&host_query.all_hosts()).await?);
             placed.place(snapshot, &hosts);
         }
-        let all = if placed.domains().next().is_some() { self.store.hosts().await? } else { Vec::new() };
+        let all = if placed.domains().next().is_some() {
+            self.store.host_profiles().await?
+        } else {
+            Default::default()
+        };
         let refusals = published::refusals(&placed, snapshot, &hosts, &scheduler::ingress::hosts(&all));
         placed.refusals.extend(refusals);
         self.warn_about_moving_addresses(&mut placed, &hosts);
