@@ -31,7 +31,7 @@ pub(crate) enum Progress {
 }
 
 /// The original containers of an adoption that is in progress.
-pub(crate) fn pending(snapshot: &ProjectSnapshot) -> Option<&Takeover> {
+pub fn pending(snapshot: &ProjectSnapshot) -> Option<&Takeover> {
     snapshot.adoption.as_ref()?.pending.as_ref()
 }
 

@@ -6,6 +6,7 @@ mod apps;
 mod checkouts;
 mod compose;
 mod compose_parity;
+mod cost;
 mod declared_backups;
 pub(crate) mod deployment_watch;
 mod domains;

@@ -186,6 +186,12 @@ impl HostTracker {
         changed
     }
 
+    /// What the host has reported about its resources other than replicas. Any project on it may depend on this.
+    pub(crate) fn resources(&self) -> impl PartialEq + use<> {
+        let items: Vec<_> = self.items.iter().filter(|it| it.section != Section::Replicas).cloned().collect();
+        (items, self.occupied_subnets.clone(), self.orphaned_volumes.clone())
+    }
+
     fn update_drained(&mut self, now: UnixMillis) -> bool {
         let draining = &self.sent.departing.draining;
         self.drained.retain(|replica, _| draining.contains(replica));

@@ -124,9 +124,11 @@ impl Services {
             self.store.put_inventory(id.clone(), applied.inventory.as_ref()).await?;
             self.live.with_entry(id, |entry| entry.state.inventory = Some(applied.inventory.clone().into()));
         }
-        let (changed, deleted) = self.live.with_entry(id, |entry| {
+        let (changed, resources_changed, deleted) = self.live.with_entry(id, |entry| {
             let tracker = &mut entry.state;
-            (tracker.record_applied(applied, now), tracker.deleted_volumes(applied))
+            let before = tracker.resources();
+            let changed = tracker.record_applied(applied, now);
+            (changed, tracker.resources() != before, tracker.deleted_volumes(applied))
         });
         if !applied.removed.is_empty() {
             let assigned = self.assigned_replicas(id).await?;
@@ -135,9 +137,12 @@ impl Services {
         self.handle_deleted_volumes(id, deleted).await?;
         self.delete_lost_replicas(id).await?;
         self.handle_replica_reports(id, &applied.replicas).await?;
-        if changed || inventory_changed {
-            // Deployments depend on whether their ports could be opened.
+        if resources_changed || inventory_changed {
             self.enqueue_projects_on(id).await?;
+        } else if changed {
+            self.enqueue_unsettled_on(id).await?;
+        }
+        if changed || inventory_changed {
             // Unplaced replicas depend on which volumes the host has.
             self.retry_unplaced();
         }
@@ -195,7 +200,7 @@ impl Services {
         if self.live.with_current_connection(id, number, |tracker| tracker.update_departing(departing, now))
             == Some(true)
         {
-            self.enqueue_projects_on(id).await?;
+            self.enqueue_unsettled_on(id).await?;
         }
         self.delete_lost_replicas(id).await
     }
@@ -211,8 +216,21 @@ impl Services {
     }
 
     pub async fn enqueue_projects_on(&self, id: &HostId) -> Result<(), StoreError> {
-        for snapshot in self.store.projects_on(id.clone()).await? {
-            self.enqueue_reconcile(snapshot.project.id);
+        for snapshot in self.store.shared_projects_on(id.clone()).await? {
+            self.enqueue_reconcile(snapshot.project.id.clone());
+        }
+        Ok(())
+    }
+
+    /// Queues the projects that may wait for a host to open a port, isolate a network, or start or drain a replica.
+    async fn enqueue_unsettled_on(&self, id: &HostId) -> Result<(), StoreError> {
+        for snapshot in self.store.shared_projects_on(id.clone()).await? {
+            if snapshot.deployment.is_some()
+                || scheduler::adoption::pending(&snapshot).is_some()
+                || snapshot.containers().any(|it| it.phase != Phase::Serving)
+            {
+                self.enqueue_reconcile(snapshot.project.id.clone());
+            }
         }
         Ok(())
     }

@@ -1,0 +1,85 @@
+//! The statements of one update must not grow with the other projects or with the project's history.
+
+use host_proto::message::Facts;
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use store::sql::Work;
+use testkit::{HelloOptions, Machine, until};
+
+use super::hosts::{Api, RunningHost, start_host_with};
+use crate::fixture::{TestServer, simulate};
+
+async fn ingress_host(server: &TestServer, api: &Api<'_>) -> RunningHost {
+    let machine = Machine::named("h1");
+    let facts = Some(Facts { ingress: true, ..machine.facts() });
+    let joined = api.join(&machine).await;
+    start_host_with(server, &joined, &machine, HelloOptions { facts, ..HelloOptions::default() }).await
+}
+
+/// Begins a deployment of a project with one domain, and returns its ID.
+async fn deploy(api: &Api<'_>, project: u32, version: u32) -> Value {
+    let text = format!(
+        "services: {{web: {{image: 'web:{version}', expose: [3000], x-muster: {{domains: [p{project}.test]}}}}}}"
+    );
+    let files = json!({ "files": [{ "name": "compose.yaml", "text": text }] });
+    let (status, body) = api.call("POST", &format!("/projects/p{project}/deployments"), Some(files)).await;
+    assert_eq!(status, StatusCode::CREATED, "{body}");
+    body["id"].clone()
+}
+
+/// Updates `p0` until the ingress routes to its new replica, and returns all that the server did meanwhile.
+async fn update(server: &TestServer, api: &Api<'_>, host: &RunningHost, version: u32) -> Work {
+    let backends = || {
+        let ingress = host.observed.lock().unwrap().last().ingress.clone();
+        let route = ingress.into_iter().flat_map(|it| it.routes).find(|it| it.domain.name == "p0.test");
+        route.map(|it| it.upstreams).unwrap_or_default()
+    };
+    let (old, before) = (backends(), server.store.work());
+    assert_eq!(api.outcome(&deploy(api, 0, version).await).await.state, "done");
+    until("the new backend", || backends().len() == 1 && backends() != old).await;
+    let after = server.store.work();
+    Work { statements: after.statements - before.statements, rows: after.rows - before.rows }
+}
+
+#[tokio::test]
+async fn an_update_among_ten_times_the_projects_with_domains_runs_no_more_statements() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = ingress_host(&server, &api).await;
+    let mut work = Vec::new();
+    for (version, projects) in [(2, 0..5), (4, 5..50)] {
+        let mut deployments = Vec::new();
+        for project in projects {
+            deployments.push(deploy(&api, project, 1).await);
+        }
+        for id in &deployments {
+            assert_eq!(api.outcome(id).await.state, "done");
+        }
+        // The first update shares its time with the first evaluation of the new projects.
+        update(&server, &api, &host, version).await;
+        work.push(update(&server, &api, &host, version + 1).await);
+    }
+    eprintln!("among 5 and 50 projects: {work:?}");
+    assert!(work[1].statements * 4 <= work[0].statements * 5, "{work:?}");
+    assert_eq!(server.store.stale_results().await.unwrap(), [""; 0]);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn an_update_after_ten_times_the_deployments_reads_no_more() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = ingress_host(&server, &api).await;
+    let mut work = Vec::new();
+    for version in 1..=30 {
+        work.push(update(&server, &api, &host, version).await);
+    }
+    let (early, late) = (work[2], work[29]);
+    eprintln!("the 3rd and 30th deployment: {early:?}, {late:?}");
+    assert!(late.statements * 4 <= early.statements * 5 && late.rows * 4 <= early.rows * 5, "{work:?}");
+    server.stop().await;
+}
