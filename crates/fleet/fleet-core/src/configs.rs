@@ -9,6 +9,7 @@
 //! An operator's change is durable before it enters the plan, and in the plan before any agent receives it.
 
 pub(crate) mod baselines;
+mod changes;
 pub mod config_tracker;
 mod damping;
 mod decide;
@@ -37,7 +38,7 @@ use fleet_model::assignment::{ApplyStatus, Damper};
 pub use fleet_model::failures::FailureGroup;
 use fleet_model::failures::Failures;
 use fleet_model::{ConfigPlacement, ConfigState, Slot};
-use fleet_store::Store;
+use fleet_store::{AssignmentChange, Store};
 pub(crate) use mirror::SyncReply;
 use model::AssignmentId;
 pub(crate) use offers::Offers;
@@ -124,6 +125,7 @@ pub struct Configs {
     pub(crate) joined_layers: Mutex<HashMap<InstanceUid, Vec<Slot>>>,
     /// Agents whose own reports recently changed their desired configuration.
     dampers: Mutex<HashMap<InstanceUid, Damper>>,
+    pub(crate) changes: changes::Changes,
     /// Recent failures.
     pub(crate) failures: Failures,
     pub(crate) rejections: Rejections,
@@ -164,6 +166,7 @@ impl Configs {
             updates: Mutex::default(),
             joined_layers: Mutex::default(),
             dampers: Mutex::default(),
+            changes: changes::Changes::default(),
             failures: Failures::default(),
             rejections,
             ledger,
@@ -216,6 +219,30 @@ impl Configs {
         Ok(())
     }
 
+    /// Applies the leader's step to this version of a rollout. Returns `false`, and changes nothing, unless this
+    /// server has the version before it and the store has no later one.
+    pub(crate) async fn load_stage(
+        &self,
+        server: &opamp_server::Server<crate::opamp::Endpoint>,
+        id: AssignmentId,
+        version: u64,
+    ) -> Result<bool, StoreError> {
+        let _guard = self.change_lock.lock().await;
+        let mut next = Plan::clone(&self.plan());
+        let is_next = next.assignment(id).is_some_and(|known| known.version + 1 == version);
+        // Read first, so that the version below vouches for them.
+        let grant = self.store.stage_grants(id).await?;
+        let stored = self.store.assignments().await?.into_iter().find(|one| one.id == id);
+        let Some(updated) = stored.filter(|one| is_next && one.version == version) else { return Ok(false) };
+        let change = AssignmentChange { grant, ..AssignmentChange::of(updated.clone()) };
+        next.apply(&change, updated);
+        next.load_revisions(&self.store).await?;
+        self.install_plan(next);
+        let agents = change.grant.iter().filter_map(|(uid, _)| server.agents().get(*uid)).collect();
+        Self::refresh_some(server, agents, id).await;
+        Ok(true)
+    }
+
     /// Lets this server run the rollouts.
     pub(crate) fn become_leader(&self) {
         self.is_leader.store(true, Ordering::Release);
@@ -229,7 +256,7 @@ impl Configs {
         self.peers.publish(Notice::Plan);
     }
 
-    fn install_plan(&self, plan: Plan) {
+    pub(crate) fn install_plan(&self, plan: Plan) {
         *self.plan.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(plan);
         self.wake.notify_one();
     }

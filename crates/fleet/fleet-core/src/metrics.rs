@@ -22,6 +22,8 @@ pub const OUTCOMES: [&str; 4] = ["enrolled", "known", "rebound", "refused"];
 pub struct Counters {
     /// Enrolments, in the order of [`OUTCOMES`].
     pub enrolments: [AtomicU64; OUTCOMES.len()],
+    /// How often the gates, or a reply to the leader, have looked at an agent.
+    pub agent_checks: AtomicU64,
     /// Duration of write-behind commits.
     pub batch: Histogram,
     /// Duration of enrolment commits.
@@ -32,6 +34,7 @@ impl Default for Counters {
     fn default() -> Self {
         Self {
             enrolments: Default::default(),
+            agent_checks: AtomicU64::new(0),
             batch: Histogram::new(DURATION_BUCKETS),
             enrolment: Histogram::new(DURATION_BUCKETS),
         }
@@ -49,6 +52,10 @@ impl Counters {
         };
         self.enrolments[index].fetch_add(1, Ordering::Relaxed);
         self.enrolment.observe(duration.as_secs_f64());
+    }
+
+    pub(crate) fn record_agent_checks(&self, agents: usize) {
+        self.agent_checks.fetch_add(agents as u64, Ordering::Relaxed);
     }
 
     /// Records the duration of a write-behind commit.

@@ -74,6 +74,8 @@ pub(crate) type Rejected = (Option<AssignmentId>, String, String);
 pub enum Notice {
     /// Assignments, grants, overrides, labels, secrets or packages changed.
     Plan,
+    /// A rollout that goes on has reached this version. Only the grants of its last stage and of failed agents changed.
+    Stage(AssignmentId, u64),
     /// These agents got labels from their enrolment token.
     Labels(Vec<Uid>),
     /// These agents' failures were cleared.

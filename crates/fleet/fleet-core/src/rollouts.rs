@@ -17,7 +17,7 @@ mod validation;
 mod watch;
 
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -41,6 +41,7 @@ use tokio::time::Instant;
 use crate::configs::live::late_joiner_grant;
 use crate::configs::{AgentUpdate, AgentUpdates, Configs};
 use crate::opamp::Endpoint;
+use crate::peers::Notice;
 use crate::plan::Plan;
 
 /// Debounce interval for agent changes.
@@ -72,6 +73,8 @@ pub(crate) struct Rollouts {
     pub(crate) hub: Arc<Hub>,
     /// The state machine of each active rollout, with the target and start time that it was created for.
     running: HashMap<AssignmentId, ((RevisionId, UnixMillis), Rollout)>,
+    /// For each state machine that is in step with the plan, the agents that have a grant but are not in it.
+    former: HashMap<AssignmentId, HashSet<InstanceUid>>,
     departures: HashMap<AssignmentId, departures::Departures>,
     arrivals: arrivals::Arrivals,
     validations: validation::Validations,
@@ -113,6 +116,7 @@ impl Rollouts {
             store,
             hub,
             running: HashMap::new(),
+            former: HashMap::new(),
             departures: HashMap::new(),
             arrivals: arrivals::Arrivals::default(),
             validations: HashMap::new(),
@@ -237,6 +241,7 @@ impl Rollouts {
         self.note_arrival(plan, &update.placement);
         for (id, ((target, _), rollout)) in &mut self.running {
             let Some(assignment) = plan.assignment(*id).filter(|one| one.slot == slot) else { continue };
+            let was_released = rollout.has(uid);
             if update.progressed {
                 rollout.record_progress(uid, clock::now());
             }
@@ -257,6 +262,9 @@ impl Rollouts {
                 // Progress with another revision is irrelevant to this one.
                 rollout.update_status(uid, apply_status, update.healthy);
                 rollout.set_assumed(uid, is_assumed(apply_status, &update.placement));
+            }
+            if rollout.has(uid) != was_released {
+                self.former.remove(id);
             }
         }
     }
@@ -358,7 +366,7 @@ impl Rollouts {
         };
         let (target, now) = (*target, clock::now());
         rollout.configure(assignment);
-        if rollout.evaluate(now).is_empty() && matches!(rollout.step(now, 1), Step::Wait(_)) {
+        if rollout.waits(now) {
             return Ok(());
         }
         // Refresh observations before deciding, since an agent may have just disconnected.
@@ -461,11 +469,15 @@ impl Rollouts {
             released = change.grant.len(),
             "assignment {id}: {}", describe(plan, &change)
         );
-        let mut next = plan.clone();
+        let (mut next, version) = (plan.clone(), updated.version);
         next.apply(&change, updated);
         next.load_revisions(&self.store).await?;
         let is_reordered = next.withdrawn != plan.withdrawn;
-        self.configs.set_plan(next);
+        let is_rolling =
+            |plan: &Plan| plan.assignment(id).is_some_and(|one| one.state == AssignmentState::Rolling);
+        let is_stage = is_rolling(plan) && is_rolling(&next) && !is_reordered;
+        self.configs.install_plan(next);
+        self.configs.peers.publish(if is_stage { Notice::Stage(id, version) } else { Notice::Plan });
         self.hub.assignments_changed([id]);
         match change.settle || change.revert {
             _ if is_reordered => Configs::decide_all(&self.server).await,

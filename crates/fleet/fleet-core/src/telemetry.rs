@@ -111,9 +111,13 @@ impl Telemetry {
         self.read_all(|window| backlogs(window, now).filter(|found| !found.is_empty()))
     }
 
-    /// Forgets agents that have stopped reporting.
-    pub(crate) fn prune(&self, now: UnixMillis) {
-        lock(&self.windows)
-            .retain(|_, window| lock(window).last_report_at().is_none_or(|at| now.since(at) < RETENTION));
+    /// Forgets agents that have stopped reporting, and returns them.
+    pub(crate) fn prune(&self, now: UnixMillis) -> Vec<InstanceUid> {
+        let is_old = |at| now.since(at) >= RETENTION;
+        let mut windows = lock(&self.windows);
+        windows
+            .extract_if(|_, window| lock(window).last_report_at().is_some_and(is_old))
+            .map(|(uid, _)| uid)
+            .collect()
     }
 }

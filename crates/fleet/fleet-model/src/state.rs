@@ -113,6 +113,11 @@ impl PollGap {
         self.0 = if gap >= self.0 { gap } else { self.0 - (self.0 - gap) / 8 };
     }
 
+    /// The estimate to the nearest second, which the jitter of regular messages does not change.
+    pub fn rounded(self) -> Option<Duration> {
+        (self.0 > 0).then(|| Duration::from_secs((u64::from(self.0) + 500) / 1000))
+    }
+
     /// Returns the estimate; `None` before the second poll.
     pub fn estimate(self) -> Option<Duration> {
         (self.0 > 0).then(|| Duration::from_millis(u64::from(self.0)))

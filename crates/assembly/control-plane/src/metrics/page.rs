@@ -84,6 +84,8 @@ impl Snapshot {
         )?;
         let shed = ConstCounter::new(admission.shed());
         page.metric("muster_opamp_admissions_shed", "Agents told to retry by admission control", &shed)?;
+        let checks = ConstCounter::new(self.fleet.counters().agent_checks.load(Ordering::Relaxed));
+        page.metric("muster_rollout_agent_checks", "Times that rollouts have looked at an agent", &checks)?;
         let enrolments = OUTCOMES.iter().zip(&self.fleet.counters().enrolments);
         let enrolments = enrolments.map(|(label_value, count)| (*label_value, count.load(Ordering::Relaxed)));
         page.counters("muster_enrolments", "Agent enrolment attempts, by outcome", "outcome", enrolments)

@@ -6,6 +6,7 @@ mod bridge;
 mod config_secrets;
 pub(crate) mod configs;
 mod connections;
+mod cost;
 mod data_gate;
 mod effects;
 mod enrolment;

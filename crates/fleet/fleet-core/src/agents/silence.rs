@@ -49,18 +49,21 @@ fn release_pollers(server: &Server<Endpoint>) {
 }
 
 fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMillis) {
-    let state = agent.data();
+    let (state, changes) = (agent.data(), &server.handler().configs.changes);
     if state.session() == 0 {
         return;
     }
     let last_seen = clock::from_system_time(agent.last_heard());
     let poll_interval = {
         let mut cadence = state.cadence();
-        let before = cadence.last_seen;
+        let (before, gap) = (cadence.last_seen, cadence.gap.rounded());
         if before.0 != 0 && last_seen > before {
             cadence.gap.observe(last_seen.since(before));
         }
         cadence.last_seen = last_seen;
+        if cadence.gap.rounded() != gap {
+            changes.mark(agent.instance_uid());
+        }
         cadence.gap.estimate()
     };
     // Only an interval that the agent has applied may be assumed (HB-5). A very short one would make agents flap.
@@ -72,6 +75,7 @@ fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMi
     let liveness = Liveness { transport: transport_of(agent.transport()), heartbeat_interval, poll_interval };
     let silent = liveness.is_silent(now.since(last_seen));
     if state.set_silent(silent) {
+        changes.mark(agent.instance_uid());
         server
             .handler()
             .mark(agent, if silent { PresenceChange::Silent(now) } else { PresenceChange::Resumed });

@@ -87,10 +87,13 @@ async fn apply(
     if is_reload {
         endpoint.configs.ledger.load(&endpoint.store, None).await?;
     }
-    let plan_changed = is_reload || notices.contains(&Notice::Plan);
+    let mut plan_changed = is_reload || notices.contains(&Notice::Plan);
     for notice in notices {
         match notice {
             Notice::Plan | Notice::Tokens | Notice::TrustSettings | Notice::Unknown => {}
+            Notice::Stage(id, version) => {
+                plan_changed = plan_changed || !endpoint.configs.load_stage(server, id, version).await?;
+            }
             Notice::Moved(sessions) => {
                 let own = sessions.into_iter().filter(|(_, epoch, _)| *epoch == endpoint.epoch.0);
                 own.for_each(|(uid, _, session)| end_session(server, uid.0, session));

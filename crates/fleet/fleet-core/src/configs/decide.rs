@@ -228,6 +228,7 @@ impl Configs {
 
     /// Recomputes the agent's placement and queues an update if needed.
     fn update_placement(&self, agent: &Arc<LiveAgent>, plan: &Plan, tracker: &mut ConfigTracker) {
+        self.changes.mark(agent.instance_uid());
         let placement = compute_placement(agent, plan, tracker);
         if placement != tracker.placement || tracker.needs_drift_check {
             tracker.placement = placement;

@@ -2,10 +2,11 @@
 //! task polls every server, which first applies the current plan and then replies with its changes. So no stage is
 //! picked from sessions that have not seen the previous one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use fleet_model::assignment::ApplyStatus;
 use fleet_model::{Assignment, AssignmentState, Slot};
 use model::{AssignmentId, UnixMillis};
 use opamp_proto::InstanceUid;
@@ -15,9 +16,10 @@ use server_base::cluster::Member;
 use server_base::events::{EventId, HubEvent};
 use server_base::{clock, lock};
 
+use super::live::live_agents;
 use super::observed::Observed;
 use super::{AgentUpdate, AgentUpdates, Configs, FailureGroup, Plan};
-use crate::opamp::Endpoint;
+use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{TIMEOUT, Uid, route};
 
 /// Maximum number of failure groups that a server reports.
@@ -69,6 +71,10 @@ pub(crate) struct Relay {
 struct SentState {
     sequence: u64,
     agents: Agents,
+    /// The plan of the last reply.
+    plan: Option<Arc<Plan>>,
+    /// Agents that owe a response. The session gives up on one without a report.
+    awaited: HashSet<InstanceUid>,
     /// The hub collects changes only while it has a listener.
     events: Option<(tokio::sync::watch::Receiver<u64>, EventId)>,
 }
@@ -164,7 +170,9 @@ impl Configs {
         let replies = futures_util::future::join_all(peers.iter().map(call_peer)).await;
         let mut servers = self.mirror.0.write().unwrap_or_else(PoisonError::into_inner);
         let known = servers.len();
-        servers.retain(|epoch, _| peers.iter().any(|peer| peer.epoch == *epoch));
+        let mark_all = |agents: &Agents| agents.keys().for_each(|(_, uid)| self.changes.mark(*uid));
+        let gone = servers.extract_if(|epoch, _| peers.iter().all(|peer| peer.epoch != *epoch));
+        gone.for_each(|(_, remote)| mark_all(&remote.agents));
         let mut synced = SyncResult {
             is_complete: is_published,
             members_changed: servers.len() < known.max(peers.len()),
@@ -180,6 +188,10 @@ impl Configs {
                         None => self.hub.all_changed(),
                     }
                     synced.departures.append(&mut reply.departures);
+                    if reply.is_full {
+                        mark_all(&remote.agents);
+                    }
+                    reply.changed.iter().for_each(|(_, uid, _)| self.changes.mark(uid.0));
                     remote.apply(reply, &plan, &mut synced.updates);
                 }
                 Err(error) => {
@@ -193,39 +205,71 @@ impl Configs {
         synced
     }
 
-    /// Builds the reply to the leader. Scans all agents while an assignment is in progress.
+    /// Builds the reply to the leader. Visits only the agents that changed, unless the plan has.
     pub(crate) fn report(&self, server: &Server<Endpoint>, after: u64) -> SyncReply {
-        let (plan, mut sent) = (self.plan(), lock(&self.relay.sent));
+        let mut guard = lock(&self.relay.sent);
+        let (sent, plan) = (&mut *guard, self.plan());
         let is_full = after == 0 || after != sent.sequence;
         sent.sequence += 1;
         // Take the updates first, so that the observations are not older than they are.
         let updates = std::mem::take(&mut *lock(&self.relay.updates));
-        let updates = updates.into_iter().map(|((uid, slot), update)| (Uid(uid), slot, update)).collect();
-        let mut before = std::mem::take(&mut sent.agents);
-        let mut changed = Vec::new();
-        for assignment in plan.assignments().iter().filter(|assignment| is_in_progress(assignment)) {
-            server.agents().for_each(|agent| {
-                let (id, uid) = (assignment.id, agent.instance_uid());
-                let mut observed = self.observe_local(agent, assignment.slot, true);
-                let desired = observed.slot_status.as_ref().map(|slot_status| slot_status.desired);
-                if desired.and_then(|it| it.assignment()) != Some(id) && plan.grant(id, uid).is_none() {
-                    return;
-                }
-                observed.is_collected = observed.is_collected.filter(|_| {
-                    desired.and_then(|it| it.revision()) == assignment.target || plan.grant(id, uid).is_some()
-                });
-                if before.remove(&(id, uid)).as_ref() != Some(&observed) || is_full {
-                    changed.push((id, Uid(uid), Some(observed.clone())));
-                }
-                sent.agents.insert((id, uid), observed);
-            });
+        let is_same_plan = sent.plan.replace(plan.clone()).is_some_and(|known| Arc::ptr_eq(&known, &plan));
+        let assignments: Vec<_> = plan.assignments().iter().filter(|one| is_in_progress(one)).collect();
+        let (mut uids, mut changed) = (std::mem::take(&mut sent.awaited), Vec::new());
+        if let Some(marked) = self.take_changes(false).filter(|_| is_same_plan && !is_full) {
+            uids.extend(marked.into_iter().chain(updates.keys().map(|(uid, _)| *uid)));
+        } else {
+            let ended =
+                sent.agents.extract_if(|(id, _), _| !plan.assignment(*id).is_some_and(is_in_progress));
+            changed.extend(ended.map(|((id, uid), _)| (id, Uid(uid), None)));
+            uids.extend(sent.agents.keys().map(|(_, uid)| *uid));
+            if !assignments.is_empty() {
+                server.agents().for_each(|agent| uids.extend([agent.instance_uid()]));
+            }
         }
-        changed.extend(before.into_keys().map(|(id, uid)| (id, Uid(uid), None)));
+        server.handler().counters.record_agent_checks(uids.len() * assignments.len());
+        for assignment in assignments {
+            let observe = |uid| self.observe_for_leader(&*server.agents().get(uid)?, &plan, assignment);
+            for &uid in &uids {
+                let (key, observed) = ((assignment.id, uid), observe(uid));
+                let apply_status = observed.as_ref().and_then(Observed::apply_status);
+                if matches!(apply_status, Some(ApplyStatus::Waiting | ApplyStatus::Unanswered)) {
+                    sent.awaited.insert(uid);
+                }
+                if sent.agents.remove(&key) != observed || is_full && observed.is_some() {
+                    changed.push((assignment.id, Uid(uid), observed.clone()));
+                }
+                sent.agents.extend(observed.map(|observed| (key, observed)));
+            }
+            if cfg!(debug_assertions) {
+                // The full scan is the oracle: it must find nothing.
+                let all = live_agents(server).into_iter().map(|agent| agent.instance_uid());
+                all.filter(|uid| observe(*uid).as_ref() != sent.agents.get(&(assignment.id, *uid)))
+                    .filter(|uid| !sent.awaited.contains(uid) && Arc::ptr_eq(&plan, &self.plan()))
+                    .for_each(|uid| self.changes.expect_mark(uid));
+            }
+        }
+        let updates = updates.into_iter().map(|((uid, slot), update)| (Uid(uid), slot, update)).collect();
         let groups = self.failures.groups(clock::now(), MAX_FAILURE_GROUPS).into_iter();
         let failures = groups.map(|group| (group.reason, group.agents, Uid(group.example))).collect();
-        let touched = self.changed_agents(&mut sent).filter(|_| !is_full);
+        let touched = self.changed_agents(sent).filter(|_| !is_full);
         let departures = std::mem::take(&mut *lock(&self.relay.departures));
         SyncReply { sequence: sent.sequence, is_full, changed, updates, departures, touched, failures }
+    }
+
+    /// `None` if the assignment neither decides for the agent nor has released it.
+    fn observe_for_leader(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        assignment: &Assignment,
+    ) -> Option<Observed> {
+        let mut observed = self.observe_local(agent, assignment.slot, true);
+        let desired = observed.slot_status.as_ref().map(|slot_status| slot_status.desired);
+        let is_granted = plan.grant(assignment.id, agent.instance_uid()).is_some();
+        let has_target = desired.and_then(|it| it.revision()) == assignment.target;
+        observed.is_collected = observed.is_collected.filter(|_| has_target || is_granted);
+        (is_granted || desired.and_then(|it| it.assignment()) == Some(assignment.id)).then_some(observed)
     }
 
     fn changed_agents(&self, sent: &mut SentState) -> Option<Vec<Uid>> {

@@ -99,6 +99,7 @@ impl Configs {
             return;
         }
         let (offers, plan) = (&mut **guard.get_or_insert_default(), self.plan());
+        self.changes.mark(agent.instance_uid());
         if let Some(status) = settings {
             offers.settings = connection::Status::decode(status, &plan);
         }

@@ -122,6 +122,7 @@ fn record(configs: &Configs, uid: InstanceUid, body: &[u8]) -> Result<(), Upload
     let report = agent_config::own_metrics::decode(body)
         .ok_or((StatusCode::BAD_REQUEST, "invalid OTLP metrics export"))?;
     telemetry.record(uid, report, now);
+    configs.changes.mark(uid);
     Ok(())
 }
 

@@ -180,6 +180,7 @@ impl Handler for Endpoint {
         self.trust.reported(agent, report);
         self.components.reported(agent, report);
         custom_messages::reported(agent, report);
+        self.configs.changes.mark(agent.instance_uid());
         if report.is_first() && state.was_enrolled() {
             return;
         }
@@ -217,6 +218,7 @@ impl Handler for Endpoint {
 
     fn disconnected(&self, agent: &Arc<LiveAgent>, why: Disconnect) {
         tracing::debug!(agent = %agent.instance_uid(), ?why, "agent {} disconnected", agent.instance_uid());
+        self.configs.changes.mark(agent.instance_uid());
         if matches!(why, Disconnect::Moved) || agent.data().session() == 0 {
             return;
         }

@@ -16,7 +16,7 @@ use crate::peers::Uid;
 use crate::plan::Plan;
 
 /// The departures of one assignment.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Departures {
     /// The released agents that have not come back, and when they left.
     pub(super) released: HashMap<InstanceUid, UnixMillis>,
@@ -61,6 +61,7 @@ impl Rollouts {
                 self.departures.entry(id).or_insert_with(|| Departures { started, ..Default::default() });
             if plan.grant(id, uid).is_some() || self.running.get(&id).is_some_and(|(_, it)| it.has(uid)) {
                 known.released.insert(uid, at);
+                self.configs.changes.mark(uid);
             } else {
                 known.others += 1;
             }

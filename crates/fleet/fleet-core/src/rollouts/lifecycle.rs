@@ -41,6 +41,7 @@ impl Rollouts {
                     == (AssignmentState::Rolling, Some(*target), *started)
             })
         });
+        self.former.retain(|id, _| !is_new_plan && self.running.contains_key(id));
         self.validations.retain(|id, _| plan.assignment(*id).is_some_and(|one| one.target.is_some()));
         self.record_departures(&plan, synced.departures);
         let mut result = Ok(());
@@ -66,7 +67,19 @@ impl Rollouts {
         is_new_plan: bool,
     ) -> Result<(), StoreError> {
         let Some(assignment) = plan.assignment(id) else { return Ok(()) };
-        let left = self.former_agents(plan, (assignment, target), is_new_plan).await?;
+        // Without a new plan, only a former agent that returns can change the machine's agents.
+        if let Some(known) = self.former.remove(&id)
+            && self.former_agents(plan, (assignment, target), known.iter().copied().collect()).await? == known
+        {
+            self.former.insert(id, known);
+            return Ok(());
+        }
+        // A disconnected agent reports nothing, so the machine's own agents are checked whenever the plan changes.
+        let machine = self.running.get(&id).filter(|_| !is_new_plan);
+        let is_unchecked = |uid| machine.is_none_or(|(_, rollout)| !rollout.has(uid));
+        let unchecked = plan.grants(id).filter(|(uid, grant)| grant.is_for(target) && is_unchecked(*uid));
+        let unchecked = unchecked.map(|(uid, _)| uid).collect();
+        let left = self.former_agents(plan, (assignment, target), unchecked).await?;
         let exists = self.running.contains_key(&id);
         let mut rollout = match self.running.remove(&id) {
             Some((_, rollout)) => rollout,
@@ -122,23 +135,20 @@ impl Rollouts {
             }
         }
         self.running.insert(id, ((target, assignment.rollout_started), rollout));
+        self.former.insert(id, left);
         Ok(())
     }
 
-    /// The released agents that no longer match, that another assignment or a pin has taken, or that keep what they
-    /// run. A disconnected agent reports nothing, so the machine's own agents are checked whenever the plan changes.
+    /// Those of these agents that no longer match, that another assignment or a pin has taken, or that keep what they run.
     async fn former_agents(
         &self,
         plan: &Plan,
         (assignment, target): (&Assignment, RevisionId),
-        is_new_plan: bool,
+        uids: Vec<InstanceUid>,
     ) -> Result<HashSet<InstanceUid>, StoreError> {
-        let machine = self.running.get(&assignment.id).filter(|_| !is_new_plan);
-        let is_unchecked = |uid| machine.is_none_or(|(_, rollout)| !rollout.has(uid));
+        self.server.handler().counters.record_agent_checks(uids.len());
         let (mut former, mut unseen) = (HashSet::new(), Vec::new());
-        for (uid, _) in
-            plan.grants(assignment.id).filter(|(uid, grant)| grant.is_for(target) && is_unchecked(*uid))
-        {
+        for uid in uids {
             let Some(agent) =
                 self.configs.observe(&self.server, assignment, uid, false).filter(|it| it.is_described)
             else {

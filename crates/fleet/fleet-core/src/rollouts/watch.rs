@@ -1,50 +1,70 @@
-//! Feeds the gates that reports do not trigger: connections, restarts, components and delivery. Polling them here
-//! keeps the cost off heartbeats and status reports.
+//! Feeds the gates that reports do not trigger: connections, restarts, components and delivery. A resting rollout is
+//! fed only the agents that changed. Any other is fed all of its agents, so every decision follows a full scan.
 
 use fleet_model::Assignment;
+use fleet_model::assignment::Rollout;
 use fleet_model::assignment::delivery::Reading;
 use fleet_model::assignment::slot_status::SlotStatus;
 use model::UnixMillis;
+use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use server_base::clock;
 use tokio::time::Instant;
 
 use super::Rollouts;
+use super::departures::Departures;
 use crate::configs::Configs;
+use crate::configs::observed::Observed;
 use crate::opamp::Endpoint;
 
 impl Rollouts {
     /// Updates each state machine with its agents' connection state, poll intervals and own metrics.
     pub(super) fn poll_agents(&mut self) {
         self.last_presence_check = Instant::now();
-        let (now, plan) = (clock::now(), self.configs.plan());
-        self.configs.telemetry.prune(now);
-        for assignment in plan.assignments() {
-            let Some((_, rollout)) = self.running.get_mut(&assignment.id) else { continue };
-            let departures = self.departures.entry(assignment.id).or_default();
+        let (now, configs, server) = (clock::now(), &self.configs, &self.server);
+        configs.telemetry.prune(now).into_iter().for_each(|uid| configs.changes.mark(uid));
+        let Some(changed) = configs.take_changes(true) else { return };
+        let plan = configs.plan();
+        for (id, (_, rollout)) in &mut self.running {
+            // It is dropped in the next iteration.
+            let Some(assignment) = plan.assignment(*id) else { continue };
+            let departures = self.departures.entry(*id).or_default();
             rollout.set_others_departed(departures.others);
-            for uid in rollout.watched() {
-                let measured = rollout.is_measured(uid);
-                let agent = self.configs.observe(&self.server, assignment, uid, measured);
-                let gap = agent.as_ref().and_then(|agent| agent.gap);
-                let agent = agent.filter(|agent| !agent.silent);
-                rollout.update_presence(uid, agent.is_some(), gap, now);
-                rollout.set_departed(uid, agent.is_none() && departures.released.contains_key(&uid));
-                let Some(agent) = agent else { continue };
-                if departures.released.get(&uid).is_some_and(|left| *left <= agent.since) {
-                    departures.released.remove(&uid);
+            let mut check = |rollout: &mut Rollout, uids: Vec<InstanceUid>| {
+                server.handler().counters.record_agent_checks(uids.len());
+                for uid in uids {
+                    let agent = configs.observe(server, assignment, uid, rollout.is_measured(uid));
+                    feed(rollout, departures, uid, agent, now);
                 }
-                rollout.check_components(uid, agent.components, now);
-                rollout.observe(uid, agent.incarnation(), now);
-                if let Some(is_collected) = agent.is_collected.filter(|_| measured) {
-                    rollout.measure(uid, is_collected, agent.reading.as_ref(), now);
-                }
-            }
-            let unchanged = || {
-                let [_, unchanged] = readings(&self.configs, &self.server, assignment);
-                unchanged
             };
-            rollout.judge_delivery(unchanged, now);
+            if rollout.is_resting(now) {
+                let uids = changed.iter().copied().filter(|uid| rollout.is_watched(*uid)).collect();
+                check(rollout, uids);
+            }
+            if !rollout.is_resting(now) {
+                let uids = rollout.watched();
+                check(rollout, uids);
+                let unchanged = || {
+                    let [_, unchanged] = readings(configs, server, assignment);
+                    unchanged
+                };
+                rollout.judge_delivery(unchanged, now);
+                rollout.mark_scanned();
+            } else if cfg!(debug_assertions) {
+                // The full scan is the oracle: it must find nothing.
+                let (mut copy, mut departures) = (rollout.clone(), departures.clone());
+                let missed = rollout.watched().into_iter().find(|uid| {
+                    feed(
+                        &mut copy,
+                        &mut departures,
+                        *uid,
+                        configs.observe(server, assignment, *uid, false),
+                        now,
+                    );
+                    !copy.is_resting(now)
+                });
+                missed.into_iter().for_each(|uid| configs.changes.expect_mark(uid));
+            }
         }
     }
 
@@ -55,6 +75,28 @@ impl Rollouts {
             let sum: f64 = readings.iter().map(Reading::sent_per_second).sum();
             (!readings.is_empty()).then(|| sum / readings.len() as f64)
         })
+    }
+}
+
+fn feed(
+    rollout: &mut Rollout,
+    departures: &mut Departures,
+    uid: InstanceUid,
+    agent: Option<Observed>,
+    now: UnixMillis,
+) {
+    let gap = agent.as_ref().and_then(|agent| agent.gap);
+    let agent = agent.filter(|agent| !agent.silent);
+    rollout.update_presence(uid, agent.is_some(), gap, now);
+    rollout.set_departed(uid, agent.is_none() && departures.released.contains_key(&uid));
+    let Some(agent) = agent else { return };
+    if departures.released.get(&uid).is_some_and(|left| *left <= agent.since) {
+        departures.released.remove(&uid);
+    }
+    rollout.check_components(uid, agent.components, now);
+    rollout.observe(uid, agent.incarnation(), now);
+    if let Some(is_collected) = agent.is_collected.filter(|_| rollout.is_measured(uid)) {
+        rollout.measure(uid, is_collected, agent.reading.as_ref(), now);
     }
 }
 

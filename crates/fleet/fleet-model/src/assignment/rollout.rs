@@ -168,4 +168,6 @@ mod churn_tests;
 #[cfg(test)]
 mod gate_tests;
 #[cfg(test)]
+mod rest_tests;
+#[cfg(test)]
 mod tests;

@@ -25,6 +25,18 @@ impl Store {
         .await
     }
 
+    /// The grants of an assignment's last stage, and of its agents that have failed.
+    pub async fn stage_grants(&self, id: AssignmentId) -> Result<Vec<(InstanceUid, Grant)>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(&format!(
+                "SELECT {COLUMNS} FROM assignment_grant WHERE assignment_id = ?1
+                 AND (failure IS NOT NULL OR batch = (SELECT batches FROM assignment WHERE id = ?1))"
+            ))?;
+            statement.query_and_then([id.0], |row| grant(row).map(|(_, uid, grant)| (uid, grant)))?.collect()
+        })
+        .await
+    }
+
     /// The newest revision of any configuration that has this `config_hash`.
     pub async fn revision_with_hash(&self, hash: Vec<u8>) -> Result<Option<RevisionId>, StoreError> {
         self.read(move |reader| {

@@ -28,7 +28,7 @@ pub(super) enum Symptom {
 }
 
 /// What else the agent's own past and present say about a symptom.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Evidence {
     /// The first and the latest interval with the symptom.
     pub(super) first: Span,
@@ -44,7 +44,7 @@ pub(super) struct Evidence {
 }
 
 /// A symptom that has not ended.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Suspicion {
     pub(super) symptom: Symptom,
     pub(super) signal: Signal,

@@ -44,7 +44,7 @@ impl Verdict {
 }
 
 /// What the text of a revision says about its delivery.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Expectations {
     /// How long it may buffer data, as in batching.
     pub hold: Duration,
@@ -55,7 +55,7 @@ pub struct Expectations {
 }
 
 /// The circumstances of one agent's update.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Update {
     /// When the agent was released.
     pub(crate) released: UnixMillis,
@@ -85,7 +85,7 @@ impl Update {
 }
 
 /// One signal since the change.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct SignalTrial {
     /// The Collector's counters when the output last matched the input.
     mark: Flow,
@@ -99,7 +99,7 @@ struct SignalTrial {
 }
 
 /// The evidence from one run of the Collector.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 struct Run {
     reading: Reading,
     /// Since when the counters describe the revision.
@@ -114,7 +114,7 @@ struct Run {
 }
 
 /// The gate's state for one agent.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Trial {
     update: Update,
     run: Option<Box<Run>>,

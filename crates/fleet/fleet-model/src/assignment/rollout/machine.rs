@@ -1,10 +1,13 @@
 //! The state machine of one rollout.
 
+mod pace;
+
 use std::collections::HashMap;
 use std::time::Duration;
 
 use model::time::UnixMillis;
 use opamp_proto::InstanceUid;
+use pace::Pace;
 
 use super::released::{Gates, Incarnation, Released};
 use super::{APPLY_TIMEOUT, Coverage, Doubt, Fault, FaultKind, Phase, Status, Step, batch_size};
@@ -36,6 +39,7 @@ pub struct Rollout {
     /// Number of unreleased agents that disconnected gracefully.
     others_departed: u64,
     pub(super) released: HashMap<InstanceUid, Released>,
+    pace: Pace,
 }
 
 impl Rollout {
@@ -47,6 +51,7 @@ impl Rollout {
 
     /// Copies the assignment's strategy and stage, which can change at any time.
     pub fn configure(&mut self, assignment: &Assignment) {
+        let before = self.settings();
         self.strategy.clone_from(&assignment.rollout_strategy);
         if assignment.slot == Slot::Telemetry {
             // Such a rollout may move the metrics elsewhere.
@@ -59,6 +64,21 @@ impl Rollout {
         // The stored size counts the agents that a catch-up leaves alone.
         self.batch_size = if self.record.is_catch_up { 1 } else { assignment.batch_size };
         self.percent = if assignment.has_implicit_grants() { 0 } else { assignment.rollout_percent };
+        if self.settings() != before {
+            self.pace = Pace::Changed;
+        }
+    }
+
+    fn settings(&self) -> impl PartialEq + use<> {
+        (
+            self.strategy.clone(),
+            self.soaks,
+            self.stage,
+            self.approval,
+            self.record,
+            self.batch_size,
+            self.percent,
+        )
     }
 
     /// Sets what the telemetry gate expects of the revision.
@@ -68,24 +88,29 @@ impl Rollout {
 
     /// Sets the background churn: the number of unreleased agents that disconnected gracefully since the start.
     pub const fn set_others_departed(&mut self, count: u64) {
-        self.others_departed = count;
+        if self.others_departed != count {
+            self.others_departed = count;
+            self.pace = Pace::Changed;
+        }
     }
 
     /// Sets whether a released agent disconnected gracefully.
     pub fn set_departed(&mut self, uid: InstanceUid, departed: bool) {
-        if let Some(released) = self.released.get_mut(&uid) {
-            released.departed = departed;
-        }
+        self.update(uid, |released| released.departed = departed);
     }
 
     /// Records a connected agent's set of unhealthy components; `None` if it reports no components.
     pub fn check_components(&mut self, uid: InstanceUid, unhealthy: Option<u64>, now: UnixMillis) {
         let soaks = self.gates().soaks;
-        let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
-        let new = unhealthy.unwrap_or(0) & !agent.baseline.map_or(0, |baseline| baseline.unhealthy);
-        let is_checked = soaks && agent.was_healthy && agent.apply_status == ApplyStatus::Applied;
-        agent.has_components = unhealthy.is_some() && is_checked;
-        agent.degraded_since = agent.degraded_since.or(Some(now)).filter(|_| is_checked && new != 0);
+        self.update(uid, |agent| {
+            if agent.failure.is_some() {
+                return;
+            }
+            let new = unhealthy.unwrap_or(0) & !agent.baseline.map_or(0, |baseline| baseline.unhealthy);
+            let is_checked = soaks && agent.was_healthy && agent.apply_status == ApplyStatus::Applied;
+            agent.has_components = unhealthy.is_some() && is_checked;
+            agent.degraded_since = agent.degraded_since.or(Some(now)).filter(|_| is_checked && new != 0);
+        });
     }
 
     fn departed(&self) -> u64 {
@@ -135,26 +160,26 @@ impl Rollout {
         let mut agent = Released::new(grant, self.absence_timeout.unwrap_or(APPLY_TIMEOUT));
         agent.forgiven |= (1..=self.record.closed_stage).contains(&grant.batch);
         self.released.insert(uid, agent);
+        self.pace = Pace::Changed;
     }
 
     /// Marks that the last stage took every candidate.
     pub const fn drain(&mut self) {
         self.drained = true;
+        self.pace = Pace::Changed;
     }
 
     /// Updates a released agent's status. Other agents are ignored.
     pub fn update_status(&mut self, uid: InstanceUid, apply_status: ApplyStatus, healthy: Option<bool>) {
-        if let Some(released) = self.released.get_mut(&uid) {
+        self.update(uid, |released| {
             released.apply_status = apply_status;
             released.healthy = healthy;
-        }
+        });
     }
 
     /// Sets whether an agent's status is assumed because it reports none.
     pub fn set_assumed(&mut self, uid: InstanceUid, assumed: bool) {
-        if let Some(released) = self.released.get_mut(&uid) {
-            released.assumed = assumed;
-        }
+        self.update(uid, |released| released.assumed = assumed);
     }
 
     /// Updates a released agent's connection state and, if it polls, its poll interval. Reconnecting restarts its
@@ -166,24 +191,25 @@ impl Rollout {
         poll_interval: Option<Duration>,
         now: UnixMillis,
     ) {
-        let Some(released) = self.released.get_mut(&uid) else { return };
-        released.was_connected |= is_connected;
-        match (is_connected, released.disconnected_at) {
-            (true, Some(_)) => (released.since, released.disconnected_at) = (now, None),
-            (false, None) => released.disconnected_at = Some(now),
-            _ => {}
-        }
-        if let Some(poll_interval) = poll_interval {
-            released.response_timeout = APPLY_TIMEOUT.max(poll_interval * 3);
-            released.absence_timeout = self.absence_timeout.unwrap_or(APPLY_TIMEOUT).max(poll_interval * 3);
-        }
+        let absence_timeout = self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
+        self.update(uid, |released| {
+            released.was_connected |= is_connected;
+            match (is_connected, released.disconnected_at) {
+                (true, Some(_)) => (released.since, released.disconnected_at) = (now, None),
+                (false, None) => released.disconnected_at = Some(now),
+                _ => {}
+            }
+            if let Some(poll_interval) = poll_interval {
+                released.response_timeout = APPLY_TIMEOUT.max(poll_interval * 3);
+                released.absence_timeout = absence_timeout.max(poll_interval * 3);
+            }
+        });
     }
 
     /// Records a connected agent's incarnation, to detect restarts.
     pub fn observe(&mut self, uid: InstanceUid, incarnation: Incarnation, now: UnixMillis) {
-        if let Some(released) = self.released.get_mut(&uid) {
-            released.observe(incarnation, self.soaks.0, now);
-        }
+        let soak = self.soaks.0;
+        self.update(uid, |released| released.observe(incarnation, soak, now));
     }
 
     /// Whether the telemetry gate applies to an agent.
@@ -248,9 +274,7 @@ impl Rollout {
 
     /// Restarts an agent's response timeout after it reports download progress.
     pub fn record_progress(&mut self, uid: InstanceUid, now: UnixMillis) {
-        if let Some(released) = self.released.get_mut(&uid) {
-            released.since = now;
-        }
+        self.update(uid, |released| released.since = now);
     }
 
     /// Returns an agent's response timeout.
@@ -260,7 +284,9 @@ impl Rollout {
 
     /// Removes an agent that was deleted or moved to another assignment.
     pub fn forget(&mut self, uid: InstanceUid) {
-        self.released.remove(&uid);
+        if self.released.remove(&uid).is_some() {
+            self.pace = Pace::Changed;
+        }
     }
 
     /// Starts the soak time of agents that have applied the revision. Returns the failures that are not recorded yet.
@@ -283,9 +309,7 @@ impl Rollout {
 
     /// Marks a failure as persisted. It counts against the budget even if the agent recovers.
     pub fn record(&mut self, uid: InstanceUid, kind: FaultKind) {
-        if let Some(released) = self.released.get_mut(&uid) {
-            released.failure = Some(kind);
-        }
+        self.update(uid, |released| released.failure = Some(kind));
     }
 
     /// Ignores all current failures at an operator's request. Returns the affected agents.
@@ -298,9 +322,7 @@ impl Rollout {
 
     /// Exempts one agent from the gates at an operator's request.
     pub fn ignore_agent(&mut self, uid: InstanceUid) {
-        if let Some(released) = self.released.get_mut(&uid) {
-            released.forgiven = true;
-        }
+        self.update(uid, |released| released.forgiven = true);
     }
 
     fn matching(&self, test: impl Fn(&Released) -> bool) -> Vec<InstanceUid> {
@@ -309,8 +331,13 @@ impl Rollout {
 
     /// Returns the agents whose connection matters: all if the rollout soaks, otherwise those that have not responded.
     pub fn watched(&self) -> Vec<InstanceUid> {
-        let soaks = self.gates().soaks;
-        self.matching(|agent| !agent.forgiven && (soaks || !agent.is_settled()))
+        let gates = self.gates();
+        self.matching(|agent| agent.is_watched(gates))
+    }
+
+    /// Whether an agent is among [`Self::watched`].
+    pub fn is_watched(&self, uid: InstanceUid) -> bool {
+        self.released.get(&uid).is_some_and(|agent| agent.is_watched(self.gates()))
     }
 
     /// Returns the agents that disconnected before responding and timed out, sorted.
@@ -332,6 +359,9 @@ impl Rollout {
 
     /// The counts, and what the current stage waits for.
     pub fn status(&self, now: UnixMillis) -> Status {
+        if let Some(status) = self.resting_status(now) {
+            return status;
+        }
         let (gates, released) = (self.gates(), self.released.len() as u64);
         let allowed = self.strategy.budget().allows(released);
         let mut status = Status { released, allowed, phase: self.phase(now), ..Status::default() };

@@ -37,7 +37,7 @@ pub(super) struct Gates {
 }
 
 /// The state of a released agent.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Released {
     pub(super) apply_status: ApplyStatus,
     pub(super) was_healthy: bool,
@@ -180,6 +180,10 @@ impl Released {
         self.verdict = verdict;
     }
 
+    pub(super) const fn is_watched(&self, gates: Gates) -> bool {
+        !self.forgiven && (gates.soaks || !self.is_settled())
+    }
+
     pub(super) const fn is_settled(&self) -> bool {
         self.forgiven || matches!(self.apply_status, ApplyStatus::Applied)
     }
@@ -205,6 +209,16 @@ impl Released {
             Some(disconnected_at) => disconnected_at.after(self.absence_timeout),
             None => self.since.after(self.response_timeout),
         }
+    }
+
+    /// Every time at which a gate may judge it differently without a report, apart from the end of its soak.
+    pub(super) fn deadlines(&self, now: UnixMillis) -> [Option<UnixMillis>; 4] {
+        [
+            (self.disconnected_at.is_some() || !self.is_settled()).then(|| self.due()),
+            self.disconnected_at.map(|at| at.after(self.absence_timeout)),
+            self.recovers_by(now),
+            self.component_recovers_by(),
+        ]
     }
 
     /// Whether it disconnected before responding and timed out.
