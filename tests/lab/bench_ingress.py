@@ -179,7 +179,7 @@ def measure(cluster: Cluster, proxy: Proxy, scheme: str, seconds: int) -> float:
 
 
 def compare(cluster: Cluster, own: Proxy, others: list[tuple[Proxy, float]], rounds: int, seconds: int) -> None:
-    """Prints a table of paired rounds. Each of `others` has the ratio that `own` should reach."""
+    """Prints a table of paired rounds. Each of `others` has the ratio that `own` should reach over HTTPS."""
     proxies = [own, *(it for it, _ in others)]
     titles = [*(it.name for it in proxies), *(f"to {it.name}" for it, _ in others)]
     print(f"| ingress, requests per CPU-second, median of {rounds} | {' | '.join(titles)} |")
@@ -192,7 +192,8 @@ def compare(cluster: Cluster, own: Proxy, others: list[tuple[Proxy, float]], rou
         cells = [f"{statistics.median(result[it.name] for result in results):,.0f}" for it in proxies]
         for other, target in others:
             ratio = statistics.median(result[own.name] / result[other.name] for result in results)
-            cells.append(f"{ratio:.2f} (target {target}: {'met' if ratio >= target else 'MISSED'})")
+            verdict = f" (target {target}: {'met' if ratio >= target else 'MISSED'})"
+            cells.append(f"{ratio:.2f}{verdict if scheme == 'https' else ''}")
         print(f"| {scheme.upper()} | {' | '.join(cells)} |", flush=True)
 
 

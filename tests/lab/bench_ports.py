@@ -64,11 +64,13 @@ def compare(name: str, measure: Callable[[Port], float], ports: list[Port], roun
     return ratio
 
 
-def table(title: str, baseline: str, ports: list[Port], rounds: int) -> None:
+def table(title: str, baseline: str, ports: list[Port], rounds: int) -> float:
+    """Returns the ratio of the throughputs."""
     print(f"| {title}, {rounds} paired rounds | Muster | {baseline} | ratio |\n|---|--:|--:|--:|")
     ratio = compare("TCP throughput, Gbit/s", Port.throughput, ports, rounds)
     compare("TCP connections per second", Port.connections, ports, rounds)
-    print(f"\nthroughput target, ratio >= {TARGET}: {'met' if ratio >= TARGET else 'MISSED'}\n")
+    print()
+    return ratio
 
 
 def main() -> None:
@@ -80,7 +82,8 @@ def main() -> None:
         host, wire, sink = ground.host, ground.lab.wire.path, ground.one("bench", "sink")
         ours, dockers = (sockets.listen(sockets.namespace_of(host, it), INNER) for it in (sink, host.engine.inspect("baseline")))
         ports = [Port(wire, (host.ip, OURS), ours), Port(wire, (host.ip, DOCKERS), dockers)]
-        table(f"published port, engine {engine}", "docker run -p", ports, rounds)
+        ratio = table(f"published port, engine {engine}", "docker run -p", ports, rounds)
+        print(f"throughput target, ratio >= {TARGET}: {'met' if ratio >= TARGET else 'MISSED'}\n")
         client = sockets.namespace_of(host, ground.one("bench", "client"))
         stable = ground.inside("bench", "client", "nslookup", "-type=a", "sink.").split()[-1]
         [direct] = (it["IPAddress"] for it in sink["NetworkSettings"]["Networks"].values())

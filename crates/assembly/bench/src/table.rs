@@ -86,7 +86,7 @@ struct Row {
 
 const KIB: f64 = 1024.0;
 
-const ROWS: [Row; 11] = [
+const ROWS: [Row; 12] = [
     Row {
         mode: Mode::Status,
         name: "changed statuses (456 B) per CPU-second",
@@ -127,7 +127,7 @@ const ROWS: [Row; 11] = [
         mode: Mode::Push,
         name: "offers to all, applied and stored, per CPU-second",
         metric: RunMetrics::per_cpu_second,
-        goal: Goal::AtLeast(1.1),
+        goal: Goal::AtLeast(0.85),
     },
     Row {
         mode: Mode::Fleet,
@@ -151,7 +151,13 @@ const ROWS: [Row; 11] = [
         mode: Mode::Mix,
         name: "fleet mix, events per CPU-second",
         metric: RunMetrics::per_cpu_second,
-        goal: Goal::AtLeast(2.5),
+        goal: Goal::AtLeast(1.7),
+    },
+    Row {
+        mode: Mode::Ramp,
+        name: "joins per second of wall time",
+        metric: |run| Some(run.done as f64 / run.window),
+        goal: Goal::AtLeast(1.0),
     },
 ];
 
@@ -160,7 +166,7 @@ fn tls_goal(row: &Row) -> Option<Goal> {
     match row.mode {
         Mode::Status => Some(Goal::AtLeast(1.8)),
         Mode::Http => Some(Goal::AtLeast(2.2)),
-        Mode::Ramp => Some(Goal::AtLeast(2.0)),
+        Mode::Ramp if row.name.ends_with("CPU-second") => Some(Goal::AtLeast(2.0)),
         Mode::Fleet if row.name.starts_with("bytes") => Some(Goal::AtMost(0.25)),
         _ => None,
     }

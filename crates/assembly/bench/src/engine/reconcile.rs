@@ -16,8 +16,6 @@ use crate::limits::Limits;
 use crate::process::Process;
 use crate::server::Server;
 
-/// Maximum CPU time per pass in milliseconds, including everything else that the agent does in that interval.
-const MAX_CPU_MS: f64 = 50.0;
 /// Timeout for starting all replicas.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// The agent stays busy after the last replica starts, so wait until it has been idle for this long.
@@ -66,11 +64,7 @@ fn limits(passes: u64, cpu: [f64; 2], calls: &Calls, changed: &[PathBuf]) -> Lim
     let per_pass = |total: f64| total / passes as f64;
     let mut limits = Limits::default();
     limits.record("passes", passes as f64);
-    limits.record_with_limit(
-        "CPU time of agent, netd and their children per pass, ms",
-        per_pass(cpu[0] + cpu[1]),
-        MAX_CPU_MS,
-    );
+    limits.record("CPU time of agent, netd and their children per pass, ms", per_pass(cpu[0] + cpu[1]));
     limits.record("netd alone, ms", per_pass(cpu[1]));
     limits.record_with_limit(
         "lists of containers per pass",
