@@ -102,9 +102,13 @@ async fn a_resting_rollout_stops_when_an_agent_stays_away() {
 }
 
 async fn cluster_member(dir: &tempfile::TempDir, name: &str, postgres: &Postgres) -> TestServer {
+    let key = dir.path().join("key");
+    if !key.exists() {
+        control_plane::admin::generate_key(&key).unwrap();
+    }
     TestServer::start_with(RawConfig {
         database_url: Some(postgres.url().into()),
-        key_file: Some(dir.path().join("key")),
+        key_file: Some(key),
         blob_store: Some(dir.path().join("blobs").display().to_string()),
         cluster_listen: "127.0.0.1:0".to_owned(),
         drain_timeout: Some("0".to_owned()),
@@ -117,7 +121,6 @@ async fn cluster_member(dir: &tempfile::TempDir, name: &str, postgres: &Postgres
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_reads_only_the_new_stage_and_reports_only_changes() {
     let (dir, postgres) = (tempfile::tempdir().unwrap(), Postgres::start());
-    control_plane::admin::generate_key(&dir.path().join("key")).unwrap();
     let leader = cluster_member(&dir, "leader", &postgres).await;
     let follower = cluster_member(&dir, "follower", &postgres).await;
     let operator = first_admin(&leader).await;
@@ -164,7 +167,17 @@ async fn until_layers(operator: &Operator, names: &[&str]) {
 async fn an_agent_that_returns_with_other_attributes_loses_only_its_former_layers() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
-    let (server, operator) = start(&dir).await;
+    return_with_other_attributes(TestServer::start(dir.path()).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn former_layers_are_also_deleted_on_postgres() {
+    let (dir, postgres) = (tempfile::tempdir().unwrap(), Postgres::start());
+    return_with_other_attributes(cluster_member(&dir, "only", &postgres).await).await;
+}
+
+async fn return_with_other_attributes(server: TestServer) {
+    let operator = first_admin(&server).await;
     add_layer(&operator, "everywhere", "").await;
     add_layer(&operator, "shop", "team=shop").await;
     for (teams, layers) in [(&["shop"][..], &["everywhere", "shop"][..]), (&[], &["everywhere"])] {
@@ -177,4 +190,45 @@ async fn an_agent_that_returns_with_other_attributes_loses_only_its_former_layer
         drop(socket);
         operator.poll_until("the disconnect", "/overview", |all| all["agents"]["connected"] == 0).await;
     }
+}
+
+/// The fewest statements of several runs, since periodic tasks add to some.
+async fn fewest_statements(server: &TestServer, mut run: impl AsyncFnMut(u8)) -> u64 {
+    let mut fewest = u64::MAX;
+    for number in 1..=5 {
+        let before = server.store.work().statements;
+        run(number).await;
+        fewest = fewest.min(server.store.work().statements - before);
+    }
+    fewest
+}
+
+#[tokio::test]
+async fn a_join_and_a_new_layer_run_no_more_statements_among_ten_times_the_layers() {
+    simulate();
+    let mut costs = Vec::new();
+    for layers in [5, 50] {
+        let dir = tempfile::tempdir().unwrap();
+        let (server, operator) = start(&dir).await;
+        for number in 0..layers {
+            add_layer(&operator, &format!("team{number}"), "team=other").await;
+        }
+        let mut sockets = Vec::new();
+        let join = async |number| {
+            let mut socket = server.websocket().await;
+            socket.round_trip(&Poller::new(&server, number, "amd64", &[]).state).await;
+            sockets.push(socket);
+            // Its writes are behind.
+            sleep(Duration::from_millis(1500)).await;
+        };
+        let join = fewest_statements(&server, join).await;
+        let create = async |number| {
+            let name = format!("new{number}");
+            operator.call_ok("POST", "/configs", json!({ "name": name, "files": file(GOOD) })).await;
+            assign(&operator, json!({ "config": format!("layer/{name}"), "selector": "team=other" })).await;
+        };
+        costs.push([join, fewest_statements(&server, create).await]);
+        server.stop().await;
+    }
+    assert!((0..2).all(|index| costs[1][index] * 4 <= costs[0][index] * 5), "{costs:?}");
 }
