@@ -297,7 +297,7 @@ fn moved_domain(model: &Model) -> Option<Suspicion> {
 
 fn check_placement(world: &World) {
     for host in world.hosting.hosts.iter() {
-        if let Some(it) = host.engine().active().find(|it| it.spec.project != project_of(host.name)) {
+        if let Some(it) = host.engine().active().find(|it| team_of(&it.spec.project) != team_of(host.name)) {
             let evidence = format!("{} on {}", it.spec.name, host.name);
             world.violations.report(
                 Invariant::Isolation,
