@@ -2961,6 +2961,10 @@ export interface components {
             id: string;
             /** @description Its tunnels, as it reports them. */
             links: components["schemas"]["MeshLink"][];
+            /** @description The number of its tunnels, also if `links` is left empty. */
+            links_total: number;
+            /** @description How many of them are up. */
+            links_up: number;
             /** @description The host's name. */
             name: string;
             /** @description Its networks. */
