@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use host_proto::agent::{self, Failure};
+use host_proto::delta;
 use host_proto::message::{AgentBuild, Facts, Foreign, Hello, Identity, Pong, ProtocolVersion};
 use host_proto::server::{self, SessionParams};
 use host_proto::{DesiredState, Frame, Moment, Secret, StateVersion, ToAgent, ToServer};
@@ -16,7 +17,7 @@ use libfuzzer_sys::fuzz_target;
 fn hello() -> Hello {
     Hello {
         protocol: ProtocolVersion::CURRENT,
-        features: Vec::new(),
+        features: vec![delta::FEATURE.to_owned()],
         agent: AgentBuild::default(),
         identity: Identity {
             machine_id: "m".to_owned(),
@@ -116,8 +117,9 @@ fn drive_server(
             }
             server::Output::Plan(plan) if plan.above < 1 << 52 => {
                 let epoch = if plan.above == 0 { "new" } else { "e" };
-                let state = DesiredState::empty(epoch, plan.above + 1);
-                session.handle(now, server::Input::Desired(Box::new(state)));
+                let mut state = DesiredState::empty(epoch, plan.above + 1);
+                state.gc.min_age_ms = plan.above;
+                session.handle(now, server::Input::Desired(Box::new((&state).into())));
             }
             server::Output::Plan(_) => session.handle(now, server::Input::NoState),
             server::Output::RotateToken => session.handle(now, server::Input::Rotate(Secret::new("t"))),
@@ -133,7 +135,8 @@ fuzz_target!(|input: &[u8]| {
         applied: None,
         sent: VecDeque::new(),
     };
-    let mut server = server::Session::new(now, server::Settings::default());
+    let settings = server::Settings { features: hello().features, ..server::Settings::default() };
+    let mut server = server::Session::new(now, settings.clone());
     let (mut input, mut sent) = (input, VecDeque::new());
     while let Some((kind, bytes)) = next_event(&mut input) {
         let text = || String::from_utf8_lossy(bytes).into_owned();
@@ -164,7 +167,7 @@ fuzz_target!(|input: &[u8]| {
             }
             6 => drive_server(&mut server, &mut sent, now, server::Input::Changed),
             7 => drive_server(&mut server, &mut sent, now, server::Input::Text(message(&mut host.sent))),
-            8 if kind > 200 => server = server::Session::new(now, server::Settings::default()),
+            8 if kind > 200 => server = server::Session::new(now, settings.clone()),
             8 => drive_server(&mut server, &mut sent, now, server::Input::Probe),
             _ => host.handle(now, agent::Input::Text(message(&mut sent))),
         }

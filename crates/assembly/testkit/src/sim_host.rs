@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
+use host_proto::delta::{self, Base};
 use host_proto::desired::{DesiredState, HealthCheck, MountSource, Network, ReplicaSpec, Section};
 use host_proto::id::{NetworkId, ReplicaId};
 use host_proto::join::{CONNECT_PATH, JOIN_PATH, JoinRequest, JoinResponse};
@@ -105,6 +106,8 @@ pub enum ImageBehavior {
 pub struct SimHostState {
     /// Desired states received, oldest first.
     pub states: Vec<DesiredState>,
+    /// The size in bytes of the frame that carried each of them.
+    pub state_sizes: Vec<usize>,
     pub replicas: BTreeMap<String, ReplicaReport>,
     /// Injected behavior by image reference.
     pub image_behaviors: BTreeMap<String, ImageBehavior>,
@@ -157,6 +160,7 @@ impl SimHostState {
 /// A connected host.
 pub struct SimHost {
     connection: Connection,
+    base: Base,
     /// Shared so that a test can inspect it while the host runs.
     pub state: Arc<Mutex<SimHostState>>,
     /// Secret to present in the next hello.
@@ -180,6 +184,8 @@ pub struct HelloOptions {
     pub replicas_unknown: bool,
     /// Protocol features to announce.
     pub features: Vec<String>,
+    /// Simulates an agent that predates deltas.
+    pub whole_states: bool,
 }
 
 impl SimHost {
@@ -210,8 +216,8 @@ impl SimHost {
     /// # Panics
     /// If the server has disconnected.
     pub async fn send_hello(connection: Connection, machine: &Machine, options: HelloOptions) -> Self {
-        let mut host =
-            Self { connection, state: Arc::default(), session_secret: options.session_secret.clone() };
+        let session_secret = options.session_secret.clone();
+        let mut host = Self { connection, base: Base::default(), state: Arc::default(), session_secret };
         host.send(ToServer::Hello(Box::new(hello(machine, options)))).await;
         host
     }
@@ -233,7 +239,7 @@ impl SimHost {
         self.connection.send(1, text.as_bytes()).await;
     }
 
-    /// Reads the next message.
+    /// Reads the next message. A delta is returned as the state that it stands for.
     ///
     /// # Errors
     /// The close code if the server closes, or 1006 if it sends none.
@@ -243,13 +249,26 @@ impl SimHost {
             match frame.opcode {
                 1 => {
                     let text = std::str::from_utf8(&frame.payload).expect("UTF-8");
-                    return Ok(Frame::decode(text).expect("a message"));
+                    return Ok(self.decode(text));
                 }
                 8 => return Err(frame.close_code().unwrap_or(1005)),
                 9 => drop(self.connection.try_send(10, &frame.payload).await),
                 _ => {}
             }
         }
+    }
+
+    fn decode(&mut self, text: &str) -> Frame<ToAgent> {
+        let mut frame = Frame::decode(text).expect("a message");
+        match &frame.body {
+            ToAgent::DesiredState(_) => self.base = Base::new(text),
+            ToAgent::StateDelta(delta) => {
+                frame = Frame::notification(ToAgent::DesiredState(self.base.apply(delta).expect("a state")));
+            }
+            _ => return frame,
+        }
+        self.state.lock().expect("no panic elsewhere").state_sizes.push(text.len());
+        frame
     }
 
     /// Handles messages until the server closes, and returns the close code.
@@ -380,8 +399,9 @@ fn log_line(replica_id: &ReplicaId) -> LogLine {
 
 /// The hello of a machine.
 pub fn hello(machine: &Machine, options: HelloOptions) -> Hello {
-    let HelloOptions { session_secret, applied, replicas, blocks, facts, replicas_unknown, features } =
-        options;
+    let HelloOptions { session_secret, applied, replicas, blocks, facts, replicas_unknown, .. } = options;
+    let mut features = options.features;
+    features.extend((!options.whole_states).then(|| delta::FEATURE.to_owned()));
     let (epoch, generation) = applied.map_or((None, 0), |(epoch, generation)| (Some(epoch), generation));
     Hello {
         protocol: ProtocolVersion::CURRENT,

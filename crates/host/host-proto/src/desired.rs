@@ -1,6 +1,6 @@
 //! The desired state of a host: everything that it should run, as one document (STATE-1). The control plane computes it
-//! and sends it whole (R26); the host stores it encrypted and reconciles towards it. It is both the wire format and the
-//! input of `reconcile`. Fields are only ever added, and readers ignore unknown ones.
+//! and the host receives it whole (R26), stores it encrypted and reconciles towards it. It is both the wire format and
+//! the input of `reconcile`. Fields are only ever added, and readers ignore unknown ones.
 
 mod ingress;
 mod net;
@@ -45,7 +45,7 @@ pub struct DesiredState {
     pub epoch: String,
     /// Higher than anything that the host applied in this epoch (CONNECT-4, STATE-6).
     pub generation: u64,
-    /// Reserved for incremental updates.
+    /// Never sent. An agent of the published wire format keeps the server's generation here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_generation: Option<u64>,
     /// Add and change, remove nothing (STATE-7).
@@ -54,7 +54,7 @@ pub struct DesiredState {
     /// Maximum numbers of objects that may be removed (R33).
     #[serde(default)]
     pub removals: Removals,
-    /// SHA-256 of each section, to be echoed by the host.
+    /// A hash of each section, to be echoed by the host.
     #[serde(default)]
     #[cfg_attr(test, schema(value_type = std::collections::BTreeMap<String, String>))]
     pub section_hashes: SectionHashes,

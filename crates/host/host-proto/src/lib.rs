@@ -3,12 +3,14 @@
 //! `host-agent` and `hosting` provide I/O and time.
 //!
 //! Reading order: `id`, `secret`, `moment` and `limits`; `desired` (the document), `report` (host status), `join`,
-//! `message`, `frame` (framing) and `trim` (size limits). `generation` and `version` hold logic shared by both state
-//! machines: `server` for the control plane and `agent` for the host.
+//! `message`, `frame` (framing), `encoded` and `delta` (how a state travels) and `trim` (size limits). `generation` and
+//! `version` hold logic shared by both state machines: `server` for the control plane and `agent` for the host.
 
 pub mod agent;
 pub mod canary;
+pub mod delta;
 pub mod desired;
+pub mod encoded;
 pub mod frame;
 pub mod generation;
 pub mod id;

@@ -24,6 +24,7 @@ pub use session::{
 };
 pub use state::{HostRemoved, NetSelftest, OrphanedVolume, ReplicaStatus, SectionResult, StateApplied};
 
+use crate::delta::StateDelta;
 use crate::desired::DesiredState;
 use crate::frame::{Body, FieldError};
 use crate::image_check::{ImageCheck, ImageChecked};
@@ -139,6 +140,8 @@ messages! {
         TokenRotate(TokenRotate) = "token_rotate",
         /// The host's desired state (STATE-1).
         DesiredState(Box<DesiredState>) = "desired_state",
+        /// The next desired state, as its difference from the previous one (R26).
+        StateDelta(StateDelta) = "state_delta",
         /// A drain request (REQ-7).
         Maintenance(Maintenance) = "maintenance",
         /// Build an image (REQ-1).

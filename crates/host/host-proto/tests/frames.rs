@@ -70,10 +70,12 @@ fn secret_is_serialized_but_never_printed() {
 #[test]
 fn section_hash_depends_only_on_its_section() {
     let mut state = DesiredState::empty("e", 1);
-    let before = state.compute_hashes().unwrap();
+    state.seal();
+    let before = state.section_hashes.clone();
     state.dns.ttl_s = 3;
     state.generation = 2;
-    let after = state.compute_hashes().unwrap();
+    state.seal();
+    let after = state.section_hashes;
     let changed: Vec<Section> = Section::ALL.into_iter().filter(|name| before[name] != after[name]).collect();
     assert_eq!(changed, [Section::Dns]);
 }

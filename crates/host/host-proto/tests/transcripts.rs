@@ -107,7 +107,7 @@ fn current_server_replays_version_1_0_transcripts() {
                     server::Output::Hello(_) => session.handle(now, server::Input::Admit(session_params())),
                     server::Output::Plan(plan) => {
                         let state = DesiredState::empty("epoch-1", plan.above + 1);
-                        session.handle(now, server::Input::Desired(Box::new(state)));
+                        session.handle(now, server::Input::Desired(Box::new((&state).into())));
                     }
                     server::Output::RotateToken => {
                         session.handle(now, server::Input::Rotate(Secret::new("new")));

@@ -276,9 +276,9 @@ impl Edge for ServerEdge {
             ToAgent::Upgrade(it) => self.upgrade(it),
             // The close reason says what these would.
             ToAgent::Goodbye(_) | ToAgent::Error(_) | ToAgent::HostRemoved(_) => {}
-            // The format has no flow control for logs, and the host announces no feature that needs the checks.
+            // The format has no flow control for logs, and the host announces no feature that needs the last three.
             ToAgent::Pong(_) | ToAgent::LogsAck(_) | ToAgent::LogsCancel(_) => {}
-            ToAgent::ImageCheck(_) | ToAgent::VolumeCheck(_) => {}
+            ToAgent::ImageCheck(_) | ToAgent::VolumeCheck(_) | ToAgent::StateDelta(_) => {}
         }
     }
 }

@@ -3,6 +3,7 @@
 //! New subnets are unique across hosts. A subnet that is fixed in a Compose file, or that an earlier version gave to
 //! several hosts, gets a unique alias instead. Its host translates between the two, so no container is renumbered.
 
+mod peers;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,12 +11,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use host_proto::id::{HostId, NetworkId, ProjectId};
-use host_proto::mesh::{MAX_MTU, MIN_MTU, PORT};
+use host_proto::mesh::{MAX_MTU, MIN_MTU};
 use hosting_model::hosting::{Address, MeshHost, ProjectSnapshot, Replica, Segment, Subnet};
 
+use self::peers::EncodedPeer;
 use crate::blocks::{FleetSubnets, HostSubnets};
-
-const MAX_ENDPOINTS: usize = 8;
 
 /// The mesh's view of all hosts and networks.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -25,6 +25,12 @@ pub struct Topology {
     /// The segments that other hosts can reach, and by which subnet.
     routed: BTreeMap<NetworkId, Subnet>,
     subnets: Arc<FleetSubnets>,
+    /// The routed segments by host, project and network name, so that a host's state need not visit all of them.
+    by_host: BTreeMap<HostId, Vec<NetworkId>>,
+    by_project: BTreeMap<ProjectId, Vec<NetworkId>>,
+    by_name: BTreeMap<String, Vec<NetworkId>>,
+    /// One entry for each of `members`, in the same order.
+    peers: Vec<EncodedPeer>,
 }
 
 /// A host whose agent supports the mesh.
@@ -51,16 +57,6 @@ impl Member {
             observed_ip: observed_ip.filter(|it| !it.is_loopback()),
             own_ips,
         })
-    }
-
-    /// Returns the addresses at which `from` may reach this host, best first.
-    fn endpoints(&self, from: &Self) -> Vec<SocketAddr> {
-        // Hosts that the server sees at one address are behind the same NAT or proxy.
-        let observed = self.observed_ip.filter(|it| Some(*it) != from.observed_ip);
-        let ips = observed.iter().chain(&self.own_ips).filter(|it| !from.own_ips.contains(it));
-        let mut seen = BTreeSet::new();
-        let all = self.endpoint.into_iter().chain(ips.map(|ip| SocketAddr::new(*ip, PORT)));
-        all.filter(|it| seen.insert(*it)).take(MAX_ENDPOINTS).collect()
     }
 }
 
@@ -110,7 +106,17 @@ impl Topology {
             Arc::make_mut(&mut subnets.fleet).routed = routed.values().copied().chain([mesh_range]).collect();
         }
         let segments = segments.into_iter().map(|it| (it.network.id.clone(), it)).collect();
-        (Self { members, segments, routed, subnets: subnets.fleet }, new)
+        (Self { members, segments, routed, subnets: subnets.fleet, ..Self::default() }.indexed(), new)
+    }
+
+    fn indexed(mut self) -> Self {
+        for Segment { name, network, .. } in self.routed.keys().filter_map(|id| self.segments.get(id)) {
+            self.by_host.entry(network.host_id.clone()).or_default().push(network.id.clone());
+            self.by_project.entry(network.project_id.clone()).or_default().push(network.id.clone());
+            self.by_name.entry(name.clone()).or_default().push(network.id.clone());
+        }
+        self.peers = self.encode_peers();
+        self
     }
 
     /// The hosts whose agents support the mesh.
@@ -153,8 +159,8 @@ impl Topology {
         self.mesh_ip(address).filter(|_| self.is_member(from))
     }
 
-    /// An alias keeps the last byte of the address.
-    fn mesh_ip(&self, address: &Address) -> Option<Ipv4Addr> {
+    /// The address that other hosts use for a container. An alias keeps the last byte.
+    pub fn mesh_ip(&self, address: &Address) -> Option<Ipv4Addr> {
         let subnet = self.routed_subnet(&address.network_id)?;
         let aliased = Ipv4Addr::from(subnet.first() | u32::from(address.ip.octets()[3]));
         Some(if subnet.contains(address.ip) { address.ip } else { aliased })
@@ -172,23 +178,24 @@ impl Topology {
     /// The hosts that resolve a project's names through the mesh.
     pub fn hosts_sharing_with(&self, project: &ProjectId) -> BTreeSet<&HostId> {
         let hosts: BTreeSet<_> =
-            self.connected(|it| it.network.project_id == *project).map(|it| &it.network.host_id).collect();
+            self.connected(self.by_project.get(project)).map(|it| &it.network.host_id).collect();
         if hosts.len() > 1 { hosts } else { BTreeSet::new() }
     }
 
     /// The projects whose names a host resolves.
     pub fn projects_sharing_with(&self, host: &HostId) -> BTreeSet<&ProjectId> {
-        self.connected(|it| it.network.host_id == *host).map(|it| &it.network.project_id).collect()
+        self.connected(self.by_host.get(host)).map(|it| &it.network.project_id).collect()
     }
 
-    /// Returns the routed segments that share a network with a selected one.
-    fn connected(&self, select: impl Fn(&Segment) -> bool) -> impl Iterator<Item = &Segment> {
-        let names: BTreeSet<_> = self.routes().filter(|(it, _)| select(it)).map(|(it, _)| &it.name).collect();
-        self.routes().map(|(it, _)| it).filter(move |it| names.contains(&it.name))
+    /// Returns the routed segments that share a network with one of these.
+    fn connected<'a>(&'a self, ids: Option<&'a Vec<NetworkId>>) -> impl Iterator<Item = &'a Segment> {
+        let names: BTreeSet<_> = self.routes(ids).map(|(it, _)| &it.name).collect();
+        names.into_iter().flat_map(|name| self.routes(self.by_name.get(name))).map(|(it, _)| it)
     }
 
-    fn routes(&self) -> impl Iterator<Item = (&Segment, Subnet)> {
-        self.routed.iter().filter_map(|(id, subnet)| Some((self.segments.get(id)?, *subnet)))
+    /// Looks up the segments of an index entry, each with its routed subnet.
+    fn routes<'a>(&'a self, ids: Option<&'a Vec<NetworkId>>) -> impl Iterator<Item = (&'a Segment, Subnet)> {
+        ids.into_iter().flatten().filter_map(|id| Some((self.segments.get(id)?, *self.routed.get(id)?)))
     }
 }
 

@@ -15,6 +15,7 @@ mod host_history;
 mod host_limits;
 pub(crate) mod hosts;
 mod lost_hosts;
+mod mesh_cost;
 mod networks;
 mod past_logs;
 mod plans;

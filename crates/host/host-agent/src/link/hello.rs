@@ -61,6 +61,7 @@ impl Machine {
                 "nft",
                 "streams",
                 "upgrade",
+                host_proto::delta::FEATURE,
                 host_proto::task::EXEC_JOBS,
                 host_proto::message::LOG_ARCHIVE,
                 host_proto::task::backup::XATTRS,

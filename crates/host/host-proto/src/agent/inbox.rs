@@ -2,13 +2,16 @@
 
 use super::session::{ConnectionState, Session};
 use super::{Event, Output};
+use crate::delta::{self, Base, DeltaError, StateDelta};
 use crate::desired::DesiredState;
 use crate::frame::Frame;
 use crate::generation::StateVersion;
-use crate::message::{ErrorMessage, HelloAck, StateApplied, ToAgent, ToServer, TokenRotate, TokenRotated};
+use crate::message::{
+    ErrorCode, ErrorMessage, HelloAck, StateApplied, ToAgent, ToServer, TokenRotate, TokenRotated,
+};
 use crate::moment::Moment;
 use crate::report::{Outcome, RefusedReason};
-use crate::strikes::StrikeAction;
+use crate::strikes::{StrikeAction, non_fatal};
 
 impl Session {
     pub(super) fn handle_text(&mut self, now: Moment, text: &str) {
@@ -31,6 +34,9 @@ impl Session {
             return self.apply_strike_action(now, action);
         }
         self.strikes.reset();
+        if let (Some(base), ToAgent::DesiredState(_)) = (&mut self.base, &frame.body) {
+            *base = Base::new(text);
+        }
         self.handle_message(now, frame);
     }
 
@@ -77,6 +83,7 @@ impl Session {
             ToAgent::Error(error) => self.handle_error(error),
             ToAgent::TokenRotate(rotate) => self.handle_token_rotate(frame.id, rotate),
             ToAgent::DesiredState(state) => self.handle_desired_state(state),
+            ToAgent::StateDelta(delta) => self.handle_delta(frame.id, &delta),
             ToAgent::HostRemoved(removed) => self.handle_removed(removed.reason),
             body => {
                 let frame = Frame { id: frame.id, re: frame.re, body };
@@ -91,6 +98,7 @@ impl Session {
         self.secret = Some(ack.session_secret.clone());
         self.outputs.push_back(Output::PersistSecret(ack.session_secret.clone()));
         self.previous_tried = false;
+        self.base = ack.features.iter().any(|it| it == delta::FEATURE).then(Base::default);
         self.connection_state = ConnectionState::Open { since: now };
         self.outputs.push_back(Output::Event(Event::Online(Box::new(ack))));
     }
@@ -113,6 +121,17 @@ impl Session {
         self.has_previous |= result.is_ok();
         let response = TokenRotated { ok: result.is_ok(), error: result.err() };
         self.outbox.push(Frame::response(re, ToServer::TokenRotated(response)));
+    }
+
+    /// Rebuilds the whole state, so that nothing behind the session sees a delta. An error makes the server send it.
+    fn handle_delta(&mut self, id: Option<String>, delta: &StateDelta) {
+        match self.base.as_mut().map_or(Err(DeltaError::Mismatch), |base| base.apply(delta)) {
+            Ok(state) => self.handle_desired_state(state),
+            Err(error) => {
+                let error = non_fatal(ErrorCode::BadMessage, error.to_string());
+                self.outbox.push(Frame::response(id, ToServer::Error(error)));
+            }
+        }
     }
 
     /// Accepts a desired state unless its generation is stale (STATE-6, R32).

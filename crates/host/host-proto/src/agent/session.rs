@@ -17,6 +17,7 @@ use super::backoff::Backoff;
 use super::outbox::Outbox;
 use super::reconnect::{DisconnectHints, RetryDecision};
 use super::{Event, Failure, Input, OfflineCause, Output, TokenChoice, reconnect};
+use crate::delta::Base;
 use crate::frame::Frame;
 use crate::generation::StateVersion;
 use crate::limits::STABLE_AFTER;
@@ -76,6 +77,8 @@ pub struct Session {
     pub(super) position: Option<Position>,
     /// Whether a state was accepted on this connection (STATE-5).
     pub(super) fresh: bool,
+    /// What the next delta refers to, if both sides of this connection support deltas.
+    pub(super) base: Option<Base>,
     pub(super) hints: DisconnectHints,
     /// The id of the `token_rotate` whose token is being stored.
     pub(super) rotating: Option<Option<String>>,
@@ -100,6 +103,7 @@ impl Session {
             secret: settings.session_secret,
             position: settings.position,
             fresh: false,
+            base: None,
             hints: DisconnectHints::default(),
             rotating: None,
             has_previous: settings.has_previous_token,
@@ -279,6 +283,7 @@ impl Session {
             self.backoff.reset();
         }
         self.fresh = false;
+        self.base = None;
         self.rotating = None;
         self.outbox.clear();
     }
@@ -290,6 +295,7 @@ impl Session {
             self.outputs.push_back(Output::Close { code, reason: code.reason().to_owned() });
         }
         self.fresh = false;
+        self.base = None;
         self.outbox.clear();
         self.connection_state = ConnectionState::Removed;
         let cause = OfflineCause::Removed;

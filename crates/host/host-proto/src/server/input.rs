@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::desired::DesiredState;
+use crate::encoded::EncodedState;
 use crate::frame::Frame;
 use crate::generation::StateVersion;
 use crate::id::SessionId;
@@ -32,7 +32,7 @@ pub enum Input {
     /// The desired state may have changed. An `Output::Plan` follows when it is due.
     Changed,
     /// Response to `Output::Plan`. The state's generation must already be durable.
-    Desired(Box<DesiredState>),
+    Desired(Box<EncodedState>),
     /// Response to `Output::Plan` if the state is unchanged or could not be computed.
     NoState,
     /// Response to `Output::RotateToken`: a new token whose hash is already stored beside the old one.

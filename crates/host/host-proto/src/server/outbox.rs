@@ -4,6 +4,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::delta::Sender;
+use crate::encoded::EncodedState;
 use crate::frame::Frame;
 use crate::message::ToAgent;
 use crate::moment::Moment;
@@ -16,7 +18,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(180);
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     control: VecDeque<String>,
-    state: Option<String>,
+    state: Option<Box<EncodedState>>,
+    /// Set while the host takes deltas.
+    pub(super) deltas: Option<Sender>,
     requests: VecDeque<String>,
     writing_since: Option<Moment>,
 }
@@ -44,8 +48,14 @@ impl Outbox {
     }
 
     /// Queues a state, replacing any that is still queued.
-    pub(super) fn set_state(&mut self, text: String) {
-        self.state = Some(text);
+    pub(super) fn set_state(&mut self, state: Box<EncodedState>) {
+        self.state = Some(state);
+    }
+
+    /// A delta is computed only now, because a queued state may be replaced.
+    fn next_state(&mut self) -> Option<String> {
+        let state = self.state.take()?;
+        Some(self.deltas.as_mut().map_or_else(|| state.text(), |deltas| deltas.encode(&state)))
     }
 
     pub(super) fn next(&mut self, now: Moment) -> Option<String> {
@@ -53,7 +63,7 @@ impl Outbox {
             return None;
         }
         let text =
-            self.control.pop_front().or_else(|| self.state.take()).or_else(|| self.requests.pop_front())?;
+            self.control.pop_front().or_else(|| self.next_state()).or_else(|| self.requests.pop_front())?;
         self.writing_since = Some(now);
         Some(text)
     }

@@ -52,8 +52,8 @@ pub enum Output {
         /// The reason that the host gave.
         reason: String,
     },
-    /// A state was not sent because its generation is not above the host's or it exceeds the message size limit. This
-    /// is a caller error.
+    /// A state did not reach the host, because of a bug: its generation is not above the host's, it exceeds the message
+    /// size limit, or the host could not apply its delta.
     NotSent { reason: String },
 }
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::Plan;
-use crate::desired::DesiredState;
+use crate::encoded::EncodedState;
 use crate::generation::StateVersion;
 use crate::moment::Moment;
 
@@ -35,7 +35,8 @@ pub(super) struct Pacer {
 
 #[derive(Debug)]
 struct SentState {
-    digest: String,
+    /// `None` if the host could not rebuild the state.
+    digest: Option<u128>,
     /// The generation of an adoption state that the host has not yet confirmed.
     adopting: Option<u64>,
 }
@@ -110,7 +111,7 @@ impl Pacer {
 
     /// Decides whether to send the planned state, and records it if so. Sets `adopt` on the host's first state of an
     /// epoch (R32).
-    pub(super) fn handle_state(&mut self, now: Moment, state: &mut DesiredState) -> SendDecision {
+    pub(super) fn handle_state(&mut self, now: Moment, state: &mut EncodedState) -> SendDecision {
         self.planning = false;
         let version = StateVersion::new(state.epoch.clone(), state.generation);
         if let Some(reason) = self.generation_error(&version) {
@@ -120,7 +121,7 @@ impl Pacer {
         let other_epoch = self.applied.as_ref().is_none_or(|applied| applied.epoch != version.epoch);
         let adopts = other_epoch && (self.sent.is_none() || self.last.epoch != version.epoch);
         state.adopt |= adopts;
-        let digest = state.seal();
+        let digest = Some(state.digest());
         if self.sent.as_ref().is_some_and(|sent| sent.digest == digest) {
             self.mark_noop();
             return SendDecision::Skip;
@@ -131,8 +132,16 @@ impl Pacer {
     }
 
     /// Whether this state would be sent. If not, the caller need not allocate a generation.
-    pub(super) fn would_send(&self, state: &DesiredState) -> bool {
-        self.sent.as_ref().is_none_or(|sent| sent.digest != state.digest())
+    pub(super) fn would_send(&self, state: &EncodedState) -> bool {
+        self.sent.as_ref().is_none_or(|sent| sent.digest != Some(state.digest()))
+    }
+
+    /// Plans a state that is sent even if it is unchanged.
+    pub(super) fn send_again(&mut self, now: Moment) {
+        if let Some(sent) = &mut self.sent {
+            sent.digest = None;
+        }
+        self.changed(now);
     }
 
     /// Records that the host applied a state. An adoption state triggers another plan, which may then remove surplus

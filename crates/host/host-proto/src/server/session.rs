@@ -16,7 +16,8 @@ use super::pacer::{Pacer, SendDecision};
 use super::probe::Probe;
 use super::rotation::Rotation;
 use super::{Input, Output, SessionParams};
-use crate::desired::DesiredState;
+use crate::delta;
+use crate::encoded::EncodedState;
 use crate::frame::Frame;
 use crate::generation::{self, StateVersion, SyncStatus};
 use crate::limits::{HELLO_TIMEOUT, MAX_MESSAGE, MAX_REPLICAS, TOKEN_GRACE};
@@ -147,7 +148,7 @@ impl Session {
     }
 
     /// Whether this state would be sent, ignoring its generation. If not, the caller need not allocate one.
-    pub fn would_send(&self, state: &DesiredState) -> bool {
+    pub fn would_send(&self, state: &EncodedState) -> bool {
         match &self.phase {
             Phase::Open(pacer) => pacer.would_send(state),
             _ => true,
@@ -213,6 +214,9 @@ impl Session {
                 self.close(CloseCode::Normal, None);
             }
             ToServer::TokenRotated(rotated) => self.handle_token_rotated(now, frame.re.as_deref(), rotated),
+            ToServer::Error(error) if frame.re.as_deref() == Some(delta::REQUEST_ID) => {
+                self.handle_failed_delta(now, &error);
+            }
             body => {
                 if let (Phase::Open(pacer), ToServer::StateApplied(applied)) = (&mut self.phase, &body) {
                     pacer.applied(now, applied.generation);
@@ -245,6 +249,7 @@ impl Session {
         let (features, applied) = (std::mem::take(features), applied.take());
         let store_rolled_back =
             generation::sync_status(&params.stored, applied.as_ref()) == SyncStatus::Ahead;
+        self.outbox.deltas = features.iter().any(|it| it == delta::FEATURE).then(delta::Sender::default);
         let ack = HelloAck {
             session_id: params.session_id,
             session_secret: params.session_secret,
@@ -264,20 +269,26 @@ impl Session {
         self.phase = Phase::Open(Box::new(Pacer::new(now, applied, params.stored, store_rolled_back)));
     }
 
-    fn handle_desired_state(&mut self, now: Moment, mut state: Box<DesiredState>) {
+    fn handle_desired_state(&mut self, now: Moment, mut state: Box<EncodedState>) {
         let Phase::Open(pacer) = &mut self.phase else { return };
         match pacer.handle_state(now, &mut state) {
             SendDecision::Skip => {}
             SendDecision::Refuse(reason) => self.outputs.push_back(Output::NotSent { reason }),
-            SendDecision::Send => match Frame::notification(ToAgent::DesiredState(state)).encode() {
-                Ok(text) if text.len() <= MAX_MESSAGE => self.outbox.set_state(text),
-                Ok(text) => {
-                    let reason =
-                        format!("the state is {} bytes, over the message limit of {MAX_MESSAGE}", text.len());
-                    self.outputs.push_back(Output::NotSent { reason });
-                }
-                Err(error) => self.outputs.push_back(Output::NotSent { reason: error.to_string() }),
-            },
+            SendDecision::Send if state.size() <= MAX_MESSAGE => self.outbox.set_state(state),
+            SendDecision::Send => {
+                let reason =
+                    format!("the state is {} bytes, over the message limit of {MAX_MESSAGE}", state.size());
+                self.outputs.push_back(Output::NotSent { reason });
+            }
+        }
+    }
+
+    /// The rest of the connection gets whole states, so that a bug in deltas cannot keep a host from its state.
+    fn handle_failed_delta(&mut self, now: Moment, error: &ErrorMessage) {
+        if let (Some(_), Phase::Open(pacer)) = (self.outbox.deltas.take(), &mut self.phase) {
+            pacer.send_again(now);
+            let reason = format!("{}; sending whole states instead", error.message);
+            self.outputs.push_back(Output::NotSent { reason });
         }
     }
 

@@ -72,6 +72,7 @@ fn inject_faults(sim: &mut Simulation, faults: &[Fault]) {
             Fault::DiskFull(full) => sim.host().disk.full = *full,
             Fault::InvalidMessage { to_server } => sim.inject(0, *to_server, r#"{"type":"pong","data":7}"#),
             Fault::ReplayState => {
+                sim.control.expects_failed_delta = true;
                 let epoch = sim.control.store.version.epoch.clone();
                 let state = Box::new(host_proto::DesiredState::empty(epoch, 1));
                 let frame =

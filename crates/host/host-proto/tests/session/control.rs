@@ -41,8 +41,12 @@ pub(crate) struct SimulatedServer {
     pub(crate) outputs: Vec<Output>,
     pub(crate) settings: Settings,
     pub(crate) messages: usize,
+    /// Number of `state_delta` frames sent.
+    pub(crate) deltas: usize,
     /// Set by tests that supply a state that cannot be sent.
     pub(crate) expects_refusal: bool,
+    /// Set by tests that give the host a state that the server did not send.
+    pub(crate) expects_failed_delta: bool,
     /// Simulates a blocked socket: writes are never confirmed.
     pub(crate) holds_writes: bool,
     connections: BTreeMap<u32, Connection>,
@@ -69,9 +73,14 @@ impl SimulatedServer {
             desired: 1,
             alerts: Vec::new(),
             outputs: Vec::new(),
-            settings: Settings { features: vec!["logs".to_owned()], ..Settings::default() },
+            settings: Settings {
+                features: ["logs", host_proto::delta::FEATURE].map(str::to_owned).into(),
+                ..Settings::default()
+            },
             messages: 0,
+            deltas: 0,
             expects_refusal: false,
+            expects_failed_delta: false,
             holds_writes: false,
             connections: BTreeMap::new(),
             admission: Admission::default(),
@@ -170,6 +179,7 @@ impl SimulatedServer {
     fn handle_output(&mut self, now: Moment, pipe: u32, output: Output) {
         match &output {
             Output::Send(text) => {
+                self.deltas += usize::from(text.starts_with(r#"{"type":"state_delta""#));
                 self.outgoing.push_back((pipe, WireFrame::Text(text.clone())));
                 if !self.holds_writes {
                     self.input(now, pipe, Input::Sent);
@@ -201,6 +211,7 @@ impl SimulatedServer {
                     self.probed(now, claimant, *alive);
                 }
             }
+            Output::NotSent { reason } if reason.contains("delta") => assert!(self.expects_failed_delta),
             Output::NotSent { reason } => assert!(self.expects_refusal, "{reason}"),
             Output::Message(frame) => {
                 self.messages += 1;
@@ -296,14 +307,16 @@ impl SimulatedServer {
     fn plan(&mut self, now: Moment, pipe: u32, plan: Plan) {
         let mut state = DesiredState::empty(self.store.version.epoch.clone(), 0);
         state.gc.keep_releases = self.desired;
-        let changed =
-            self.connections.get(&pipe).is_some_and(|connection| connection.session.would_send(&state));
+        let changed = self
+            .connections
+            .get(&pipe)
+            .is_some_and(|connection| connection.session.would_send(&(&state).into()));
         if !changed {
             return self.input(now, pipe, Input::NoState);
         }
         state.generation = plan.above.max(self.store.version.generation) + 1;
         self.store.version.generation = state.generation;
-        self.input(now, pipe, Input::Desired(Box::new(state)));
+        self.input(now, pipe, Input::Desired(Box::new((&state).into())));
     }
 }
 

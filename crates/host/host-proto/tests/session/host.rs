@@ -210,7 +210,7 @@ impl Host {
     fn hello(&self) -> Hello {
         Hello {
             protocol: ProtocolVersion::CURRENT,
-            features: vec!["logs".to_owned()],
+            features: ["logs", host_proto::delta::FEATURE].map(str::to_owned).into(),
             agent: AgentBuild::default(),
             identity: Identity {
                 machine_id: self.machine_id.clone(),

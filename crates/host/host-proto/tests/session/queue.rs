@@ -107,7 +107,7 @@ fn newest_state_replaces_a_queued_one() {
         let above = plans.pop().unwrap().above;
         let mut state = DesiredState::empty("epoch-1", above + 1);
         state.gc.keep_releases = 10 + u32::try_from(round).unwrap();
-        session.handle(now, server::Input::Desired(Box::new(state)));
+        session.handle(now, server::Input::Desired(Box::new((&state).into())));
         session.handle(now, server::Input::Changed);
         plans = drain(&mut session, now);
     }
@@ -145,7 +145,7 @@ fn req_11_oversized_state_is_not_sent() {
     let mut state = DesiredState::empty("epoch-1", 90);
     state.dns.domain = "x".repeat(MAX_MESSAGE);
     sim.control.expects_refusal = true;
-    sim.control.send_to_current(now, server::Input::Desired(Box::new(state)));
+    sim.control.send_to_current(now, server::Input::Desired(Box::new((&state).into())));
     sim.run_for(SECOND);
     let refused = |output: &server::Output| matches!(output, server::Output::NotSent { .. });
     assert!(sim.control.outputs.iter().any(refused));

@@ -7,7 +7,7 @@ use host_proto::agent::Event;
 use host_proto::desired::DesiredState;
 use host_proto::frame::Frame;
 use host_proto::message::ToAgent;
-use host_proto::server::Output;
+use host_proto::server::{Input, Output};
 
 use crate::fixture::Simulation;
 
@@ -150,4 +150,62 @@ fn unchanged_state_is_not_sent_and_uses_no_generation() {
         sim.run_for(SECOND);
     }
     assert_eq!((sim.hosts[0].applied.len(), sim.control.store.version.clone()), (sent, version));
+}
+
+fn change(sim: &mut Simulation) {
+    let now = sim.now;
+    sim.control.change_desired_state(now);
+    sim.settle();
+}
+
+#[test]
+fn deltas_follow_the_first_state_of_a_connection_if_both_sides_announce_them() {
+    let mut sim = Simulation::connected();
+    let before = sim.control.deltas;
+    change(&mut sim);
+    assert_eq!(sim.control.deltas, before + 1);
+    sim.reset_connection(0);
+    sim.settle();
+    assert_eq!(sim.control.deltas, before + 1, "a connection begins with a whole state");
+    sim.control.settings.features.clear();
+    sim.reset_connection(0);
+    sim.settle();
+    change(&mut sim);
+    assert_eq!(sim.control.deltas, before + 1);
+}
+
+#[test]
+fn failed_delta_is_followed_by_whole_states_on_the_same_connection() {
+    let mut sim = Simulation::connected();
+    // The host now has a base that the server does not know.
+    offer(&mut sim, "epoch-1", 1);
+    sim.control.expects_failed_delta = true;
+    let (deltas, attempts, applied) = (sim.control.deltas, sim.attempts, sim.hosts[0].applied.len());
+    change(&mut sim);
+    change(&mut sim);
+    assert_eq!((sim.control.deltas, sim.attempts), (deltas + 1, attempts));
+    assert_eq!(sim.hosts[0].applied.len(), applied + 2);
+    assert!(sim.control.outputs.iter().any(|it| matches!(it, Output::NotSent { .. })));
+}
+
+#[test]
+fn delta_refers_to_the_last_state_written_and_not_to_one_that_was_replaced() {
+    let mut sim = Simulation::connected();
+    sim.run_for(SECOND);
+    sim.control.holds_writes = true;
+    change(&mut sim);
+    let deltas = sim.control.deltas;
+    // These two share a line that the host has never received.
+    for keep_releases in [90, 91] {
+        let mut state = DesiredState::empty("epoch-1", keep_releases.into());
+        (state.dns.ttl_s, state.gc.keep_releases) = (5, keep_releases);
+        let now = sim.now;
+        sim.control.send_to_current(now, Input::Desired(Box::new((&state).into())));
+    }
+    sim.control.holds_writes = false;
+    let now = sim.now;
+    sim.control.send_to_current(now, Input::Sent);
+    sim.run_for(SECOND);
+    assert!(sim.hosts[0].runs(91));
+    assert_eq!(sim.control.deltas, deltas + 1);
 }

@@ -1,12 +1,13 @@
 //! A point-in-time view of what the ingress hosts serve, and each host's share of it. Keys stay sealed until they are
 //! sent.
 
+mod share;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use host_proto::DesiredState;
-use host_proto::desired::{Acme, AcmeOrder, Certificate, HttpRoute, Ingress};
+use host_proto::desired::{Acme, AcmeOrder, HttpRoute};
 use host_proto::id::{CertificateId, HostId};
 use hosting_model::hosting::ingress::{Domains, Order};
 use hosting_model::hosting::{Host, ProjectSnapshot, Replica};
@@ -14,7 +15,6 @@ use hosting_store::Store;
 use hosting_store::ingress::IngressRows;
 use model::UnixMillis;
 use scheduler::certificates::{CertificateInputs, best, primary};
-use scheduler::mesh::Topology;
 use server_base::clock;
 use server_base::secrets::Sealer;
 use store::StoreError;
@@ -26,7 +26,7 @@ use crate::live::LiveHosts;
 #[derive(Debug)]
 pub struct Snapshot {
     pub rows: IngressRows,
-    /// The ingress hosts; none while there is no domain.
+    /// The ingress hosts, sorted by ID; none while there is no domain.
     pub hosts: Arc<Vec<Host>>,
     pub primary: Option<HostId>,
     /// All hosts; `None` while there is no domain.
@@ -36,6 +36,7 @@ pub struct Snapshot {
     reachable: Arc<BTreeMap<HostId, bool>>,
     account: Option<Arc<Account>>,
     deadline: Option<UnixMillis>,
+    encoded: Arc<share::Encoded>,
 }
 
 /// A replica's address on its own host.
@@ -107,8 +108,18 @@ impl Snapshot {
             let (deadline, primary) =
                 (inputs.next_deadline(now), primary(&candidates, &rows.orders).cloned());
             let (hosts, served, reachable) = (Arc::new(hosts), Arc::new(served), Arc::new(reachable));
-            let account = account.map(Arc::new);
-            return Ok(Self { rows, hosts, primary, all_hosts, served, reachable, account, deadline });
+            let (account, encoded) = (account.map(Arc::new), Arc::default());
+            return Ok(Self {
+                rows,
+                hosts,
+                primary,
+                all_hosts,
+                served,
+                reachable,
+                account,
+                deadline,
+                encoded,
+            });
         }
     }
 
@@ -157,6 +168,7 @@ impl Snapshot {
             reachable: self.reachable.clone(),
             account: self.account.clone(),
             deadline: self.deadline,
+            encoded: if rerouted.is_empty() { self.encoded.clone() } else { Arc::default() },
         };
         Ok(Some((Arc::new(new), rerouted)))
     }
@@ -195,44 +207,6 @@ impl Snapshot {
             && self.hosts.iter().map(|it| &it.id).eq(other.hosts.iter().map(|it| &it.id))
     }
 
-    /// Adds routes and certificates to the desired state of an ingress host.
-    pub(crate) fn add_to_desired_state(
-        &self,
-        host: &HostId,
-        sealer: &Sealer,
-        topology: &Topology,
-        state: &mut DesiredState,
-    ) {
-        let Some(ingress_host) = self.hosts.iter().find(|it| it.id == *host) else { return };
-        let settings = &self.rows.settings;
-        // A host that has just reconnected may still be offline in this snapshot.
-        let is_up = |other: &HostId| other == host || self.is_reachable(other);
-        let address = |it: &Replica| topology.replica_ip(host, it).filter(|_| is_up(&it.host_id));
-        let routes = scheduler::ingress::routes(&self.rows.domains, address);
-        let ingress = Ingress {
-            http_port: settings.http_port,
-            https_port: settings.https_port,
-            access_log: settings.access_log,
-            trusted_proxies: settings.trusted_proxies.clone(),
-            acme_thumbprint: self.account.as_ref().map(|it| it.thumbprint.clone()).unwrap_or_default(),
-            routes: scheduler::access::apply_rules(
-                routes.into_iter().map(|(_, route)| route).collect(),
-                &self.rows.rules,
-            ),
-            exports: scheduler::telemetry::exports(&self.rows.domains.projects, Some(ingress_host), address),
-            acme: self.acme(host, sealer),
-        };
-        state
-            .firewall
-            .extend(state.networks.iter().filter_map(|it| scheduler::ingress::hairpin_rule(it, &ingress)));
-        state.ingress = Some(ingress);
-        state.certificates.extend(self.rows.certificates.iter().filter_map(|it| {
-            let names = self.served.get(&it.id)?.clone();
-            let key_pem = certificates::open(sealer, &it.sealed_as(), self.rows.keys.get(&it.id)?)?;
-            Some(Certificate { id: it.id.clone(), names, chain_pem: it.chain_pem.clone(), key_pem })
-        }));
-    }
-
     /// The open attempt of an order, and its host.
     pub(super) fn attempt<'a>(&self, order: &'a Order) -> Option<(&'a HostId, AcmeOrder)> {
         let (id, host) = order.attempt.as_ref()?;
@@ -245,9 +219,9 @@ impl Snapshot {
     fn acme(&self, host: &HostId, sealer: &Sealer) -> Option<Acme> {
         let by_http =
             |it: &&Order| self.rows.settings.dns.as_ref().is_none_or(|dns| dns.zone_of(&it.name).is_none());
-        let attempts = self.rows.orders.iter().filter(by_http).filter_map(|it| self.attempt(it));
-        let orders: Vec<_> =
-            attempts.filter(|(assigned, _)| *assigned == host).map(|(_, order)| order).collect();
+        let is_assigned = |it: &&Order| it.attempt.as_ref().is_some_and(|(_, assigned)| assigned == host);
+        let assigned = self.rows.orders.iter().filter(is_assigned).filter(by_http);
+        let orders: Vec<_> = assigned.filter_map(|it| Some(self.attempt(it)?.1)).collect();
         if orders.is_empty() { None } else { Some(Acme { orders, ..self.account(sealer)? }) }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use host_proto::desired::RegistryAuth;
+use host_proto::encoded::{EncodedState, Shared};
 use host_proto::generation::StateVersion;
 use host_proto::id::{FileId, HostId};
 use host_proto::server::{Input, Plan};
@@ -30,7 +31,7 @@ pub fn specs_on<'a>(project: &'a ProjectSnapshot, host: &'a HostId) -> impl Iter
 
 /// A desired state that has passed the guard and is recorded as sent. Only [`Services::next_state`] builds one.
 #[derive(Debug)]
-pub struct GuardedState(Box<DesiredState>);
+pub struct GuardedState(Box<EncodedState>);
 
 impl From<GuardedState> for Input {
     fn from(state: GuardedState) -> Self {
@@ -50,6 +51,8 @@ pub enum NextState {
 
 /// What must be recorded about a desired state if it is sent.
 pub(super) struct Pending {
+    /// Without the lists that hosts share.
+    state: DesiredState,
     departing: DepartingReplicas,
     admitted: Admitted,
 }
@@ -63,9 +66,11 @@ impl Services {
         number: u64,
         plan: Plan,
         last: &mut Option<StateVersion>,
-        would_send: impl Fn(&DesiredState) -> bool,
+        would_send: impl Fn(&EncodedState) -> bool,
     ) -> Result<NextState, StoreError> {
-        let Some((mut state, Pending { departing, admitted })) = self.load_desired_state(id).await? else {
+        let Some((mut encoded, Pending { mut state, departing, admitted })) =
+            self.load_desired_state(id).await?
+        else {
             return Ok(NextState::Nothing);
         };
         if self.live.with_current_connection(id, number, |_| ()).is_none() {
@@ -74,7 +79,7 @@ impl Services {
         if last.as_ref().is_some_and(|it| it.epoch != state.epoch || it.generation > state.generation) {
             return Ok(NextState::HistoryLost);
         }
-        let above = (plan.first || would_send(&state)).then_some(plan.above);
+        let above = (plan.first || would_send(&encoded)).then_some(plan.above);
         let changes = if above.is_some() || admitted.must_record { admitted.changes } else { Vec::new() };
         let generation = self.guard.record(id, changes, above).await?;
         // Their confirmations may be used up.
@@ -83,18 +88,17 @@ impl Services {
             self.handle_unchanged_state(id, number, departing).await?;
             return Ok(NextState::Nothing);
         };
-        state.generation = generation;
+        (state.generation, encoded.generation) = (generation, generation);
         *last = Some(StateVersion::new(state.epoch.clone(), generation));
         let is_newest = self.live.record_sent(id, number, &state, departing);
-        Ok(if is_newest { NextState::Send(GuardedState(Box::new(state))) } else { NextState::Nothing })
+        Ok(if is_newest { NextState::Send(GuardedState(Box::new(encoded))) } else { NextState::Nothing })
     }
 
-    /// Returns a host's desired state with its stored generation, or `None` if the host does not exist. The session
-    /// sets the hashes that it uses for comparison.
+    /// Returns a host's desired state with its stored generation, or `None` if the host does not exist.
     pub(super) async fn load_desired_state(
         &self,
         id: &HostId,
-    ) -> Result<Option<(DesiredState, Pending)>, StoreError> {
+    ) -> Result<Option<(EncodedState, Pending)>, StoreError> {
         let Some(HostRows { host, projects, trash, registries }) = self.store.host_rows(id.clone()).await?
         else {
             return Ok(None);
@@ -141,14 +145,10 @@ impl Services {
             unknown: self.live.unknown_replica_count(id),
         });
         scheduler::trash::add_to_state(&mut state, trash.iter().filter_map(super::trash::volume));
-        self.ingress.snapshot().await?.add_to_desired_state(
-            id,
-            &self.sealer,
-            &self.topology.get(),
-            &mut state,
-        );
-        self.add_mesh(&mut state, id, &projects).await?;
-        Ok(Some((state, Pending { departing, admitted })))
+        let (ingress, mut shared) = (self.ingress.snapshot().await?, Shared::default());
+        ingress.add_to_desired_state(id, &self.sealer, &self.topology.get(), &mut state, &mut shared);
+        self.add_mesh(&mut state, &mut shared, id, &projects).await?;
+        Ok(Some((EncodedState::new(&state, shared), Pending { state, departing, admitted })))
     }
 
     /// A replica that is being removed is left out of the state but keeps its networks, and an adopting host removes

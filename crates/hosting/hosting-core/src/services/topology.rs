@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use host_proto::DesiredState;
+use host_proto::encoded::Shared;
 use host_proto::id::{HostId, ProjectId};
 use host_proto::message::Facts;
 use hosting_model::hosting::ProjectSnapshot;
@@ -93,6 +94,7 @@ impl Services {
     pub(super) async fn add_mesh(
         &self,
         state: &mut DesiredState,
+        shared: &mut Shared,
         id: &HostId,
         local: &[Arc<ProjectSnapshot>],
     ) -> Result<(), StoreError> {
@@ -102,7 +104,7 @@ impl Services {
         let remote: Vec<ProjectId> = sharing.into_iter().filter(|it| !known.contains(it)).cloned().collect();
         let remote = self.guard.projects(remote).await?;
         let projects: Vec<&ProjectSnapshot> = local.iter().chain(&remote).map(Arc::as_ref).collect();
-        topology.extend(state, id, &projects, |host| self.live.is_reachable(host));
+        topology.extend(state, shared, id, &projects, |host| self.live.is_reachable(host));
         Ok(())
     }
 }

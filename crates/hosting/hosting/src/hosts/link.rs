@@ -98,8 +98,10 @@ pub(crate) async fn serve(context: &Context, peer: HostPeer, socket: Socket) {
 
 fn features() -> Vec<String> {
     ["builds", "jobs", "deflate", "logs", "image_check", "maintenance", "streams", "upgrade"]
+        .into_iter()
+        .chain([host_proto::delta::FEATURE])
         .map(str::to_owned)
-        .to_vec()
+        .collect()
 }
 
 struct Connection {
@@ -326,7 +328,7 @@ impl Connection {
         self.update_acme_primary().await?;
         let plan = Plan { above: plan.above.max(self.generation_floor), ..plan };
         let session = &self.session;
-        let would_send = |state: &host_proto::DesiredState| session.would_send(state);
+        let would_send = |state: &host_proto::encoded::EncodedState| session.would_send(state);
         match self.services.next_state(&self.id, self.number, plan, &mut self.stored, would_send).await? {
             NextState::Send(state) => Ok(state.into()),
             NextState::Nothing => Ok(Input::NoState),

@@ -23,12 +23,13 @@ pub(crate) fn add_with(
     records: &mut Vec<DnsRecord>,
 ) {
     let mut names: BTreeMap<(String, bool), Vec<DnsValue>> = BTreeMap::new();
+    let placements: BTreeMap<_, _> = project.networks.iter().map(|it| (&it.id, it)).collect();
     for service in &project.services {
         let all: Vec<&Replica> = running.iter().copied().filter(|it| it.service_id == service.id).collect();
         for replica in dns_targets(&all) {
             let aliases = project.release_of(replica).map_or(&[][..], |it| &it.spec.container.networks);
             for address in &replica.addresses {
-                let placement = project.networks.iter().find(|it| it.id == address.network_id);
+                let placement = placements.get(&address.network_id);
                 let Some((placement, (ip, network_id))) = placement.zip(answer(address)) else { continue };
                 let value = DnsValue { ip: ip.into(), network_id, host_id: Some(replica.host_id.clone()) };
                 let extra_names = aliases.iter().find(|it| it.network == placement.spec.name);

@@ -3,44 +3,44 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use host_proto::desired::{DesiredState, Peer};
+use host_proto::desired::DesiredState;
+use host_proto::encoded::Shared;
 use host_proto::id::{HostId, NetworkId};
 use host_proto::mesh::Mesh;
 use hosting_model::hosting::{Address, Phase, ProjectSnapshot, Replica, Segment};
 
-use super::{Member, Topology};
+use super::Topology;
 use crate::desired::names;
-
-/// Below the UDP timeout of common NATs.
-const KEEPALIVE_S: u16 = 25;
 
 impl Topology {
     /// Adds the mesh to a host's state. `projects` are those on the host and [`Topology::projects_sharing_with`] it.
     /// Replicas on hosts that are not reachable are left out of DNS. A host without peers keeps its state as it is.
+    /// The peers and their addresses go to `shared`.
     pub fn extend(
         &self,
         state: &mut DesiredState,
+        shared: &mut Shared,
         host: &HostId,
         projects: &[&ProjectSnapshot],
         is_reachable: impl Fn(&HostId) -> bool,
     ) {
         let Some(member) = self.members.get(host).filter(|_| self.members.len() > 1) else { return };
         let bridges: BTreeSet<&NetworkId> = state.networks.iter().map(|it| &it.id).collect();
-        let local: Vec<&Segment> =
-            self.routes().map(|(it, _)| it).filter(|it| bridges.contains(it.network.engine_id())).collect();
-        let others = self.members.iter().filter(|(id, _)| *id != host);
-        state.peers = self.peers(host, member);
+        let segments = self.routes(self.by_host.get(host)).map(|(it, _)| it);
+        let local: Vec<&Segment> = segments.filter(|it| bridges.contains(it.network.engine_id())).collect();
+        self.add_peers(member, shared);
         state.mesh = Some(Mesh {
             mtu: self.mtu(),
-            addresses: others.map(|(id, it)| (id.clone(), it.address)).collect(),
+            addresses: BTreeMap::new(),
             remote_subnets: self.remote_subnets(host, &local),
             aliases: self.aliases(host, projects),
         });
         state.dns.records.clear();
         state.dns.service_addresses.clear();
         for project in projects {
+            let placements: BTreeMap<_, _> = project.networks.iter().map(|it| (&it.id, it)).collect();
             let answer = |address: &Address| {
-                let placement = project.networks.iter().find(|it| it.id == address.network_id)?;
+                let placement = placements.get(&address.network_id)?;
                 if placement.host_id == *host {
                     return Some((address.ip, placement.engine_id().clone()));
                 }
@@ -62,29 +62,11 @@ impl Topology {
         }
     }
 
-    fn peers(&self, host: &HostId, from: &Member) -> Vec<Peer> {
-        let mut subnets: BTreeMap<&HostId, BTreeSet<String>> = BTreeMap::new();
-        for (segment, subnet) in self.routes() {
-            subnets.entry(&segment.network.host_id).or_default().insert(subnet.to_string());
-        }
-        let peers = self.members.iter().filter(|(id, _)| *id != host).map(|(id, member)| Peer {
-            host_id: id.clone(),
-            public_key: member.public_key.clone(),
-            allowed_ips: std::iter::once(format!("{}/32", member.address))
-                .chain(subnets.remove(id).unwrap_or_default())
-                .collect(),
-            endpoints: member.endpoints(from),
-            keepalive_s: KEEPALIVE_S,
-            via_host_id: None,
-            psk: None,
-        });
-        peers.collect()
-    }
-
     fn remote_subnets(&self, host: &HostId, local: &[&Segment]) -> BTreeMap<NetworkId, Vec<String>> {
         let mut remote: BTreeMap<&NetworkId, BTreeSet<String>> = BTreeMap::new();
-        for (segment, subnet) in self.routes().filter(|(it, _)| it.network.host_id != *host) {
-            for local_segment in local.iter().filter(|it| it.name == segment.name) {
+        for local_segment in local {
+            let segments = self.routes(self.by_name.get(&local_segment.name));
+            for (_, subnet) in segments.filter(|(it, _)| it.network.host_id != *host) {
                 remote.entry(local_segment.network.engine_id()).or_default().insert(subnet.to_string());
             }
         }

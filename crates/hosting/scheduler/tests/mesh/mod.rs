@@ -1,8 +1,9 @@
 //! The mesh topology: unique routes for any stored subnets, endpoint order, and names across hosts.
 
-use host_proto::DesiredState;
+use host_proto::encoded::{EncodedState, Shared};
 use host_proto::id::NetworkId;
 use host_proto::message::WireGuardFacts;
+use host_proto::{DesiredState, Frame, ToAgent};
 use hosting_model::hosting::{Address, MeshHost, MeshSettings, NetworkPlacement, Segment, Subnet};
 use scheduler::address::free_aliasable_ip;
 use scheduler::mesh::Topology;
@@ -34,6 +35,39 @@ fn member(number: u8, subnets: &[&str]) -> MeshHost {
 
 fn build(hosts: &[MeshHost]) -> (Topology, Vec<(NetworkId, Subnet)>) {
     Topology::build(hosts.to_vec(), subnet("10.208.0.0/12"), subnet("10.208.4.0/24"), Vec::new())
+}
+
+/// Adds the mesh to a state, and returns what the host receives.
+fn extend(
+    hosts: &[MeshHost],
+    mut state: DesiredState,
+    host: &Host,
+    projects: &[&ProjectSnapshot],
+    is_reachable: impl Fn(&host_proto::id::HostId) -> bool,
+) -> DesiredState {
+    let mut shared = Shared::default();
+    build(hosts).0.extend(&mut state, &mut shared, &host.id, projects, is_reachable);
+    match Frame::<ToAgent>::decode(&EncodedState::new(&state, shared).text()).unwrap().body {
+        ToAgent::DesiredState(state) => *state,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn peers_have_their_subnets_and_no_endpoint_that_is_the_hosts_own_address() {
+    let mut hosts = [member(1, &["10.208.1.0/24"]), member(2, &[]), member(3, &["10.208.3.0/24"])];
+    for (host, number) in hosts.iter_mut().zip(1..) {
+        host.host.mesh_ip = [10, 98, 0, number].into();
+    }
+    hosts[2].host.facts.private_ips.push([192, 168, 0, 2].into());
+    let state = extend(&hosts, DesiredState::empty("e", 1), &hosts[1].host, &[], |_| true);
+    let peers: Vec<_> =
+        state.peers.iter().map(|it| format!("{} {:?}", it.allowed_ips.join(" "), it.endpoints)).collect();
+    let expected =
+        ["10.98.0.1/32 10.208.1.0/24 [192.168.0.1:5050]", "10.98.0.3/32 10.208.3.0/24 [192.168.0.3:5050]"];
+    assert_eq!(peers, expected);
+    let addresses = [0, 2].map(|at| (hosts[at].host.id.clone(), hosts[at].host.mesh_ip));
+    assert_eq!(state.mesh.unwrap().addresses, BTreeMap::from(addresses));
 }
 
 #[test]
@@ -78,8 +112,7 @@ fn endpoints_start_with_the_override_and_skip_a_shared_nat() {
         host.observed_ip = Some([203, 0, 113, nat].into());
     }
     hosts[2].settings = MeshSettings { endpoint: "203.0.113.2:7".parse().ok(), mtu: Some(1300) };
-    let mut state = DesiredState::empty("e", 1);
-    build(&hosts).0.extend(&mut state, &hosts[0].host.id, &[], |_| true);
+    let state = extend(&hosts, DesiredState::empty("e", 1), &hosts[0].host, &[], |_| true);
     let endpoints: Vec<_> = state.peers.iter().map(|it| format!("{:?}", it.endpoints)).collect();
     assert_eq!(endpoints, ["[192.168.0.2:5050]", "[203.0.113.2:7, 203.0.113.2:5050, 192.168.0.3:5050]"]);
     assert_eq!(state.mesh.unwrap().mtu, 1300);
@@ -109,8 +142,8 @@ fn names_leave_out_unreachable_hosts_and_old_agents() {
             registries: &[],
             unknown: 0,
         };
-        let mut state = desired_state(&inputs);
-        build(&hosts).0.extend(&mut state, &host.id, &[&fleet.snapshot], |id| *id != hosts[2].host.id);
+        let state =
+            extend(&hosts, desired_state(&inputs), host, &[&fleet.snapshot], |id| *id != hosts[2].host.id);
         let web = state.dns.records.iter().find(|it| it.name == "web").unwrap();
         assert!(web.values.iter().all(|it| it.network_id == state.networks[0].id));
         (state.peers.len(), web.values.iter().map(|it| it.ip.to_string()).collect::<Vec<_>>().join(" "))

@@ -88,9 +88,7 @@ impl Services {
             if growth.bytes() < MIN_CHECKED_GROWTH {
                 continue;
             }
-            let current = self.load_desired_state(id).await?;
-            let current =
-                current.and_then(|(state, _)| serde_json::to_vec(&state).ok()).map_or(0, |text| text.len());
+            let current = self.load_desired_state(id).await?.map_or(0, |(state, _)| state.size());
             let total = current + growth.bytes();
             if total > MAX_STATE_BYTES {
                 let (bytes, count, service) = &growth.largest;
