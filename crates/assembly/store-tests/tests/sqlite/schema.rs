@@ -30,6 +30,7 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
     (38, include_str!("../fixtures/schema-38.sql")),
     (42, include_str!("../fixtures/schema-42.sql")),
     (47, include_str!("../fixtures/schema-47.sql")),
+    (50, include_str!("../fixtures/schema-50.sql")),
 ];
 
 fn raw_connection(directory: &Path) -> Connection {
@@ -191,7 +192,7 @@ fn newer_schema_is_rejected_with_the_version_and_backup_path() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, but this build supports up to 48; run muster 7.1.0 or newer, \
+            "the database {} has schema 99, but this build supports up to 50; run muster 7.1.0 or newer, \
              or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )
