@@ -1,19 +1,28 @@
 //! The statements of one update must not grow with the other projects or with the project's history.
 
-use host_proto::message::Facts;
+use host_proto::ToServer;
+use host_proto::message::{Facts, IngressStatus};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use store::sql::Work;
-use testkit::{HelloOptions, Machine, until};
+use testkit::{HelloOptions, Machine, SimHost, until};
 
-use super::hosts::{Api, RunningHost, start_host_with};
+use super::hosts::{Api, RunningHost};
 use crate::fixture::{TestServer, simulate};
 
 async fn ingress_host(server: &TestServer, api: &Api<'_>) -> RunningHost {
     let machine = Machine::named("h1");
     let facts = Some(Facts { ingress: true, ..machine.facts() });
     let joined = api.join(&machine).await;
-    start_host_with(server, &joined, &machine, HelloOptions { facts, ..HelloOptions::default() }).await
+    let options = HelloOptions { facts, ..HelloOptions::default() };
+    let mut host = SimHost::connect(server.console, joined.host_token.expose(), &machine, options).await;
+    while host.state.lock().unwrap().states.is_empty() {
+        let frame = host.next().await.unwrap();
+        host.handle(frame).await;
+    }
+    // Its proxy has no request in flight, so old replicas may stop.
+    host.send(ToServer::IngressStatus(IngressStatus::default())).await;
+    RunningHost { observed: host.state.clone(), task: tokio::spawn(host.run()) }
 }
 
 /// Begins a deployment of a project with one domain, and returns its ID.
