@@ -115,6 +115,7 @@ bench: ## Run the benchmarks against opamp-go, nginx, docker run and other basel
 	  echo && MUSTER_BIN=$(TARGET)/release/muster python3 -B interop/tests/bench_preview.py $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench hosts $(filter --quick,$(ARGS)); \
 	  echo && $(TARGET)/release/muster bench hosts --mesh --hosts 300 --projects 20 $(filter --quick,$(ARGS)); \
+	  echo && $(TARGET)/release/muster bench growth $(filter --quick,$(ARGS)); \
 	  echo && MUSTER_BIN=$(TARGET)/release/muster tests/lab/bench $(filter --quick,$(ARGS)); }
 
 fmt: ## Format the Rust code

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
+    process::Process,
     stream::{ReadBuffer, Stream},
     target::Target,
 };
@@ -20,6 +21,9 @@ const AGENTS_PAGE_PATH: &str = "/api/v1/agents?limit=100";
 const REQUEST_INTERVAL: Duration = Duration::from_millis(15);
 /// Polling interval for a deployment.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a server must be idle before it is polled during a measurement.
+const IDLE_BEFORE_POLL: Duration = Duration::from_millis(400);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An authenticated API endpoint.
 #[derive(Debug, Clone)]
@@ -141,6 +145,48 @@ impl Connection {
                 Some("running") if Instant::now() < end => tokio::time::sleep(POLL_INTERVAL).await,
                 _ => bail!("the deployment did not succeed: {state}"),
             }
+        }
+    }
+
+    /// Requests `path` until `is_done` holds, and returns the server's CPU time for these requests, which a measurement
+    /// must subtract. Each request waits for the server to be idle, so that none of its other work is subtracted.
+    pub(super) async fn poll(
+        &mut self,
+        path: &str,
+        server: Option<Process>,
+        timeout: Duration,
+        is_done: impl Fn(&Value) -> bool,
+    ) -> anyhow::Result<Duration> {
+        let cpu = || server.map_or(Ok(Duration::ZERO), |server| server.cpu());
+        let (end, mut polling) = (Instant::now() + timeout, Duration::ZERO);
+        loop {
+            let is_idle = match server {
+                Some(server) => server.becomes_idle(IDLE_BEFORE_POLL, IDLE_TIMEOUT).await?,
+                None => {
+                    tokio::time::sleep(IDLE_BEFORE_POLL).await;
+                    false
+                }
+            };
+            let before = cpu()?;
+            let response = self.call("GET", path, Value::Null).await?;
+            if is_idle {
+                polling += cpu()? - before;
+            }
+            if is_done(&response) {
+                return Ok(polling);
+            }
+            ensure!(Instant::now() < end, "timed out waiting for {path}: {response}");
+        }
+    }
+
+    /// Reads and discards an event stream. Returns only with an error.
+    pub(super) async fn follow(mut self, path: &str) -> anyhow::Result<()> {
+        self.stream.send(format!("GET {path} HTTP/1.1\r\n{}\r\n", self.target.headers).as_bytes()).await?;
+        self.inbox.fill(&mut self.stream).await?;
+        ensure!(self.inbox.unread().starts_with(b"HTTP/1.1 200 "), "{path} did not return a stream");
+        loop {
+            self.inbox.consume(self.inbox.unread().len());
+            self.inbox.fill(&mut self.stream).await?;
         }
     }
 

@@ -1,13 +1,15 @@
 //! `muster bench hosts`: a server with a thousand simulated hosts. Measures the cost of an idle host, the time for all
 //! hosts to join, the cost of a deployment, and the time to push a change to all hosts.
 
+pub(super) mod growth;
 mod machine;
 mod sim;
 mod websocket;
 
 use std::io::Write;
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -32,7 +34,7 @@ const CONCURRENT_JOINS: usize = 16;
 const WARM_UP_HOSTS: usize = 32;
 const IDLE_PERIOD: Duration = Duration::from_millis(1_200);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Number of connections that deploy projects.
 const DEPLOY_CONNECTIONS: usize = 4;
@@ -54,6 +56,8 @@ mod most {
     pub(super) const JOIN_MS: f64 = 10.0;
     /// Milliseconds of CPU time for a complete deployment on one host.
     pub(super) const DEPLOY_MS: f64 = 50.0;
+    /// The same in a mesh.
+    pub(super) const MESH_DEPLOY_MS: f64 = 39.0;
     /// Seconds until a change has reached all 1,000 hosts.
     pub(super) const PUSH_S: f64 = 10.0;
 }
@@ -94,18 +98,7 @@ pub(super) fn run(args: &HostsArgs) -> anyhow::Result<()> {
 }
 
 async fn measure(args: &HostsArgs, hosts: usize, idle: Duration) -> anyhow::Result<Limits> {
-    let server = Server::muster(&std::env::current_exe()?, true)?;
-    let (console, password) = server.api.as_ref().context("the server has no API")?;
-    let api = Api::log_in(console, password, server.ca.as_deref()).await?;
-    let target = Target::new(console, None, server.ca.as_deref(), false)?;
-    let bench = Bench {
-        process: Process::new(server.pid())?,
-        commits: Commits::of(&server.data())?,
-        api,
-        target,
-        counters: Arc::default(),
-        mesh: args.mesh,
-    };
+    let bench = Bench::start(&std::env::current_exe()?, args.mesh).await?;
     let mut limits = Limits::default();
     bench.warm_up().await?;
     let mut fleet = bench.measure_joins(hosts, &mut limits).await?;
@@ -113,9 +106,14 @@ async fn measure(args: &HostsArgs, hosts: usize, idle: Duration) -> anyhow::Resu
     bench.measure_deploys(projects, &mut limits).await?;
     bench.measure_push(projects, &mut limits).await?;
     bench.measure_idle(hosts, idle, &mut limits).await?;
+    ensure_connected(&mut fleet)?;
+    Ok(limits)
+}
+
+fn ensure_connected(fleet: &mut Fleet) -> anyhow::Result<()> {
     match fleet.iter_mut().find_map(JoinSet::try_join_next) {
         Some(ended) => Err(ended?.context("a host did not stay connected")),
-        None => Ok(limits),
+        None => Ok(()),
     }
 }
 
@@ -124,15 +122,44 @@ type Fleet = Vec<JoinSet<anyhow::Error>>;
 
 /// A server under test, with the handles that measure it.
 struct Bench {
+    _server: Server,
     process: Process,
     commits: Commits,
     api: Api,
     target: Target,
     counters: Arc<HostCounters>,
+    /// Hosts that have joined so far. Each needs its own address.
+    joined: AtomicU32,
     mesh: bool,
 }
 
 impl Bench {
+    async fn start(program: &Path, mesh: bool) -> anyhow::Result<Self> {
+        let server = Server::muster(program, true)?;
+        let (console, password) = server.api.as_ref().context("the server has no API")?;
+        Ok(Self {
+            process: Process::new(server.pid())?,
+            commits: Commits::of(&server.data())?,
+            api: Api::log_in(console, password, server.ca.as_deref()).await?,
+            target: Target::new(console, None, server.ca.as_deref(), false)?,
+            counters: Arc::default(),
+            joined: AtomicU32::new(0),
+            mesh,
+            _server: server,
+        })
+    }
+
+    /// Waits until each of the `hosts` has all others as peers.
+    async fn until_meshed(&self, hosts: usize) -> anyhow::Result<()> {
+        wait_for("peers", &self.counters.peers, (hosts * (hosts - 1)) as u64).await
+    }
+
+    /// Waits until a deployment has succeeded, and returns the server's CPU time for the polling.
+    async fn until_done(&self, api: &mut Connection, id: &str) -> anyhow::Result<Duration> {
+        let path = format!("/api/v1/deployments/{id}");
+        api.poll(&path, Some(self.process), SYNC_TIMEOUT, |it| it["state"] == "done").await
+    }
+
     async fn wait_until_idle(&self) -> anyhow::Result<()> {
         self.process.wait_until_idle(IDLE_PERIOD, IDLE_TIMEOUT).await
     }
@@ -149,7 +176,7 @@ impl Bench {
         self.counters.peers.store(0, Ordering::Relaxed);
         let fleet = self.join_with(tokens).await?;
         if self.mesh {
-            wait_for("peers", &self.counters.peers, (hosts * (hosts - 1)) as u64).await?;
+            self.until_meshed(hosts).await?;
         }
         let took = started.elapsed();
         self.wait_until_idle().await?;
@@ -167,7 +194,9 @@ impl Bench {
 
     /// Measures one single-replica deployment per host. A project stays on the host where it started.
     async fn measure_deploys(&self, hosts: usize, limits: &mut Limits) -> anyhow::Result<()> {
-        let (cpu, commits, started) = (self.process.cpu()?, self.commits.count()?, Instant::now());
+        // `measure_idle` has the cost of the metrics.
+        self.counters.is_quiet.store(true, Ordering::Relaxed);
+        let (mut uncharged, commits, started) = (self.process.cpu()?, self.commits.count()?, Instant::now());
         let mut tasks = JoinSet::new();
         for first in 0..DEPLOY_CONNECTIONS {
             let mut api = self.connect().await?;
@@ -188,17 +217,19 @@ impl Bench {
         // A deployment finishes after its replica has run for a while, so the last ones started finish last.
         for (mut api, id) in last {
             if let Some(id) = id {
-                api.until_done(&id, SYNC_TIMEOUT).await?;
+                uncharged += self.until_done(&mut api, &id).await?;
             }
         }
         self.wait_until_idle().await?;
-        let cpu = millis(self.process.cpu()?.saturating_sub(cpu)) / hosts as f64;
+        let cpu = millis(self.process.cpu()?.saturating_sub(uncharged)) / hosts as f64;
+        self.counters.is_quiet.store(false, Ordering::Relaxed);
         let commits = self.commits.count()?.wrapping_sub(commits);
         limits.record(
             format!("seconds for {hosts} deployments, {DEPLOY_CONNECTIONS} concurrent"),
             took.as_secs_f64(),
         );
-        limits.record_with_limit("CPU time per deployment, ms", cpu, most::DEPLOY_MS);
+        let max = if self.mesh { most::MESH_DEPLOY_MS } else { most::DEPLOY_MS };
+        limits.record_with_limit("CPU time per deployment, ms", cpu, max);
         limits.record("transactions per deployment", f64::from(commits) / hosts as f64);
         Ok(())
     }
@@ -260,6 +291,7 @@ impl Bench {
     /// Joins and connects all hosts. Any failure ends the run, because fewer hosts would skew the results.
     async fn join_with(&self, tokens: Vec<(String, String)>) -> anyhow::Result<Fleet> {
         let total = tokens.len().max(1) as u32;
+        let first = self.joined.fetch_add(total, Ordering::Relaxed);
         let queue = Arc::new(std::sync::Mutex::new(tokens.into_iter().enumerate().collect::<Vec<_>>()));
         let mut workers: JoinSet<anyhow::Result<JoinSet<anyhow::Error>>> = JoinSet::new();
         for _ in 0..CONCURRENT_JOINS {
@@ -272,7 +304,7 @@ impl Bench {
                     let Some((index, (name, token))) = next else { return Ok(running) };
                     // Spread metrics reports evenly, as with hosts that started at random times.
                     let offset = METRICS_INTERVAL * (index as u32 + 1) / total;
-                    let facts = machine::facts(&name, mesh.then_some(index as u32));
+                    let facts = machine::facts(&name, mesh.then_some(first + index as u32));
                     let host = join_and_connect(&target, &facts, &token, counters.clone(), offset).await?;
                     running.spawn(host.run());
                 }

@@ -11,6 +11,7 @@ mod commits;
 mod compare;
 mod engine;
 mod generator;
+mod growth;
 mod hosts;
 mod inventory;
 mod layers;
@@ -67,6 +68,8 @@ enum Command {
     List(list::ListArgs),
     /// Start a server with simulated hosts and measure its resource usage per host
     Hosts(hosts::HostsArgs),
+    /// Measure how the cost of one change grows with ten times the projects, history, layers, agents or hosts
+    Growth(growth::GrowthArgs),
     /// Measure an idle host agent's resource usage with replicas on the local container engine
     Reconcile(engine::ReconcileArgs),
     /// Measure deployment startup time on the local container engine, compared with docker run
@@ -141,6 +144,7 @@ pub fn run(args: Args) -> anyhow::Result<()> {
         Command::List(args) => list::run(&args),
         Command::Generator(args) => generator::run(&args),
         Command::Hosts(args) => hosts::run(&args),
+        Command::Growth(args) => growth::run(&args),
         Command::Reconcile(args) => engine::reconcile(&args),
         Command::Start(args) => engine::start(&args),
         Command::Held(args) => process::exec_with_pdeathsig(&args),

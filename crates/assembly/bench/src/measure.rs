@@ -243,16 +243,19 @@ impl Plan {
         let agents = load::connect_configurable_agents(&self.target, self.agents).await?;
         let mut pusher = Pusher::new(self.api.clone(), self.control.clone())?;
         let tasks = load::apply_offers(agents, &self.target, counts);
-        pusher.push(self.agents, counts).await?;
+        pusher.push(self.agents, counts, self.server).await?;
         self.wait_until_idle().await?;
         let before = counts.done();
         let window = Window::open(self)?;
         let end = self.window_end(window.start);
+        let mut polling = 0.0;
         while Instant::now() < end {
-            pusher.push(self.agents, counts).await?;
+            polling += pusher.push(self.agents, counts, self.server).await?.as_secs_f64();
         }
         let mut metrics = window.close(self, counts).await?;
         metrics.done -= before;
+        metrics.server_cpu = metrics.server_cpu.map(|cpu| cpu - polling);
+        metrics.server_cpu_in_window = metrics.server_cpu_in_window.map(|cpu| cpu - polling);
         drop(tasks);
         Ok(metrics)
     }

@@ -105,6 +105,11 @@ impl Process {
     /// Waits until the process has used less than 1% of a core for `idle_period`. Returns without an error after
     /// `limit`.
     pub(super) async fn wait_until_idle(&self, idle_period: Duration, limit: Duration) -> anyhow::Result<()> {
+        self.becomes_idle(idle_period, limit).await.map(drop)
+    }
+
+    /// Like `wait_until_idle`, and returns whether the process became idle.
+    pub(super) async fn becomes_idle(&self, idle_period: Duration, limit: Duration) -> anyhow::Result<bool> {
         const STEP: Duration = Duration::from_millis(100);
         let mut idle_for = Duration::ZERO;
         let mut waited = Duration::ZERO;
@@ -116,7 +121,7 @@ impl Process {
             idle_for = if now.saturating_sub(last) < STEP / 100 { idle_for + STEP } else { Duration::ZERO };
             last = now;
         }
-        Ok(())
+        Ok(idle_for >= idle_period)
     }
 }
 

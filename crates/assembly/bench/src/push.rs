@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     api::{Api, Connection},
     load::Counts,
+    process::Process,
     target::Target,
 };
 
@@ -17,8 +18,6 @@ use super::{
 const BODY_BYTES: usize = 2_000;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Poll the API rarely, so that these requests do not skew the measurement.
-const API_POLL_INTERVAL: Duration = Duration::from_millis(400);
 
 /// Triggers configuration pushes.
 pub(super) enum Pusher {
@@ -63,7 +62,13 @@ impl Pusher {
     }
 
     /// Pushes a new configuration, and waits until every agent has responded and the server has stored the status.
-    pub(super) async fn push(&mut self, agents: usize, counts: &Arc<Counts>) -> anyhow::Result<()> {
+    /// Returns the server's CPU time for the polling.
+    pub(super) async fn push(
+        &mut self,
+        agents: usize,
+        counts: &Arc<Counts>,
+        server: Option<Process>,
+    ) -> anyhow::Result<Duration> {
         let expected = counts.done() + agents as u64;
         self.start(expected).await?;
         let end = Instant::now() + PUSH_TIMEOUT;
@@ -77,19 +82,13 @@ impl Pusher {
             );
             sleep(POLL_INTERVAL).await;
         }
-        let Self::Muster(operator) = self else { return Ok(()) };
-        let Some(connection) = &mut operator.connection else { return Ok(()) };
-        sleep(API_POLL_INTERVAL).await;
-        loop {
-            let overview = connection.call("GET", "/api/v1/overview", Value::Null).await?;
-            if overview["config"]["in_sync"] == agents
+        let Self::Muster(operator) = self else { return Ok(Duration::ZERO) };
+        let connection = operator.connection.as_mut().context("no connection")?;
+        let is_stored = |overview: &Value| {
+            overview["config"]["in_sync"] == agents
                 && overview["rollouts"].as_array().is_some_and(Vec::is_empty)
-            {
-                return Ok(());
-            }
-            ensure!(Instant::now() < end, "not all statuses were stored: {}", overview["config"]);
-            sleep(API_POLL_INTERVAL).await;
-        }
+        };
+        connection.poll("/api/v1/overview", server, PUSH_TIMEOUT, is_stored).await
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use host_proto::{
     Secret,
-    desired::ReplicaSpec,
+    desired::{HealthCheck, ReplicaSpec},
     join::JoinRequest,
     message::{
         AgentBuild, Disk, DockerFacts, Facts, Foreign, Hello, Identity, ProtocolVersion, WireGuardFacts,
@@ -37,7 +37,7 @@ pub(super) fn hello(facts: &Facts) -> Hello {
     let name = &facts.hostname;
     Hello {
         protocol: ProtocolVersion::CURRENT,
-        features: vec!["logs".to_owned()],
+        features: vec!["logs".to_owned(), host_proto::delta::FEATURE.to_owned()],
         agent: AgentBuild {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             arch: "x86_64".to_owned(),
@@ -64,7 +64,7 @@ pub(super) fn hello(facts: &Facts) -> Hello {
     }
 }
 
-/// Typical facts of a small machine. With `mesh_index`, it supports the mesh and has an address.
+/// Typical facts of a small machine. With `mesh_index`, it supports the mesh and the ingress, and has an address.
 pub(super) fn facts(name: &str, mesh_index: Option<u32>) -> Facts {
     let disk = |mount: &str| Disk {
         mount: mount.to_owned(),
@@ -99,7 +99,7 @@ pub(super) fn facts(name: &str, mesh_index: Option<u32>) -> Facts {
             .iter()
             .map(|index| Ipv4Addr::from(FIRST_IP.to_bits() + index).into())
             .collect(),
-        ingress: false,
+        ingress: mesh_index.is_some(),
         wait_for_server: false,
         telemetry: false,
         ..Facts::default()
@@ -115,7 +115,10 @@ pub(super) fn running(spec: &ReplicaSpec) -> ReplicaReport {
         spec_hash: spec.spec_hash.clone(),
         container_id: Some("c0ffee".repeat(10)),
         state: ReplicaState::Running,
-        health: HealthState::None,
+        health: match spec.health.check {
+            HealthCheck::Exec { .. } => HealthState::Healthy,
+            _ => HealthState::None,
+        },
         started_at: Some(NOW.to_owned()),
         exit_code: None,
         oom_killed: false,

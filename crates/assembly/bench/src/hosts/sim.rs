@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::bail;
@@ -12,8 +12,8 @@ use host_proto::desired::Section;
 use host_proto::limits::METRICS_INTERVAL;
 use host_proto::mesh::{LinkState, LinkStatus, MeshStatus};
 use host_proto::message::{
-    AgentMetrics, DiskMetrics, EngineMetrics, Hello, HostMetrics, Metrics, NetMetrics, Pong, ReplicaMetrics,
-    SectionResult, StateApplied,
+    AgentMetrics, DiskMetrics, EngineMetrics, Hello, HostMetrics, IngressStatus, Metrics, NetMetrics, Pong,
+    ReplicaMetrics, SectionResult, StateApplied,
 };
 use host_proto::report::Outcome;
 use host_proto::{DesiredState, Frame, Moment, ToServer};
@@ -23,7 +23,7 @@ use super::machine;
 use super::websocket::{HostSocket, Received};
 use crate::target::Target;
 
-/// Totals across all simulated hosts.
+/// Totals across all simulated hosts, and a switch for them.
 #[derive(Debug, Default)]
 pub(super) struct HostCounters {
     /// Desired states received.
@@ -32,6 +32,10 @@ pub(super) struct HostCounters {
     pub(super) replicas: AtomicU64,
     /// Mesh peers in the latest state of each host.
     pub(super) peers: AtomicU64,
+    /// Bytes of all messages received, which are not compressed.
+    pub(super) bytes: AtomicU64,
+    /// While set, the hosts skip their metrics reports.
+    pub(super) is_quiet: AtomicBool,
 }
 
 /// A host that joined.
@@ -42,6 +46,7 @@ pub(super) struct SimHost {
     started: Instant,
     counters: Arc<HostCounters>,
     state: Option<Box<DesiredState>>,
+    ingress: Option<IngressStatus>,
     metrics_seq: u64,
     next_metrics: Instant,
 }
@@ -59,8 +64,17 @@ impl SimHost {
         let session =
             Session::new(Settings { session_secret: None, has_previous_token: false, position: None }, 1);
         let next_metrics = started + offset;
-        let mut host =
-            Self { socket, session, hello, started, counters, state: None, metrics_seq: 0, next_metrics };
+        let mut host = Self {
+            socket,
+            session,
+            hello,
+            started,
+            counters,
+            state: None,
+            ingress: None,
+            metrics_seq: 0,
+            next_metrics,
+        };
         host.handle(Input::Start).await?;
         host.handle(Input::Connected).await?;
         while host.state.is_none() {
@@ -88,7 +102,10 @@ impl SimHost {
         let deadline = deadline.map_or(self.next_metrics, |deadline| deadline.min(self.next_metrics));
         let input = tokio::select! {
             came = self.socket.next() => match came? {
-                Received::Text(text) => Input::Text(text),
+                Received::Text(text) => {
+                    self.counters.bytes.fetch_add(text.len() as u64, Ordering::Relaxed);
+                    Input::Text(text)
+                }
                 Received::Other => Input::Activity,
             },
             () = tokio::time::sleep_until(deadline) => Input::Timer,
@@ -96,6 +113,9 @@ impl SimHost {
         self.handle(input).await?;
         if self.session.is_online() && Instant::now() >= self.next_metrics {
             self.next_metrics += METRICS_INTERVAL;
+            if self.counters.is_quiet.load(Ordering::Relaxed) {
+                return Ok(());
+            }
             let metrics = self.sample_metrics();
             self.handle(Input::Send(Box::new(Frame::notification(ToServer::Metrics(Box::new(metrics))))))
                 .await?;
@@ -160,12 +180,21 @@ impl SimHost {
         self.counters
             .peers
             .fetch_sub(self.state.as_ref().map_or(0, |it| it.peers.len() as u64), Ordering::Relaxed);
+        self.notify(ToServer::StateApplied(Box::new(applied)));
+        if let Some(ingress) = &state.ingress {
+            let upstreams = ingress.routes.iter().flat_map(|it| &it.upstreams);
+            let backends = upstreams.map(|it| it.replica_id.clone()).collect();
+            let status = IngressStatus { backends, ..IngressStatus::default() };
+            if self.ingress.replace(status.clone()).as_ref() != Some(&status) {
+                self.notify(ToServer::IngressStatus(status));
+            }
+        }
         self.state = Some(state);
+    }
+
+    fn notify(&mut self, message: ToServer) {
         let now = self.now();
-        self.session.handle(
-            now,
-            Input::Send(Box::new(Frame::notification(ToServer::StateApplied(Box::new(applied))))),
-        );
+        self.session.handle(now, Input::Send(Box::new(Frame::notification(message))));
     }
 
     /// The metrics that a small machine's agent reports every 30 s, with every counter advanced.

@@ -52,4 +52,17 @@ mod full {
         let table = String::from_utf8_lossy(&output.stdout);
         assert!(table.contains("3 hosts in a mesh") && table.contains("for 2 deployments"), "{table}");
     }
+
+    /// Each row fails unless the server carries out its change.
+    #[test]
+    fn the_growth_benchmark_measures_every_row() {
+        let output = Sandbox::new().command(&["bench", "growth", "--quick"]).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let tables = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(
+            (tables.matches("| growth").count(), tables.matches("| cores").count()),
+            (9, 1),
+            "{tables}"
+        );
+    }
 }
