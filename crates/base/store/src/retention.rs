@@ -33,20 +33,15 @@ const PRUNE_AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit W
 const PRUNE_ASSIGNMENT_AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
     AND action IN ('assignment.set-revision', 'assignment.done') LIMIT 2000)";
 
-/// Joins the deployment `d` with `u.since`: its project's oldest deployment that still has a backup. An undo of that one
-/// reads all later deployments.
-macro_rules! join_undoable {
-    () => {
-        " JOIN (SELECT project_id, min(id) AS since FROM deployment
-            WHERE id IN (SELECT CAST(json_extract(document, '$.deployment') AS BIGINT) FROM volume_backup)
-            GROUP BY project_id) u ON u.project_id = d.project_id "
-    };
-}
+// `undoable.since` is a project's oldest deployment that still has a backup. An undo of it reads all later ones.
 
 /// Keeps the newest release, so that numbers are never reused, those that an undo returns to, and those of a project in
 /// the trash. A Git source compares its last release with the running one to detect an override. The last condition
 /// keeps the default rollback target.
-const PRUNE_RELEASES: &str = concat!("DELETE FROM service_release WHERE id IN (SELECT l.id FROM service_release l
+const PRUNE_RELEASES: &str = "DELETE FROM service_release WHERE id IN (
+    WITH undoable AS (SELECT project_id, min(id) AS since FROM deployment
+        WHERE id IN (SELECT CAST(json_extract(document, '$.deployment') AS BIGINT) FROM volume_backup) GROUP BY project_id)
+    SELECT l.id FROM service_release l
     WHERE EXISTS (SELECT 1 FROM service_release n
         WHERE n.service_id = l.service_id AND n.number > l.number AND n.created_at < ?1)
     AND l.id NOT IN (
@@ -57,9 +52,8 @@ const PRUNE_RELEASES: &str = concat!("DELETE FROM service_release WHERE id IN (S
             WHERE d.finished_at >= ?1
         UNION SELECT coalesce(i.to_release, '') FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
             WHERE d.finished_at >= ?1
-        UNION SELECT coalesce(i.from_release, '') FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id",
-    join_undoable!(),
-    "WHERE d.id >= u.since)
+        UNION SELECT coalesce(i.from_release, '') FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
+            JOIN undoable u ON u.project_id = d.project_id WHERE d.id >= u.since)
     AND (l.service_id, l.number) NOT IN (
         SELECT service_id, max(number) FROM service_release WHERE author LIKE 'source/%' GROUP BY service_id)
     AND l.service_id NOT IN (
@@ -73,27 +67,26 @@ const PRUNE_RELEASES: &str = concat!("DELETE FROM service_release WHERE id IN (S
             AND g.id IN (SELECT i.to_release FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
                 WHERE d.state = 'done')
         GROUP BY g.service_id)
-    LIMIT 500)");
+    LIMIT 500)";
 
 /// Keeps each release's first successful deployment, which marks it as a rollback target, for as long as the release
 /// exists. Also keeps the deployments that hold a project's current source, those that an undo reverts, and the one
 /// whose source it returns to.
-const PRUNE_DEPLOYMENTS: &str = concat!(
-    "DELETE FROM deployment WHERE id IN (SELECT id FROM deployment WHERE finished_at < ?1
+const PRUNE_DEPLOYMENTS: &str = "DELETE FROM deployment WHERE id IN (
+    WITH undoable AS (SELECT project_id, min(id) AS since FROM deployment
+        WHERE id IN (SELECT CAST(json_extract(document, '$.deployment') AS BIGINT) FROM volume_backup) GROUP BY project_id)
+    SELECT id FROM deployment WHERE finished_at < ?1
     AND id NOT IN (
         SELECT max(id) FROM deployment GROUP BY project_id
         UNION SELECT max(d.id) FROM deployment d JOIN project_source s ON s.deployment_id = d.id
             WHERE d.state IN ('done', 'failed') GROUP BY d.project_id
-        UNION SELECT d.id FROM deployment d",
-    join_undoable!(),
-    "WHERE d.id >= u.since
-        UNION SELECT max(d.id) FROM deployment d JOIN project_source s ON s.deployment_id = d.id",
-    join_undoable!(),
-    "WHERE d.id < u.since AND d.state IN ('done', 'failed') GROUP BY d.project_id
+        UNION SELECT d.id FROM deployment d
+            JOIN undoable u ON u.project_id = d.project_id WHERE d.id >= u.since
+        UNION SELECT max(d.id) FROM deployment d JOIN project_source s ON s.deployment_id = d.id
+            JOIN undoable u ON u.project_id = d.project_id WHERE d.id < u.since AND d.state IN ('done', 'failed') GROUP BY d.project_id
         UNION SELECT min(d.id) FROM deployment d JOIN deployment_item i ON i.deployment_id = d.id
             JOIN service_release l ON l.id = i.to_release WHERE d.state = 'done' GROUP BY l.id)
-    LIMIT 500)"
-);
+    LIMIT 500)";
 
 /// Keeps the revision before the assigned one, which is the default rollback target. Package versions are only removed
 /// manually.

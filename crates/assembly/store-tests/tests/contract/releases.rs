@@ -203,7 +203,8 @@ async fn retention_keeps_what_an_undo_needs_while_its_backup_exists() {
         deploy(store, number, number, end).await.unwrap();
     }
     backup(r#"{"deployment":3}"#).await;
-    assert_eq!(remaining().await, ((2..=7).collect(), (2..=7).collect()));
+    // No undo returns to release 4, which was rolled back.
+    assert_eq!(remaining().await, (vec![2, 3, 5, 6, 7], (2..=7).collect()));
     backup(r#"{"deployment":null}"#).await;
     assert_eq!(remaining().await, (vec![6, 7], vec![6, 7]));
 }
