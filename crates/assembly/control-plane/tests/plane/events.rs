@@ -2,10 +2,10 @@
 
 use host_proto::ToServer;
 use host_proto::mesh::{LinkState, LinkStatus, MeshStatus};
-use host_proto::message::{EngineMetrics, Metrics};
+use host_proto::message::{EngineMetrics, Facts, Metrics, WireGuardFacts};
 use reqwest::Response;
 use serde_json::json;
-use testkit::{until_async, with_deadline};
+use testkit::{HelloOptions, Machine, SimHost, until_async, with_deadline};
 
 use crate::fixture::{TestServer, full_report, uid};
 use crate::hosting::hosts::Api;
@@ -93,7 +93,13 @@ async fn mesh_counters_raise_no_event_and_links_can_be_left_out() {
     let dir = tempfile::tempdir().unwrap();
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
-    let (mut host, _peer) = (api.sim_host("h1").await, api.sim_host("h2").await);
+    let connect = async |name: &str| {
+        let machine = Machine::named(name);
+        let facts = Facts { wg: Some(WireGuardFacts::default()), ..machine.facts() };
+        let hello = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
+        SimHost::connect(server.console, api.join(&machine).await.host_token.expose(), &machine, hello).await
+    };
+    let (mut host, _peer) = (connect("h1").await, connect("h2").await);
     let (id, peer) = (api.host("h1").await.id, api.host("h2").await.id);
     let mesh = async |query: &str| api.call("GET", &format!("/mesh{query}"), None).await.1["hosts"].clone();
     let mut report = async |state, rx_bytes| {
