@@ -180,7 +180,9 @@ pub(super) async fn change(
         checks::read(world).await;
         checks::settle(world, project).await;
     }
-    let lines: Vec<_> = list(&plan["destructive"]).iter().map(|it| text(it).to_owned()).collect();
+    let rollback = list(&plan["warnings"]).iter().filter(|it| text(it).contains("after a rollback"));
+    let lines: Vec<_> =
+        list(&plan["destructive"]).iter().chain(rollback).map(|it| text(it).to_owned()).collect();
     confirm_deletions(world, project, &lines);
     super::confirm(world, project, &lines);
     // An abort removes the services that its deployment added.

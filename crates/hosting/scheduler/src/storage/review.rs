@@ -66,6 +66,7 @@ pub fn review(
     for change in proposed {
         let Some(release) = change.release else { continue };
         review.empty_volumes(change, release);
+        review.returning_volumes(change.service, release);
         for view in &change.hosts {
             review.moved_paths(change.service, release, view);
             review.other_writers(change.service, release, view);
@@ -143,6 +144,22 @@ impl<'a> Review<'a> {
         }
         lines.dedup();
         self.findings.destructive.append(&mut lines);
+    }
+
+    /// Warns that a rollback takes an existing volume away from the running service that gains it. A new volume is a
+    /// destructive line already.
+    fn returning_volumes(&mut self, service: &Service, release: &Release) {
+        let Some(current) = self.current(service).filter(|it| it.spec.scale.count() > 0) else { return };
+        for WritableMount { mount, storage, .. } in writable_mounts(self.snapshot, release, None) {
+            let (name, volume) = (&service.name, source(mount));
+            if self.snapshot.volumes.iter().any(|it| it.spec.name == volume)
+                && !writes(self.snapshot, Some(current), &storage)
+            {
+                self.findings.warnings.push(format!(
+                    "{name}: after a rollback of this deployment it does not use `{volume}`, which keeps what it has written"
+                ));
+            }
+        }
     }
 
     /// If a mount starts empty, describes any data of that name that exists elsewhere and why it is not used.

@@ -171,3 +171,13 @@ fn a_first_deployment_points_to_the_data_of_a_compose_project_with_its_name() {
         assert_eq!(unaffected.destructive(&["db"]), NONE);
     }
 }
+
+#[test]
+fn a_service_that_gains_an_existing_volume_is_told_what_a_rollback_does() {
+    let warnings = |before, after| running(before).review(after, 0, &[]).warnings;
+    let told =
+        "db: after a rollback of this deployment it does not use `data`, which keeps what it has written";
+    assert_eq!(warnings(&["db", "web data:/d"], &["db data:/d", "web"]), [told]);
+    assert_eq!(warnings(&["db data:/d"], &["db data:/d new:/n"]), NONE);
+    assert_eq!(warnings(&["web data:/d"], &["db data:/d", "web"]), NONE);
+}
