@@ -2,6 +2,7 @@
 
 mod cluster;
 mod connection;
+mod projects;
 mod schema;
 
 use std::process::Command;

@@ -15,7 +15,7 @@ use crate::fixture::{NOW, entry, open};
 use crate::releases::{deployment, old_release};
 
 /// The only service of the project `p{project}`.
-fn service(project: u8) -> Service {
+pub(crate) fn service(project: u8) -> Service {
     Service {
         id: ServiceId::generate(1, [project; 10]),
         project_id: ProjectId::generate(1, [project; 10]),
@@ -46,7 +46,7 @@ async fn finish(store: &Store, project: u8, id: DeploymentId) {
     store.write_steps(service(project).project_id, Expected::Any, writes, Vec::new(), NOW).await.unwrap();
 }
 
-async fn deploy(store: &Store, project: u8, release: u8, domains: &[&str]) {
+pub(crate) async fn deploy(store: &Store, project: u8, release: u8, domains: &[&str]) {
     finish(store, project, begin(store, project, release, domains).await.unwrap()).await;
 }
 
