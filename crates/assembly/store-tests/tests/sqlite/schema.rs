@@ -30,7 +30,10 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
     (38, include_str!("../fixtures/schema-38.sql")),
     (42, include_str!("../fixtures/schema-42.sql")),
     (47, include_str!("../fixtures/schema-47.sql")),
-    (50, include_str!("../fixtures/schema-50.sql")),
+    (
+        50,
+        concat!(include_str!("../fixtures/schema-50.sql"), include_str!("../fixtures/schema-50-indexes.sql")),
+    ),
 ];
 
 fn raw_connection(directory: &Path) -> Connection {
