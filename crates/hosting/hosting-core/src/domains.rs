@@ -225,11 +225,10 @@ impl Ingress {
             return Ok(());
         }
         let snapshot = self.snapshot().await?;
+        let routes = snapshot.routes_of(&project.project.id);
         let reports = lock(&self.reports);
         let used_by = |replica: &Replica| {
-            let routed = || {
-                snapshot.routes(&snapshot.rows.domains).iter().any(|it| it.service_id == replica.service_id)
-            };
+            let routed = || routes.iter().any(|it| it.service_id == replica.service_id);
             let uses =
                 |host: &HostId| reports.get(host).map_or_else(routed, |it| it.backends.contains(&replica.id));
             snapshot

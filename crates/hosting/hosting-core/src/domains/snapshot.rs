@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use host_proto::desired::{Acme, AcmeOrder, HttpRoute};
-use host_proto::id::{CertificateId, HostId};
+use host_proto::id::{CertificateId, HostId, ProjectId};
 use hosting_model::hosting::ingress::{Domains, Order};
 use hosting_model::hosting::{Host, ProjectSnapshot, Replica};
 use hosting_store::Store;
@@ -168,13 +168,20 @@ impl Snapshot {
             reachable: self.reachable.clone(),
             account: self.account.clone(),
             deadline: self.deadline,
-            encoded: if rerouted.is_empty() { self.encoded.clone() } else { Arc::default() },
+            encoded: if rerouted.is_empty() { self.encoded.clone() } else { self.encoded.rerouted() },
         };
         Ok(Some((Arc::new(new), rerouted)))
     }
 
+    /// The routes of one project.
+    pub(super) fn routes_of(&self, id: &ProjectId) -> Vec<HttpRoute> {
+        let domains = &self.rows.domains;
+        let project = domains.projects.iter().find(|it| it.project.id == *id);
+        project.map(|it| self.routes(&domains.of_project(it))).unwrap_or_default()
+    }
+
     /// Routes before per-host mesh address translation.
-    pub(super) fn routes(&self, domains: &Domains) -> Vec<HttpRoute> {
+    fn routes(&self, domains: &Domains) -> Vec<HttpRoute> {
         let address = |it: &Replica| own_address(it).filter(|_| self.is_reachable(&it.host_id));
         scheduler::ingress::routes(domains, address).into_iter().map(|(_, route)| route).collect()
     }
