@@ -70,6 +70,14 @@ pub struct FileContent {
 
 /// Computes the desired state of a host, without its hashes.
 pub fn desired_state<P: std::borrow::Borrow<ProjectSnapshot>>(inputs: &HostInputs<'_, P>) -> DesiredState {
+    build(inputs, true)
+}
+
+/// DNS records and service addresses are left out unless `with_names` is set.
+pub(crate) fn build<P: std::borrow::Borrow<ProjectSnapshot>>(
+    inputs: &HostInputs<'_, P>,
+    with_names: bool,
+) -> DesiredState {
     let projects: Vec<&ProjectSnapshot> = inputs.projects.iter().map(P::borrow).collect();
     let mut state = DesiredState::empty(inputs.epoch, inputs.generation);
     state.adopt = inputs.host.adopting;
@@ -88,6 +96,9 @@ pub fn desired_state<P: std::borrow::Borrow<ProjectSnapshot>>(inputs: &HostInput
     };
     for project in &projects {
         add_project(inputs, project, &mut state, &mut removals);
+        if with_names {
+            add_names(project, inputs.host, &mut state.dns);
+        }
     }
     for spec in &mut state.replicas {
         replicas::join_other_projects(&projects, inputs.host, spec);
@@ -147,14 +158,13 @@ fn add_project<P>(
         state.takeovers.extend(crate::adoption::takeover(project));
     }
     routes::add(project, inputs.host, state, removals);
-    names::add(project, &running, &mut state.dns.records);
-    crate::stable::add(
-        project,
-        &inputs.host.id,
-        &running,
-        |it| Some(it.ip),
-        &mut state.dns.service_addresses,
-    );
+}
+
+fn add_names(project: &ProjectSnapshot, host: &Host, dns: &mut Dns) {
+    let running: Vec<_> =
+        project.replicas.iter().filter(|it| it.host_id == host.id && it.phase != Phase::Removing).collect();
+    names::add(project, &running, &mut dns.records);
+    crate::stable::add(project, &host.id, &running, |it| Some(it.ip), &mut dns.service_addresses);
 }
 
 fn content<P>(inputs: &HostInputs<'_, P>, file_use: &replicas::FileUse) -> Option<File> {

@@ -15,7 +15,7 @@ use host_proto::{DesiredState, Secret};
 use hosting_model::hosting::{FileKind, Phase, ProjectSnapshot, RegistryCredential};
 use hosting_model::service::ServiceSpec;
 use hosting_store::HostRows;
-use scheduler::{FileContent, HostInputs, desired_state};
+use scheduler::{FileContent, HostInputs};
 use sha2::{Digest, Sha256};
 use store::{SealedSecret, StoreError};
 
@@ -135,7 +135,9 @@ impl Services {
         if host.adopting {
             self.withhold_replicas(id, &mut projects).await?;
         }
-        let mut state = desired_state(&HostInputs {
+        let ingress = self.ingress.snapshot().await?;
+        let topology = self.topology.get();
+        let mut state = topology.base_state(&HostInputs {
             host: &host,
             epoch: self.epoch_of(&host),
             generation: host.generation,
@@ -145,9 +147,9 @@ impl Services {
             unknown: self.live.unknown_replica_count(id),
         });
         scheduler::trash::add_to_state(&mut state, trash.iter().filter_map(super::trash::volume));
-        let (ingress, mut shared) = (self.ingress.snapshot().await?, Shared::default());
-        ingress.add_to_desired_state(id, &self.sealer, &self.topology.get(), &mut state, &mut shared);
-        self.add_mesh(&mut state, &mut shared, id, &projects).await?;
+        let mut shared = Shared::default();
+        ingress.add_to_desired_state(id, &self.sealer, &topology, &mut state, &mut shared);
+        self.add_mesh(&topology, &mut state, &mut shared, id, &projects).await?;
         Ok(Some((EncodedState::new(&state, shared), Pending { state, departing, admitted })))
     }
 

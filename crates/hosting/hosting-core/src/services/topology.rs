@@ -93,12 +93,12 @@ impl Services {
     /// Adds the mesh to a host's desired state. `local` holds the projects on that host.
     pub(super) async fn add_mesh(
         &self,
+        topology: &Topology,
         state: &mut DesiredState,
         shared: &mut Shared,
         id: &HostId,
         local: &[Arc<ProjectSnapshot>],
     ) -> Result<(), StoreError> {
-        let topology = self.topology.get();
         let known: BTreeSet<_> = local.iter().map(|it| &it.project.id).collect();
         let sharing = topology.projects_sharing_with(id);
         let remote: Vec<ProjectId> = sharing.into_iter().filter(|it| !known.contains(it)).cloned().collect();

@@ -1,5 +1,6 @@
 //! The mesh's part of a host's desired state: peers, remote subnets, aliases, and names of replicas on other hosts.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -9,10 +10,19 @@ use host_proto::id::{HostId, NetworkId};
 use host_proto::mesh::Mesh;
 use hosting_model::hosting::{Address, Phase, ProjectSnapshot, Replica, Segment};
 
-use super::Topology;
-use crate::desired::names;
+use super::{Member, Topology};
+use crate::desired::{self, HostInputs, names};
 
 impl Topology {
+    /// Like [`desired::desired_state`], but without the names that [`Topology::extend`] would replace.
+    pub fn base_state<P: Borrow<ProjectSnapshot>>(&self, inputs: &HostInputs<'_, P>) -> DesiredState {
+        desired::build(inputs, self.member_with_peers(&inputs.host.id).is_none())
+    }
+
+    fn member_with_peers(&self, host: &HostId) -> Option<&Member> {
+        self.members.get(host).filter(|_| self.members.len() > 1)
+    }
+
     /// Adds the mesh to a host's state. `projects` are those on the host and [`Topology::projects_sharing_with`] it.
     /// Replicas on hosts that are not reachable are left out of DNS. A host without peers keeps its state as it is.
     /// The peers and their addresses go to `shared`.
@@ -24,7 +34,7 @@ impl Topology {
         projects: &[&ProjectSnapshot],
         is_reachable: impl Fn(&HostId) -> bool,
     ) {
-        let Some(member) = self.members.get(host).filter(|_| self.members.len() > 1) else { return };
+        let Some(member) = self.member_with_peers(host) else { return };
         let bridges: BTreeSet<&NetworkId> = state.networks.iter().map(|it| &it.id).collect();
         let segments = self.routes(self.by_host.get(host)).map(|(it, _)| it);
         let local: Vec<&Segment> = segments.filter(|it| bridges.contains(it.network.engine_id())).collect();

@@ -142,8 +142,10 @@ fn names_leave_out_unreachable_hosts_and_old_agents() {
             registries: &[],
             unknown: 0,
         };
-        let state =
-            extend(&hosts, desired_state(&inputs), host, &[&fleet.snapshot], |id| *id != hosts[2].host.id);
+        let meshed =
+            |base: DesiredState| extend(&hosts, base, host, &[&fleet.snapshot], |id| *id != hosts[2].host.id);
+        let state = meshed(build(&hosts).0.base_state(&inputs));
+        assert_eq!(state, meshed(desired_state(&inputs)));
         let web = state.dns.records.iter().find(|it| it.name == "web").unwrap();
         assert!(web.values.iter().all(|it| it.network_id == state.networks[0].id));
         (state.peers.len(), web.values.iter().map(|it| it.ip.to_string()).collect::<Vec<_>>().join(" "))
