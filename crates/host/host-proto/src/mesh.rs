@@ -51,9 +51,9 @@ pub struct MeshStatus {
 impl MeshStatus {
     /// Whether the two differ only in counters and round-trip times.
     pub fn same_health(&self, other: &Self) -> bool {
-        let health = |link: &LinkStatus| (link.host_id.clone(), link.state);
+        let links = self.links.iter().map(|it| (&it.host_id, it.state));
         (&self.backend, &self.problems) == (&other.backend, &other.problems)
-            && self.links.iter().map(health).eq(other.links.iter().map(health))
+            && links.eq(other.links.iter().map(|it| (&it.host_id, it.state)))
     }
 }
 

@@ -138,7 +138,7 @@ pub struct LiveHostStatus {
     pub in_sync: bool,
     /// Number of replicas on the host that the server does not know.
     pub unknown_replicas: usize,
-    pub metrics: Option<Metrics>,
+    pub metrics: Option<Arc<Metrics>>,
     /// The connected host's container engine; `None` while it is unreachable.
     pub engine: Option<DockerFacts>,
     pub cpu_used: Option<f64>,
@@ -187,35 +187,24 @@ impl LiveHosts {
         let Some(entry) = hosts.get(id) else {
             return LiveHostStatus::default();
         };
-        let (generation, in_sync) =
-            (entry.state.generation(), entry.link.is_some() && entry.state.is_in_sync());
-        let HostTracker {
-            items,
-            unknown_replicas: unknown,
-            metrics,
-            engine,
-            cpu_used,
-            skew_ms,
-            degraded,
-            alerts,
-            ..
-        } = entry.state.clone();
+        let state = &entry.state;
         let oldest_alert = server_base::clock::now().before(ALERT_RETENTION);
+        let alerts = state.alerts.iter().filter(|(at, _)| *at > oldest_alert);
         LiveHostStatus {
             online: entry.is_online(self.timers),
             connected_at: entry.link.as_ref().map(|link| link.connected_at),
             last_seen: entry.link.as_ref().map(|link| link.last_seen.at()),
             address: entry.link.as_ref().map(|link| link.address),
-            items,
-            generation,
-            in_sync,
-            unknown_replicas: unknown.len(),
-            metrics,
-            engine,
-            cpu_used,
-            skew_ms,
-            degraded,
-            alerts: alerts.into_iter().filter(|(at, _)| *at > oldest_alert).map(|(_, text)| text).collect(),
+            items: state.items.clone(),
+            generation: state.generation(),
+            in_sync: entry.link.is_some() && state.is_in_sync(),
+            unknown_replicas: state.unknown_replicas.len(),
+            metrics: state.metrics.clone(),
+            engine: state.engine.clone(),
+            cpu_used: state.cpu_used,
+            skew_ms: state.skew_ms,
+            degraded: state.degraded,
+            alerts: alerts.map(|(_, text)| text.clone()).collect(),
         }
     }
 

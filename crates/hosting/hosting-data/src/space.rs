@@ -75,7 +75,7 @@ pub(crate) async fn require(context: &Context, host: &HostId, bytes: u64) -> Res
 }
 
 fn reported_free_bytes(context: &Context, host: &Host) -> Option<u64> {
-    let disks = disks::latest(&host.facts, context.services.live.status(&host.id).metrics.as_ref());
+    let disks = disks::latest(&host.facts, context.services.live.status(&host.id).metrics.as_deref());
     let root = Path::new(&host.facts.docker.as_ref()?.root_dir);
     let holding = disks.iter().filter(|it| root.starts_with(&it.mount));
     holding.max_by_key(|it| it.mount.len()).map(|it| it.free_bytes)

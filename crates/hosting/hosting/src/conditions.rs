@@ -87,7 +87,7 @@ pub(crate) async fn host_facts<'a, P: Borrow<ProjectSnapshot> + Sync>(
     let projects: Vec<&ProjectSnapshot> =
         projects.iter().map(P::borrow).filter(|it: &&ProjectSnapshot| it.is_on(&host.id)).collect();
     let status = live.status(&host.id);
-    let disk_problems = disks::problems(&disks::latest(&host.facts, status.metrics.as_ref()));
+    let disk_problems = disks::problems(&disks::latest(&host.facts, status.metrics.as_deref()));
     Ok(HostFacts {
         host,
         presence: live.host_presence(host),

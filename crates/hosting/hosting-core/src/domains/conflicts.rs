@@ -45,7 +45,8 @@ pub async fn host_conflicts(
         let others = load.ports.iter().filter(|it| Some(&it.project_id) != replanned);
         refusals.extend(others.filter_map(|it| port_conflict(&it.service, &it.spec, host, settings)));
         // The proxy would take over such a port when the other process next restarts.
-        let foreign_ports = live.status(&load.host.id).metrics.map(|it| it.foreign_ports).unwrap_or_default();
+        let foreign_ports =
+            live.status(&load.host.id).metrics.map(|it| it.foreign_ports.clone()).unwrap_or_default();
         let port =
             [settings.http_port, settings.https_port].into_iter().find(|it| foreign_ports.contains(it));
         refusals.extend(port.map(|port| {

@@ -47,7 +47,8 @@ pub struct HostTracker {
     pub(crate) refused_subnets: Vec<Subnet>,
     /// Replicas that have a container on the host but are not assigned to it, with their addresses.
     pub(crate) unknown_replicas: BTreeMap<ReplicaId, Vec<std::net::IpAddr>>,
-    pub(crate) metrics: Option<Metrics>,
+    /// Shared with readers, because it has an entry for each mesh peer.
+    pub(crate) metrics: Option<Arc<Metrics>>,
     /// The container engine; `None` while it is unreachable.
     pub(crate) engine: Option<DockerFacts>,
     pub(crate) cpu_used: Option<f64>,
@@ -280,7 +281,7 @@ impl HostTracker {
     /// Stores new metrics and computes CPU utilization since the previous ones. Replica metrics are not retained here.
     pub(crate) fn record_metrics(&mut self, mut metrics: Metrics) {
         metrics.replicas = Vec::new();
-        let before = self.metrics.replace(metrics);
+        let before = self.metrics.replace(Arc::new(metrics));
         let (Some(before), Some(now)) = (before, self.metrics.as_ref()) else { return };
         let total = now.host.cpu_total_us.saturating_sub(before.host.cpu_total_us);
         let busy = now.host.cpu_busy_us.saturating_sub(before.host.cpu_busy_us);

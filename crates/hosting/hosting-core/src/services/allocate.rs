@@ -153,7 +153,7 @@ impl Services {
                 continue;
             }
             used.extend(self.live.unknown_addresses(host));
-            let others = self.store.projects_on(host.clone()).await?;
+            let others = self.store.shared_projects_on(host.clone()).await?;
             for other in others.iter().filter(|it| it.project.id != snapshot.project.id) {
                 used.extend(used_addresses(other, host).chain(stable_addresses(other, host)));
             }

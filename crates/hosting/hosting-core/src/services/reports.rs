@@ -244,7 +244,7 @@ impl Services {
         };
         let disk_problems = |metrics: &Metrics| crate::live::disks::problems(&metrics.host.disk);
         if self.live.with_entry(id, |entry| {
-            let before = entry.state.metrics.as_ref();
+            let before = entry.state.metrics.as_deref();
             !before.is_some_and(|it| same_mesh(it) && disk_problems(it) == disk_problems(&metrics))
         }) {
             self.hub.hosts_changed([id.to_string()]);

@@ -14,6 +14,7 @@ use hosting_api::hosts::{
 use hosting_core::live::{LiveHostStatus, disks};
 use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId};
 use hosting_model::states::{HostLogLevel, HostLogSource, HostState};
+use hosting_store::upgrades::Upgrade;
 use hosting_store::{HostChange, HostRemovalOutcome, RemovalGuard};
 use model::{LabelChange, Role, TokenHash, UnixMillis};
 use scheduler::Presence;
@@ -26,6 +27,7 @@ use server_base::http::request::{Body, Parameters, PathParam};
 use server_base::http::version::{IfMatch, WithEtag};
 
 use super::plans;
+use crate::conditions::recent_upgrade;
 use crate::context::plans::{DryRun, preview};
 use crate::context::{Context, find_host};
 
@@ -38,9 +40,10 @@ const SECS_PER_DAY: u64 = 24 * 60 * 60;
 #[utoipa::path(get, path = "/hosts", operation_id = "list_hosts", tag = "hosts",
     responses((status = OK, description = "All hosts, sorted by name.", body = HostList)))]
 pub(super) async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<HostList>, ApiError> {
+    let upgrade = recent_upgrade(&context).await?;
     let mut items = Vec::new();
     for host in context.store.hosts().await?.into_iter().filter(|it| caller.can_access_host(&it.labels)) {
-        items.push(host_json(&context, &caller, host).await?);
+        items.push(describe_host(&context, &caller, host, upgrade.as_ref()).await?);
     }
     Ok(Json(HostList { items }))
 }
@@ -319,15 +322,24 @@ async fn token_json(context: &Context, token: JoinToken, now: UnixMillis) -> Res
 }
 
 async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<HostJson, ApiError> {
+    let upgrade = recent_upgrade(context).await?;
+    describe_host(context, caller, host, upgrade.as_ref()).await
+}
+
+async fn describe_host(
+    context: &Context,
+    caller: &Caller,
+    host: Host,
+    upgrade: Option<&Upgrade>,
+) -> Result<HostJson, ApiError> {
     let status = context.services.live.status(&host.id);
-    let projects = context.store.projects_on(host.id.clone()).await?;
-    let upgrade = crate::conditions::recent_upgrade(context).await?;
-    let facts = crate::conditions::host_facts(context, &host, &projects, upgrade.as_ref()).await?;
+    let projects = context.store.shared_projects_on(host.id.clone()).await?;
+    let facts = crate::conditions::host_facts(context, &host, &projects, upgrade).await?;
     let conditions = context.status.json(&host.name, conditions(&facts));
     let facts = redact_for_caller(caller, facts);
     let problems = problems(&facts);
     let (desired, ready) = (facts.replicas().count(), facts.ready());
-    let disks = disks::latest(&host.facts, status.metrics.as_ref());
+    let disks = disks::latest(&host.facts, status.metrics.as_deref());
     let disk = disks::image_disk(&disks, engine(&host, &status).or(host.facts.docker.as_ref()));
     let engine = engine(&host, &status).map(|it| it.version.clone());
     let since = status.connected_at.or(host.last_seen).map(rfc3339);
