@@ -25,7 +25,7 @@ pub(super) const COLUMNS: &str =
     "id, name, machine_id, instance_id, wg_public_key, mesh_ip, labels, facts, agent_version, mode,
     allowed_paths, adopting, generation, joined_at, last_seen, version, epoch, maintenance_since";
 
-static PROFILES: Query<Vec<Host>> = Query {
+pub(super) static PROFILES: Query<Vec<Host>> = Query {
     name: "profiles",
     load: |conn, _, _| {
         let sql = format!("SELECT {COLUMNS} FROM host ORDER BY name");

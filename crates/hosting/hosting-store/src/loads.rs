@@ -16,12 +16,13 @@ use super::cache::{Query, View};
 use super::{files, hosts, json, projects, trash};
 use crate::Store;
 
-static NETWORKS: Query<Vec<(String, NetworkPlacement)>> =
+pub(super) static NETWORKS: Query<Vec<(String, NetworkPlacement)>> =
     Query { name: "networks", load: |conn, _, host| networks_on(conn, host).map(Some) };
 
 /// A host and the resources on it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HostLoad {
+    /// Its `generation` and `last_seen` may be unset, as in [`Store::host_profiles`].
     pub host: Host,
     /// The changes to its labels that only some projects see.
     pub scoped_labels: ScopedLabels,
@@ -65,10 +66,11 @@ impl Store {
         ports: bool,
     ) -> Result<Vec<HostLoad>, StoreError> {
         self.read_cached(move |view| match among {
-            None => loads(view, "TRUE", [], ports),
+            None => loads(view, all_hosts(view)?, "TRUE", [], ports),
             Some(ids) => {
                 let ids = json::encode(&ids, "host id")?;
-                loads(view, "{} IN (SELECT value FROM json_each(?1))", [&ids], ports)
+                let found = hosts_among(view.conn, &ids)?;
+                loads(view, found, "{} IN (SELECT value FROM json_each(?1))", [&ids], ports)
             }
         })
         .await
@@ -103,21 +105,35 @@ impl Store {
     }
 }
 
-/// `condition` is SQL in which `{}` stands for the host ID column.
-pub(super) fn loads<P: Params + Copy>(
+/// Copies the cached hosts, which is cheaper than decoding their facts again.
+fn all_hosts(view: &View<'_>) -> Result<Vec<(Host, ScopedLabels)>, StoreError> {
+    let profiles = view.get(&hosts::PROFILES, "hosts")?.unwrap_or_default();
+    let sql = "SELECT scoped_labels FROM host ORDER BY name";
+    let labels: Vec<ScopedLabels> =
+        json::rows(&mut view.conn.prepare_cached(sql)?, [], |row| json::read(row, 0, "label"))?;
+    Ok(profiles.iter().cloned().zip(labels).collect())
+}
+
+/// `ids` is a JSON array.
+fn hosts_among(conn: &Connection, ids: &str) -> Result<Vec<(Host, ScopedLabels)>, StoreError> {
+    let columns = hosts::COLUMNS;
+    let sql = format!(
+        "SELECT {columns}, scoped_labels FROM host WHERE id IN (SELECT value FROM json_each(?1)) ORDER BY name"
+    );
+    let last_column = columns.split(',').count();
+    let row = |row: &Row<'_>| Ok((hosts::host(row)?, json::read(row, last_column, "label")?));
+    json::rows(&mut conn.prepare_cached(&sql)?, [ids], row)
+}
+
+/// `condition` selects the hosts in `found`. It is SQL in which `{}` stands for the host ID column.
+fn loads<P: Params + Copy>(
     view: &View<'_>,
+    found: Vec<(Host, ScopedLabels)>,
     condition: &str,
     params: P,
     ports: bool,
 ) -> Result<Vec<HostLoad>, StoreError> {
-    let (conn, columns) = (view.conn, hosts::COLUMNS);
-    let sql = format!(
-        "SELECT {columns}, scoped_labels FROM host WHERE {} ORDER BY name",
-        condition.replace("{}", "id")
-    );
-    let last_column = columns.split(',').count();
-    let row = |row: &Row<'_>| Ok((hosts::host(row)?, json::read(row, last_column, "label")?));
-    let found = json::rows(&mut conn.prepare_cached(&sql)?, params, row)?;
+    let conn = view.conn;
     let on_host = condition.replace("{}", "host_id");
     let sql = format!("SELECT host_id, inventory FROM host_inventory WHERE {on_host}");
     let row = |row: &Row<'_>| Ok((json::parsed(row, 0, "host id")?, json::read(row, 1, "inventory")?));

@@ -10,8 +10,8 @@ use store::error::StoreError;
 use store::sql::Row;
 use store::writer::Durability;
 
-use super::json;
-use super::loads::loads;
+use super::loads::NETWORKS;
+use super::{hosts, json};
 use crate::Store;
 
 impl Store {
@@ -28,19 +28,22 @@ impl Store {
                 alias: aliases.get(&network.id).copied(),
                 network,
             };
-            let sql = "SELECT mesh_observed_ip, mesh_settings FROM host ORDER BY name";
-            let row = |row: &Row<'_>| {
-                Ok((json::parsed_optional(row, 0, "address")?, json::read(row, 1, "mesh settings")?))
-            };
-            let columns = json::rows(&mut view.conn.prepare_cached(sql)?, [], row)?;
-            let hosts = loads(view, "TRUE", [], false)?.into_iter().zip(columns);
-            let hosts = hosts.map(|(load, (observed_ip, settings))| MeshHost {
-                host: load.host,
-                observed_ip,
-                settings,
-                segments: load.networks.iter().cloned().map(segment).collect(),
-            });
-            Ok(hosts.collect())
+            let columns = hosts::COLUMNS;
+            let sql = format!("SELECT {columns}, mesh_observed_ip, mesh_settings FROM host ORDER BY name");
+            let next_column = columns.split(',').count();
+            let mut found = json::rows(&mut view.conn.prepare_cached(&sql)?, [], |row| {
+                Ok(MeshHost {
+                    host: hosts::host(row)?,
+                    observed_ip: json::parsed_optional(row, next_column, "address")?,
+                    settings: json::read(row, next_column + 1, "mesh settings")?,
+                    segments: Vec::new(),
+                })
+            })?;
+            for member in &mut found {
+                let networks = view.get(&NETWORKS, member.host.id.as_str())?.unwrap_or_default();
+                member.segments = networks.iter().cloned().map(segment).collect();
+            }
+            Ok(found)
         })
         .await
     }
