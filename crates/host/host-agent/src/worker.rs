@@ -206,7 +206,13 @@ impl Worker {
                     Some(message) => self.handle_command(message),
                     None => return,
                 },
-                Some(hint) = hint_rx.recv() => self.handle_hint(hint),
+                Some(hint) = hint_rx.recv() => {
+                    self.handle_hint(hint);
+                    // One pass covers all that are queued.
+                    while let Ok(hint) = hint_rx.try_recv() {
+                        self.handle_hint(hint);
+                    }
+                }
                 Some(done) = self.steps.join_next_with_id() => self.handle_step_end(done).await,
                 () = wait_for_cache_write(&mut self.cache_write) => {
                     self.cache_write = None;

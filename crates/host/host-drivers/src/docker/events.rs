@@ -16,6 +16,8 @@ use super::{Engine, labels};
 
 /// Events within this interval are merged into one hint.
 const DEBOUNCE: Duration = Duration::from_millis(150);
+/// A rollout waits for this event, and no related ones follow it, so it is not debounced.
+const HEALTHY: &str = "health_status: healthy";
 /// Maximum delay of a hint during a burst of events.
 const MAX_DEBOUNCE: Duration = Duration::from_secs(1);
 /// Default idle time after which the stream is reopened. Events lost on a dead stream are covered by each pass's
@@ -117,8 +119,13 @@ async fn read(
             Ok(Some(Ok(event))) => {
                 *since = event.time.or(*since);
                 hint.add_event(&event, engine);
-                if !hint.is_empty() {
-                    first_event_at.get_or_insert_with(Instant::now);
+                if hint.is_empty() {
+                    continue;
+                }
+                first_event_at.get_or_insert_with(Instant::now);
+                let is_urgent = event.action.as_deref() == Some(HEALTHY);
+                if is_urgent && !flush(hints, &mut hint, &mut first_event_at).await {
+                    return StreamEnd::Closed;
                 }
             }
             // The engine disconnected or sent an unreadable event, so trigger an observation.

@@ -384,6 +384,25 @@ async fn r37_closed_event_stream_is_reopened_and_triggers_full_list() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn r37_a_passed_health_check_is_not_debounced() {
+    let event = |id: &str, action: &str| {
+        let actor = json!({"ID": id, "Attributes": {"muster.host": "hst_1"}});
+        json!({"Type": "container", "Action": action, "Actor": actor}).to_string() + "\n"
+    };
+    let fake = healthy(Vec::new());
+    let burst = [event("c1", "health_status: healthy"), event("c2", "start")].concat();
+    fake.on("GET /v1.41/events", Reply::Text(200, burst));
+    let engine = connect(&fake).await.unwrap();
+    let (hints, mut hint_rx) = tokio::sync::mpsc::channel(8);
+    tokio::spawn(events::watch(engine, hints, events::IDLE_TIMEOUT));
+    let mut changed = BTreeSet::new();
+    while changed.is_empty() {
+        changed = hint_rx.recv().await.unwrap().changed;
+    }
+    assert_eq!(changed, BTreeSet::from(["c1".to_owned()]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn state_11_idle_event_stream_is_reopened_without_listing() {
     let fake = healthy(Vec::new());
     fake.on("GET /v1.41/events", Reply::Hang);
