@@ -21,7 +21,8 @@ use crate::args::deploy::{
 };
 use crate::client;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Lists, shows, aborts, approves and undoes deployments.
 pub fn deployments(args: DeploymentsArgs, global: &Global) -> Result<(), Failure> {
@@ -186,12 +187,18 @@ pub(super) async fn finish(
     result
 }
 
+/// Polling adds at most 2 % to a long wait, and a long wait needs few requests.
+fn poll_interval(waited: Duration) -> Duration {
+    (waited / 50).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
+}
+
 /// Polls until the deployment finishes or the deadline passes. Returns its last state and the command's result.
 pub(super) async fn wait_for_deployment(
     client: &Client,
     mut deployment: Deployment,
     deadline: Instant,
 ) -> Result<(Deployment, Result<(), Failure>), Failure> {
+    let started = Instant::now();
     let mut display = ProgressDisplay::default();
     display.show_all(&progress(&deployment));
     loop {
@@ -223,7 +230,7 @@ pub(super) async fn wait_for_deployment(
                 format!("It continues in the background: muster deployments show {} --wait", deployment.id);
             return Ok((deployment, Err(failure.hint(hint))));
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(poll_interval(started.elapsed())).await;
         match client.deployment(&deployment.id).await {
             Ok(latest) => {
                 deployment = latest;
@@ -337,6 +344,12 @@ mod tests {
             backups: Vec::new(),
             undoes: None,
         }
+    }
+
+    #[test]
+    fn polling_slows_down_as_the_wait_grows() {
+        let intervals = [0, 10, 600].map(|seconds| poll_interval(Duration::from_secs(seconds)).as_millis());
+        assert_eq!(intervals, [50, 200, 500]);
     }
 
     #[test]
