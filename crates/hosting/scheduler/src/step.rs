@@ -25,7 +25,8 @@ use crate::host_view::{HostView, Presence, offline_host};
 use crate::place::{PlacementResult, matches_placement, place};
 use crate::{adoption, anonymous};
 
-/// Delay between removing a replica from DNS and routes and stopping it. It equals the DNS TTL.
+/// Delay between removing a replica from DNS and routes and stopping it. It equals the DNS TTL, and lets requests
+/// finish that the kernel has already translated to the replica. A host's acknowledgement covers neither.
 pub const DRAIN_DELAY: Duration = Duration::from_secs(2);
 /// Maximum wait for a host to confirm that a replica is drained.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
