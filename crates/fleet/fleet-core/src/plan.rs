@@ -17,6 +17,7 @@ use baselines::Baselines;
 use catalogue::Catalogue;
 use compose::Compositions;
 use fleet_model::assignment::desired::order;
+use fleet_model::assignment::index::SelectorIndex;
 use fleet_model::assignment::slot::{CONNECTION_PREFIX, PACKAGE_PREFIX};
 use fleet_model::assignment::{Desired, desired};
 use fleet_model::{Assignment, AssignmentState, Grant, Slot};
@@ -90,6 +91,9 @@ pub struct Plan {
     assignments: Arc<[Assignment]>,
     /// Index of each assignment in `assignments`.
     indexes: Arc<HashMap<AssignmentId, usize>>,
+    selectors: Arc<SelectorIndex>,
+    /// The indexes of the assignments that are in progress.
+    in_progress: Vec<usize>,
     /// Assignments whose first rollout was rolled back. They come last, so the others get their agents back.
     pub(super) withdrawn: Vec<AssignmentId>,
     grants: HashMap<AssignmentId, Arc<Grants>>,
@@ -118,6 +122,8 @@ impl Plan {
         let mut plan = Self {
             assignments: Arc::new([]),
             indexes: Arc::default(),
+            selectors: Arc::default(),
+            in_progress: Vec::new(),
             withdrawn: Vec::new(),
             grants: HashMap::new(),
             overrides: Arc::default(),
@@ -174,6 +180,9 @@ impl Plan {
         self.has_layers = slots.iter().any(|slot| slot.is_layer());
         self.offer_slots = slots.into_iter().filter(|slot| !slot.is_config()).collect();
         self.indexes = Arc::new(assignments.iter().enumerate().map(|(index, one)| (one.id, index)).collect());
+        self.selectors = Arc::new(SelectorIndex::new(assignments.iter().map(|one| &one.selector)));
+        self.in_progress =
+            (0..assignments.len()).filter(|index| assignments[*index].is_in_progress()).collect();
         self.assignments = assignments.into();
     }
 
@@ -264,6 +273,12 @@ impl Plan {
         self.assignments.is_empty() && self.overrides.is_empty()
     }
 
+    /// The assignments that may match an agent, in order of precedence.
+    fn candidates(&self, uid: InstanceUid, attributes: &Attributes) -> impl Iterator<Item = &Assignment> {
+        let indexes = self.selectors.candidates(attributes, self.labels(uid));
+        indexes.into_iter().map(move |index| &self.assignments[index])
+    }
+
     /// Returns the highest-priority assignment that matches an agent. A pin takes precedence over it.
     pub(crate) fn winner(
         &self,
@@ -272,7 +287,7 @@ impl Plan {
         attributes: &Attributes,
     ) -> Option<AssignmentId> {
         let matches = |one: &&Assignment| self.matches(&one.selector, uid, attributes);
-        self.assignments.iter().filter(|one| one.slot == slot).find(matches).map(|one| one.id)
+        self.candidates(uid, attributes).filter(|one| one.slot == slot).find(matches).map(|one| one.id)
     }
 
     /// Whether any agent may have layers or variables.
@@ -286,7 +301,7 @@ impl Plan {
             return Vec::new();
         }
         let mut winners: Vec<&Assignment> = Vec::new();
-        for assignment in self.assignments.iter().filter(|assignment| assignment.slot.is_layer()) {
+        for assignment in self.candidates(uid, attributes).filter(|assignment| assignment.slot.is_layer()) {
             if winners.iter().all(|won| won.slot != assignment.slot)
                 && self.matches(&assignment.selector, uid, attributes)
             {
@@ -339,8 +354,9 @@ impl Plan {
         uid: InstanceUid,
         attributes: &Attributes,
     ) -> Option<RevisionId> {
-        let others =
-            self.assignments.iter().filter(|one| one.slot == assignment.slot && one.id != assignment.id);
+        let others = self
+            .candidates(uid, attributes)
+            .filter(|one| one.slot == assignment.slot && one.id != assignment.id);
         let mut matching = others.filter(|one| self.matches(&one.selector, uid, attributes));
         let is_refused = |id: &RevisionId| {
             let contents = self.revision(*id).and_then(|loaded| loaded.contents.as_ref());
@@ -424,6 +440,11 @@ impl Plan {
     /// Returns the assignments in order of precedence.
     pub fn assignments(&self) -> &[Assignment] {
         &self.assignments
+    }
+
+    /// Returns the assignments that are in progress, in order of precedence.
+    pub(crate) fn in_progress(&self) -> impl Iterator<Item = &Assignment> {
+        self.in_progress.iter().map(move |index| &self.assignments[*index])
     }
 
     pub fn assignment(&self, id: AssignmentId) -> Option<&Assignment> {

@@ -336,8 +336,9 @@ impl Rollouts {
     async fn step_all(&mut self) -> Result<(), StoreError> {
         self.reopen_all().await?;
         let (plan, recovery) = (self.configs.plan(), self.configs.recovery());
-        for assignment in plan.assignments().iter().filter(|one| !recovery.is_frozen(one)) {
+        for assignment in plan.in_progress() {
             match assignment.state {
+                _ if recovery.is_frozen(assignment) => {}
                 AssignmentState::Rolling if self.may_have_lost_stage(assignment).await? => {}
                 AssignmentState::Rolling => self.step(assignment.id).await?,
                 AssignmentState::RollingBack => self.finish_rollback(assignment.id).await?,

@@ -17,6 +17,7 @@ pub mod conditions;
 pub mod damper;
 pub mod delivery;
 pub mod desired;
+pub mod index;
 pub mod recovery;
 pub mod rollout;
 pub mod slot;
@@ -122,6 +123,12 @@ impl Assignment {
     /// Returns the revision that its agents should converge on: the target, or else the settled one.
     pub fn goal(&self) -> Option<RevisionId> {
         self.target.or(self.settled)
+    }
+
+    /// Whether a rollout, a rollback or its removal has begun and not ended.
+    pub const fn is_in_progress(&self) -> bool {
+        use AssignmentState::{Clearing, Paused, Rolling, RollingBack};
+        matches!(self.state, Rolling | Paused | RollingBack | Clearing)
     }
 
     /// Whether its target can still be released to more agents.

@@ -152,11 +152,6 @@ impl RemoteServer {
     }
 }
 
-const fn is_in_progress(assignment: &Assignment) -> bool {
-    use AssignmentState::{Clearing, Paused, Rolling, RollingBack};
-    matches!(assignment.state, Rolling | Paused | RollingBack | Clearing)
-}
-
 impl Configs {
     /// Updates the mirror. The caller holds the change lock.
     pub(crate) async fn sync(&self) -> SyncResult {
@@ -214,13 +209,14 @@ impl Configs {
         // Take the updates first, so that the observations are not older than they are.
         let updates = std::mem::take(&mut *lock(&self.relay.updates));
         let is_same_plan = sent.plan.replace(plan.clone()).is_some_and(|known| Arc::ptr_eq(&known, &plan));
-        let assignments: Vec<_> = plan.assignments().iter().filter(|one| is_in_progress(one)).collect();
+        let assignments: Vec<_> = plan.in_progress().collect();
         let (mut uids, mut changed) = (std::mem::take(&mut sent.awaited), Vec::new());
         if let Some(marked) = self.take_changes(false).filter(|_| is_same_plan && !is_full) {
             uids.extend(marked.into_iter().chain(updates.keys().map(|(uid, _)| *uid)));
         } else {
-            let ended =
-                sent.agents.extract_if(|(id, _), _| !plan.assignment(*id).is_some_and(is_in_progress));
+            let ended = sent
+                .agents
+                .extract_if(|(id, _), _| !plan.assignment(*id).is_some_and(Assignment::is_in_progress));
             changed.extend(ended.map(|((id, uid), _)| (id, Uid(uid), None)));
             uids.extend(sent.agents.keys().map(|(_, uid)| *uid));
             if !assignments.is_empty() {
@@ -299,9 +295,7 @@ impl Configs {
             return;
         }
         let plan = self.plan();
-        if plan.assignments().iter().any(is_rolling)
-            || self.awaited_assignment(&plan, &update.placement).is_some()
-        {
+        if plan.in_progress().any(is_rolling) || self.awaited_assignment(&plan, &update.placement).is_some() {
             super::merge(&mut lock(&self.relay.updates), key, update.clone());
         }
     }

@@ -28,7 +28,7 @@ pub(super) struct Departures {
 impl Configs {
     /// Records the graceful disconnect of a local agent.
     pub(crate) fn departed(&self, agent: &LiveAgent) {
-        for assignment in self.plan().assignments() {
+        for assignment in self.plan().in_progress() {
             if matches!(assignment.state, AssignmentState::Rolling | AssignmentState::Paused)
                 && self
                     .slot_status(agent, assignment.slot)

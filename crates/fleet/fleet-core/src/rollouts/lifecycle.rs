@@ -45,7 +45,7 @@ impl Rollouts {
         self.validations.retain(|id, _| plan.assignment(*id).is_some_and(|one| one.target.is_some()));
         self.record_departures(&plan, synced.departures);
         let mut result = Ok(());
-        for assignment in plan.assignments() {
+        for assignment in plan.in_progress() {
             if let (AssignmentState::Rolling, Some(target)) = (assignment.state, assignment.target) {
                 result = result.and(self.sync_machine(&plan, assignment.id, target, is_new_plan).await);
             }
