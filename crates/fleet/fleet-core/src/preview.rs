@@ -97,11 +97,7 @@ impl Configs {
         for assignment in plan.assignments().iter().filter(|one| wanted.contains(&one.slot)) {
             slots.entry(assignment.slot).or_default().push((assignment.id, assignment.selector.clone()));
         }
-        let mut counts = HashMap::new();
-        for (slot, assignments) in slots {
-            counts.extend(self.store.match_counts(slot, assignments).await?);
-        }
-        Ok(counts)
+        self.store.match_counts(slots.into_iter().collect(), None).await
     }
 }
 

@@ -7,7 +7,7 @@ use fleet_store::{
     AgentQuery, AssignmentChange, ChangeOutcome, ConfigRow, Override, PresenceChange, PreviewQuery,
     RevisionBase,
 };
-use model::{AssignmentId, RevisionId, Selector, UnixMillis};
+use model::{AssignmentId, ConfigId, RevisionId, Selector, UnixMillis};
 use opamp_proto::AgentCapabilities;
 use opamp_proto::wire::AgentCapabilities as Bit;
 use store::{Expected, StoreError};
@@ -170,16 +170,57 @@ async fn agents_that_keep_what_they_run_are_found_once_and_a_comparison_covers_o
 
     let later = UnixMillis(NOW.0 + 1);
     for (since, offline) in [(NOW, 1), (later, 0)] {
-        let all = vec![(id, Selector::everything())];
-        assert_eq!(
-            store.match_counts_since(Slot::Config, all, Some(since)).await.unwrap()[0].1.offline,
-            offline
-        );
+        let all = vec![(Slot::Config, vec![(id, Selector::everything())])];
+        assert_eq!(store.match_counts(all, Some(since)).await.unwrap()[&id].offline, offline);
     }
     store.put_recovered_parts(vec![(uid(1), 0, NOW), (uid(1), -1, NOW), (uid(99), 0, NOW)]).await.unwrap();
     store.put_recovered_parts(vec![(uid(1), -1, later)]).await.unwrap();
     assert_eq!(store.recovered_parts(uid(1), later).await.unwrap(), [-1]);
     assert!(!store.uncompared_agents(NOW).await.unwrap().contains(&uid(1)));
+}
+
+#[tokio::test]
+async fn assignments_compete_within_their_slot_and_layers_share_one_pass_over_the_agents() {
+    let fixture = fleet().await;
+    let store = &fixture.store;
+    let slot = |slot, ids: &[i64]| -> (Slot, Vec<_>) {
+        (slot, ids.iter().map(|id| (AssignmentId(*id), Selector::everything())).collect())
+    };
+    let slots =
+        vec![slot(Slot::Config, &[1, 2]), slot(Slot::Layer(ConfigId(1)), &[3]), slot(Slot::Opamp, &[4])];
+    let counts = store.match_counts(slots, None).await.unwrap();
+    let counts =
+        [1, 2, 3, 4].map(|id| counts[&AssignmentId(id)]).map(|it| (it.connected, it.incapable, it.outranked));
+    assert_eq!(counts, [(4, 1, 0), (0, 0, 6), (4, 1, 0), (0, 6, 0)]);
+
+    let mut rows = Vec::new();
+    for layers in [1, 10] {
+        let before = store.work().rows;
+        let slots = (1..=layers).map(|id| slot(Slot::Layer(ConfigId(id)), &[id])).collect();
+        store.match_counts(slots, None).await.unwrap();
+        rows.push(store.work().rows - before);
+    }
+    assert_eq!(rows[0], rows[1]);
+}
+
+#[tokio::test]
+async fn an_agent_loses_several_slots_and_keeps_the_others() {
+    let fixture = fleet().await;
+    let (store, config) = (&fixture.store, config(&fixture).await);
+    let id = store.create_assignment(new_assignment(&config), entry()).await.unwrap().id;
+    let put = |agent: u8, package: i64, assignment: Option<AssignmentId>| {
+        let placement =
+            ConfigPlacement { assignment, reason: package.to_string(), ..ConfigPlacement::UNMANAGED };
+        (uid(agent), Slot::Package(ConfigId(package)), placement)
+    };
+    let all =
+        [(1, 1), (1, 2), (1, 11), (1, 21), (2, 2)].map(|(agent, package)| put(agent, package, Some(id)));
+    store.put_slot_placements(all.into()).await.unwrap();
+    store.put_slot_placements(vec![put(1, 2, None), put(2, 1, None), put(1, 11, None)]).await.unwrap();
+    for (agent, kept) in [(1, vec!["1", "21"]), (2, vec!["2"])] {
+        let slots = store.agent_slots(uid(agent)).await.unwrap();
+        assert_eq!(slots.iter().map(|it| it.reason.as_str()).collect::<Vec<_>>(), kept);
+    }
 }
 
 #[tokio::test]

@@ -110,8 +110,8 @@ impl Rollouts {
         let rivals = plan.assignments().iter().filter(|one| one.slot == assignment.slot);
         let rivals = rivals.map(|one| (one.id, one.selector.clone())).collect();
         let since = assignment.rollout_started.before(RECENT);
-        let counts = self.store.match_counts_since(assignment.slot, rivals, Some(since)).await?;
-        Ok(counts.iter().find(|(id, _)| *id == assignment.id).map_or(0, |(_, count)| count.offline))
+        let counts = self.store.match_counts(vec![(assignment.slot, rivals)], Some(since)).await?;
+        Ok(counts.get(&assignment.id).map_or(0, |count| count.offline))
     }
 
     /// How many of an assignment's known agents lack its target, connected or not.

@@ -1,5 +1,8 @@
 //! Counts the agents that each assignment matches, and those it loses to a higher-priority one.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+
 use fleet_model::Slot;
 use model::{AssignmentId, Selector, UnixMillis};
 use opamp_proto::{AgentCapabilities, InstanceUid};
@@ -39,30 +42,27 @@ enum ClaimState {
 }
 
 impl Store {
-    /// Counts the agents that each assignment matches. `assignments` must be sorted by precedence, highest first.
-    /// Excludes replaced agents and, for configurations and layers, pinned ones. Takes about a millisecond per 100,000 matched agents.
+    /// Counts the agents that each assignment matches. A slot's assignments must be sorted by precedence, highest first.
+    /// Excludes replaced agents and, for configurations and layers, pinned ones. With `since`, it also leaves out the agents
+    /// that disconnected earlier or said goodbye. Reads the agents once for each kind of slot.
     pub async fn match_counts(
         &self,
-        slot: Slot,
-        assignments: Vec<(AssignmentId, Selector)>,
-    ) -> Result<Vec<(AssignmentId, MatchCounts)>, StoreError> {
-        self.match_counts_since(slot, assignments, None).await
-    }
-
-    /// Like [`Self::match_counts`]. With `since`, it leaves out the agents that disconnected earlier or said goodbye.
-    pub async fn match_counts_since(
-        &self,
-        slot: Slot,
-        assignments: Vec<(AssignmentId, Selector)>,
+        slots: Vec<(Slot, Vec<(AssignmentId, Selector)>)>,
         since: Option<UnixMillis>,
-    ) -> Result<Vec<(AssignmentId, MatchCounts)>, StoreError> {
-        self.read(move |reader| {
-            let transaction = reader.conn.snapshot()?;
-            let mut states = claim_states(&transaction, slot, since)?;
-            assignments
-                .iter()
-                .map(|(id, selector)| Ok((*id, claim(&Selected::of(&transaction, selector)?, &mut states))))
-                .collect()
+    ) -> Result<HashMap<AssignmentId, MatchCounts>, StoreError> {
+        self.read_snapshot(move |reader| {
+            let mut by_kind: HashMap<&str, Vec<ClaimState>> = HashMap::new();
+            let mut counts = HashMap::new();
+            for (slot, assignments) in slots {
+                let mut states = match by_kind.entry(slot.kind()) {
+                    Entry::Occupied(known) => known.get().clone(),
+                    Entry::Vacant(vacant) => vacant.insert(claim_states(&reader.conn, slot, since)?).clone(),
+                };
+                for (id, selector) in assignments {
+                    counts.insert(id, claim(&Selected::of(&reader.conn, &selector)?, &mut states));
+                }
+            }
+            Ok(counts)
         })
         .await
     }

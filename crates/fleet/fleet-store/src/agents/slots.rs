@@ -30,11 +30,7 @@ impl Store {
             for (uid, slot, placement) in &placements {
                 match (slot, placement.assignment) {
                     (Slot::Config, _) => super::placements::put_placement(db, *uid, placement)?,
-                    (_, None) => {
-                        let sql = "DELETE FROM agent_slot
-                                   WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1) AND slot = ?2";
-                        db.conn.prepare_cached(sql)?.submit((uid.as_bytes(), slot.to_string()))?;
-                    }
+                    (_, None) => {}
                     (_, Some(id)) => {
                         let mut upsert = db.conn.prepare_cached(
                             "INSERT INTO agent_slot (agent_id, slot, state, assignment_id, revision_id, reason)
@@ -45,6 +41,18 @@ impl Store {
                         let (state, revision) = (placement.state.number(), placement.revision.map(|id| id.0));
                         upsert.submit((uid.as_bytes(), slot.to_string(), state, id.0, revision, &placement.reason))?;
                     }
+                }
+            }
+            // A new session reports every package slot that its agent lacks.
+            for agent in placements.chunk_by(|one, next| one.0 == next.0) {
+                let lost = agent.iter().filter(|(_, slot, it)| *slot != Slot::Config && it.assignment.is_none());
+                let lost: Vec<_> = lost.map(|(_, slot, _)| slot.to_string()).collect();
+                if !lost.is_empty() {
+                    let mut delete = db.conn.prepare_cached(
+                        "DELETE FROM agent_slot WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1)
+                         AND CAST(?2 AS TEXT) LIKE ('%,' || slot || ',%')",
+                    )?;
+                    delete.submit((agent[0].0.as_bytes(), format!(",{},", lost.join(","))))?;
                 }
             }
             Ok(())
