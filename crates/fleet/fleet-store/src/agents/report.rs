@@ -94,7 +94,7 @@ fn update_prefetched(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Resul
 }
 
 /// Fast path for a write with only a remote configuration status, the typical response to a new revision: updates just
-/// the agent row. Returns false if there is more to write, nothing changed, or another session owns the row.
+/// the agent row. Returns false if there is more to write or to delete, nothing changed, or another session owns the row.
 pub(super) fn put_only_status(db: &mut Db<'_>, write: &AgentWrite) -> Result<bool, StoreError> {
     let Some(bytes) = write.only_status() else { return Ok(false) };
     if !fits_in_row(bytes) {
@@ -111,10 +111,7 @@ pub(super) fn put_only_status(db: &mut Db<'_>, write: &AgentWrite) -> Result<boo
         columns.hash,
         columns.error,
     ];
-    let id = db.statements.update_status.get()?.query_row(values, |row| row.get::<_, i64>(0)).optional()?;
-    let Some(id) = id else { return Ok(false) };
-    db.statements.forget_status.get()?.execute([id])?;
-    Ok(true)
+    Ok(db.statements.update_status.get()?.execute(values)? > 0)
 }
 
 /// Whether the agent row holds the whole status, so that `remote_config_status` can reproduce its bytes and it need not

@@ -102,7 +102,8 @@ statements! {
         remote_config_hash = ?7, remote_config_error = ?8
         WHERE uid = ?1 AND owner_epoch = ?2 AND session_epoch = ?3 AND (remote_config_status IS DISTINCT FROM ?6
             OR remote_config_hash IS DISTINCT FROM ?7 OR remote_config_error <> ?8)
-        RETURNING id";
+            AND NOT EXISTS (SELECT 1 FROM agent_report INDEXED BY agent_report_by_status
+                WHERE agent_id = agent.id AND remote_config_status IS NOT NULL)";
     forget_status = "UPDATE agent_report INDEXED BY agent_report_by_status SET remote_config_status = NULL
         WHERE agent_id = ?1 AND remote_config_status IS NOT NULL";
     put_setting = "INSERT INTO setting (name, value) VALUES (?1, ?2)
