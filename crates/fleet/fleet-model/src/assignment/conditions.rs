@@ -80,6 +80,14 @@ pub struct Facts<'a> {
     pub now: UnixMillis,
 }
 
+/// Whether an assignment's conditions may depend on its [`Reach`], which takes a pass over all agents.
+pub fn needs_reach(assignment: &Assignment, status: Option<&Status>) -> bool {
+    let has_deadline =
+        matches!(status.and_then(|status| status.phase), Some(Phase::Applying(_) | Phase::Soaking(_)));
+    assignment.state == AssignmentState::Done
+        || (assignment.state == AssignmentState::Rolling && !has_deadline)
+}
+
 /// Computes an assignment's conditions.
 pub fn conditions(facts: Facts<'_>) -> Vec<Condition> {
     let Facts { assignment, title, .. } = facts;

@@ -12,6 +12,7 @@ use fleet_api::configs::{
     RevisionSummary,
 };
 use fleet_core::plan::{Plan, to_config_files};
+use fleet_model::assignment::conditions::needs_reach;
 use fleet_model::assignment::rollout::Status;
 use fleet_model::{Assignment, AssignmentState, ConfigState};
 use fleet_store::{AgentName, AssignmentCount, ConfigRow, HistoryRow, MatchCounts, RevisionRow, StoredFile};
@@ -135,10 +136,29 @@ impl AssignmentStats {
         assignments: impl IntoIterator<Item = &'a Assignment>,
     ) -> Result<Self, StoreError> {
         let assignments: Vec<_> = assignments.into_iter().collect();
-        let slots = assignments.iter().map(|one| one.slot).collect();
-        let stopped_by = assignments.iter().filter_map(|one| one.pause.as_ref()?.agent).collect();
         let counts = context.store.assignment_counts().await?;
         let statuses = server_base::lock(&context.configs.statuses).clone();
+        Self::load_with(context, plan, assignments, counts, statuses).await
+    }
+
+    /// Loads only what the conditions of all assignments depend on.
+    pub(super) async fn for_conditions(context: &Context, plan: &Arc<Plan>) -> Result<Self, StoreError> {
+        let statuses = server_base::lock(&context.configs.statuses).clone();
+        let counted: Vec<_> =
+            plan.assignments().iter().filter(|one| needs_reach(one, statuses.get(&one.id))).collect();
+        let counts = if counted.is_empty() { Vec::new() } else { context.store.assignment_counts().await? };
+        Self::load_with(context, plan, counted, counts, statuses).await
+    }
+
+    async fn load_with(
+        context: &Context,
+        plan: &Arc<Plan>,
+        assignments: Vec<&Assignment>,
+        counts: Vec<AssignmentCount>,
+        statuses: HashMap<AssignmentId, Status>,
+    ) -> Result<Self, StoreError> {
+        let slots = assignments.iter().map(|one| one.slot).collect();
+        let stopped_by = assignments.iter().filter_map(|one| one.pause.as_ref()?.agent).collect();
         Ok(Self {
             plan: plan.clone(),
             matches: context.configs.match_counts(plan, slots).await?,

@@ -37,7 +37,7 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
     if plan.assignments().is_empty() {
         return Ok(Vec::new());
     }
-    let stats = AssignmentStats::load(&context, &plan, plan.assignments()).await?;
+    let stats = AssignmentStats::for_conditions(&context, &plan).await?;
     let subject = |assignment: &fleet_model::Assignment| {
         let config = assignment.goal().and_then(|id| plan.revision(id)).map(|goal| goal.config.clone());
         let owner =

@@ -53,6 +53,7 @@ async fn heartbeats(agents: &mut [Poller], rounds: u32) {
 #[tokio::test]
 async fn a_quiet_soak_visits_no_agent_and_still_sees_a_restart_loop() {
     simulate();
+    let mut rows = Vec::new();
     for count in [4, 40] {
         let dir = tempfile::tempdir().unwrap();
         let (server, operator) = start(&dir).await;
@@ -70,7 +71,9 @@ async fn a_quiet_soak_visits_no_agent_and_still_sees_a_restart_loop() {
         heartbeats(&mut agents, 3).await;
         let before = checks(&server).await;
         assert!(before >= count.into());
+        let read = server.store.work().rows;
         heartbeats(&mut agents, 3).await;
+        rows.push(server.store.work().rows - read);
         assert_eq!(checks(&server).await, before, "among {count} agents");
 
         agents[0].state.health.as_mut().unwrap().status = "still fine".to_owned();
@@ -84,6 +87,8 @@ async fn a_quiet_soak_visits_no_agent_and_still_sees_a_restart_loop() {
         assert_eq!(until_state(&operator, ASSIGNMENT, "paused").await["pause"]["kind"], "restart loop");
         server.stop().await;
     }
+    // Reading the agents for each evaluation of the alert rules would add over 300.
+    assert!(rows[1] < rows[0] + 100, "{rows:?}");
 }
 
 #[tokio::test]

@@ -109,3 +109,18 @@ fn a_rollout_stalls_in_an_outage_or_without_a_deadline_but_not_in_a_long_soak() 
         assert_eq!((condition.health(), condition.reason), (health, reason));
     }
 }
+
+#[test]
+fn the_reach_is_needed_exactly_where_it_changes_the_conditions() {
+    let held = Reach { matched: 1, held: 1, ..Reach::default() };
+    for state in AssignmentState::ALL {
+        for phase in [None, Some(Phase::Applying(LATER)), Some(Phase::Soaking(LATER)), Some(Phase::Verifying)]
+        {
+            let (assignment, status) =
+                (Assignment { state, ..assignment(1) }, Status { phase, ..Status::default() });
+            let reason = |reach: &Reach| worst(&assignment, reach, Some(&status), LATER).reason;
+            let matters = reason(&held) != reason(&Reach::default());
+            assert_eq!(needs_reach(&assignment, Some(&status)), matters, "{state} {phase:?}");
+        }
+    }
+}
