@@ -73,6 +73,11 @@ impl Telemetry {
         Some(read(&lock(&window)))
     }
 
+    /// The agents that have a window.
+    pub(crate) fn agents(&self) -> Vec<InstanceUid> {
+        lock(&self.windows).keys().copied().collect()
+    }
+
     /// Reads every window, without blocking the reports of other agents meanwhile.
     fn read_all<R>(&self, read: impl Fn(&Window) -> Option<R>) -> Vec<(InstanceUid, R)> {
         let all: Vec<_> = lock(&self.windows).iter().map(|(uid, window)| (*uid, window.clone())).collect();

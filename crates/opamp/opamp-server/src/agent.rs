@@ -138,7 +138,7 @@ impl<H: Handler> Agent<H> {
 
     /// How the agent is connected.
     pub fn transport(&self) -> Transport {
-        self.read(ServerSession::transport)
+        if self.poller { Transport::Http } else { Transport::WebSocket }
     }
 
     /// Whether the session is still active.
@@ -245,7 +245,8 @@ impl<H: Handler> Agent<H> {
         self.last_seen.store(now.0, Ordering::Relaxed);
     }
 
-    pub(crate) fn last_seen(&self) -> Moment {
+    /// Like [`Self::last_heard`], on the monotonic clock of the server.
+    pub fn last_seen(&self) -> Moment {
         Moment(self.last_seen.load(Ordering::Relaxed))
     }
 }

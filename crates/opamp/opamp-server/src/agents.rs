@@ -65,6 +65,17 @@ impl<H: Handler> Agents<H> {
         }
     }
 
+    /// The live agents that pass `test`, which runs under a shard's lock and so must be quick and take no lock. Cheaper
+    /// than [`Self::for_each`] if few pass.
+    pub fn filter(&self, test: impl Fn(&Agent<H>) -> bool) -> Vec<Arc<Agent<H>>> {
+        let mut found = Vec::new();
+        for shard in &self.shards {
+            let agents = shard.read().unwrap_or_else(PoisonError::into_inner);
+            found.extend(agents.values().filter(|agent| test(agent)).cloned());
+        }
+        found
+    }
+
     /// Inserts an agent and returns the one that it replaces.
     pub(crate) fn insert(&self, agent: Arc<Agent<H>>) -> Option<Arc<Agent<H>>> {
         let uid = agent.instance_uid();

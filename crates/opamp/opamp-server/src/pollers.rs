@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use opamp_proto::server::Transport;
-
 use crate::agent::Disconnect;
 use crate::handler::Handler;
 use crate::server::Shared;
@@ -11,10 +9,8 @@ use crate::server::Shared;
 /// Ends the sessions of polling agents that have been silent for longer than `poller_timeout`.
 pub(crate) fn expire_silent<H: Handler>(shared: &Arc<Shared<H>>) {
     let now = shared.clock.now();
-    shared.agents.for_each(|agent| {
-        let silent = now.since(agent.last_seen()) > shared.settings.poller_timeout;
-        if silent && agent.transport() == Transport::Http {
-            shared.end(agent, Disconnect::Silent);
-        }
-    });
+    let timeout = shared.settings.poller_timeout;
+    for agent in shared.agents.filter(|agent| agent.is_poller() && now.since(agent.last_seen()) > timeout) {
+        shared.end(&agent, Disconnect::Silent);
+    }
 }

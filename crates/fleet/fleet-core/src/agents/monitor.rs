@@ -1,7 +1,8 @@
 //! Watches this server's agents for what no single report shows, and stores each finding when it changes.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use fleet_model::condition::monitor::{DeliveryState, Findings, Monitor, Reading};
@@ -56,6 +57,15 @@ fn read(configs: &Configs, agent: &Arc<LiveAgent>, now: UnixMillis) -> Option<(I
     (data.session() != 0 && is_described && !data.is_silent()).then_some((uid, reading))
 }
 
+/// Whether an agent without a monitor or metrics can have findings. Stored ones are from an earlier session, or from
+/// before this task was restarted.
+fn may_have_findings(agent: &LiveAgent, resumed_before: UnixMillis) -> bool {
+    let (data, is_first_step) = (agent.data(), resumed_before == UnixMillis(0));
+    data.is_unapplied.load(Ordering::Relaxed)
+        || is_first_step
+        || (data.since() >= resumed_before && !data.was_enrolled())
+}
+
 async fn step(
     server: &Server<Endpoint>,
     monitors: &mut Monitors,
@@ -63,10 +73,15 @@ async fn step(
     now: UnixMillis,
 ) -> Result<(), StoreError> {
     let (Endpoint { store, hub, .. }, scanned) = (server.handler(), server.clone());
+    let mut watched: HashSet<InstanceUid> = monitors.keys().copied().collect();
     // Scanning 100,000 agents takes many milliseconds, so keep it off the threads that serve requests.
     let scan = tokio::task::spawn_blocking(move || {
         let (mut arrivals, mut readings) = (Vec::new(), Vec::new());
-        for agent in crate::configs::live::live_agents(&scanned) {
+        watched.extend(scanned.handler().configs.telemetry.agents());
+        let is_due = |agent: &LiveAgent| {
+            may_have_findings(agent, resumed_before) || watched.contains(&agent.instance_uid())
+        };
+        for agent in scanned.agents().filter(is_due) {
             arrivals.extend((agent.data().since() >= resumed_before).then(|| agent.instance_uid()));
             readings.extend(read(&scanned.handler().configs, &agent, now));
         }

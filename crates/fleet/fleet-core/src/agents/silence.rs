@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fleet_model::Slot;
 use fleet_model::state::Liveness;
 use fleet_store::PresenceChange;
 use model::UnixMillis;
@@ -24,7 +25,10 @@ pub(crate) async fn run(server: Server<Endpoint>) {
         // Scanning 100,000 agents takes several milliseconds, so keep it off the threads that serve requests.
         let scan = tokio::task::spawn_blocking(move || {
             let now = clock::now();
-            server.agents().for_each(|agent| check_liveness(&server, agent, now));
+            let has_heartbeats = server.handler().configs.plan().offer_slots().contains(&Slot::Opamp);
+            for agent in server.agents().filter(|agent| has_heartbeats || needs_check(agent)) {
+                check_liveness(&server, &agent, now);
+            }
             server.sweep_pollers();
             release_pollers(&server);
         });
@@ -38,14 +42,19 @@ pub(crate) async fn run(server: Server<Endpoint>) {
 fn release_pollers(server: &Server<Endpoint>) {
     let cluster = &server.handler().peers.cluster;
     if cluster.is_shared() {
-        server.agents().for_each(|agent| {
-            if agent.transport() == Transport::Http
-                && cluster.owner(agent.instance_uid().as_bytes()).is_some()
-            {
-                server.end(agent, CloseReason::GoingAway);
+        for agent in server.agents().filter(|agent| agent.transport() == Transport::Http) {
+            if cluster.owner(agent.instance_uid().as_bytes()).is_some() {
+                server.end(&agent, CloseReason::GoingAway);
             }
-        });
+        }
     }
+}
+
+/// Without an assigned heartbeat, only a message changes anything for a WebSocket agent that is not silent.
+fn needs_check(agent: &LiveAgent) -> bool {
+    agent.transport() == Transport::Http
+        || agent.data().is_silent()
+        || !agent.data().is_checked(agent.last_seen())
 }
 
 fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMillis) {
@@ -55,16 +64,15 @@ fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMi
     }
     let last_seen = clock::from_system_time(agent.last_heard());
     let poll_interval = {
-        let mut cadence = state.cadence();
-        let (before, gap) = (cadence.last_seen, cadence.gap.rounded());
-        if before.0 != 0 && last_seen > before {
-            cadence.gap.observe(last_seen.since(before));
+        let mut gap = state.poll_gap();
+        let before = gap.rounded();
+        if let Some(elapsed) = state.set_checked(agent.last_seen()) {
+            gap.observe(elapsed);
         }
-        cadence.last_seen = last_seen;
-        if cadence.gap.rounded() != gap {
+        if gap.rounded() != before {
             changes.mark(agent.instance_uid());
         }
-        cadence.gap.estimate()
+        gap.estimate()
     };
     // Only an interval that the agent has applied may be assumed (HB-5). A very short one would make agents flap.
     let heartbeat_interval = server

@@ -2,6 +2,7 @@
 //! relevant report and on every plan change.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use agent_config::{ConfigFiles, bridge};
 use fleet_model::assignment::Desired;
@@ -160,9 +161,9 @@ impl Configs {
     ) {
         let (uid, healthy) = (agent.instance_uid(), agent.data().health());
         let previous_slots = tracker.stack.iter().flat_map(|old| old.layers()).map(|part| part.slot);
-        let assignments = if is_unknown && plan.has_stacks() { plan.assignments() } else { &[] };
-        let may_have_released = assignments.iter().filter(|one| {
-            one.slot.is_layer()
+        let may_have_released = plan.in_progress().filter(|one| {
+            is_unknown
+                && one.slot.is_layer()
                 && one.state == AssignmentState::Rolling
                 && (one.has_implicit_grants() || plan.grant(one.id, uid).is_some())
         });
@@ -272,6 +273,7 @@ impl Configs {
     }
 
     fn record_base_update(&self, agent: &LiveAgent, tracker: &ConfigTracker) {
+        agent.data().is_unapplied.store(tracker.placement.is_unapplied(), Ordering::Relaxed);
         let update = AgentUpdate {
             placement: tracker.placement.clone(),
             apply_status: agent.read(|session| tracker.apply_status(session)),

@@ -53,7 +53,7 @@ impl Configs {
     /// Observes a local agent. `measured` is whether a telemetry gate checks it.
     pub(super) fn observe_local(&self, agent: &LiveAgent, slot: Slot, measured: bool) -> Observed {
         let data = agent.data();
-        let gap = data.cadence().gap.rounded();
+        let gap = data.poll_gap().rounded();
         let is_described = agent.read(|session| session.part(Part::Description).is_some());
         Observed {
             slot_status: self.slot_status(agent, slot),

@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use fleet_model::assignment::delivery::bit;
 use fleet_model::health::unhealthy_components;
@@ -10,6 +11,7 @@ use fleet_model::remote_config::awaited_exporters;
 use fleet_model::state::PollGap;
 use fleet_store::AgentWrite;
 use model::UnixMillis;
+use opamp_proto::Moment;
 use opamp_proto::glance::HealthOutline;
 use opamp_proto::server::Kept;
 use opamp_proto::wire::{ComponentHealth, Message as _};
@@ -41,7 +43,11 @@ pub struct AgentState {
     pub(crate) validates: AtomicBool,
     pub(crate) relays_metrics: AtomicBool,
     pending: Mutex<Option<Arc<AgentWrite>>>,
-    cadence: Mutex<PollCadence>,
+    /// One more than the moment of its last message as of the last silence check; 0 before the first.
+    checked: AtomicU64,
+    poll_gap: Mutex<PollGap>,
+    /// Whether its placement is an offer that it has not applied, for reading without the tracker's lock.
+    pub(crate) is_unapplied: AtomicBool,
     config_tracker: Mutex<Option<Box<ConfigTracker>>>,
     offers: Mutex<Option<Box<Offers>>>,
     /// The parts that follow the database again after it lost changes, each with the time of the loss.
@@ -57,15 +63,6 @@ pub struct AgentState {
 
 /// The last error of the upstream supervisor when it is stopped.
 const SUPERVISOR_STOPPED: &str = "Supervisor is shutdown";
-
-/// The polling cadence of an HTTP agent.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct PollCadence {
-    /// Time of its last message, as of the last silence check.
-    pub(crate) last_seen: UnixMillis,
-    /// Its usual poll interval.
-    pub(crate) gap: PollGap,
-}
 
 impl AgentState {
     /// Records the agent's admission. `enrolled` means that its first report is already stored.
@@ -203,7 +200,19 @@ impl AgentState {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn cadence(&self) -> MutexGuard<'_, PollCadence> {
-        self.cadence.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Whether the last silence check has seen its message of this time.
+    pub(crate) fn is_checked(&self, last_seen: Moment) -> bool {
+        self.checked.load(Ordering::Relaxed) == last_seen.0 + 1
+    }
+
+    /// Records a silence check. Returns the time between this message and the one of the previous check, if they differ.
+    pub(crate) fn set_checked(&self, last_seen: Moment) -> Option<Duration> {
+        let before = Moment(self.checked.swap(last_seen.0 + 1, Ordering::Relaxed).checked_sub(1)?);
+        (last_seen > before).then(|| last_seen.since(before))
+    }
+
+    /// Locks its usual time between messages.
+    pub(crate) fn poll_gap(&self) -> MutexGuard<'_, PollGap> {
+        server_base::lock(&self.poll_gap)
     }
 }
