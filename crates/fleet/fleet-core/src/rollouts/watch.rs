@@ -54,13 +54,8 @@ impl Rollouts {
                 // The full scan is the oracle: it must find nothing.
                 let (mut copy, mut departures) = (rollout.clone(), departures.clone());
                 let missed = rollout.watched().into_iter().find(|uid| {
-                    feed(
-                        &mut copy,
-                        &mut departures,
-                        *uid,
-                        configs.observe(server, assignment, *uid, false),
-                        now,
-                    );
+                    let agent = configs.observe(server, assignment, *uid, copy.is_measured(*uid));
+                    feed(&mut copy, &mut departures, *uid, agent, now);
                     !copy.is_resting(now)
                 });
                 missed.into_iter().for_each(|uid| configs.changes.expect_mark(uid));

@@ -63,6 +63,12 @@ fn a_wrong_key_is_rolled_back_under_any_traffic_beside_a_steady_pipeline() {
 }
 
 #[test]
+fn reports_of_steady_delivery_do_not_wake_a_soaking_rollout() {
+    let outcome = assert_ends(&Scenario::new(&[LOGS], &[LOGS]), &End::Done);
+    assert!(outcome.rested >= 5, "{outcome:?}");
+}
+
+#[test]
 fn retries_do_not_hide_a_dead_endpoint() {
     for pipeline in
         [LOGS, scraped(60), Pipeline { has_queue: false, ..LOGS }, Pipeline { batch: 120, ..LOGS }]

@@ -120,6 +120,8 @@ pub(crate) struct Trial {
     run: Option<Box<Run>>,
     /// Set while the agent's metrics do not arrive; it holds unless the others are silent too.
     silence: Option<Verdict>,
+    /// The last time at which it is not silent, unless another report arrives.
+    silent_after: UnixMillis,
     /// The index of the suspicion that fails it.
     blamed: Option<usize>,
 }
@@ -136,7 +138,8 @@ impl Trial {
         self.update = update;
         let last_seen = reading.map_or(update.applied, |reading| reading.at().max(update.applied));
         let interval = baseline.interval().max(reading.map_or(Duration::ZERO, |reading| reading.interval));
-        let is_silent = now.since(last_seen) > silence_timeout(interval).max(update.confirm);
+        self.silent_after = last_seen.after(silence_timeout(interval).max(update.confirm));
+        let is_silent = now > self.silent_after;
         self.silence =
             is_silent.then_some(if baseline.is_blank { Verdict::NotJudged } else { Verdict::Failing });
         let is_after =
@@ -157,6 +160,14 @@ impl Trial {
                 .run
                 .as_ref()
                 .is_some_and(|run| !run.suspicions.is_empty() || run.coverage == Verdict::NotJudged)
+    }
+
+    /// Until when `judge` returns this verdict without a new report. `None` if it does not, or if there is a symptom,
+    /// whose verdict also depends on the time and on witnesses.
+    pub(crate) fn holds_until(&self, verdict: Verdict) -> Option<UnixMillis> {
+        let run = self.run.as_ref().filter(|run| run.reading.at() > self.update.applied);
+        let is_current = verdict == run.map_or(Verdict::Pending, |run| run.coverage);
+        (is_current && !self.has_symptom()).then_some(self.silent_after)
     }
 
     pub(crate) fn judge(&mut self, witnesses: &Witnesses, now: UnixMillis) -> Verdict {

@@ -218,7 +218,7 @@ impl Rollout {
     }
 
     /// Takes a connected agent's latest own metrics, if any have arrived. `is_collected` is whether they are still
-    /// requested. [`Self::judge_delivery`] follows once every agent is measured.
+    /// requested. [`Self::judge_delivery`] follows once every agent is measured, unless the rollout still rests.
     pub fn measure(
         &mut self,
         uid: InstanceUid,
@@ -226,6 +226,7 @@ impl Rollout {
         reading: Option<&Reading>,
         now: UnixMillis,
     ) {
+        let gates = self.gates();
         let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
         let (Some(baseline), Some(applied)) = (&agent.baseline, agent.applied_at) else { return };
         let update = Update {
@@ -235,25 +236,28 @@ impl Rollout {
             expectations: self.expectations,
             accepted_drop: self.strategy.accepted_drop.unwrap_or_default(),
         };
+        let before = (agent.has_metrics, agent.verdict);
         agent.trial.observe(baseline, reading, update, now);
         agent.has_metrics = is_collected;
         if !is_collected {
             agent.set_verdict(Verdict::NotJudged, now);
+        }
+        if (agent.has_metrics, agent.verdict) != before {
+            self.pace = Pace::Changed;
+        } else if let Pace::Resting { until, .. } = &mut self.pace {
+            *until = [*until, agent.verdict_due(gates, now)].into_iter().flatten().min();
         }
     }
 
     /// Updates the telemetry gate's verdicts. `unchanged` returns the readings of the assignment's agents that are not
     /// released, and is called only if a released one has a symptom.
     pub fn judge_delivery(&mut self, unchanged: impl FnOnce() -> Vec<Reading>, now: UnixMillis) {
-        let is_judged = |agent: &Released| {
-            agent.has_metrics && agent.failure.is_none() && agent.disconnected_at.is_none()
-        };
-        let trials = || self.released.values().filter(|agent| is_judged(agent)).map(|agent| &agent.trial);
+        let trials = || self.released.values().filter(|agent| agent.is_judged()).map(|agent| &agent.trial);
         let witnesses = match trials().any(|trial| trial.has_symptom()) {
             true => Witnesses::new(&unchanged(), trials(), now),
             false => Witnesses::default(),
         };
-        for agent in self.released.values_mut().filter(|agent| is_judged(agent)) {
+        for agent in self.released.values_mut().filter(|agent| agent.is_judged()) {
             let verdict = agent.trial.judge(&witnesses, now);
             agent.set_verdict(verdict, now);
         }
@@ -296,6 +300,8 @@ impl Rollout {
             if agent.apply_status == ApplyStatus::Applied && agent.applied_at.is_none() {
                 agent.applied_at = Some(now);
                 agent.stable_since = Some(now);
+                // It can be measured from here on.
+                self.pace = Pace::Changed;
             }
             if agent.is_held() {
                 agent.since = now;

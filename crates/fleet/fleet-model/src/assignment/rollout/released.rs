@@ -173,6 +173,17 @@ impl Released {
         gates.soaks && gates.telemetry && self.was_healthy && had_metrics && !self.forgiven
     }
 
+    /// Whether its own metrics give it a verdict.
+    pub(super) const fn is_judged(&self) -> bool {
+        self.has_metrics && self.failure.is_none() && self.disconnected_at.is_none()
+    }
+
+    /// When the telemetry gate must judge it again even without a report.
+    pub(super) fn verdict_due(&self, gates: Gates, now: UnixMillis) -> Option<UnixMillis> {
+        (self.is_measured(gates) && self.is_judged())
+            .then(|| self.trial.holds_until(self.verdict).unwrap_or(now))
+    }
+
     pub(super) fn set_verdict(&mut self, verdict: Verdict, now: UnixMillis) {
         if self.verdict == Verdict::Delivering && verdict != Verdict::Delivering {
             self.pending_since = Some(now);
@@ -211,7 +222,7 @@ impl Released {
         }
     }
 
-    /// Every time at which a gate may judge it differently without a report, apart from the end of its soak.
+    /// Every time at which a gate may judge it differently without a report, apart from its verdict and its soak.
     pub(super) fn deadlines(&self, now: UnixMillis) -> [Option<UnixMillis>; 4] {
         [
             (self.disconnected_at.is_some() || !self.is_settled()).then(|| self.due()),

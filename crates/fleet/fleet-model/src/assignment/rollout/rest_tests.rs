@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 
+use super::super::delivery::Baseline;
 use super::super::tests::assignment;
 use super::super::{ApplyStatus, Assignment, Grant, RevisionId, Strategy};
 use super::tests::uid;
@@ -36,6 +37,31 @@ fn a_rollout_rests_after_a_scan_until_a_change_its_deadline_or_a_step_back_of_th
     assert!(rollout.is_resting(now));
     rollout.update_presence(uid(0), false, None, now);
     assert!(rollout.waits(now) && !rollout.is_resting(now));
+}
+
+#[test]
+fn a_measured_rollout_rests_until_an_agents_metrics_are_overdue() {
+    let mut rollout = soaking(600, None);
+    let baseline = Some(Baseline::blank(UnixMillis(0)));
+    rollout.release(uid(0), &Grant { baseline, ..Grant::new(RevisionId(2), 1, true, UnixMillis(0)) });
+    rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
+    let rests_after_scan = |rollout: &mut Rollout, scanned: i64, stepped: i64| {
+        rollout.measure(uid(0), true, None, UnixMillis(scanned));
+        rollout.judge_delivery(Vec::new, UnixMillis(scanned));
+        rollout.mark_scanned();
+        assert!(rollout.waits(UnixMillis(stepped)));
+        rollout.is_resting(UnixMillis(stepped))
+    };
+    assert!(!rests_after_scan(&mut rollout, 0, 0), "it is not measured before its soak begins");
+    assert!(rests_after_scan(&mut rollout, 1_000, 1_000));
+    assert_eq!([59_999, 60_000].map(|at| rollout.is_resting(UnixMillis(at))), [true, false]);
+
+    let mut uncollected = rollout.clone();
+    uncollected.measure(uid(0), false, None, UnixMillis(2_000));
+    assert!(!uncollected.is_resting(UnixMillis(2_000)));
+
+    assert!(!rests_after_scan(&mut rollout, 59_999, 60_001), "the deadline passed after the scan");
+    assert!(!rests_after_scan(&mut rollout, 61_000, 61_000), "silence is a symptom");
 }
 
 fn change(rollout: &mut Rollout, (kind, agent, flag): (u8, u64, bool), now: UnixMillis) {

@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use model::time::UnixMillis;
 use opamp_proto::InstanceUid;
 
 use super::collector::{Collector, Flaw, Outage, Pipeline, Traffic, at};
-use crate::assignment::delivery::{Baseline, Expectations};
+use crate::assignment::delivery::{Baseline, Expectations, Reading};
 use crate::assignment::rollout::{APPLY_TIMEOUT, Doubt, batch_size};
 use crate::assignment::strategy::VolumeDrop;
 use crate::assignment::tests::assignment;
@@ -49,10 +50,19 @@ pub(super) struct Outcome {
     pub(super) second: i64,
     pub(super) released: usize,
     pub(super) observed_drop: VolumeDrop,
+    /// The steps that needed no full scan.
+    pub(super) rested: usize,
 }
 
 fn uid(index: usize) -> InstanceUid {
     InstanceUid::try_from_slice(&[index as u8 + 1; 16]).unwrap()
+}
+
+fn scan(rollout: &mut Rollout, released: &[Collector], unchanged: &[Collector], now: UnixMillis) {
+    for (index, collector) in released.iter().enumerate() {
+        rollout.measure(uid(index), true, collector.window.reading(), now);
+    }
+    rollout.judge_delivery(|| unchanged.iter().filter_map(|it| it.window.reading().cloned()).collect(), now);
 }
 
 struct Fleet<'s> {
@@ -61,6 +71,10 @@ struct Fleet<'s> {
     assignment: Assignment,
     grants: Vec<Grant>,
     rollout: Rollout,
+    /// A copy that rests whenever it can, and the reading of each agent that it was last given.
+    resting: Rollout,
+    fed: Vec<Option<Reading>>,
+    rested: usize,
 }
 
 impl Scenario {
@@ -102,8 +116,16 @@ impl Scenario {
             ..assignment(1)
         };
         let collectors = (0..self.agents).map(start).collect();
-        let mut fleet =
-            Fleet { scenario: self, collectors, assignment, grants: Vec::new(), rollout: self.new_rollout() };
+        let mut fleet = Fleet {
+            scenario: self,
+            collectors,
+            assignment,
+            grants: Vec::new(),
+            rollout: self.new_rollout(),
+            resting: self.new_rollout(),
+            fed: vec![None; self.agents],
+            rested: 0,
+        };
         let mut second = -self.history - 7 * self.agents as i64;
         let end = loop {
             second += 1;
@@ -118,7 +140,13 @@ impl Scenario {
                 break end;
             }
         };
-        Outcome { end, second, released: fleet.grants.len(), observed_drop: fleet.rollout.observed_drop() }
+        Outcome {
+            end,
+            second,
+            released: fleet.grants.len(),
+            observed_drop: fleet.rollout.observed_drop(),
+            rested: fleet.rested,
+        }
     }
 }
 
@@ -129,19 +157,43 @@ impl Fleet<'_> {
         for (index, grant) in self.grants.iter().enumerate() {
             self.rollout.release(uid(index), &Grant { at: at(second), ..*grant });
         }
+        self.resting = self.rollout.clone();
     }
 
-    fn step(&mut self, second: i64) -> Option<End> {
-        let (now, rollout) = (at(second), &mut self.rollout);
+    /// Feeds the copy as the server does: only new readings while it rests.
+    fn step_resting(&mut self, second: i64) {
+        let (now, rollout) = (at(second), &mut self.resting);
         let (released, unchanged) = self.collectors.split_at(self.grants.len());
         rollout.configure(&self.assignment);
         for (index, collector) in released.iter().enumerate() {
             rollout.update_status(uid(index), ApplyStatus::Applied, Some(true));
-            rollout.measure(uid(index), true, collector.window.reading(), now);
+            let reading = collector.window.reading();
+            if self.fed[index].as_ref() != reading && rollout.is_resting(now) {
+                rollout.measure(uid(index), true, reading, now);
+            }
+            self.fed[index] = reading.cloned();
         }
-        rollout
-            .judge_delivery(|| unchanged.iter().filter_map(|it| it.window.reading().cloned()).collect(), now);
+        if rollout.is_resting(now) {
+            self.rested += 1;
+        } else {
+            scan(rollout, released, unchanged, now);
+            rollout.mark_scanned();
+        }
+        rollout.waits(now);
+    }
+
+    fn step(&mut self, second: i64) -> Option<End> {
+        self.step_resting(second);
+        let (now, rollout) = (at(second), &mut self.rollout);
+        let (released, unchanged) = self.collectors.split_at(self.grants.len());
+        rollout.configure(&self.assignment);
+        for index in 0..released.len() {
+            rollout.update_status(uid(index), ApplyStatus::Applied, Some(true));
+        }
+        scan(rollout, released, unchanged, now);
         rollout.evaluate(now);
+        let outcome = |rollout: &Rollout| (rollout.status(now), rollout.step(now, 1));
+        assert_eq!(outcome(&self.resting), outcome(&*rollout), "at second {second} of {:?}", self.scenario);
         match rollout.step(now, unchanged.len() as u64) {
             Step::Stop(fault) => {
                 return Some(End::RolledBack(rollout.delivery_fault(fault.agent.unwrap()).unwrap()));
@@ -162,6 +214,7 @@ impl Fleet<'_> {
             let grant =
                 Grant { baseline, ..Grant::new(RevisionId(2), self.assignment.batches, true, at(second)) };
             self.rollout.release(uid(index), &grant);
+            self.resting.release(uid(index), &grant);
             self.grants.push(grant);
             collector.restart(&self.scenario.after, second);
         }

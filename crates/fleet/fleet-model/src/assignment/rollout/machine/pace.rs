@@ -51,8 +51,10 @@ impl Rollout {
             return true;
         }
         let waits = self.evaluate(now).is_empty() && matches!(self.step(now, 1), Step::Wait(_));
-        // Each turn moves a held agent's deadline, and the telemetry gate also judges the absence of samples.
-        let is_restless = |agent: &Released| agent.is_held() || agent.is_measured(self.gates());
+        // Each turn moves a held agent's deadline, and may change the verdict on a symptom.
+        let is_restless = |agent: &Released| {
+            agent.is_held() || agent.verdict_due(self.gates(), now).is_some_and(|due| due <= now)
+        };
         let may_rest = waits && self.pace == Pace::Scanned && !self.released.values().any(is_restless);
         self.pace = if may_rest { self.rest(now) } else { Pace::Changed };
         waits
@@ -61,7 +63,9 @@ impl Rollout {
     fn rest(&self, now: UnixMillis) -> Pace {
         let status = self.status(now);
         let soak = if let Some(Phase::Soaking(until)) = status.phase { Some(until) } else { None };
-        let deadlines = self.released.values().flat_map(|agent| agent.deadlines(now)).chain([soak]);
+        let verdicts = self.released.values().map(|agent| agent.verdict_due(self.gates(), now));
+        let deadlines =
+            self.released.values().flat_map(|agent| agent.deadlines(now)).chain(verdicts).chain([soak]);
         Pace::Resting { since: now, until: deadlines.flatten().filter(|due| *due > now).min(), status }
     }
 
