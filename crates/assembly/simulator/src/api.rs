@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use testkit::Operator;
@@ -14,6 +15,8 @@ use crate::violation::{Invariant, Violations};
 /// Team `a` owns the projects and configurations named `a-*`, and the hosts and agents labelled `team=a`.
 pub(crate) const TEAMS: [&str; 2] = ["a", "b"];
 const PASSWORD: &str = "correct horse battery";
+/// Longer than the 40 s for which the server waits for an agent's answer.
+const VALIDATION_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// What a team may see and change.
 pub(crate) fn scope(team: &str) -> Value {
@@ -75,10 +78,17 @@ impl Api {
         path: &str,
         body: Value,
     ) -> (u16, Value) {
-        let mut response = self.session(user).await.call(method, path, body.clone()).await;
+        let send = async || {
+            let mut session = self.session(user).await;
+            if path == "/agents/validate-config" {
+                session.timeout = VALIDATION_TIMEOUT;
+            }
+            session.call(method, path, body.clone()).await
+        };
+        let mut response = send().await;
         if response.0 == 401 {
             self.sessions.borrow_mut().retain(|(name, _)| *name != user);
-            response = self.session(user).await.call(method, path, body.clone()).await;
+            response = send().await;
         }
         if response.0 == 428 {
             let session = self.session(user).await;

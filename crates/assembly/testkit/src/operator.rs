@@ -1,6 +1,7 @@
 //! A JSON API client that opens one connection per call.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -12,6 +13,8 @@ use crate::raw::Connection;
 pub struct Operator {
     console: SocketAddr,
     authorization: String,
+    /// The longest wait for an answer.
+    pub timeout: Duration,
 }
 
 impl Operator {
@@ -22,7 +25,7 @@ impl Operator {
 
     pub async fn log_in(console: SocketAddr, user: &str, password: &str) -> Self {
         let login = json!({ "username": user, "password": password, "want_token": true });
-        let anonymous = Self { console, authorization: String::new() };
+        let anonymous = Self { console, authorization: String::new(), timeout: DEADLINE };
         let session = anonymous.call_ok("POST", "/session", login).await;
         Self { authorization: format!("Bearer {}", session["token"].as_str().unwrap()), ..anonymous }
     }
@@ -50,6 +53,7 @@ impl Operator {
             headers.push(("content-type", "application/json"));
         }
         let mut connection = Connection::to(self.console).await;
+        connection.read_timeout = self.timeout;
         let response = connection.request(&format!("{method} /api/v1{path}"), &headers, &body).await;
         let etag = response.headers.get("etag").cloned().unwrap_or_default();
         (response.status, etag, serde_json::from_slice(&response.body).unwrap_or(Value::Null))

@@ -9,7 +9,7 @@ use opamp_proto::wire::{AgentToServer, Message, ServerToAgent};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::net::{self, Stream};
-use crate::with_deadline;
+use crate::{DEADLINE, within};
 
 /// An HTTP response as received.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +43,8 @@ impl Response {
 /// A connection that speaks HTTP, or WebSocket after [`Connection::upgrade`].
 pub struct Connection<S = Stream> {
     pub stream: S,
+    /// The longest wait for more bytes.
+    pub read_timeout: Duration,
     buffer: Vec<u8>,
 }
 
@@ -101,7 +103,7 @@ impl Connection {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub const fn over(stream: S) -> Self {
-        Self { stream, buffer: Vec::new() }
+        Self { stream, read_timeout: DEADLINE, buffer: Vec::new() }
     }
 
     /// Writes raw bytes.
@@ -180,7 +182,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Reads more bytes into the buffer. Returns `false` at the end of the stream.
     async fn read_more(&mut self) -> bool {
         let mut chunk = [0; 16 * 1024];
-        let read = with_deadline("bytes from the server", self.stream.read(&mut chunk)).await.unwrap_or(0);
+        let reading = within(self.read_timeout, "bytes from the server", self.stream.read(&mut chunk));
+        let read = reading.await.unwrap_or(0);
         self.buffer.extend_from_slice(&chunk[..read]);
         read > 0
     }
