@@ -114,10 +114,22 @@ impl Outline {
             Reader { root: &root, outline, digests: BTreeMap::new() }.read();
         }
         outline.missing.retain(|requirement| !outline.provided.contains(requirement));
-        if outline != Self::default() {
-            outline.digest = digest(&format!("{outline:?}"));
+        outline.with_digest()
+    }
+
+    fn with_digest(mut self) -> Self {
+        self.digest = 0;
+        if self != Self::default() {
+            self.digest = digest(&format!("{self:?}"));
         }
-        outline
+        self
+    }
+
+    /// This outline with the pipelines of an agent's `effective` configuration, if that has any. It takes no
+    /// definitions from there, because those of local files would then count as this server's.
+    pub fn with_pipelines_of(&self, effective: Self) -> Option<Self> {
+        let pipelines = Some(effective.pipelines).filter(|all| !all.is_empty())?;
+        Some(Self { pipelines, ..self.clone() }.with_digest())
     }
 
     pub const fn digest(&self) -> u64 {

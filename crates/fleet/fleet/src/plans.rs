@@ -272,10 +272,6 @@ impl Estimate {
                 found.effects.extend(all.iter().filter(counts).cloned());
             }
         }
-        if let Some(effective) = self.survey.kept.get(&found.agent.uid) {
-            let is_loss = |it: &Effect| !matches!(it, Effect::InvalidMerge(_) | Effect::Undefined(_));
-            found.effects.extend(effects(effective, end).into_iter().filter(is_loss));
-        }
         let running = old.outline.as_ref().unwrap_or(&current);
         if last.is_cleared && running.is_collector() {
             add(&mut self.plan.impact.stopped_collectors, &found.agent, CLEARED, self.limit);

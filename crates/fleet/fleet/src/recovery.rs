@@ -20,6 +20,8 @@ use crate::configs::import_files;
 use crate::context::Context;
 
 const PREFIX: &str = "restored-";
+/// Ends each effect that comes from the agents' effective configurations.
+const UNLESS_LOCAL: &str = ", unless it comes from local files";
 /// Maximum number of configurations that one discard imports. With variables, every agent can run another one.
 const MAX_IMPORTS: usize = 5;
 /// Maximum number of configurations that are searched for what a release would stop.
@@ -42,8 +44,8 @@ pub(crate) async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
             Some(_) => continue,
         };
         if is_config {
-            hold.effects
-                .extend(context.configs.reported_losses(samples(context, id, MAX_COMPARED).await?).await?);
+            let losses = context.configs.reported_losses(samples(context, id, MAX_COMPARED).await?).await?;
+            hold.effects.extend(losses.into_iter().map(|loss| loss + UNLESS_LOCAL));
         }
         holds.push(Hold { since: recovery.lost_at, ..hold });
     }
@@ -122,8 +124,27 @@ pub(crate) async fn decide(
     hold: &Hold,
     decision: Decision,
 ) -> Result<(), ApiError> {
+    let id = hold.subject.trim_start_matches(PREFIX).parse().map(AssignmentId).ok();
+    let losses = hold.effects.iter().filter_map(|effect| effect.strip_suffix(UNLESS_LOCAL));
+    let losses: Vec<_> = losses.map(str::to_owned).collect();
+    if matches!(decision, Decision::Discard) || losses.is_empty() {
+        return answer(context, caller, id, decision).await;
+    }
+    let uids = context.store.kept_agents(id).await?.into_iter().map(|(uid, _)| uid).collect();
+    answer(context, caller, id, decision).await?;
+    context.configs.release_held(&context.server, uids, &losses).await?;
+    Ok(())
+}
+
+/// Answers for an assignment, or else for the pinned agents.
+async fn answer(
+    context: &Context,
+    caller: &Caller,
+    id: Option<AssignmentId>,
+    decision: Decision,
+) -> Result<(), ApiError> {
     let (configs, server, plan) = (&context.configs, &context.server, context.configs.plan());
-    let Ok(id) = hold.subject.trim_start_matches(PREFIX).parse().map(AssignmentId) else {
+    let Some(id) = id else {
         return match decision {
             Decision::Release => renew_pins(context, caller, &plan).await,
             Decision::Discard => {

@@ -176,7 +176,6 @@ async fn agents_that_keep_what_they_run_are_found_once_and_a_comparison_covers_o
     store.put_recovered_parts(vec![(uid(1), 0, NOW), (uid(1), -1, NOW), (uid(99), 0, NOW)]).await.unwrap();
     store.put_recovered_parts(vec![(uid(1), -1, later)]).await.unwrap();
     assert_eq!(store.recovered_parts(uid(1), later).await.unwrap(), [-1]);
-    assert!(!store.uncompared_agents(NOW).await.unwrap().contains(&uid(1)));
 }
 
 #[tokio::test]

@@ -25,6 +25,7 @@ impl Configs {
         if let Some(health) = report.raw(Part::Health) {
             agent.data().set_health(health);
         }
+        self.correct_outline(agent, report);
         let changed = report.changed();
         let needs_matching =
             report.is_first() || changed.contains(Part::Description) || report.capabilities_changed();

@@ -114,6 +114,14 @@ impl State {
         }
     }
 
+    /// Replaces the pipelines in an agent's outline with those of its effective configuration.
+    pub(super) fn correct(&mut self, uid: InstanceUid, effective: Outline) {
+        if let Some(outline) = self.outline(uid).unwrap_or_default().with_pipelines_of(effective) {
+            self.dirty.insert(uid);
+            self.outlines.insert(uid, Arc::new(outline));
+        }
+    }
+
     /// Records what an agent applied. That spends the confirmations of the effects that have now happened.
     pub(crate) fn record(&mut self, uid: InstanceUid, outline: Arc<Outline>) {
         self.set_queues(uid, Vec::new());

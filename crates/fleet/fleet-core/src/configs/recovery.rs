@@ -7,12 +7,13 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use agent_config::outline::Outline;
 use fleet_model::Slot;
 use fleet_model::assignment::recovery::{Evidence, Recovery, Verdict};
 use model::{AssignmentId, UnixMillis};
-use opamp_proto::wire::AgentCapabilities as Bit;
+use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig};
 use opamp_proto::{InstanceUid, Part};
-use opamp_server::Server;
+use opamp_server::{Server, StatusReport};
 use server_base::history::History;
 use server_base::{clock, lock};
 use store::StoreError;
@@ -89,6 +90,23 @@ impl Configs {
             *lock(&agent.data().recovered) = parts.into_iter().map(|part| (part, lost_at)).collect();
         }
         Ok(())
+    }
+
+    /// Takes the pipelines of an agent that may differ from its report, because its stored outline predates the loss.
+    pub(super) fn correct_outline(&self, agent: &LiveAgent, report: &StatusReport<'_>) {
+        let recovery = self.recovery();
+        if let Some(lost_at) = recovery.lost_at
+            && !lock(&agent.data().recovered).contains(&(part(Slot::Config), lost_at))
+            && recovery.verdict(Evidence::Other, agent.data().was_enrolled(), clock::now()) == Verdict::Keep
+            && agent.read(|session| {
+                !session.config_hash().unwrap_or_default().is_empty()
+                    || !session.capabilities().has(Bit::ReportsRemoteConfig)
+            })
+            && let Some(effective) = report.part::<EffectiveConfig>(Part::EffectiveConfig)
+        {
+            let effective = Outline::of_wire(&effective.config_map.unwrap_or_default());
+            self.ledger.lock().correct(agent.instance_uid(), effective);
+        }
     }
 
     /// Judges the offer that a slot belongs to. `assignments` are those that contribute to it.

@@ -67,8 +67,6 @@ pub struct Survey {
     pub agents: Vec<(Affected, StoredAgent)>,
     /// What they last applied.
     pub outlines: HashMap<InstanceUid, Arc<Outline>>,
-    /// The effective configurations of those that keep what they run after a restore, which `outlines` predates.
-    pub kept: HashMap<InstanceUid, Arc<Outline>>,
     pub backlogs: HashMap<InstanceUid, Vec<Backlog>>,
     /// The effects that are already confirmed for those with a backlog.
     pub confirmed: HashMap<InstanceUid, Vec<Effect>>,
@@ -100,16 +98,6 @@ impl Configs {
             let ledger = self.ledger.lock();
             uids.iter().filter_map(|uid| Some((*uid, ledger.outline(*uid)?))).collect()
         };
-        let mut kept = HashMap::new();
-        if let Some(lost_at) = self.recovery().lost_at {
-            // An agent whose assignment was lost is offered nothing, so it is not marked as kept.
-            let mut differing = BTreeSet::from_iter(self.store.uncompared_agents(lost_at).await?);
-            let placements = self.store.agent_placements(uids.clone()).await?.into_iter();
-            differing.extend(placements.filter(|(_, placement)| placement.is_kept()).map(|(uid, _)| uid));
-            kept = self
-                .effective_outlines(uids.iter().copied().filter(|uid| differing.contains(uid)).collect())
-                .await?;
-        }
         let mut stored = self.stored_agents(uids).await?;
         let agents =
             agents.into_iter().filter_map(|agent| stored.remove(&agent.uid).map(|it| (agent, it))).collect();
@@ -118,7 +106,7 @@ impl Configs {
         let backlogs = self.backlogs().await;
         let confirmed = |uid: &InstanceUid| (*uid, self.ledger.lock().confirmed(Confirmed::Agent(*uid)));
         let confirmed = backlogs.keys().map(confirmed).collect();
-        Ok(Some(Survey { before, after, finished, subject, agents, outlines, kept, backlogs, confirmed }))
+        Ok(Some(Survey { before, after, finished, subject, agents, outlines, backlogs, confirmed }))
     }
 
     /// The effects to confirm for a change, if they are known without visiting its agents.
@@ -288,7 +276,7 @@ impl Configs {
             }
         }
         losses.retain(|it| !matches!(it, Effect::InvalidMerge(_) | Effect::Undefined(_)));
-        Ok(losses.iter().map(|it| format!("{it}, unless it comes from local files")).collect())
+        Ok(losses.iter().map(Effect::to_string).collect())
     }
 
     /// Confirms the effects with these texts for held agents. Returns `false`, and confirms nothing, if one is an invalid

@@ -69,19 +69,6 @@ impl Store {
         .await
     }
 
-    /// The agents that run a remote configuration, but have had no offer to compare it with since the loss at `lost_at`.
-    pub async fn uncompared_agents(&self, lost_at: UnixMillis) -> Result<Vec<InstanceUid>, StoreError> {
-        self.read(move |reader| {
-            let mut statement = reader.conn.prepare_cached(
-                "SELECT a.uid FROM agent a WHERE length(a.remote_config_hash) > 0
-                 AND NOT EXISTS (SELECT 1 FROM agent_config c WHERE c.agent_id = a.id AND c.revision_id IS NOT NULL)
-                 AND NOT EXISTS (SELECT 1 FROM agent_recovery r WHERE r.agent_id = a.id AND r.part = 0 AND r.lost_at = ?1)",
-            )?;
-            statement.query_and_then([lost_at.0], |row| value::uid(&row.get::<_, Vec<u8>>(0)?))?.collect()
-        })
-        .await
-    }
-
     /// The parts of an agent that follow the database again after the loss at `lost_at`.
     pub async fn recovered_parts(
         &self,
