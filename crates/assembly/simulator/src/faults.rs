@@ -142,6 +142,7 @@ fn copy_snapshot(world: &mut World, age: &str) -> PathBuf {
 }
 
 async fn restore(world: &mut World, age: &str, outage: Duration) {
+    crate::fleet::prepare_rewind(world).await;
     let [source, file, target] =
         [copy_snapshot(world, age), world.server.new_path(), world.server.new_path()];
     world.server.data_dir.clone_from(&target);
@@ -156,6 +157,7 @@ async fn restore(world: &mut World, age: &str, outage: Duration) {
 
 /// A failover to a lagging replica. On PostgreSQL the server misses its commits, records the loss and restarts.
 async fn lose_commits(world: &mut World, age: &str) {
+    crate::fleet::prepare_rewind(world).await;
     world.server.data_dir = copy_snapshot(world, age);
     let options = OpenOptions::administer(world.server.data_dir.join("muster.db"), "0.0.0-sim");
     let store = Store::open(OpenOptions { blocks_caller: true, ..options }, clock::now()).unwrap();

@@ -142,6 +142,11 @@ pub(crate) async fn check(world: &mut World) {
     status::check(world, &assignments).await;
 }
 
+/// Judges what has happened so far, while the database still shows its rollbacks.
+pub(crate) async fn prepare_rewind(world: &mut World) {
+    history::check(world).await;
+}
+
 /// The text of a new release of a configuration, for a commit.
 pub(crate) fn config_text(world: &mut World, config: &'static str, variant: &str) -> String {
     note_decision(world);

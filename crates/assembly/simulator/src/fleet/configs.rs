@@ -33,6 +33,8 @@ const BAD_VARIANTS: [&str; 6] =
     ["invalid", "port-taken", "unhealthy", "wrong-key", "dead-endpoint", "filtered"];
 /// Equal stages, so that no stage is larger than the first.
 pub(super) const BATCH_PERCENT: usize = 25;
+/// Part of every value of a team's secret, and of no key that a release spells out.
+pub(super) const SECRET_MARK: &str = "-9Xw4-";
 
 fn variant_of(release: &str) -> &str {
     release.split('/').nth(1).unwrap_or_default()
@@ -99,7 +101,7 @@ service:
     /// The request that sets a `valid` or `expired` key.
     pub(super) fn new_secret(&mut self, choice: &str) -> Value {
         let prefix = if choice == "valid" { VALID_KEY } else { "Expired" };
-        json!({ "content": STANDARD.encode(format!("{prefix}-9Xw4-{}", self.next_serial())) })
+        json!({ "content": STANDARD.encode(format!("{prefix}{SECRET_MARK}{}", self.next_serial())) })
     }
 }
 

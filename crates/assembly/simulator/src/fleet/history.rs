@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::models::agent::{Event, ModelAgent, OBSERVATION_TIME, Style};
-use crate::models::collector::{Backlog, Config, Flaw};
+use crate::models::collector::{Backlog, Config, Destination, Flaw};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -91,6 +91,12 @@ pub(super) async fn check(world: &mut World) -> Vec<Value> {
     assignments
 }
 
+/// Whether two exporters have the same settings. A new value of the secret that both refer to is a change of its own.
+fn is_same(one: &Destination, other: &Destination) -> bool {
+    let is_secret = |it: &Destination| it.key.contains(configs::SECRET_MARK);
+    one.endpoint == other.endpoint && (one.key == other.key || (is_secret(one) && is_secret(other)))
+}
+
 /// What an agent loses, in the words of a plan.
 fn effects(before: &Config, after: &Config) -> Vec<String> {
     if after.flaw == Some(Flaw::Undefined) {
@@ -102,8 +108,8 @@ fn effects(before: &Config, after: &Config) -> Vec<String> {
             effects.push(format!("the pipeline {name} stops"));
             continue;
         };
-        let is_lost = |(id, destination): &(&String, _)| {
-            !new.exporters.contains_key(*id) && !new.exporters.values().any(|other| other == *destination)
+        let is_lost = |(id, destination): &(&String, &Destination)| {
+            !new.exporters.contains_key(*id) && !new.exporters.values().any(|it| is_same(it, destination))
         };
         let lost = old.exporters.iter().filter(is_lost);
         effects.extend(lost.map(|(id, _)| format!("the pipeline {name} stops sending to {id}")));
