@@ -19,6 +19,8 @@ use crate::step::{Change, Step};
 
 /// A run that is later than this counts as missed, and the catch-up policy applies.
 const MISSED_AFTER: Duration = Duration::from_secs(60);
+/// How long after a step of the clock the controller has noticed it.
+const CLOCK_STEP_DELAY: Duration = Duration::from_secs(2);
 /// Delay before checking again for a host that may be reconnecting.
 const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -214,15 +216,20 @@ impl<'a> JobInputs<'a> {
                 schedule.next(self.now).into_iter().for_each(|at| step.requeue_by(at));
                 let text =
                     [&job.schedule, &job.timezone].map(|it| it.as_deref().unwrap_or_default()).join(" ");
-                // A new or changed schedule counts from now, as does one that was evaluated by a clock that was ahead.
-                let cursor = self.cursors.get(&key);
-                if let Some((_, last)) =
-                    cursor.filter(|(known, last)| *known == text && !schedule.is_ahead(*last, self.now))
-                {
-                    let Some(due) = schedule.due(*last, self.now) else { continue };
-                    let outcome = self.skip_reason(service, (name, job), due, step);
-                    let outcome = outcome.map(|cause| Outcome::new(Status::Skipped, cause));
-                    step.changes.push(create(TaskKind::Cron, service, (name, job), None, outcome));
+                // A new or changed schedule counts from now.
+                if let Some((_, last)) = self.cursors.get(&key).filter(|(known, _)| *known == text) {
+                    // One that was evaluated by a clock that was ahead counts from the correction.
+                    let is_valid = !schedule.is_ahead(*last, self.now);
+                    let since = if is_valid { *last } else { self.now.before(CLOCK_STEP_DELAY) };
+                    match schedule.due(since, self.now) {
+                        Some(due) => {
+                            let outcome = self.skip_reason(service, (name, job), due, step);
+                            let outcome = outcome.map(|cause| Outcome::new(Status::Skipped, cause));
+                            step.changes.push(create(TaskKind::Cron, service, (name, job), None, outcome));
+                        }
+                        None if is_valid => continue,
+                        None => {}
+                    }
                 }
                 step.changes.push(JobChange::Checked(key.0, key.1, text));
             }

@@ -29,6 +29,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 const DEPLOYMENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay between topology rebuilds, per connected host.
 const REBUILD_PAUSE: Duration = Duration::from_micros(200);
+/// How often the wall clock is compared with the monotonic clock, and by how much it may deviate unnoticed.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the server stops.
 pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
@@ -48,6 +50,7 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
     }
     let mut deadlines: BTreeMap<ProjectId, Instant> = BTreeMap::new();
     let mut rebuild_at = Instant::now();
+    let mut clocks = (Instant::now(), clock::now());
     loop {
         let next = deadlines.values().min().copied();
         let timer = async {
@@ -67,6 +70,11 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
                 None => return,
             },
             () = timer => {}
+            // The deadlines were computed from the earlier wall clock.
+            () = clock_step(clocks) => {
+                clocks = (Instant::now(), clock::now());
+                due.extend(deadlines.keys().cloned());
+            }
             () = invalidated => {
                 if let Err(error) = services.refresh_topology(None).await {
                     tracing::error!("cannot update the mesh: {error}", error = error_chain(&error));
@@ -91,6 +99,17 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
                 deadlines.insert(project, Instant::now() + wait);
             }
         }
+    }
+}
+
+/// Returns when the wall clock has been stepped since both clocks were read.
+async fn clock_step((instant, wall): (Instant, UnixMillis)) {
+    loop {
+        let (now, expected) = (clock::now(), wall.after(instant.elapsed()));
+        if now.since(expected).max(expected.since(now)) > CLOCK_CHECK_INTERVAL {
+            return;
+        }
+        tokio::time::sleep(CLOCK_CHECK_INTERVAL).await;
     }
 }
 
