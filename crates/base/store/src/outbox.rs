@@ -170,8 +170,26 @@ impl Store {
         .await
     }
 
-    /// The keys of the channels that have a due message and are not paused.
+    /// Ends the waits of each channel that has a message scheduled by a clock that was ahead.
+    async fn end_future_waits(&self, now: UnixMillis) -> Result<(), StoreError> {
+        let keys: Vec<String> = self
+            .read(move |reader| {
+                let sql = "SELECT DISTINCT webhook FROM webhook_delivery
+                           WHERE due_at > $1 AND coalesce(attempted_at, created_at) > $1";
+                let mut statement = reader.conn.prepare_cached(sql)?;
+                let keys = statement.query_map([now.horizon().0], |row| row.get(0))?;
+                Ok(keys.collect::<Result<_, _>>()?)
+            })
+            .await?;
+        for key in keys {
+            self.write(Durability::Durable, 1, move |db| retry_now(db, &key, now)).await?;
+        }
+        Ok(())
+    }
+
+    /// The keys of the channels that have a due message and are not paused. Waits from before the clock was set back end.
     pub async fn due_channels(&self, now: UnixMillis) -> Result<Vec<String>, StoreError> {
+        self.end_future_waits(now).await?;
         self.read(move |reader| {
             let sql = "SELECT name FROM webhook WHERE (paused_until IS NULL OR paused_until <= $1 OR paused_until > $2)
                        AND name IN (SELECT webhook FROM webhook_delivery WHERE due_at <= $1 OR due_at > $2)";
