@@ -40,6 +40,8 @@ pub(crate) struct Model {
     rewinds: u32,
     /// The firing alerts that the last restore brought back. They tell of its time, in which they were also sent.
     restored: BTreeSet<i64>,
+    /// The cause of each firing alert at the last check.
+    causes: BTreeMap<i64, i64>,
 }
 
 struct Chat {
@@ -85,6 +87,7 @@ impl Model {
             due_since: BTreeMap::new(),
             rewinds: 0,
             restored: BTreeSet::new(),
+            causes: BTreeMap::new(),
         }
     }
 
@@ -289,6 +292,8 @@ pub(crate) async fn check(world: &mut World) {
         world.alerts.due_since.insert(key, due_since);
         check_delivery(world, alert, due_since.max(world.faults.up_since));
     }
+    world.alerts.causes =
+        firing.iter().filter_map(|it| it["id"].as_i64().zip(it["inhibited_by"].as_i64())).collect();
 }
 
 fn check_delivery(world: &World, alert: &Value, due_since: Instant) {
@@ -300,7 +305,10 @@ fn check_delivery(world: &World, alert: &Value, due_since: Instant) {
             if channel.refused.contains(&alert["id"].as_i64().unwrap()) { RETRY_TIME } else { DELIVERY_TIME };
         let is_overdue = channel.status == OK && due_since.max(channel.working_since).elapsed() > limit;
         // An alert that is only sent with its cause may have no message of its own.
-        let ids = [&alert["id"], &alert["inhibited_by"]].map(Value::as_i64);
+        // When the cause resolves, that message is due by the next check.
+        let id = alert["id"].as_i64();
+        let ids =
+            [id, alert["inhibited_by"].as_i64(), id.and_then(|id| world.alerts.causes.get(&id).copied())];
         let is_known = ids
             .iter()
             .flatten()
