@@ -46,7 +46,12 @@ pub(super) async fn back_up(run: &mut Run<'_>) -> Result<Next, ApiError> {
     let project = || Filter::Project(Some(original.project.name.clone()));
     let all: Vec<BackupRecord> = context.store.records(project()).await?;
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
-    let is_restoring = restores.iter().any(|it| it.project == original.project.name);
+    // Such a restore switches only after the deployment, which may be waiting for a rehearsal.
+    let awaits_deployment = |it: &RestoreRecord| {
+        it.state == RestoreState::Copying && it.deployment.is_none() && original.deployment.is_some()
+    };
+    let is_restoring =
+        restores.iter().any(|it| it.project == original.project.name && !awaits_deployment(it));
     if is_restoring || all.iter().any(|it| it.state == BackupState::Running) {
         return Ok(Next::Wait);
     }
