@@ -153,6 +153,10 @@ impl Services {
             return Ok(StepResult::Wait(Some(DEPLOYMENT_POLL_INTERVAL)));
         }
         let Some(snapshot) = snapshot else { return Ok(StepResult::Wait(None)) };
+        let corrections = ProjectWrite::timer_corrections(&snapshot, clock::now());
+        if !corrections.is_empty() {
+            return self.commit(&snapshot, &[], corrections, clock::now()).await;
+        }
         if self.release_volumes(&snapshot).await? {
             return Ok(StepResult::Continue);
         }

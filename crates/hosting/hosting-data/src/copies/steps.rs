@@ -52,6 +52,10 @@ pub(super) async fn advance(
     has_turn: bool,
 ) -> Result<(), ApiError> {
     let (before, original) = (record.clone(), context.services.project_or_empty(&record.project).await?);
+    // If the clock has been set back, the current step counts from now.
+    if let Some((_, since)) = record.steps.last_mut().filter(|it| it.1 > clock::now().horizon()) {
+        *since = clock::now();
+    }
     let next = match step(context, &mut record, &original, has_turn).await {
         Ok(next) => next,
         Err(error) => match (error.detail().to_owned(), error.into_response().status()) {

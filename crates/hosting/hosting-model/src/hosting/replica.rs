@@ -72,6 +72,14 @@ impl ReplicaHistory {
         self.down_since = self.down_since.or(Some(now)).filter(|_| !is_ready(report));
     }
 
+    /// Corrects the times after `now`. The state counts from now, and such restarts are forgotten.
+    pub fn limit_to(&mut self, now: UnixMillis) {
+        self.state_since = self.state_since.map(|at| at.min(now));
+        self.down_since = self.down_since.map(|at| at.min(now));
+        self.restarted_at.retain(|at| *at <= now);
+        self.loop_began_at = self.loop_began_at.map(|at| at.min(now));
+    }
+
     fn crash_loop_since(&self, report: Option<&ReplicaReport>, now: UnixMillis) -> Option<UnixMillis> {
         let [first, .., last] = *self.restarted_at.last_chunk::<CRASH_LOOP_RESTARTS>()?;
         let span = last.since(first);
@@ -131,6 +139,12 @@ impl Replica {
     /// When its state or health last changed, or its container last started.
     pub fn state_since(&self) -> UnixMillis {
         self.history.state_since.or(self.reported_since).unwrap_or(self.phase_since)
+    }
+
+    /// Whether one of its timers was started by a clock that was ahead.
+    pub fn has_future_times(&self, now: UnixMillis) -> bool {
+        let times = [self.reported_since, self.history.state_since, self.history.down_since];
+        times.into_iter().flatten().fold(self.phase_since, Ord::max) > now.horizon()
     }
 
     /// Since when it has not been ready; `None` if it is ready or has not been reported.

@@ -75,6 +75,8 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
     let mut step =
         Transition { context, snapshot: &snapshot, restore, is_outdated, writes: Vec::new(), entry: None };
     match step.next().await? {
+        // The clock has been set back, so the timeout counts from now.
+        Next::Wait if step.restore.since > clock::now().horizon().0 => {}
         Next::Wait => return Ok(()),
         Next::Enter(state) => (step.restore.state, step.restore.task) = (state, None),
         Next::Run(state, host, items) => step.run(state, host, items).await?,
