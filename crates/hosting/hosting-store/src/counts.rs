@@ -85,6 +85,24 @@ impl Store {
         })
         .await
     }
+
+    /// Dismisses the rolled-back deployments before `next` that tried to add a service. Files that omit the service
+    /// never deploy it again, so nothing else would end its warning. Durable.
+    pub async fn dismiss_rolled_back_additions(
+        &self,
+        project: ProjectId,
+        next: DeploymentId,
+    ) -> Result<(), StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            let sql = "UPDATE deployment SET dismissed = 1
+                       WHERE project_id = ?1 AND id < ?2 AND state = 'rolled back' AND dismissed = 0 AND EXISTS (
+                           SELECT 1 FROM deployment_item i JOIN service s ON s.id = i.service_id
+                           WHERE i.deployment_id = deployment.id AND s.current IS NULL)";
+            db.conn.execute(sql, (project.as_str(), next.0))?;
+            Ok(())
+        })
+        .await
+    }
 }
 
 fn latest_deployments(conn: &Connection, project: &str) -> Result<Vec<Deployment>, StoreError> {

@@ -256,6 +256,7 @@ impl Services {
         }
         let deployment =
             self.start_deployment(&plan, Some(source), author, &validated.message, entry).await?;
+        self.store.dismiss_rolled_back_additions(plan.project.id.clone(), deployment.id).await?;
         Ok((plan, Some(deployment)))
     }
 
