@@ -195,9 +195,12 @@ pub(super) async fn change(
     }
     let has_migration = body.to_string().contains(compose::MIGRATION);
     let is_synced = crate::sources::is_synced(world, project).await;
+    let adopted = body["adopt"]["host"].as_str().map(|host| (host.to_owned(), format!("{project}_data")));
     let (status, deployment) = world.api.call(user, method, &target, body).await;
     if status < 300 {
         let mut ledger = world.hosting.ledger(project);
+        // An adopted volume has Compose's rows, so an earlier purge must spare it even if the adoption rolls back.
+        ledger.doomed.retain(|it| adopted.as_ref() != Some(it));
         let resized =
             list(&plan["services"]).iter().filter(|it| it["replicas_before"] != it["replicas_after"]);
         let counts =
