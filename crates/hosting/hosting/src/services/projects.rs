@@ -189,6 +189,10 @@ async fn try_remove(
     let mut snapshot = find(context, name).await?;
     let entry = caller.entry("project.remove", format!("project/{name}"));
     if volumes {
+        // The deployment below is refused during a move, which would leave running services without their volumes.
+        if let Some(refusal) = context.store.move_refusal(&snapshot.project.name).await? {
+            return Err(DeployError::Refused(vec![refusal]).into());
+        }
         context.services.trash_project(&snapshot, &caller.entry("volume.delete", "volume")).await?;
         context.services.release_volumes(&find(context, name).await?).await?;
         snapshot = find(context, name).await?;
