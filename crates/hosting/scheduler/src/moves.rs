@@ -68,6 +68,7 @@ pub fn promoted(staged: &VolumePlacement, old: &VolumePlacement) -> VolumePlacem
         engine_name: staged.spec.engine_name.clone().filter(|_| name.contains(":/")),
         name,
         claims: old.spec.claims.clone(),
+        targets: old.spec.targets.clone(),
         ..staged.spec.clone()
     };
     VolumePlacement { spec, ..staged.clone() }

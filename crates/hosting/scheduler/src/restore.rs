@@ -215,6 +215,7 @@ fn promoted(
         name: name.to_owned(),
         engine_name: staged.spec.engine_name.clone().filter(|_| is_anonymous(name)),
         claims: replaced.map_or_else(|| claims.collect(), |it| it.spec.claims.clone()),
+        targets: replaced.map(|it| it.spec.targets.clone()).unwrap_or_default(),
         ..VolumeSpec::default()
     };
     VolumePlacement { spec, ..staged.clone() }

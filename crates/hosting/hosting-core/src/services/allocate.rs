@@ -199,7 +199,7 @@ impl Services {
                 .volumes
                 .iter_mut()
                 .find(|it| it.spec.name == volume && it.host_id == *host && !it.pending_deletion)
-                && placement.spec.claims.insert((service.name.clone(), path.to_owned()))
+                && scheduler::storage::review::claim(&mut placement.spec, &service.name, release, path)
             {
                 allocations.writes.push(ProjectWrite::PutVolume(placement.clone()));
             }

@@ -101,6 +101,9 @@ pub struct VolumeSpec {
     /// whole volume).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub claims: BTreeSet<(String, String)>,
+    /// Set only in a placement on a host: where each service last wrote to this named volume. It outlives the service.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub targets: BTreeMap<String, BTreeSet<String>>,
     /// Set only in a placement on a host: a restore has yet to load a dump, so containers on this volume get no network.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub isolated: bool,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use host_proto::desired::VolumeOrigin;
 use host_proto::inventory::{Storage, same_image};
 use hosting_model::hosting::{Adoption, Effect, Phase, ProjectSnapshot, Release, Service, VolumePlacement};
-use hosting_model::service::{Mount, MountSource, Scale, bind};
+use hosting_model::service::{Mount, MountSource, Scale, VolumeSpec, bind};
 
 use super::effects::{Effects, declared_volumes, effects, source};
 use super::{
@@ -67,6 +67,8 @@ pub fn review(
         let Some(release) = change.release else { continue };
         review.empty_volumes(change, release);
         review.returning_volumes(change.service, release);
+        review.kept_volumes(change.service, release);
+        review.outdated_volumes(change.service, release);
         for view in &change.hosts {
             review.moved_paths(change.service, release, view);
             review.other_writers(change.service, release, view);
@@ -88,6 +90,23 @@ pub(super) fn deployed(snapshot: &ProjectSnapshot, proposed: &[Proposed<'_>]) ->
         after.releases.extend(release.map(|it| (it.id.clone(), it.clone())));
     }
     after
+}
+
+/// Records in a placement that a service has its data in it, at this bind mount subpath. Returns whether that is new.
+pub fn claim(volume: &mut VolumeSpec, service: &str, release: &Release, subpath: &str) -> bool {
+    let is_new = volume.claims.insert((service.to_owned(), subpath.to_owned()));
+    let written = mounts_of(release, &volume.name).filter(|it| !it.read_only && it.bind_subpath().is_none());
+    let targets: BTreeSet<String> = written.map(|it| it.target.clone()).collect();
+    if targets.is_empty() || volume.targets.get(service) == Some(&targets) {
+        return is_new;
+    }
+    volume.targets.insert(service.to_owned(), targets);
+    true
+}
+
+fn mounts_of<'a>(release: &'a Release, name: &'a str) -> impl Iterator<Item = &'a Mount> {
+    let mounts = release.spec.container.mounts.iter();
+    mounts.filter(move |it| matches!(&it.source, MountSource::Volume { volume, .. } if volume == name))
 }
 
 impl<'a> Review<'a> {
@@ -158,6 +177,58 @@ impl<'a> Review<'a> {
                 self.findings.warnings.push(format!(
                     "{name}: after a rollback of this deployment it does not use `{volume}`, which keeps what it has written"
                 ));
+            }
+        }
+    }
+
+    /// A service that was removed has no release to compare with, so its volumes tell where it had its data.
+    fn kept_volumes(&mut self, service: &Service, release: &Release) {
+        if service.current.is_some() {
+            return;
+        }
+        let (name, mut lines) = (&service.name, BTreeSet::new());
+        for VolumePlacement { spec, .. } in self.snapshot.volumes.iter().filter(|it| !it.pending_deletion) {
+            let mounts: Vec<_> = mounts_of(release, &spec.name).collect();
+            for (_, path) in spec.claims.iter().filter(|(by, _)| by == name) {
+                let old = if path.is_empty() { spec.name.clone() } else { bind::relative_path(path) };
+                let shows = |it: &&&Mount| bind::overlaps(it.bind_subpath().unwrap_or_default(), path);
+                let Some(mount) = mounts.iter().find(shows) else {
+                    lines.insert(format!("{name} does not use `{old}`, which it used before; it is kept"));
+                    continue;
+                };
+                let targets = spec.targets.get(name).into_iter().flatten();
+                for from in targets.filter(|from| mounts.iter().all(|it| it.target != **from)) {
+                    let to = &mount.target;
+                    lines.insert(format!(
+                        "{name} mounts `{old}` at {to} instead of {from}, so {from} loses its data"
+                    ));
+                }
+            }
+        }
+        self.findings.destructive.extend(lines);
+    }
+
+    /// A service that does not run on a host that is ahead of the database may have left its volume there since. The
+    /// host's hold withholds its old replicas, but not those that a deployment creates.
+    fn outdated_volumes(&mut self, service: &Service, release: &Release) {
+        let (snapshot, name) = (self.snapshot, &service.name);
+        for view in self.hosts.iter().filter(|it| it.host.adopting && release.spec.scale.count() > 0) {
+            if snapshot.replicas_of(&service.id).any(|it| it.host_id == view.host.id && it.is_ready()) {
+                continue;
+            }
+            let is_claimed = |volume: &str| {
+                let mut local = snapshot.volumes.iter().filter(|it| it.host_id == view.host.id);
+                local.any(|it| it.spec.name == volume && it.spec.claims.iter().any(|(by, _)| by == name))
+            };
+            for WritableMount { mount, .. } in writable_mounts(snapshot, release, None) {
+                if matches!(&mount.source, MountSource::Volume { volume, .. } if is_claimed(volume)) {
+                    self.findings.destructive.push(format!(
+                        "{name} returns to the data in `{}` on {}, which is ahead of the database; if {name} has \
+                         moved since, it keeps running there too, and its later writes stay there; see muster holds",
+                        source(mount),
+                        view.host.name
+                    ));
+                }
             }
         }
     }
