@@ -207,9 +207,9 @@ impl ConfigTracker {
     /// Returns its progress with each layer, or only with the layer in the given slot.
     pub(super) fn layers(&self, plan: &Plan, session: &ServerSession, only: Option<Slot>) -> Vec<SlotStatus> {
         let Some(stack) = &self.stack else { return Vec::new() };
-        let (state, whole) = (self.offer_state(plan, session), self.offer_apply_status(session));
+        let (state, whole) = (|slot| self.offer_state(plan, session, slot), self.offer_apply_status(session));
         let layers = stack.layers().iter().filter(|part| only.is_none_or(|slot| slot == part.slot));
-        layers.map(|part| Stack::slot_status(part, &state, whole)).collect()
+        layers.map(|part| Stack::slot_status(part, &state(part.slot), whole)).collect()
     }
 
     fn offer_apply_status(&self, session: &ServerSession) -> Option<ApplyStatus> {
@@ -249,7 +249,7 @@ impl ConfigTracker {
                 self.withheld.is_none() && self.offer_apply_status(session) == Some(ApplyStatus::Applied);
             self.stack.iter_mut().for_each(|stack| stack.observe(plan, session.uid(), is_applied));
         }
-        let (mut state, mut reason) = self.offer_state(plan, session);
+        let (mut state, mut reason) = self.offer_state(plan, session, Slot::Config);
         if let Some(stack) = &self.stack {
             if let Some(cause) =
                 stack.base().refusal.as_deref().filter(|_| state != ConfigState::NotConfigurable)
@@ -269,12 +269,15 @@ impl ConfigTracker {
         }
     }
 
-    /// The state of its whole offer, and the reason.
-    fn offer_state(&self, plan: &Plan, session: &ServerSession) -> (ConfigState, String) {
+    /// The state of its whole offer as the rollout in `slot` sees it, and the reason.
+    fn offer_state(&self, plan: &Plan, session: &ServerSession, slot: Slot) -> (ConfigState, String) {
         let (hash, reported) =
             (self.offer.as_ref().map(|offer| &offer.hash()[..]), self.reported_status(session));
         let state = match self.stack.as_ref().map(|stack| &stack.outcome) {
             Some(_) if !Slot::Config.accepted_by(reported.capabilities) => ConfigState::NotConfigurable,
+            Some(_) if self.stack.iter().any(|stack| stack.repairs.contains(&slot)) => {
+                return (ConfigState::Unmanaged, AWAITS_BATCH.to_owned());
+            }
             Some(Outcome::Withheld(cause)) => return (ConfigState::NotConfigurable, cause.clone()),
             _ => config_state(self.effective_desired(), hash, &reported),
         };

@@ -71,6 +71,8 @@ pub(crate) struct Stack {
     pub(crate) outcome: Outcome,
     /// What the agent runs. If that is unknown, it may run any layer.
     running: Option<Arc<Outline>>,
+    /// The slots whose next revision would let a withheld offer be sent.
+    pub(crate) repairs: Vec<Slot>,
 }
 
 impl Part {
@@ -145,7 +147,7 @@ impl Stack {
         parts.extend(layers.into_iter().map(|(slot, desired)| Part::new(slot, desired)));
         let running =
             agent.running.cloned().or_else(|| is_blank(plan, agent.applied_hash).then(Arc::default));
-        let mut stack = Self { parts, outcome: Outcome::Plain, running };
+        let mut stack = Self { parts, outcome: Outcome::Plain, running, repairs: Vec::new() };
         stack.resolve(plan, agent);
         Some(stack)
     }
@@ -157,12 +159,14 @@ impl Stack {
                 && part.desired == plan.desired(part.slot, uid, Some(id))
                 && part.refusal.is_none()
                 && part.pending(plan).is_none()
+                && self.repairs.is_empty()
         })
     }
 
     /// Returns a stack with only a base that needs no rendering.
     pub(crate) fn plain(desired: Desired) -> Self {
-        Self { parts: vec![Part::new(Slot::Config, desired)], outcome: Outcome::Plain, running: None }
+        let parts = vec![Part::new(Slot::Config, desired)];
+        Self { parts, outcome: Outcome::Plain, running: None, repairs: Vec::new() }
     }
 
     fn resolve(&mut self, plan: &Plan, agent: Subject<'_>) {
@@ -206,7 +210,10 @@ impl Stack {
                 let rendering = Arc::new(rendering);
                 Outcome::Rendered(rendering.clone(), rendering.offer())
             }
-            Err(reason) => Outcome::Withheld(reason),
+            Err(reason) => {
+                self.repairs = self.find_repairs(plan, facts, &revisions);
+                Outcome::Withheld(reason)
+            }
         };
     }
 
@@ -276,9 +283,15 @@ impl Stack {
             composition.render(&plan.secrets, plan.labels(uid), attributes).ok()?;
             Some(composition.outline.unresolved())
         };
+        // A layer that the stage does not test may be left out instead.
+        let is_tested = |part: &Part| replaced(part).is_some() || part.is_staged(plan);
+        let alone = || {
+            let (rendering, omitted) = self.render_available(plan, (uid, attributes), &current).ok()?;
+            let is_whole = omitted.iter().all(|(index, _)| !is_tested(&self.parts[*index]));
+            is_whole.then(|| rendering.composition.outline.unresolved())
+        };
         let fits_better = joint != current
-            && unresolved(&joint)
-                .is_some_and(|joint| unresolved(&current).is_none_or(|current| joint < current));
+            && unresolved(&joint).is_some_and(|joint| alone().is_none_or(|current| joint < current));
         if fits_better { joint } else { current }
     }
 

@@ -6,7 +6,7 @@ use agent_config::outline::Outline;
 use model::{Attributes, RevisionId};
 use opamp_proto::InstanceUid;
 
-use super::{Plan, Rendering, Stack, key};
+use super::{Plan, Rendering, Slot, Stack, key};
 
 /// A rendering, and the parts that it leaves out: each by its index, with the reason.
 pub(super) type Partial = (Rendering, Vec<(usize, String)>);
@@ -54,6 +54,21 @@ impl Stack {
         }
         let rendering = render(&included).ok().filter(|it| can_start(&whole, &it.composition.outline));
         rendering.map(|rendering| (rendering, omitted)).ok_or(error)
+    }
+
+    /// The slots in which the revision being rolled out is enough to make `revisions` render.
+    pub(super) fn find_repairs(
+        &self,
+        plan: &Plan,
+        agent: (InstanceUid, &Attributes),
+        revisions: &[Option<RevisionId>],
+    ) -> Vec<Slot> {
+        let repairs = self.parts.iter().enumerate().filter_map(|(index, part)| {
+            let mut next = revisions.to_vec();
+            next[index] = Some(part.pending(plan).filter(|_| part.refusal.is_none())?);
+            self.render_available(plan, agent, &next).is_ok().then_some(part.slot)
+        });
+        repairs.collect()
     }
 }
 
