@@ -95,10 +95,8 @@ impl Rollouts {
                 fresh.extend(immediate_grant(observed, assignment, target).map(|grant| (uid, grant)));
             });
         }
-        let neighbours = neighbours(plan, assignment);
-        for (uid, grant) in plan.grants(id).filter(|(_, grant)| grant.is_for(target)) {
-            let grant =
-                &Grant { forgiven: grant.forgiven || is_superseded(plan, &neighbours, uid, grant), ..*grant };
+        let granted = || plan.grants(id).filter(|(_, grant)| grant.is_for(target));
+        for (uid, grant) in granted() {
             match rollout.has(uid) {
                 _ if left.contains(&uid) => rollout.forget(uid),
                 false => fresh.push((uid, *grant)),
@@ -134,6 +132,9 @@ impl Rollouts {
                 rollout.set_assumed(uid, is_assumed(apply_status, &slot_status.placement));
             }
         }
+        let neighbours = neighbours(plan, assignment);
+        let superseded = granted().filter(|(uid, grant)| is_superseded(plan, &neighbours, *uid, grant));
+        superseded.for_each(|(uid, _)| rollout.supersede(uid));
         self.running.insert(id, ((target, assignment.rollout_started), rollout));
         self.former.insert(id, left);
         Ok(())

@@ -21,7 +21,7 @@ pub(super) fn neighbours<'p>(plan: &'p Plan, assignment: &Assignment) -> Vec<&'p
     plan.assignments().iter().filter(is_neighbour).collect()
 }
 
-/// Whether another rollout has released an agent since this grant, which had passed its stage by then.
+/// Whether another rollout has released an agent since this grant, which had passed its stage or was held by then.
 pub(super) fn is_superseded(
     plan: &Plan,
     neighbours: &[&Assignment],

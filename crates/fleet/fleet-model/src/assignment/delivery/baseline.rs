@@ -152,6 +152,20 @@ impl Baseline {
         Some(Self { unhealthy, ..delivery.unwrap_or_default() }).filter(|it| *it != Self::default())
     }
 
+    /// Takes a reading from before the update, which may wait for the end of an outage. An exporter that delivers again
+    /// has no fault of its own that could excuse the revision.
+    pub(crate) fn note_recoveries(&mut self, reading: &Reading) {
+        let taken = self.taken;
+        let works = |it: &&Stream| it.failure.is_none() && it.success.is_some_and(|span| span.to > taken);
+        for known in self.streams.iter_mut().flatten() {
+            if (known.role, known.past) == (Role::Exporter, Past::Failing)
+                && reading.streams.iter().filter(works).any(|it| it.key == known.key)
+            {
+                known.past = Past::Faltering;
+            }
+        }
+    }
+
     /// Whether the agent reports metrics.
     pub const fn has_metrics(&self) -> bool {
         self.interval_seconds > 0

@@ -228,6 +228,9 @@ impl Rollout {
     ) {
         let gates = self.gates();
         let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
+        if let (Some(baseline), Some(reading), None) = (&mut agent.baseline, reading, agent.applied_at) {
+            baseline.note_recoveries(reading);
+        }
         let (Some(baseline), Some(applied)) = (&agent.baseline, agent.applied_at) else { return };
         let update = Update {
             released: agent.granted,
@@ -329,6 +332,16 @@ impl Rollout {
     /// Exempts one agent from the gates at an operator's request.
     pub fn ignore_agent(&mut self, uid: InstanceUid) {
         self.update(uid, |released| released.forgiven = true);
+    }
+
+    /// Leaves an agent to the gates of a rollout that has released it since. One that was held has not tested this
+    /// revision, so it must still pass its stage.
+    pub fn supersede(&mut self, uid: InstanceUid) {
+        let stage = self.stage;
+        self.update(uid, |agent| {
+            agent.is_shared |= agent.is_held() && agent.applied_at.is_none();
+            agent.forgiven |= !agent.is_shared || agent.batch < stage;
+        });
     }
 
     fn matching(&self, test: impl Fn(&Released) -> bool) -> Vec<InstanceUid> {

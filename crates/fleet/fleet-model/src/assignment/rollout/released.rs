@@ -47,6 +47,8 @@ pub(super) struct Released {
     pub(super) unhealthy_since: Option<UnixMillis>,
     /// Whether its failures are ignored, as after an operator resumes the rollout.
     pub(super) forgiven: bool,
+    /// Whether another rollout released it while it was held, so that it gets both revisions at once.
+    pub(super) is_shared: bool,
     /// The gate that it failed. Never reset, so a flapping agent counts exactly once.
     pub(super) failure: Option<FaultKind>,
     pub(super) batch: u32,
@@ -91,6 +93,7 @@ impl Released {
             assumed: false,
             unhealthy_since: None,
             forgiven: grant.forgiven,
+            is_shared: false,
             failure: grant.failure,
             batch: grant.batch,
             granted: grant.at,
