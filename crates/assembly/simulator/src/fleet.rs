@@ -43,6 +43,8 @@ pub(crate) struct Model {
     tokens: BTreeMap<&'static str, String>,
     /// The ID of each token, by its secret.
     token_ids: BTreeMap<String, Value>,
+    /// When each machine was last replaced while its agent was connected.
+    replaced_at: BTreeMap<&'static str, Instant>,
     outage_ends: BTreeMap<&'static str, Instant>,
     /// The effects that a person confirmed, as plans word them, each for one agent or for all of a team.
     confirmed: BTreeSet<(&'static str, String)>,

@@ -81,6 +81,8 @@ impl Model {
     pub(super) async fn create_token(&mut self, api: &Api, team: &'static str) {
         let new = json!({ "label": format!("{team}-agents"), "agent_labels": { "team": team } });
         let created = api.call_ok(team, "POST", "/tokens", new).await;
+        // A restored database reuses the IDs of the tokens that it lost.
+        self.token_ids.values_mut().filter(|id| **id == created["id"]).for_each(|id| *id = json!("lost"));
         self.token_ids.insert(text(&created["token"]).to_owned(), created["id"].clone());
         self.tokens.insert(team, text(&created["token"]).to_owned());
     }

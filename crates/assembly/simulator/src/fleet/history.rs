@@ -20,6 +20,8 @@ use crate::world::World;
 pub(super) struct Staged {
     /// The agents that were offered it. A gate can judge each of them.
     pub(super) recipients: BTreeSet<&'static str>,
+    /// Machines that were replaced just before it. The server still counts them as connected when it sizes the stages.
+    pub(super) replaced: usize,
 }
 
 impl Model {
@@ -204,7 +206,8 @@ impl Model {
 
 fn check_stages(world: &World) {
     let is_too_wide = |(release, staged): &(&String, &Staged)| {
-        let stage = (world.fleet.team_agents(team_of(release)).count() * BATCH_PERCENT).div_ceil(100);
+        let agents = world.fleet.team_agents(team_of(release)).count() + staged.replaced;
+        let stage = (agents * BATCH_PERCENT).div_ceil(100);
         staged.recipients.len() > stage
     };
     if let Some((release, staged)) = world.fleet.staged.iter().find(is_too_wide) {

@@ -66,7 +66,9 @@ impl Model {
         });
         self.outage_ends.get(team).inspect(|end| agent.fail_backend_until(**end));
         agent.start();
-        self.agents.insert(name, agent);
+        if self.agents.insert(name, agent).as_ref().is_some_and(|old| old.truth().is_online) {
+            self.replaced_at.insert(name, Instant::now());
+        }
     }
 
     pub(super) fn fail_backend_until(&mut self, team: &'static str, end: Instant) {

@@ -218,7 +218,10 @@ pub(super) async fn release(
         return;
     }
     if choice != "at-once" {
-        world.fleet.staged.insert(configs::release_in(&text).to_owned(), Staged::default());
+        let replaced = world.fleet.replaced_at.iter();
+        let replaced = replaced.filter(|(name, at)| team_of(name) == team && at.elapsed().as_secs() == 0);
+        let staged = Staged { replaced: replaced.count(), ..Staged::default() };
+        world.fleet.staged.insert(configs::release_in(&text).to_owned(), staged);
     }
     let body = merged(strategy(choice, team), &json!({ "revision": saved["number"].as_u64().unwrap_or(1) }));
     match target {
