@@ -13,9 +13,9 @@ use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskWrite;
 use model::UnixMillis;
 use scheduler::Presence;
-use scheduler::data_steps::isolated_replica;
+use scheduler::data_steps::{is_isolated, isolated_replica};
 use scheduler::desired::engine_volume_name;
-use scheduler::restore::{REPLACED, RESTORING, base_name, retired, staged};
+use scheduler::restore::{REPLACED, RESTORING, base_name, retired, services_of, staged};
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
@@ -238,9 +238,13 @@ impl Transition<'_> {
         let mut items = Vec::new();
         for item in self.restore.items.iter().filter(|it| self.host_of(it) == host) {
             let Some((service, command)) = &item.load else { continue };
+            if self.has_left(service, &item.volume) {
+                return Next::Fail(format!("{service} no longer mounts volume {}", item.volume));
+            }
             let replica = match isolated_replica(self.snapshot, service, &host, clock::now()) {
-                Ok(Some(replica)) => replica,
-                Ok(None) => return self.wait_for(service),
+                Ok(Some(it)) if self.restore.deployment.is_some() || is_isolated(self.snapshot, it) => it,
+                // Another deployment may have put the service on other data, which the dump would overwrite.
+                Ok(_) => return self.wait_for(service),
                 Err(reason) => {
                     return Next::Fail(format!("{service} does not start on its new volume: {reason}"));
                 }
@@ -254,13 +258,20 @@ impl Transition<'_> {
         Next::Run(RestoreState::Loading, host, items)
     }
 
+    /// Whether a service does not mount a volume, and no deployment is under way that could change that.
+    fn has_left(&self, service: &str, volume: &str) -> bool {
+        self.snapshot.deployment.is_none()
+            && services_of(self.snapshot, volume).iter().all(|(it, _)| it.name != service)
+    }
+
     fn await_services(&self) -> Next {
         let snapshot = self.snapshot;
         let is_awaited = |name: &&String| {
+            let runs_anywhere = self.restore.items.iter().all(|it| self.has_left(name, &it.volume));
             snapshot.service(name).filter(|it| snapshot.desired(it).count > 0).is_some_and(|service| {
-                !snapshot
-                    .replicas_of(&service.id)
-                    .any(|it| it.host_id == self.restore.host_id && snapshot.is_working(it))
+                !snapshot.replicas_of(&service.id).any(|it| {
+                    (runs_anywhere || it.host_id == self.restore.host_id) && snapshot.is_working(it)
+                })
             })
         };
         let awaited = self.restore.services.iter().find(is_awaited);
