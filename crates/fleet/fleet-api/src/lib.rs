@@ -17,6 +17,7 @@ pub mod overview;
 pub mod packages;
 pub mod samples;
 mod states;
+pub mod strategy;
 pub mod telemetry;
 pub mod tokens;
 pub mod trust;

@@ -534,7 +534,7 @@ pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
         "settled_revision": number(assignment.settled),
         "batch_percent": assignment.batch_percent,
         "rollout_batch_percent": assignment.rollout_percent,
-        "strategy": crate::strategy::with_defaults(&assignment.rollout_strategy, assignment.rollout_percent),
+        "strategy": fleet_api::strategy::with_defaults(&assignment.rollout_strategy, assignment.rollout_percent),
         "pause": assignment.pause.as_ref().map(|fault| json!({
             "kind": fault.kind.as_str(),
             "agent": fault.agent.map(|uid| uid.to_string()),

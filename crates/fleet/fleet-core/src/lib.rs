@@ -19,7 +19,6 @@ pub mod restarts;
 pub mod revocation;
 mod rollouts;
 pub mod runtime;
-pub mod strategy;
 pub mod telemetry;
 mod throughput;
 pub mod trust;

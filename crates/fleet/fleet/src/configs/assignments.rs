@@ -87,7 +87,7 @@ pub(super) async fn create(
     let text = if caller.scope().is_some() { selector.to_string() } else { text };
     let details = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
         "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
-        "strategy": fleet_core::strategy::with_defaults(&parsed_strategy, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
+        "strategy": fleet_api::strategy::with_defaults(&parsed_strategy, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
     let proposal = Proposal { id: None, slot, selector: &selector, priority };
     let planned = context.plan(&caller, Change::Rollout(proposal, &row, &[])).await?;
     let rollout = NewRollout {

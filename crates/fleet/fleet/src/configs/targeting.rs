@@ -162,7 +162,7 @@ pub(super) async fn preview(
         gates: Some(strategy::gates(coverage, slot, &effective_strategy, percent)),
         missing_components,
         stages,
-        strategy: fleet_core::strategy::with_defaults(&effective_strategy, percent),
+        strategy: fleet_api::strategy::with_defaults(&effective_strategy, percent),
     }))
 }
 

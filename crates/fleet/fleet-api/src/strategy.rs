@@ -1,7 +1,8 @@
 //! Renders rollout strategies for the API and the audit log.
 
-use fleet_api::assignments::RolloutStrategy;
 use fleet_model::assignment::Strategy;
+
+use crate::assignments::RolloutStrategy;
 
 /// Converts a strategy to its API type, with only the fields that are set.
 pub fn json(strategy: &Strategy) -> RolloutStrategy {
