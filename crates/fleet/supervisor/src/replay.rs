@@ -14,8 +14,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::sidecar::{Export, Listener, Program, Sidecar, exporter_type};
 
 const TIME_LIMIT: Duration = Duration::from_secs(15);
-/// The least time between "ready" and SIGTERM, in the first attempt and in the second.
+/// The least time between "ready" and SIGTERM, at first and after an attempt in which it came too early.
 const STOP_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
+const MAX_ATTEMPTS: usize = 4;
 /// Each takes a port.
 const MAX_FEEDS: usize = 100;
 
@@ -48,11 +49,18 @@ pub(crate) async fn run(program: &Program, replay: Replay<'_>) -> Result<Replaye
     if replay.feeds.len() > MAX_FEEDS {
         return Err(format!("a replay takes the samples of at most {MAX_FEEDS} receivers"));
     }
-    match attempt(program, &replay, STOP_DELAYS[0]).await {
-        // A Collector handles the signal only a moment after it says that it is ready. Until then it dies unflushed.
-        Err(reason) if reason.ends_with("SIGTERM") => attempt(program, &replay, STOP_DELAYS[1]).await,
-        outcome => outcome,
+    let mut stop_delay = STOP_DELAYS[0];
+    for _ in 1..MAX_ATTEMPTS {
+        match attempt(program, &replay, stop_delay).await {
+            // A Collector handles the signal only a moment after it says that it is ready. Until then it dies unflushed.
+            Err(reason) if reason.ends_with("SIGTERM") && stop_delay < STOP_DELAYS[1] => {
+                stop_delay = STOP_DELAYS[1];
+            }
+            Err(reason) if reason.contains("address already in use") => {}
+            outcome => return outcome,
+        }
     }
+    attempt(program, &replay, stop_delay).await
 }
 
 async fn attempt(program: &Program, replay: &Replay<'_>, stop_delay: Duration) -> Result<Replayed, String> {
@@ -99,7 +107,7 @@ fn collect(result: &mut Replayed, size: &mut usize, (stream, body): Export) -> R
     Ok(())
 }
 
-/// Another process may take a port before the Collector does. The Collector then fails to start, and nothing is sent.
+/// Another process may take a port before the Collector does. Nothing is sent then, and the next attempt has new ports.
 fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
     let sockets: std::io::Result<Vec<_>> =
         (0..count).map(|_| std::net::TcpListener::bind(("127.0.0.1", 0))).collect();
@@ -136,4 +144,43 @@ async fn post(feed: &Feed<'_>, port: u16) -> std::io::Result<String> {
     BufReader::new(stream.take(1024)).read_line(&mut line).await?;
     let status = line.split_whitespace().nth(1).map(str::to_owned);
     status.ok_or_else(|| std::io::Error::other("the Collector closed the connection"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    /// Replays with a Collector that loses a port in its first starts. Returns the error and the number of starts.
+    async fn replay_with_lost_ports(losses: usize) -> (String, usize) {
+        let directory = tempfile::tempdir().unwrap();
+        let collector = directory.path().join("otelcol");
+        let script = format!(
+            r#"#!/bin/sh
+            [ "$1" = components ] && exit
+            echo >>"$0.starts"
+            [ $(wc -l <"$0.starts") -gt {losses} ] && echo "Error: unknown processor" && exit 1
+            echo "Error: listen tcp 127.0.0.1:42845: bind: address already in use"
+            exit 1"#
+        );
+        std::fs::write(&collector, script).unwrap();
+        std::fs::set_permissions(&collector, std::fs::Permissions::from_mode(0o700)).unwrap();
+        let config = b"service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}";
+        let config = crate::yaml::parse(config).unwrap().unwrap();
+        let telemetry =
+            Telemetry::from_json(r#"{"resourceLogs": [{"scopeLogs": [{"logRecords": [{}]}]}]}"#).unwrap();
+        let inputs = [Input { telemetry, ..Input::default() }];
+        let error = with_collector(&collector, &config, &inputs).await.unwrap_err();
+        (error, std::fs::read(collector.with_extension("starts")).unwrap().len())
+    }
+
+    #[tokio::test]
+    async fn only_a_lost_port_is_retried_and_not_for_ever() {
+        for (losses, starts, cause) in [(0, 1, "processor"), (2, 3, "processor"), (9, MAX_ATTEMPTS, "in use")]
+        {
+            let (error, counted) = replay_with_lost_ports(losses).await;
+            assert!(error.ends_with(cause) && counted == starts, "{losses}: {counted} starts, {error}");
+        }
+    }
 }
