@@ -170,7 +170,7 @@ impl HostFacts<'_> {
             (Presence::Online, at) => unknown("disconnected", "has just disconnected").since(at),
             (Presence::Offline, Some(at)) => {
                 Condition::unmet(rule, "offline", format!("Host {name} is offline."))
-                    .since(at.after(self.offline_after).min(self.now))
+                    .since(Some(at.after(self.offline_after)).filter(|since| *since <= self.now))
             }
         };
         condition.next_step(self.show())
