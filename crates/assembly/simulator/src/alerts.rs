@@ -2,6 +2,7 @@
 //! what fires arrives and resolves, and nothing pages for what works.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -273,6 +274,8 @@ pub(crate) async fn check(world: &mut World) {
         }
     }
     let before = std::mem::take(&mut world.alerts.due_since);
+    let causes: BTreeMap<i64, i64> =
+        firing.iter().filter_map(|it| it["id"].as_i64().zip(it["inhibited_by"].as_i64())).collect();
     for alert in &firing {
         let key = (alert["id"].as_i64().unwrap(), alert["started_at"].to_string());
         let broken_at = world.alerts.broken_at.get(alert["subject"].as_str().unwrap());
@@ -290,13 +293,12 @@ pub(crate) async fn check(world: &mut World) {
         let is_due = alert["silenced_until"].is_null() && alert["clear_since"].is_null();
         let due_since = before.get(&key).copied().filter(|_| is_due).unwrap_or_else(Instant::now);
         world.alerts.due_since.insert(key, due_since);
-        check_delivery(world, alert, due_since.max(world.faults.up_since));
+        check_delivery(world, alert, &causes, due_since.max(world.faults.up_since));
     }
-    world.alerts.causes =
-        firing.iter().filter_map(|it| it["id"].as_i64().zip(it["inhibited_by"].as_i64())).collect();
+    world.alerts.causes = causes;
 }
 
-fn check_delivery(world: &World, alert: &Value, due_since: Instant) {
+fn check_delivery(world: &World, alert: &Value, causes: &BTreeMap<i64, i64>, due_since: Instant) {
     let team = world.breakages().into_iter().find(|it| alert["subject"] == it.subject).map(|it| it.team);
     for (name, channel) in
         lock(&world.alerts.chat).channels.iter().filter(|(name, _)| *name == "all" || team == Some(name))
@@ -304,15 +306,12 @@ fn check_delivery(world: &World, alert: &Value, due_since: Instant) {
         let limit =
             if channel.refused.contains(&alert["id"].as_i64().unwrap()) { RETRY_TIME } else { DELIVERY_TIME };
         let is_overdue = channel.status == OK && due_since.max(channel.working_since).elapsed() > limit;
-        // An alert that is only sent with its cause may have no message of its own.
+        // An alert that is only sent with its cause, or with the cause of that, may have no message of its own.
         // When the cause resolves, that message is due by the next check.
-        let id = alert["id"].as_i64();
-        let ids =
-            [id, alert["inhibited_by"].as_i64(), id.and_then(|id| world.alerts.causes.get(&id).copied())];
-        let is_known = ids
-            .iter()
-            .flatten()
-            .any(|id| channel.alerts.get(id) == Some(&false) || world.alerts.restored.contains(id));
+        let is_known = [causes, &world.alerts.causes]
+            .into_iter()
+            .flat_map(|all| successors(alert["id"].as_i64(), |id| all.get(id).copied()).take(all.len() + 1))
+            .any(|id| channel.alerts.get(&id) == Some(&false) || world.alerts.restored.contains(&id));
         if is_overdue && !is_known {
             world.violations.report(
                 Invariant::TrueStatus,

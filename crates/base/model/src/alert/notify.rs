@@ -1,7 +1,7 @@
 //! Decides which notifications a channel gets. It is notified once when an alert fires and, only if it was, once when
 //! the alert resolves. Alerts of one rule that change at about the same time share a message.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -176,13 +176,7 @@ fn message(
     // The time keeps it unique after a restore.
     let new_thread = || format!("muster-{}-{}", first.id, first.started_at.0);
     let thread = receiver.sent.get(&first.id).map_or_else(new_thread, |it| it.thread.clone());
-    let is_effect = |it: &&Alert| {
-        it.resolved_at.is_none()
-            && receiver.wants(&it.condition)
-            && group.iter().any(|cause| it.condition.cause_key() == Some(cause.condition.key()))
-    };
-    let effects = snapshot.alerts.iter().filter(|_| !resolved).filter(is_effect);
-    let listed: Vec<&Alert> = group.iter().copied().chain(effects).collect();
+    let listed = if resolved { group.to_vec() } else { with_effects(snapshot, receiver, group) };
     let prefix = if resolved { "Was: " } else { "" };
     let mut lines: Vec<_> = listed
         .iter()
@@ -204,6 +198,29 @@ fn message(
     let message =
         Message { rule: Some(rule), resolved, thread, title, lines, alerts, event: None, next_step, path };
     Some((message, sent))
+}
+
+/// The alerts, followed by their effects and by the effects of those, which get no message of their own either.
+fn with_effects<'a>(
+    snapshot: AlertSnapshot<'a>,
+    receiver: Receiver<'_>,
+    group: &[&'a Alert],
+) -> Vec<&'a Alert> {
+    let mut listed = group.to_vec();
+    loop {
+        let keys: BTreeSet<_> = listed.iter().map(|&it| it.condition.key()).collect();
+        let is_effect = |it: &&Alert| {
+            it.resolved_at.is_none()
+                && receiver.wants(&it.condition)
+                && it.condition.cause_key().is_some_and(|cause| keys.contains(&cause))
+                && !keys.contains(&it.condition.key())
+        };
+        let before = listed.len();
+        listed.extend(snapshot.alerts.iter().filter(is_effect));
+        if listed.len() == before {
+            return listed;
+        }
+    }
 }
 
 /// A command or a path, if it fits into a line. A part of one would mislead.

@@ -154,6 +154,21 @@ fn a_cause_younger_than_its_delay_inhibits_its_effects() {
 }
 
 #[test]
+fn a_problem_from_before_the_clock_was_set_back_fires_after_its_delay() {
+    let (mut sim, gone) = (Sim::new(), [Problem { since: Some(UnixMillis(3_600_000)), ..host("h1") }]);
+    sim.assert_quiet(110, &gone);
+    assert_eq!(sim.run(60, &gone), ["[CRITICAL] Host offline: h1"]);
+}
+
+#[test]
+fn a_message_lists_the_effects_of_its_effects() {
+    let (mut sim, cause) = (Sim::new(), Some((Rule::ServiceDown, "shop/db".to_owned())));
+    let outage = [Problem { cause, ..service("web") }, on_host("db"), host("h1")];
+    assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] Host offline: h1"]);
+    assert_eq!(sim.messages[0].lines, ["h1 is offline", "db is down", "web is down"]);
+}
+
+#[test]
 fn downtime_and_unknown_subjects_neither_fire_nor_resolve() {
     let (mut sim, unknown) = (Sim::new(), [Problem::unknown(Rule::HostOffline, "h1")]);
     sim.assert_quiet(3_600, &unknown);
