@@ -6,7 +6,7 @@ import go_images
 import wire
 from cluster import Cluster
 from plane import AGENT
-from world import BIN, check, equal, starts_first, wait_for
+from world import BIN, check, equal, full_only, starts_first, wait_for
 
 APP = """
 x-muster: {{telemetry: {telemetry}}}
@@ -46,6 +46,7 @@ def resources(file, text):
     ]
 
 
+@full_only
 @starts_first
 def test_app_telemetry_one_line_delivers_logs_spans_and_requests_with_project_service_and_release(world):
     cluster = Cluster(world, 2)

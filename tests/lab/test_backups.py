@@ -314,6 +314,7 @@ def test_h56_h57_a_backup_counts_only_when_verified_and_a_failing_target_loses_n
     wait_for("only the kept files", settled, 60, pause=0.3)
 
 
+@full_only
 def test_a_service_moves_with_all_its_volumes_and_the_old_ones_stay(world):
     cluster = Cluster(world, hosts=2)
     plane, h1 = cluster.plane, cluster.hosts[0]

@@ -11,7 +11,7 @@ import high_availability
 import s3
 import wire
 from cluster import Cluster
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 FILES = """name: app
 services:
@@ -34,6 +34,7 @@ def sha256(content):
     return hashlib.sha256(content).hexdigest()
 
 
+@full_only
 def test_blob_store_in_s3_serves_what_was_migrated_and_uploaded_and_is_backed_up(world):
     cluster = Cluster(world, hosts=1)
     plane, bucket = cluster.plane, s3.Seaweed(world, cluster.lab)

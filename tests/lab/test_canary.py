@@ -6,7 +6,7 @@ import itertools
 
 import go_images
 from cluster import Cluster
-from world import check, equal, starts_first, wait_for
+from world import check, equal, full_only, starts_first, wait_for
 
 APP = """
 services:
@@ -31,6 +31,7 @@ def under_load(cluster, action):
     return running.result(), answers
 
 
+@full_only
 @starts_first
 def test_canary_a_healthy_release_that_fails_one_request_in_five_is_rolled_back_and_a_good_one_passes(world):
     cluster = Cluster(world, 2)

@@ -6,7 +6,7 @@ import wire
 from high_availability import Deployment
 from plane import Plane, join
 from streams import Tunnel
-from world import check, equal, starts_first, stays, wait_for
+from world import check, equal, full_only, starts_first, stays, wait_for
 
 unready = high_availability.missing
 
@@ -33,6 +33,7 @@ volumes: {{data: {{}}}}
 """
 
 
+@full_only
 @starts_first
 def test_cluster_deployment_survives_killed_leaders_and_streams_work_through_any_server(world):
     lab = grounds.lab(world, 1)

@@ -6,7 +6,7 @@ import shutil
 from grounds import ENGINES, OneHost, on_each_engine
 from muster import binary
 from plane import join
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 IDLE = {"image": "lab/busybox:1", "command": "sleep 600"}
 # Compose key: (value, path in `docker inspect`, what is found there).
@@ -127,6 +127,7 @@ def test_compose_options_reach_the_engine_and_host_access_needs_both_permissions
     check("pid: host" in audited[0]["host_access"]["tool"] and "host_access" not in audited[1], audited)
 
 
+@full_only
 def test_compose_projects_share_external_networks_and_volumes_and_services_share_a_namespace(world):
     ground = OneHost(world, ENGINES[-1], hosts=2)
     plane = ground.plane

@@ -8,7 +8,7 @@ import projects
 from grounds import OneHost
 from muster import binary
 from test_one_host import NEEDS
-from world import ROOT, Failed, check, equal, starts_first, wait_for
+from world import ROOT, Failed, check, equal, full_only, starts_first, wait_for
 
 PORT = projects.ADMIN_PORT
 # For each errand, and for each state that the browser waits for: it starts and draws on a machine that is busy with others.
@@ -88,6 +88,7 @@ def browse(world, machine, case):
         raise Failed(f"the browser's cases ended with {code}")
 
 
+@full_only
 @starts_first
 def test_console_a_machine_becomes_a_host_and_runs_what_a_person_deploys(world):
     ground = OneHost(world, joined=False)

@@ -2,11 +2,12 @@
 
 from cluster import Cluster
 from grounds import on_each_engine
-from world import equal
+from world import equal, full_only
 
 APP = "services: {{web: {{image: '{}', stop_grace_period: 0s, deploy: {{replicas: {}}}, x-muster: {{placement: {{host: {}}}}}}}}}"
 
 
+@full_only
 @on_each_engine
 def test_r44_a_local_image_is_pinned_per_host_and_one_from_a_registry_for_all(world, engine):
     cluster = Cluster(world, 2, engine)

@@ -2,11 +2,12 @@
 
 from cluster import Cluster
 from grounds import on_each_engine
-from world import check, equal, starts_first, wait_for
+from world import check, equal, full_only, starts_first, wait_for
 
 SERVICE = "{{image: '{}', stop_grace_period: 0s, environment: {{A: {}}}, x-muster: {{image_updates: {{action: {}, interval: 10s}}}}}}"
 
 
+@full_only
 @starts_first
 @on_each_engine
 def test_image_updates_deploy_or_alert_and_neither_a_rollback_nor_an_update_is_undone(world, engine):

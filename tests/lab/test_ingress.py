@@ -153,6 +153,7 @@ def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_l
     equal(ca.orders(), 1, "orders")
 
 
+@full_only
 @starts_first
 def test_req_10_h6_h9_h65_three_hosts_serve_https_through_an_update_a_power_cut_and_a_reboot(
     world: World,

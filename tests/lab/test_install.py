@@ -106,6 +106,7 @@ def run_binary(world, host, *muster):
     serves_console_and_configures_an_agent(world, host, muster, lambda: "\n".join(server.lines), "/var/muster")
 
 
+@full_only
 def test_install_from_the_tarball(world):
     sums = subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=packages.get(), capture_output=True, text=True)
     equal((sums.returncode, len(sums.stdout.splitlines())), (0, 4), "exit code and files checked")

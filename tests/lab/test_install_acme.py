@@ -72,6 +72,7 @@ def join_own_machine(host, cli):
     wait_for("the host", lambda: '"online"' in cli("hosts", "list", "-o", "json"), 60, pause=0.3)
 
 
+@full_only
 @starts_first
 def test_install_with_acme_leads_to_a_trusted_login_and_uninstall_leaves_only_the_data(world):
     host = machine(world, "20")

@@ -13,7 +13,7 @@ from engine import Refused
 from grounds import lab, on_each_engine
 from labs import Lab
 from machines import HERE, Broken, born, mark_of
-from world import check, equal, wait_for
+from world import check, equal, full_only, wait_for
 
 OURS = ("/etc/5050", "/var/lib/5050", "/run/5050")
 BEFORE = """[Unit]
@@ -113,6 +113,7 @@ def test_lab_a_reboot_keeps_the_disk_and_wipes_the_rest(world, engine):
     wait_for("the container", lambda: host.engine.inspect(container)["State"]["Running"])
 
 
+@full_only
 def test_lab_partition_cut_freeze_and_power_cut_do_what_they_say(world):
     ground = lab(world, 3)
     one, two, three = ground.hosts()

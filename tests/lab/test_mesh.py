@@ -163,6 +163,7 @@ def test_a_refused_clone_leaves_the_mesh_and_the_real_host_keeps_its_tunnel(worl
     reaches(cluster, "shop/web", "shop/db")
 
 
+@full_only
 def test_h5_h39_mesh_reaches_hosts_behind_nat_and_explains_a_dead_link(world: World) -> None:
     cluster = Cluster(world, 3, joined=False)
     _, two, three = cluster.hosts
@@ -193,6 +194,7 @@ def test_h5_h39_mesh_reaches_hosts_behind_nat_and_explains_a_dead_link(world: Wo
     check("mst-mesh" not in left and "blackhole" not in left, left)
 
 
+@full_only
 def test_mesh_joins_fixed_subnets_and_shared_networks_and_refuses_overlaps(world: World) -> None:
     cluster = Cluster(world, 2)
 

@@ -80,6 +80,7 @@ def test_state_8_a_copy_that_somebody_made_of_a_container_of_ours_is_somebody_el
     ground.foreign.untouched()
 
 
+@full_only
 def test_h7_h10_the_name_of_what_was_replaced_leads_to_what_replaced_it(world):
     ground = OneHost(world)
 

@@ -67,6 +67,7 @@ def test_r68_an_update_has_no_gap_and_leaves_nothing_of_the_old_release(world, e
     ground.foreign.untouched()
 
 
+@full_only
 @on_each_engine
 def test_state_10_a_missing_image_is_refused_and_the_old_release_serves(world, engine):
     ground, poller = serving(world, engine)
@@ -127,6 +128,7 @@ services:
 """
 
 
+@full_only
 def test_a_release_without_a_health_check_that_exits_after_six_seconds_is_rolled_back(world):
     ground, poller = serving(world)
     refused(ground, poller, unchecked("v2", "sleep 6; exit 3"), "exited with code 3")
@@ -182,6 +184,7 @@ def test_state_10_a_port_that_is_taken_is_refused_also_when_no_container_changes
     ground.foreign.untouched()
 
 
+@full_only
 @on_each_engine
 def test_a_port_is_narrowed_to_an_address_and_widened_again_and_answers_where_it_is_to(world, engine):
     ground = OneHost(world, engine)

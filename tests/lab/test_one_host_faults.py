@@ -357,6 +357,7 @@ def test_h34_h35_r37_a_container_that_vanishes_after_the_engine_was_restarted_is
     ground.foreign.untouched()
 
 
+@full_only
 def test_r28_without_the_control_plane_what_stopped_is_started_again(world):
     ground = running(world)
     ground.plane.stop()
@@ -367,6 +368,7 @@ def test_r28_without_the_control_plane_what_stopped_is_started_again(world):
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_9_what_the_engine_tells_is_acted_on_at_once_and_what_nobody_tells_within_30_seconds(world):
     ground = running(world)
     for _ in range(3):  # each could come to light by a look that was due anyway

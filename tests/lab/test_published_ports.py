@@ -12,7 +12,7 @@ import sockets
 import wire
 from grounds import OneHost, on_each_engine
 from plane import AGENT
-from world import ROOT, World, check, equal, wait_for
+from world import ROOT, World, check, equal, full_only, wait_for
 
 PORT = projects.ADMIN_PORT
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
@@ -104,6 +104,7 @@ def test_a_published_port_skips_an_unhealthy_replica_without_the_control_plane(w
     wait_for("only the healthy replica", lambda: len(got := answers()) == 1 and None not in got, 45)
 
 
+@full_only
 def test_a_published_port_carries_more_than_4096_sessions(world: World) -> None:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -148,6 +149,7 @@ def test_a_udp_flow_to_a_published_port_follows_an_update_and_ends_with_the_port
         wait_for("the flow to end", lambda: not reaches(server), 20)
 
 
+@full_only
 def test_a_range_of_3000_published_ports_maps_each_to_its_own(world: World) -> None:
     ground = OneHost(world)
     ground.plane.deployed("idle", idle("10000-12999:20000-22999/udp"))

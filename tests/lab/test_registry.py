@@ -3,7 +3,7 @@
 from cluster import Cluster
 from grounds import ENGINES
 from plane import join
-from world import check, equal
+from world import check, equal, full_only
 
 APP = """name: shop
 services:
@@ -13,6 +13,7 @@ services:
 """
 
 
+@full_only
 def test_join_4_images_that_docker_pushes_run_on_hosts_and_survive_collection_and_a_restore(world):
     cluster = Cluster(world, hosts=2, engine=ENGINES[-1], joined=False)
     plane, (host, laptop) = cluster.plane, cluster.hosts

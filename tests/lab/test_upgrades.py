@@ -60,6 +60,7 @@ class Fleet(Cluster):
         return host.run("sh", "-c", script, check=False, seconds=300)[0] == 0
 
 
+@full_only
 @starts_first
 def test_req_5_req_6_h49_bad_agents_never_run_or_roll_back_and_a_good_one_stays(world):
     fleet = Fleet(world, 2)
