@@ -1,5 +1,6 @@
 //! Plays the fixed seeds and the regression scripts, and checks that every write route is accounted for.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use simulator::campaign::{play_all, play_in_process};
@@ -16,12 +17,25 @@ fn fixed_seeds_keep_every_invariant() {
     assert!(summary.failures.is_empty() && summary.steps > 0, "{summary}");
 }
 
-#[test]
-fn regression_scripts_keep_every_invariant() {
+/// Plays every second script, since all of them come close to the time limit of one test.
+#[cfg(test)]
+fn play_regression_scripts(first: usize) {
     let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts")).unwrap();
-    let scripts = files.map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap().parse().unwrap());
+    let paths: BTreeSet<_> = files.map(|file| file.unwrap().path()).collect();
+    let paths = paths.into_iter().skip(first).step_by(2);
+    let scripts = paths.map(|path| std::fs::read_to_string(path).unwrap().parse().unwrap());
     let summary = play_all(Path::new(BINARY), 1, scripts);
     assert!(summary.failures.is_empty() && summary.runs > 0, "{summary}");
+}
+
+#[test]
+fn even_regression_scripts_keep_every_invariant() {
+    play_regression_scripts(0);
+}
+
+#[test]
+fn odd_regression_scripts_keep_every_invariant() {
+    play_regression_scripts(1);
 }
 
 #[test]
