@@ -91,6 +91,7 @@ def test_a_client_that_resolves_once_keeps_working_through_updates_beside_a_dns_
     equal(resolve(cluster, "client", "api"), addresses[-1:], "the address after the table was removed")
 
 
+@full_only
 def test_a_stable_address_follows_its_service_to_another_host_also_for_udp(world):
     cluster = Cluster(world, 2)
     client = {**IDLE, "x-muster": {"placement": {"host": "h1"}}}

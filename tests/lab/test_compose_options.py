@@ -174,6 +174,7 @@ def test_compose_projects_share_external_networks_and_volumes_and_services_share
     ground.host.run("docker", "volume", "inspect", "legacy", "media")
 
 
+@full_only
 @on_each_engine
 def test_init_services_complete_once_while_servers_return_and_compose_leaves_them_alone(world, engine):
     ground = OneHost(world, engine)

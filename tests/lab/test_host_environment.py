@@ -14,7 +14,7 @@ import sockets
 import wire
 from grounds import OneHost, on_each_engine
 from plane import AGENT, join_with
-from world import World, check, equal, wait_for
+from world import World, check, equal, full_only, wait_for
 
 # Flushes like the real unit, late enough to come after an unordered muster-boot.
 NFTABLES = """[Service]
@@ -27,6 +27,7 @@ WantedBy=multi-user.target
 """
 
 
+@full_only
 @on_each_engine
 def test_flushed_docker_rules_show_in_hosts_list_and_show_until_docker_restarts(world: World, engine: str) -> None:
     ground = OneHost(world, engine)
@@ -104,6 +105,7 @@ def test_a_host_joins_and_connects_through_https_proxy(world: World) -> None:
     equal(host.run("stat", "-c", "%a", f"/etc/systemd/system/{AGENT}.env")[1], "600\n", "mode of the file with the password")
 
 
+@full_only
 @on_each_engine
 def test_logs_follow_delivers_every_line_or_a_gap_marker_under_fast_rotation(world: World, engine: str) -> None:
     ground = OneHost(world, engine)

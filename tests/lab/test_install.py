@@ -134,6 +134,7 @@ def test_install_from_the_deb_then_upgrade_and_purge(world):
     equal(host.run("stat", "-c", "%U", "/var/lib/muster/master.key")[1].strip(), "muster", "owner of the key that a purge keeps")
 
 
+@full_only
 def test_install_from_the_container_image(world):
     archive, host = package("*.image.tar.gz"), machine(world, "20")
     image = host.run("docker", "load", "--quiet", "--input", archive)[1].split()[-1]

@@ -17,7 +17,7 @@ import wire
 from grounds import ENGINES, OneHost, lab, on_each_engine
 from machines import Broken
 from muster import binary
-from world import check, equal, stays, wait_for
+from world import check, equal, full_only, stays, wait_for
 
 NEEDS = ("agent run", "deploy", "logs")
 
@@ -43,6 +43,7 @@ def test_join_2_join_5_connect_3_a_machine_becomes_a_host_by_the_pasted_command(
     ground.foreign.untouched()
 
 
+@full_only
 def test_join_3_join_7_a_used_join_token_makes_no_second_host(world):
     ground = OneHost(world, hosts=2)
     other = ground.hosts[1]
@@ -69,6 +70,7 @@ def refusal(host, command):
     return check(False, f"it joined: {said}")
 
 
+@full_only
 def test_connect_7_a_copied_identity_is_refused_as_duplicate_host_and_the_first_stays(world):
     ground = OneHost(world, hosts=2)
     first, second = ground.hosts
@@ -212,6 +214,7 @@ def test_r43_a_project_is_removed_and_its_volumes_only_when_that_is_said(world, 
     ground.foreign.untouched()
 
 
+@full_only
 def test_a_newcomer_sees_the_machine_itself_as_a_host(world):
     ground = lab(world, 1, ENGINES[-1])
     ground.load()
@@ -267,6 +270,7 @@ def test_the_agent_runs_where_there_is_nothing_but_itself(world):
     wait_for("the engine's version", lambda: plane.host("bare")["engine"] == version, 20)
 
 
+@full_only
 def test_a_machine_without_systemd_and_with_folders_of_its_own_runs_by_the_commands_that_joining_prints(world):
     ground = lab(world, 1, ENGINES[-1])
     host, plane = ground.host(1), planes.Plane(world, ground)

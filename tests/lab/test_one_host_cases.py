@@ -52,6 +52,7 @@ def test_h1_h21_h47_a_link_that_died_without_a_word_is_noticed_on_both_sides_and
     ground.foreign.untouched()
 
 
+@full_only
 def test_state_8_a_copy_that_somebody_made_of_a_container_of_ours_is_somebody_elses(world):
     """`docker commit` takes our labels along, and whatever is made of that image has them too."""
     ground = OneHost(world)
@@ -133,6 +134,7 @@ services:
     ground.foreign.untouched()
 
 
+@full_only
 def test_h42_a_machine_that_was_set_up_anew_joins_under_its_old_name(world):
     ground = OneHost(world)
     host = ground.host

@@ -109,6 +109,7 @@ def test_r68_a_release_that_never_gets_healthy_is_taken_back(world, engine):
     refused(ground, poller, projects.page("sick"), "unhealthy", "not become healthy", "not ready")
 
 
+@full_only
 def test_r68_a_release_that_exits_is_taken_back_with_its_last_words(world):
     ground, poller = serving(world)
     refused(ground, poller, projects.page("exits"), "cannot open the database")
@@ -244,6 +245,7 @@ def test_a_removed_project_leaves_its_addresses_to_the_next(world):
     ground.foreign.untouched()
 
 
+@full_only
 @on_each_engine
 def test_networks_of_others_are_kept_off_whenever_they_were_made(world, engine):
     ground = OneHost(world, engine, joined=False)

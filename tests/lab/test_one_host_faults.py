@@ -334,6 +334,7 @@ def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps
     ground.foreign.untouched(restarted=True)
 
 
+@full_only
 def test_h19_a_container_that_vanished_while_the_agent_was_down_is_made_again(world):
     ground = running(world)
     host = ground.host
@@ -346,6 +347,7 @@ def test_h19_a_container_that_vanished_while_the_agent_was_down_is_made_again(wo
     ground.foreign.untouched()
 
 
+@full_only
 def test_h34_h35_r37_a_container_that_vanishes_after_the_engine_was_restarted_is_noticed(world):
     ground = running(world)
     host = ground.host

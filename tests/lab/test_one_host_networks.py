@@ -65,6 +65,7 @@ class Ground(OneHost):
         return {c["Id"] for c in self.ours("x")}
 
 
+@full_only
 @on_each_engine
 def test_r34_a_network_that_becomes_internal_is_closed_under_what_runs_and_opens_again(world, engine):
     ground = Ground(world, engine)

@@ -61,6 +61,7 @@ def test_a_published_port_keeps_the_client_address_and_answers_from_everywhere(w
     ground.foreign.untouched()
 
 
+@full_only
 @on_each_engine
 def test_a_published_port_has_no_gap_while_agent_netd_and_engine_restart(world: World, engine: str) -> None:
     ground = OneHost(world, engine)
@@ -121,6 +122,7 @@ def test_a_published_port_carries_more_than_4096_sessions(world: World) -> None:
                         equal(server.recv(1), b"x", f"data through {address}")
 
 
+@full_only
 @on_each_engine
 def test_a_udp_flow_to_a_published_port_follows_an_update_and_ends_with_the_port(world: World, engine: str) -> None:
     ground = OneHost(world, engine)
@@ -159,6 +161,7 @@ def test_a_range_of_3000_published_ports_maps_each_to_its_own(world: World) -> N
             equal(server.recvfrom(1)[1][0], wire.CLIENT, "the sender")
 
 
+@full_only
 @on_each_engine
 def test_dns_and_published_ports_work_behind_default_ufw_and_obey_docker_user(world: World, engine: str) -> None:
     ground = OneHost(world, engine)
@@ -211,6 +214,7 @@ def test_the_port_restriction_of_the_guide_holds_over_ipv4_ipv6_and_the_proxy(wo
     is_restricted("the proxy")
 
 
+@full_only
 def test_published_ports_and_compose_names_work_on_a_user_chosen_subnet(world: World) -> None:
     ground = OneHost(world)
     ground.plane.deployed("page", projects.page(extra="""\
