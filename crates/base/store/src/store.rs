@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use model::{ServerEpoch, UnixMillis};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 
 use crate::error::StoreError;
@@ -221,7 +222,12 @@ impl Store {
         mut body: Body,
     ) -> oneshot::Receiver<Outcome> {
         let meter = Arc::clone(&self.inner.meter);
-        let body: Body = Box::new(move |db, extension| meter.measure(|| body(db, extension)));
+        // A simulation's clock and random source belong to its runtime, and a body may read them.
+        let runtime = self.inner.blocks_caller.then(Handle::try_current).and_then(Result::ok);
+        let body: Body = Box::new(move |db, extension| {
+            let _entered = runtime.as_ref().map(Handle::enter);
+            meter.measure(|| body(db, extension))
+        });
         let (reply, response) = oneshot::channel();
         self.inner.writes.push(Job { durability, weight, kind, body, value: None, reply });
         response
