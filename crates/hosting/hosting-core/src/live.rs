@@ -19,7 +19,7 @@ use host_proto::report::{ItemResult, ReplicaReport};
 use host_proto::server::{Admission, HostRateLimiter};
 use host_proto::stream::{Reset, Stream};
 use host_proto::{Frame, Moment, ToServer};
-use hosting_model::hosting::{Host, Subnet};
+use hosting_model::hosting::{Host, Replica, Subnet};
 use model::UnixMillis;
 use scheduler::conditions::replica::{HostPresence, Hosts};
 use scheduler::failover::{Monitor, Timers};
@@ -117,6 +117,8 @@ pub enum LinkCommand {
     OpenStream(Box<ToAgent>, oneshot::Sender<Result<Stream, Reset>>),
     /// Checks whether the connection is alive.
     Ping(oneshot::Sender<bool>),
+    /// Sends the desired state, even if it is unchanged.
+    Resend,
     /// A newer connection replaced this one.
     Replaced,
     /// The host was removed.
@@ -334,6 +336,13 @@ impl LiveHosts {
         let hosts = lock(&self.hosts);
         let link = hosts.get(id).and_then(|entry| entry.link.as_ref());
         link.is_some_and(|link| link.commands.try_send(command).is_ok())
+    }
+
+    /// Makes a replica's host observe it again, unless that is already under way.
+    pub(crate) fn request_report(&self, replica: &Replica) {
+        if self.with_entry(&replica.host_id, |entry| entry.state.request_report(&replica.id)) {
+            self.send_command(&replica.host_id, LinkCommand::Resend);
+        }
     }
 
     /// Records that a state is being sent to a host. Returns `false` if a newer connection has replaced this one.

@@ -48,4 +48,4 @@ pub use blocks::{HostSubnets, OccupiedSubnet};
 pub use desired::{FileContent, HostInputs, desired_state};
 pub use host_view::{Drained, HostView, IsolatedNetworks, Presence, Routes};
 pub use place::{PlacementResult, Refusal, place};
-pub use step::{Change, Step, step};
+pub use step::{Change, Step, step, unconfirmed};

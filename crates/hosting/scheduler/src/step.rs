@@ -17,6 +17,7 @@ use hosting_model::hosting::{
     Replica, Service,
 };
 use hosting_model::service::{ANY_HOST, Order, Scale, VolumeSpec};
+pub use min_ready::unconfirmed;
 use model::UnixMillis;
 
 use crate::blocks::{can_move, subnet_conflict};

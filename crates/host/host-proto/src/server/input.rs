@@ -31,6 +31,8 @@ pub enum Input {
     },
     /// The desired state may have changed. An `Output::Plan` follows when it is due.
     Changed,
+    /// Like `Changed`, but the state is sent even if it is unchanged, so that the host reports on it again.
+    Resend,
     /// Response to `Output::Plan`. The state's generation must already be durable.
     Desired(Box<EncodedState>),
     /// Response to `Output::Plan` if the state is unchanged or could not be computed.

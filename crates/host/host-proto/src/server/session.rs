@@ -114,6 +114,11 @@ impl Session {
                     pacer.changed(now);
                 }
             }
+            Input::Resend => {
+                if let Phase::Open(pacer) = &mut self.phase {
+                    pacer.send_again(now);
+                }
+            }
             Input::Desired(state) => self.handle_desired_state(now, state),
             Input::NoState => {
                 if let Phase::Open(pacer) = &mut self.phase {

@@ -58,6 +58,8 @@ pub struct HostTracker {
     pub(crate) alerts: Vec<(UnixMillis, String)>,
     /// Latest reports of the assigned replicas.
     pub(crate) reports: BTreeMap<ReplicaId, ReplicaReport>,
+    /// Replicas of which a current report is needed, and whether a state has been sent since.
+    requested_reports: BTreeMap<ReplicaId, bool>,
 }
 
 /// The parts of a sent state that are needed to interpret the host's acknowledgement.
@@ -83,6 +85,8 @@ pub struct DepartingReplicas {
 /// A host's acknowledgement of the last state sent.
 #[derive(Debug, Clone, Copy)]
 struct StateAck {
+    /// The host's engine listed its containers.
+    replicas_observed: bool,
     /// The replicas section was fully reconciled, with no removals withheld.
     replicas_applied: bool,
     /// DNS, routes and the firewall match the state.
@@ -115,6 +119,7 @@ impl StateAck {
         let succeeded = |section| applied.sections.get(&section).is_some_and(|it| it.error.is_none());
         let has_result = matches!(applied.result, Outcome::Applied | Outcome::Partial);
         Self {
+            replicas_observed: succeeded(Section::Replicas),
             replicas_applied: has_result && applied.refused_reason.is_none() && succeeded(Section::Replicas),
             routing_applied: succeeded(Section::Routes) && succeeded(Section::Dns),
         }
@@ -141,6 +146,21 @@ impl HostTracker {
     pub(crate) fn record_sent(&mut self, sent: SentState) {
         self.sent = sent;
         self.ack = None;
+        self.requested_reports.values_mut().for_each(|is_sent| *is_sent = true);
+    }
+
+    /// Notes that a current report of a replica is needed. Returns whether a state must still be sent for that.
+    pub(crate) fn request_report(&mut self, replica: &ReplicaId) -> bool {
+        !*self.requested_reports.entry(replica.clone()).or_default()
+    }
+
+    /// Takes the requested reports that are current: a host observes its replicas before it acknowledges a state.
+    pub(crate) fn take_requested_reports(&mut self) -> Vec<ReplicaReport> {
+        if !self.ack.is_some_and(|ack| ack.replicas_observed) {
+            return Vec::new();
+        }
+        let answered = self.requested_reports.extract_if(.., |_, is_sent| *is_sent);
+        answered.filter_map(|(replica, _)| self.reports.get(&replica).cloned()).collect()
     }
 
     /// Updates the departing replicas when the desired state itself is unchanged. Returns whether more replicas became

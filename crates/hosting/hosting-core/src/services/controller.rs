@@ -206,6 +206,7 @@ impl Services {
         self.set_pending_reasons(&services, step.pending_reasons);
         self.set_unplaced(id, step.unplaced, changes);
         if writes.is_empty() {
+            scheduler::unconfirmed(&snapshot, now).into_iter().for_each(|it| self.live.request_report(it));
             let until = step.requeue_at.into_iter().chain(recheck_at).min().map(|at| until(now, at));
             // No event reports that a host has gone offline, so poll during a deployment.
             let poll_interval = snapshot.deployment.is_some().then_some(DEPLOYMENT_POLL_INTERVAL);

@@ -83,7 +83,6 @@ impl Services {
         id: &HostId,
         reports: &[ReplicaReport],
     ) -> Result<(), StoreError> {
-        let now = clock::now();
         let changed_reports = self.live.changed_reports(id, reports);
         if changed_reports.is_empty() {
             return Ok(());
@@ -101,10 +100,15 @@ impl Services {
             changed_reports.partition(|it| it.state == ReplicaState::Removed);
         self.delete_replica_records(id, &assigned, removed.iter().map(|it| &it.replica_id)).await?;
         self.live.cache_reports(id, &assigned, &changed_reports);
-        if changed_reports.is_empty() {
+        self.store_reports(id, changed_reports).await
+    }
+
+    async fn store_reports(&self, id: &HostId, reports: Vec<ReplicaReport>) -> Result<(), StoreError> {
+        if reports.is_empty() {
             return Ok(());
         }
-        let reports = changed_reports.into_iter().map(|report| TimedReport { report, since: now }).collect();
+        let since = clock::now();
+        let reports = reports.into_iter().map(|report| TimedReport { report, since }).collect();
         for project in self.store.report_replicas(id.clone(), reports).await? {
             self.live.state_changed(id);
             self.enqueue_reconcile(project);
@@ -137,6 +141,8 @@ impl Services {
         self.handle_deleted_volumes(id, deleted).await?;
         self.delete_lost_replicas(id).await?;
         self.handle_replica_reports(id, &applied.replicas).await?;
+        self.store_reports(id, self.live.with_entry(id, |entry| entry.state.take_requested_reports()))
+            .await?;
         if resources_changed || inventory_changed {
             self.enqueue_projects_on(id).await?;
         } else if changed {

@@ -31,7 +31,7 @@ pub struct Replica {
     pub created_at: UnixMillis,
     /// The host's last report.
     pub report: Option<ReplicaReport>,
-    /// When any field of the report last changed, or its host last connected.
+    /// When any field of the report last changed, or its host last connected or confirmed it on request.
     pub reported_since: Option<UnixMillis>,
     #[serde(default)]
     pub history: ReplicaHistory,

@@ -249,6 +249,7 @@ impl Connection {
                 self.socket.probes.push(reply);
                 self.session.handle(now, Input::Probe);
             }
+            LinkCommand::Resend => self.session.handle(now, Input::Resend),
             LinkCommand::Replaced => self.session.handle(now, Input::Replaced),
             LinkCommand::Removed(reason) => self.session.handle(now, Input::Removed { reason }),
         }

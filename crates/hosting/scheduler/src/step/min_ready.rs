@@ -1,57 +1,92 @@
 //! Minimum ready time: one new replica must stay up this long before another old one is given up, and before the
 //! deployment is done. `update_config.monitor` sets it. The default is [`MIN_READY_MS`] for an update without a health
-//! check, because uptime is the only evidence that such a release works.
+//! check, because uptime is the only evidence that such a release works. A host reports only changes, and may be
+//! slow or cut off, so the uptime counts once a report has arrived after it.
+
+use std::time::Duration;
 
 use host_proto::id::ServiceId;
-use hosting_model::hosting::{DeploymentState, Phase, ProjectSnapshot, Replica};
+use hosting_model::hosting::{DeploymentState, Phase, ProjectSnapshot, Release, Replica};
 use model::UnixMillis;
 
 use crate::readiness::{MIN_READY_MS, Verdict, evaluate_with_uptime};
 
-/// Returns the required uptime in milliseconds, and the verdict on the new replica that is furthest along.
-fn evaluate(snapshot: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Option<(u64, Verdict)> {
-    let deployment = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
-    let item = deployment.items.iter().find(|it| it.service_id == *service)?;
-    let from = item.from.as_ref().and_then(|id| snapshot.releases.get(id));
-    let to = snapshot.releases.get(item.to.as_ref()?)?;
-    if from.is_some_and(|it| it.container_hash == to.container_hash) || to.spec.one_shot {
-        return None;
+/// Maximum wait for that report. A silent host counts as offline before it ends.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The new replicas of a service, of which one must stay up for `uptime_ms`.
+struct Trial<'a> {
+    release: &'a Release,
+    uptime_ms: u64,
+    replicas: Vec<&'a Replica>,
+}
+
+impl<'a> Trial<'a> {
+    fn of(snapshot: &'a ProjectSnapshot, service: &ServiceId) -> Option<Self> {
+        let deployment = snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
+        let item = deployment.items.iter().find(|it| it.service_id == *service)?;
+        let from = item.from.as_ref().and_then(|id| snapshot.releases.get(id));
+        let to = snapshot.releases.get(item.to.as_ref()?)?;
+        if from.is_some_and(|it| it.container_hash == to.container_hash) || to.spec.one_shot {
+            return None;
+        }
+        let monitor_ms = to.spec.update.monitor_ms;
+        let uptime_ms = monitor_ms.or(from.map(|_| MIN_READY_MS))?;
+        let replicas = snapshot
+            .replicas_of(&item.service_id)
+            .filter(|it| it.release_id == to.id && matches!(it.phase, Phase::Starting | Phase::Serving))
+            .filter(|it| it.has_container() && (monitor_ms.is_some() || !it.has_health_check()));
+        Some(Self { release: to, uptime_ms, replicas: replicas.collect() })
     }
-    let monitor_ms = to.spec.update.monitor_ms;
-    let uptime_ms = monitor_ms.or(from.map(|_| MIN_READY_MS))?;
-    let is_new =
-        |it: &&Replica| it.release_id == to.id && matches!(it.phase, Phase::Starting | Phase::Serving);
-    let verdict = snapshot
-        .replicas_of(service)
-        .filter(is_new)
-        .filter(|it| it.has_container() && (monitor_ms.is_some() || !it.has_health_check()))
-        .map(|it| evaluate_with_uptime(it, to, uptime_ms, now))
-        .min_by_key(|verdict| match verdict {
+
+    /// Until when a report is awaited, if a replica's uptime has passed without one.
+    fn confirmation_deadline(&self, replica: &Replica, now: UnixMillis) -> Option<UnixMillis> {
+        let settled = replica.state_since().after(Duration::from_millis(self.uptime_ms));
+        let deadline = settled.after(CONFIRM_TIMEOUT);
+        let is_awaited = replica.is_ready() && replica.reported_since.is_some_and(|at| at < settled);
+        (is_awaited && (settled..deadline).contains(&now)).then_some(deadline)
+    }
+
+    /// The verdict on the replica that is furthest along.
+    fn verdict(&self, now: UnixMillis) -> Option<Verdict> {
+        let evaluate = |replica: &&Replica| match self.confirmation_deadline(replica, now) {
+            Some(recheck_at) => Verdict::Pending { recheck_at },
+            None => evaluate_with_uptime(replica, self.release, self.uptime_ms, now),
+        };
+        self.replicas.iter().map(evaluate).min_by_key(|verdict| match verdict {
             Verdict::Ready => (0, now),
             Verdict::Pending { recheck_at } => (1, *recheck_at),
             Verdict::Failed(_) => (2, now),
-        })?;
-    Some((uptime_ms, verdict))
+        })
+    }
+}
+
+/// Returns the replicas whose hosts must be asked for a report, because the deployment waits for one.
+pub fn unconfirmed(snapshot: &ProjectSnapshot, now: UnixMillis) -> Vec<&Replica> {
+    let mut found = Vec::new();
+    for trial in snapshot.services.iter().filter_map(|it| Trial::of(snapshot, &it.id)) {
+        if trial.verdict(now) != Some(Verdict::Ready) {
+            found.extend(trial.replicas.iter().filter(|it| trial.confirmation_deadline(it, now).is_some()));
+        }
+    }
+    found
 }
 
 /// Returns the reason if no new replica can stay up.
 pub(super) fn failure(snapshot: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Option<String> {
-    match evaluate(snapshot, service, now)? {
-        (_, Verdict::Failed(reason)) => Some(reason),
-        (_, Verdict::Ready | Verdict::Pending { .. }) => None,
+    match Trial::of(snapshot, service)?.verdict(now)? {
+        Verdict::Failed(reason) => Some(reason),
+        Verdict::Ready | Verdict::Pending { .. } => None,
     }
 }
 
-/// Returns the end of the minimum ready time and a description of the wait, if it has not passed.
+/// Returns when to check again and a description of the wait, if the minimum ready time has not passed.
 pub(super) fn pending(
     snapshot: &ProjectSnapshot,
     service: &ServiceId,
     now: UnixMillis,
 ) -> Option<(UnixMillis, String)> {
-    match evaluate(snapshot, service, now)? {
-        (uptime_ms, Verdict::Pending { recheck_at }) => {
-            Some((recheck_at, format!("its new release to stay up for {} s", uptime_ms.div_ceil(1000))))
-        }
-        (_, Verdict::Ready | Verdict::Failed(_)) => None,
-    }
+    let trial = Trial::of(snapshot, service)?;
+    let Verdict::Pending { recheck_at } = trial.verdict(now)? else { return None };
+    Some((recheck_at, format!("its new release to stay up for {} s", trial.uptime_ms.div_ceil(1000))))
 }

@@ -46,6 +46,23 @@ fn no_further_old_replica_is_given_up_before_a_new_one_has_stayed_up() {
 }
 
 #[test]
+fn uptime_counts_only_once_the_host_has_confirmed_it() {
+    for (image, state) in [("web:2", RolledBack), ("web:3", Done)] {
+        let mut sim = update(&[("web", spec("web:1"))], &[("web", spec(image))], 6, Fault::Exits(3));
+        let old = sim.ids("web");
+        sim.run_for(4);
+        sim.engine_down(true);
+        sim.run_for(40);
+        assert_eq!(sim.phase(&old[0]), Phase::Serving, "{image}");
+        sim.engine_down(false);
+        let resumed_at = sim.now();
+        sim.end();
+        assert!(sim.state() == state && sim.now() - resumed_at < 15_000, "{image}: {}", sim.reason());
+        assert_eq!(sim.ids("web") == old, state == RolledBack);
+    }
+}
+
+#[test]
 fn monitor_sets_the_minimum_uptime_and_the_progress_states_it() {
     for (monitor_ms, has_health_check, seconds) in
         [(None, false, 10), (Some(5_000), false, 5), (Some(40_000), true, 40)]

@@ -322,6 +322,7 @@ impl Cluster {
         };
         let (reports, now) = (reports(&inputs).unwrap(), UnixMillis(self.sim.now));
         let snapshot = &mut self.sim.snapshot;
+        super::containers::confirm(snapshot, &self.views[host].host.id, now.0);
         snapshot.replicas.retain_mut(|replica| {
             if replica.host_id != self.views[host].host.id {
                 return true;
@@ -331,6 +332,7 @@ impl Cluster {
             };
             report.started_at = started.get(&replica.id).map(|at| format!("{at:020}"));
             if replica.report.as_ref() != Some(&report) {
+                replica.history.record(replica.report.as_ref(), &report, now);
                 replica.report = Some(report);
                 replica.reported_since = Some(now);
                 snapshot.project.version += 1;

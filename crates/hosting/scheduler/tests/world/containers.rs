@@ -1,7 +1,8 @@
 //! The containers of the simulated host: how each image behaves over time, and what the host reports.
 
+use host_proto::id::HostId;
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
-use hosting_model::hosting::Phase;
+use hosting_model::hosting::{Phase, ProjectSnapshot};
 use model::UnixMillis;
 use scheduler::Presence;
 
@@ -82,6 +83,9 @@ impl Sim {
                 .collect();
         }
         self.reconcile_networks();
+        if self.acknowledges {
+            confirm(&mut self.snapshot, &self.host.host.id, self.now);
+        }
         let (now, adopting) = (self.now, self.host.host.adopting);
         let (releases, behaviors, networks) = (&self.snapshot.releases, &self.behaviors, &self.engine);
         for replica in &mut self.snapshot.replicas {
@@ -142,4 +146,12 @@ impl Sim {
             }
         }
     }
+}
+
+/// Answers the requests for a current report of a host's replicas.
+pub(super) fn confirm(snapshot: &mut ProjectSnapshot, host: &HostId, now: i64) {
+    let now = UnixMillis(now);
+    let ids: Vec<_> = scheduler::unconfirmed(snapshot, now).iter().map(|it| it.id.clone()).collect();
+    let requested = snapshot.replicas.iter_mut().filter(|it| it.host_id == *host && ids.contains(&it.id));
+    requested.for_each(|it| it.reported_since = Some(now));
 }

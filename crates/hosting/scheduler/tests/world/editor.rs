@@ -374,10 +374,12 @@ impl Editor {
         })
         .unwrap();
         for sim in self.projects.values_mut() {
+            super::containers::confirm(&mut sim.snapshot, &view.host.id, self.now);
             sim.snapshot.replicas.retain_mut(|replica| {
                 let report = reports.iter().find(|it| it.replica_id == replica.id);
-                if report.is_some() && replica.report.as_ref() != report {
-                    replica.report = report.cloned();
+                if let Some(report) = report.filter(|it| replica.report.as_ref() != Some(it)) {
+                    replica.history.record(replica.report.as_ref(), report, UnixMillis(self.now));
+                    replica.report = Some(report.clone());
                     replica.reported_since = Some(UnixMillis(self.now));
                 }
                 replica.host_id != view.host.id || report.is_some() || replica.phase != Phase::Removing

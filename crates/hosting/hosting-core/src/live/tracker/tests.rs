@@ -226,3 +226,21 @@ fn volume_deletion_is_confirmed_by_ack_without_item() {
         assert_eq!(deleted(&other), 0, "{other:?}");
     }
 }
+
+#[test]
+fn only_the_acknowledgement_of_a_later_state_answers_a_request_for_a_report() {
+    let mut tracker = tracker_with_sent_state(&[], &[]);
+    tracker.reports.insert(id("a"), report("a"));
+    assert!(tracker.request_report(&id("a")));
+    let answer = |tracker: &mut HostTracker, applied: StateApplied| {
+        tracker.record_applied(&applied, NOW);
+        tracker.take_requested_reports()
+    };
+    assert_eq!(answer(&mut tracker, applied()), []);
+    tracker.record_sent(SentState::of(&DesiredState::empty("e", 4), departing(&[], &[])));
+    assert!(!tracker.request_report(&id("a")));
+    assert_eq!(answer(&mut tracker, applied()), []);
+    assert_eq!(answer(&mut tracker, StateApplied { generation: 4, ..failing(Section::Replicas) }), []);
+    assert_eq!(answer(&mut tracker, StateApplied { generation: 4, ..applied() }), [report("a")]);
+    assert_eq!(tracker.take_requested_reports(), []);
+}
