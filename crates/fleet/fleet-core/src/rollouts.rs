@@ -256,7 +256,7 @@ impl Rollouts {
             if let Some(fault) = fault {
                 rollout.update_status(uid, ApplyStatus::Failed, update.healthy);
                 self.faults.insert((uid, slot), fault.reason.clone());
-            } else if update.placement.assignment != Some(*id) || update.placement.is_kept() {
+            } else if update.placement.assignment != Some(*id) || update.placement.is_withheld() {
                 rollout.forget(uid);
             } else if let Some(apply_status) = update.apply_status.filter(|_| is_target(&update.placement)) {
                 // Progress with another revision is irrelevant to this one.

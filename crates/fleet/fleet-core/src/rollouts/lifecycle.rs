@@ -140,7 +140,7 @@ impl Rollouts {
         Ok(())
     }
 
-    /// Those of these agents that no longer match, that another assignment or a pin has taken, or that keep what they run.
+    /// Those of these agents that no longer match, that another assignment or a pin has taken, or that are offered nothing.
     async fn former_agents(
         &self,
         plan: &Plan,
@@ -157,7 +157,7 @@ impl Rollouts {
                 continue;
             };
             let own = agent.slot_status.filter(|it| it.desired.assignment() == Some(assignment.id));
-            former.extend(own.is_none_or(|it| it.placement.is_kept()).then_some(uid));
+            former.extend(own.is_none_or(|it| it.placement.is_withheld()).then_some(uid));
         }
         if !unseen.is_empty() {
             former.extend(

@@ -70,6 +70,11 @@ impl ConfigPlacement {
     pub fn is_kept(&self) -> bool {
         self.reason == KEPT
     }
+
+    /// Whether the agent is not offered its revision, and therefore proves nothing about it.
+    pub fn is_withheld(&self) -> bool {
+        self.is_kept() || self.state == ConfigState::NotConfigurable
+    }
 }
 
 impl Recovery {
