@@ -272,7 +272,11 @@ impl Agent {
                     .since(all.iter().map(|it| it.since).min())
             }
             DeliveryState::Stale(since) => {
-                let message = format!("{name} may not be delivering: its own metrics have stopped arriving.");
+                let cause = match self.healthy {
+                    Some(false) => "it is unhealthy, and its own metrics show no traffic",
+                    _ => "its own metrics have stopped arriving",
+                };
+                let message = format!("{name} may not be delivering: {cause}.");
                 Condition::unknown(rule, "metrics_stopped", message).since(*since)
             }
         };

@@ -52,6 +52,7 @@ fn read(configs: &Configs, agent: &Arc<LiveAgent>, now: UnixMillis) -> Option<(I
         delivery: configs.telemetry.delivery(uid, now),
         expects_metrics: !data.is_idle() && configs.collects_metrics_of(agent),
         is_unapplied: is_unapplied && capabilities.has(Bit::ReportsRemoteConfig),
+        is_unhealthy: data.health() == Some(false),
     };
     // A silent agent's findings stay as they were when it was last seen.
     (data.session() != 0 && is_described && !data.is_silent()).then_some((uid, reading))

@@ -19,7 +19,7 @@ const WARM_UP: Duration = Duration::from_mins(3);
 pub enum DeliveryState {
     Delivering,
     Failing(Vec<Failure>),
-    /// Its own metrics had stopped by this time.
+    /// By this time its own metrics had stopped, or it was unhealthy and they showed no traffic.
     Stale(UnixMillis),
 }
 
@@ -50,6 +50,7 @@ pub struct Reading {
     pub expects_metrics: bool,
     /// Whether it has an offer that it has neither applied nor rejected.
     pub is_unapplied: bool,
+    pub is_unhealthy: bool,
 }
 
 /// Turns one agent's readings into findings.
@@ -59,6 +60,8 @@ pub struct Monitor {
     pub stored: Findings,
     /// Whether this server's metrics have shown the stored failure. Only then can they show its end at once.
     has_seen_failure: bool,
+    /// The start of the connection in which this server's metrics have shown delivery. That ends its warm-up.
+    warm_connection: Option<UnixMillis>,
     unapplied_since: Option<UnixMillis>,
 }
 
@@ -66,7 +69,7 @@ impl Monitor {
     /// Continues from what the database has, which another server may have written.
     pub fn resume(&mut self, stored: Findings) {
         if self.stored != stored {
-            *self = Self { unapplied_since: stored.unapplied_since, has_seen_failure: false, stored };
+            *self = Self { unapplied_since: stored.unapplied_since, stored, ..Self::default() };
         }
     }
 
@@ -75,6 +78,7 @@ impl Monitor {
         self.unapplied_since = reading.is_unapplied.then(|| self.unapplied_since.unwrap_or(now));
         let unapplied_since = self.unapplied_since.filter(|since| now.since(*since) >= APPLY_TIMEOUT);
         let findings = Findings { delivery: self.delivery(reading, now), unapplied_since };
+        self.warm_connection.take_if(|_| findings.delivery.is_none());
         self.has_seen_failure &= matches!(findings.delivery, Some(DeliveryState::Failing(_)));
         (findings != self.stored).then_some(findings)
     }
@@ -82,7 +86,10 @@ impl Monitor {
     fn delivery(&mut self, reading: Reading, now: UnixMillis) -> Option<DeliveryState> {
         let stored = self.stored.delivery.as_ref();
         let is_warming_up = now.since(reading.connected_since) < WARM_UP;
-        match (reading.delivery, stored) {
+        let is_warm = self.warm_connection == Some(reading.connected_since);
+        // A Collector that fails at every start still exports its own metrics, without any traffic.
+        let delivery = reading.delivery.filter(|it| !(reading.is_unhealthy && matches!(it, Delivery::Idle)));
+        match (delivery, stored) {
             (Some(Delivery::Failing(mut failures)), _) => {
                 self.has_seen_failure = true;
                 if let Some(DeliveryState::Failing(known)) = stored {
@@ -98,10 +105,11 @@ impl Monitor {
                 stored.cloned()
             }
             (Some(Delivery::Delivering), _) | (Some(Delivery::Idle), Some(DeliveryState::Delivering)) => {
+                self.warm_connection = Some(reading.connected_since);
                 Some(DeliveryState::Delivering)
             }
             (Some(Delivery::Idle), _) | (_, None) => None,
-            _ if is_warming_up => stored.cloned(),
+            _ if is_warming_up && !is_warm => stored.cloned(),
             _ if !reading.expects_metrics => None,
             (_, Some(DeliveryState::Stale(_))) => stored.cloned(),
             _ => Some(DeliveryState::Stale(now)),

@@ -159,10 +159,19 @@ fn a_group_counts_its_worst_agents_and_names_a_command_that_lists_them() {
     assert_eq!(next_step.as_deref(), Some(command));
 }
 
+const fn reading(delivery: Option<Delivery>) -> Reading {
+    Reading {
+        connected_since: START,
+        delivery,
+        expects_metrics: true,
+        is_unapplied: false,
+        is_unhealthy: false,
+    }
+}
+
 /// Shows the monitor an agent that connected `seconds` ago, and returns what it stores.
 fn observe(monitor: &mut Monitor, seconds: u64, delivery: Option<Delivery>) -> Option<Findings> {
-    let reading = Reading { connected_since: START, delivery, expects_metrics: true, is_unapplied: false };
-    let change = monitor.observe(reading, START.after(Duration::from_secs(seconds)));
+    let change = monitor.observe(reading(delivery), START.after(Duration::from_secs(seconds)));
     change.inspect(|findings| monitor.stored = findings.clone())
 }
 
@@ -175,9 +184,27 @@ fn findings_change_only_with_the_state_of_delivery() {
     let stale = observe(monitor, 990, Some(Delivery::Unknown)).unwrap();
     assert!(matches!(stale.delivery, Some(DeliveryState::Stale(_))), "{stale:?}");
     assert_eq!(observe(monitor, 9_000, None), None);
-    let turned_off =
-        Reading { connected_since: START, delivery: None, expects_metrics: false, is_unapplied: false };
+    let turned_off = Reading { expects_metrics: false, ..reading(None) };
     assert_eq!(monitor.observe(turned_off, UnixMillis(START.0 * 20)), Some(Findings::default()));
+}
+
+#[test]
+fn delivery_outlasts_missing_metrics_only_until_this_connection_has_had_some() {
+    let monitor = &mut Monitor::default();
+    monitor.resume(finding(DeliveryState::Delivering));
+    assert_eq!(observe(monitor, 10, Some(Delivery::Unknown)), None);
+    assert_eq!(observe(monitor, 20, Some(Delivery::Delivering)), None);
+    let stale = observe(monitor, 60, Some(Delivery::Unknown)).unwrap();
+    assert!(matches!(stale.delivery, Some(DeliveryState::Stale(_))), "{stale:?}");
+}
+
+#[test]
+fn an_unhealthy_agent_delivers_only_while_its_metrics_show_traffic() {
+    let (monitor, now) = (&mut Monitor::default(), START.after(Duration::from_secs(30)));
+    observe(monitor, 20, Some(Delivery::Delivering));
+    let unhealthy = |delivery| Reading { is_unhealthy: true, ..reading(Some(delivery)) };
+    assert_eq!(monitor.observe(unhealthy(Delivery::Delivering), now), None);
+    assert_eq!(monitor.observe(unhealthy(Delivery::Idle), now), Some(finding(DeliveryState::Stale(now))));
 }
 
 #[test]
