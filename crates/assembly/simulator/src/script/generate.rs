@@ -14,7 +14,8 @@ const CORE_FEATURES: [&str; 2] = ["deploy", "rollout"];
 /// Sequences in which each step acts on what the one before has left, which single random steps rarely do. The notation
 /// is that of [`expand`].
 const WORKFLOWS: &[&[&str]] = &[
-    &["deploy a-shop team _ plain|no-check", "wait 2m"],
+    // A false claim counts after about three minutes, so the next step must not end it sooner.
+    &["deploy a-shop team _ plain|no-check", "wait 2m", "wait 2m"],
     &["deploy-database a-shop team _ good", "wait 1m", "roll-back-service a-shop team db", "wait 20s"],
     &[
         "push-project a-shop good",
@@ -22,6 +23,7 @@ const WORKFLOWS: &[&[&str]] = &[
         "service a-shop team _ _ / scale a-shop team _ _",
         "wait 20s",
         "push-readme a-shop / push-project a-shop _",
+        "wait 2m",
         "wait 1m",
     ],
     &[
