@@ -31,7 +31,9 @@ def translate(text: str) -> str:
     text = re.sub(r"otlp/(backend|audit|renamed)", r"otlphttp/\1", text)
     text = text.replace("{grpc: ", "{http: ").replace("0.0.0.0:", "${env:ADDRESS}:").replace("nowhere.example.test:4317", "http://127.0.0.1:9")
     endpoint = r'(otlphttp/(\w+): \{endpoint: \\")(\S*)backend\.example\.test:4317'
-    return re.sub(endpoint, rf"\1http://127.0.0.1:{BACKEND_PORT}/${{env:AGENT}}/\2/\3x", text)
+    text = re.sub(endpoint, rf"\1http://127.0.0.1:{BACKEND_PORT}/${{env:AGENT}}/\2/\3x", text)
+    # A renamed exporter has the same settings, so the backend cannot tell it from the original.
+    return text.replace("}/renamed/", "}/backend/")
 
 
 class Backend(http.server.ThreadingHTTPServer):
@@ -124,7 +126,9 @@ class Agents:
         for name, arguments in self.collectors().values():
             for argument in arguments:
                 with contextlib.suppress(OSError):
-                    text = pathlib.Path(argument.removeprefix("--config=").removeprefix("file:")).read_text()
+                    file = pathlib.Path(argument.removeprefix("--config=").removeprefix("file:"))
+                    # A Collector on standby waits at a named pipe. Reading that would take its configuration away.
+                    text = file.read_text() if file.is_file() else ""
                     lines.update(f"{name} {release}" for release in RELEASE.findall(text))
         return list(lines)
 

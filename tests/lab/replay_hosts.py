@@ -27,6 +27,8 @@ def archive() -> bytes:
             "start": f"trap 'exit 0' TERM; rm -f /tmp/ready; {behavior}",
             "check": "test -e /tmp/ready",
             "migrate": "exit 1" if tag == "crash" else "sleep 3",
+            "pg_dumpall": f"sed 's/^/row /' {DATA_PATH}/rows; echo '-- dump complete'",
+            "psql": f"case $* in *is_superuser*) echo on ;; *VERBOSITY*) sed -n 's/^row //p' >{DATA_PATH}/rows ;; esac",
         }
         layers = [base, images._layer({f"bin/{name}": (f"#!/bin/sh\n# {tag}\n{text}\n".encode(), 0o755) for name, text in scripts.items()})]
         made[f"web:{tag}"] = layers, images._image(layers, Cmd=["start"])

@@ -22,7 +22,8 @@ PASSWORD = "correct horse battery"
 
 
 def neutral(line: str) -> str:
-    """Without what a server chooses at random, and with the models' names of exporters."""
+    """Without times and what a server chooses at random, and with the models' names of exporters."""
+    line = re.sub(r"\d{4}-\d\d-\d\dT[\d:]+Z|\bbak_\w+", "_", line)
     return re.sub(r"\b(muster-[\w-]+)-\w+", r"\1", line).replace("otlphttp/", "otlp/")
 
 
@@ -46,6 +47,7 @@ VIEWS: dict[str, Callable[[Json], object]] = {
 
 def outcome(views: Json, truth: Json) -> collections.Counter[str]:
     shown = {path: filter(None, map(describe, views[path])) for path, describe in VIEWS.items()}
+    truth = truth | {"delivered": [line.replace("otlp/renamed", "otlp/backend") for line in truth["delivered"]]}
     return collections.Counter(neutral(f"{kind}: {line}".strip()) for kind, lines in (shown | truth).items() for line in lines)
 
 
