@@ -350,3 +350,22 @@ async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_contai
     assert!(last.volumes.iter().any(|it| it.name == "shop_data") && last.takeovers.is_empty(), "{last:?}");
     server.stop().await;
 }
+
+#[tokio::test]
+async fn no_other_files_take_over_an_adoption_in_progress() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _h2 = host(&server, &api, "h2", compose_project(), true).await;
+    let (_, adoption) = api.call("POST", "/projects/shop/deployments", Some(adopt(STACK))).await;
+    let without_data = "{services: {db: {image: 'db:1'}}}";
+    assert_contains(
+        &plan(&api, request(without_data)).await["refusals"][0],
+        "an adoption of shop is in progress",
+    );
+    assert!(api.deploy(without_data).await.0.is_client_error());
+    assert_eq!(api.outcome(&adoption["id"]).await.state, "done");
+    assert_contains(&plan(&api, request(without_data)).await["destructive"][0], "db does not use `data`");
+    server.stop().await;
+}

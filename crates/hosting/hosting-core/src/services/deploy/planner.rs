@@ -163,6 +163,7 @@ impl Services {
     ) -> Result<DeploymentPlan, DeployError> {
         let now = clock::now();
         let stored = stored.map_or_else(|| new_project(name, now), Ok)?;
+        super::storage::refuse_during_adoption(&stored)?;
         let mut project = stored.project.clone();
         project.networks.clone_from(&validated.compose.networks);
         project.volumes.clone_from(&validated.compose.volumes);

@@ -131,6 +131,18 @@ impl Services {
     }
 }
 
+/// Only the adoption's own files were compared with the Compose containers, so no others may take their place.
+pub(super) fn refuse_during_adoption(snapshot: &ProjectSnapshot) -> Result<(), DeployError> {
+    let has_succeeded = snapshot.services.iter().any(|it| it.current.is_some());
+    if scheduler::adoption::pending(snapshot).is_none() || has_succeeded {
+        return Ok(());
+    }
+    Err(DeployError::Refused(vec![format!(
+        "an adoption of {0} is in progress; wait for it or abort it, see muster deployments list --project {0}",
+        snapshot.project.name
+    )]))
+}
+
 /// Turns adopted relative bind mounts into host paths. Adopting the project implies consent to that host access.
 pub(super) fn use_in_place(snapshot: &ProjectSnapshot, services: &mut [Service]) {
     let Some(adoption) = &snapshot.adoption else { return };
