@@ -129,7 +129,6 @@ services:
 """
 
 
-@full_only
 def test_a_release_without_a_health_check_that_exits_after_six_seconds_is_rolled_back(world):
     ground, poller = serving(world)
     refused(ground, poller, unchecked("v2", "sleep 6; exit 3"), "exited with code 3")

@@ -137,6 +137,29 @@ async fn a_release_that_crash_loops_after_done_is_rolled_back_across_a_server_re
 }
 
 #[tokio::test]
+async fn a_host_is_asked_whether_a_release_has_stayed_up_before_the_old_one_goes() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (host, _) = CrashingHost::join(&server, &api).await;
+    let unchecked = |image| format!("services:\n  web: {{image: '{image}'}}\n");
+    deploy_ok(&api, &unchecked("web:1")).await;
+    let old = host.state.lock().unwrap().last().replicas[0].replica_id.clone();
+    let crash_without_a_report = async {
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        let behaviors = &mut host.state.lock().unwrap().image_behaviors;
+        behaviors.insert("docker.io/library/web:2".to_owned(), ImageBehavior::Crashes);
+    };
+    let (file, started_at) = (unchecked("web:2"), tokio::time::Instant::now());
+    tokio::join!(api.deploy(&file), crash_without_a_report);
+    assert_ends(&api, 2, "rolled back", "it exited with code 3").await;
+    assert!(started_at.elapsed() < Duration::from_secs(30));
+    assert_eq!(host.state.lock().unwrap().last().replicas[0].replica_id, old);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_late_failure_is_only_recorded_where_a_rollback_is_unsafe() {
     simulate();
     let volume = "volumes: {data: {}}";
