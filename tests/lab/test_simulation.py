@@ -54,7 +54,7 @@ def outcome(views: Json, truth: Json) -> collections.Counter[str]:
 def warnings(answer: Json | None) -> list[str]:
     """The lines of a plan that need a confirmation, or refuse the change."""
     plan = (answer or {}).get("impact") or answer or {}
-    lines = [*plan.get("destructive", ()), *plan.get("refusals", ()), *(it["detail"] for it in plan.get("effects", ()))]
+    lines = [*plan.get("destructive", ()), *plan.get("refusals", ()), *(f"{it['detail']} {it['agents']}" for it in plan.get("effects", ()))]
     return sorted(neutral(line) for line in lines if "anonymous volume" not in line)
 
 
@@ -99,10 +99,16 @@ class Replay:
         user, method, path, body = call["user"], call["method"], self.translate(call["path"]), self.translate(call["body"])
         if path == "/alert-channels":  # The chat service is not part of the replay.
             return
-        status, _, answer = self.send(user, method, path, body)
-        if status == 428:
-            status, _, answer = self.send(user, method, path, body, self.send(user, "GET", path.partition("?")[0], None)[1])
-        equal((status, warnings(answer)), (call["status"], warnings(call["answer"])), f"{method} {path} ({answer if status > 299 else ''})")
+
+        def attempt() -> list[Json | None]:
+            status, _, answer = self.send(user, method, path, body)
+            if status == 428:
+                status, _, answer = self.send(user, method, path, body, self.send(user, "GET", path.partition("?")[0], None)[1])
+            equal((status, warnings(answer)), (call["status"], warnings(call["answer"])), f"{method} {path} ({answer if status > 299 else ''})")
+            return [answer]
+
+        # A round ends sooner than in the simulation, so the server may not have seen every agent's queue yet.
+        [answer] = wait_for("the simulated preview", attempt, pause=2.5) if path.endswith("/preview") else attempt()
         self.learn(call["answer"], answer)
         if path == "/join-tokens":
             self.hosts.join(body["host_name"], answer["command"])

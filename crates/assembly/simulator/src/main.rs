@@ -83,6 +83,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
             let from = from.unwrap_or_else(|| u64::from(std::process::id()) * 1_000_000);
             let (deadline, cores) =
                 (Instant::now() + Duration::from_secs(seconds), std::thread::available_parallelism()?);
+            save.iter().try_for_each(std::fs::create_dir_all)?;
             println!("Seeds from {from}");
             let scripts =
                 (from..).take(count).take_while(|_| Instant::now() < deadline).map(Script::generate);
