@@ -146,13 +146,15 @@ async fn a_host_is_asked_whether_a_release_has_stayed_up_before_the_old_one_goes
     let unchecked = |image| format!("services:\n  web: {{image: '{image}'}}\n");
     deploy_ok(&api, &unchecked("web:1")).await;
     let old = host.state.lock().unwrap().last().replicas[0].replica_id.clone();
-    let crash_without_a_report = async {
-        tokio::time::sleep(Duration::from_secs(6)).await;
-        let behaviors = &mut host.state.lock().unwrap().image_behaviors;
-        behaviors.insert("docker.io/library/web:2".to_owned(), ImageBehavior::Crashes);
-    };
-    let (file, started_at) = (unchecked("web:2"), tokio::time::Instant::now());
-    tokio::join!(api.deploy(&file), crash_without_a_report);
+    let started_at = tokio::time::Instant::now();
+    api.deploy(&unchecked("web:2")).await;
+    until_async("the minimum ready time", async || {
+        api.call("GET", "/deployments/2", None).await.1.to_string().contains("to stay up")
+    })
+    .await;
+    // It crashes without a report.
+    let image = "docker.io/library/web:2".to_owned();
+    host.state.lock().unwrap().image_behaviors.insert(image, ImageBehavior::Crashes);
     assert_ends(&api, 2, "rolled back", "it exited with code 3").await;
     assert!(started_at.elapsed() < Duration::from_secs(30));
     assert_eq!(host.state.lock().unwrap().last().replicas[0].replica_id, old);
