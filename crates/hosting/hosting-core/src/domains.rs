@@ -126,6 +126,14 @@ impl Ingress {
         }
     }
 
+    /// Updates the ingress hosts if they route to a project whose mesh addresses have changed.
+    pub(crate) async fn addresses_changed(&self, projects: &BTreeSet<&ProjectId>) {
+        let Some(snapshot) = self.snapshot.lock().await.clone() else { return };
+        if snapshot.rows.domains.projects.iter().any(|it| projects.contains(&it.project.id)) {
+            snapshot.hosts.iter().for_each(|host| self.live.state_changed(&host.id));
+        }
+    }
+
     /// Returns the current snapshot, rebuilding it if stale. A rebuild notifies the affected hosts and consoles.
     pub async fn snapshot(&self) -> Result<Arc<Snapshot>, StoreError> {
         let mut cached = self.snapshot.lock().await;

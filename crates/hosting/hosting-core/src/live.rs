@@ -291,6 +291,10 @@ impl LiveHosts {
         all.filter_map(|ip| if let std::net::IpAddr::V4(ip) = ip { Some(*ip) } else { None }).collect()
     }
 
+    pub(crate) fn occupied_subnets(&self, id: &HostId) -> Arc<[OccupiedSubnet]> {
+        lock(&self.hosts).get(id).map(|entry| entry.state.occupied_subnets.clone()).unwrap_or_default()
+    }
+
     /// Returns the volumes that a host reported beyond those in its desired state; `None` until it reports them.
     pub(crate) fn orphaned_volumes(&self, id: &HostId) -> Option<Arc<[OrphanedVolume]>> {
         lock(&self.hosts).get(id)?.state.orphaned_volumes.clone()

@@ -26,6 +26,8 @@ pub struct HostSubnets {
     pub range: Subnet,
     /// Subnets of Muster's networks on the host.
     pub managed: Vec<Subnet>,
+    /// The blocks that the mesh routes to the host.
+    pub blocks: Vec<Subnet>,
     /// Subnets around the host's own addresses.
     pub local: Vec<Subnet>,
     /// Subnets that the host reports as in use.
@@ -51,6 +53,15 @@ pub struct FleetSubnets {
     pub routed: Vec<Subnet>,
     /// The range of hosts' mesh addresses.
     pub mesh_range: Option<Subnet>,
+    /// The blocks that the mesh routes to each host. Other hosts avoid them while any other subnet is free.
+    pub blocks: BTreeMap<HostId, Vec<Subnet>>,
+}
+
+impl FleetSubnets {
+    /// The blocks that the mesh routes to a host.
+    pub fn blocks_of(&self, host: &HostId) -> &[Subnet] {
+        self.blocks.get(host).map_or(&[], Vec::as_slice)
+    }
 }
 
 /// A subnet that is in use, and what uses it.
@@ -96,6 +107,7 @@ impl HostSubnets {
         Self {
             range,
             managed: Vec::new(),
+            blocks: Vec::new(),
             local: Vec::new(),
             taken: Arc::default(),
             refused: Vec::new(),
@@ -109,16 +121,17 @@ impl HostSubnets {
     pub fn next(&self) -> Option<Subnet> {
         let mut all = self.used(|_| true);
         all.extend(&self.fleet.foreign);
-        let last = self
-            .managed
-            .iter()
-            .chain(&self.refused)
-            .chain(&self.fleet.allocated)
-            .copied()
-            .filter(|it| self.range.contains(it.base))
-            .max();
-        free_subnet(self.range, &all, last)
-            .or_else(|| free_subnet(self.range, &self.used(OccupiedSubnet::is_blocking), last))
+        let free = |range: Subnet, used: &[Subnet]| {
+            let allocated = self.managed.iter().chain(&self.refused).chain(&self.fleet.allocated);
+            free_subnet(range, used, allocated.copied().filter(|it| range.contains(it.base)).max())
+        };
+        (self.blocks.iter().find_map(|block| free(*block, &all)))
+            .or_else(|| {
+                let blocks = self.fleet.blocks.values().flatten();
+                free(self.range, &blocks.chain(&all).copied().collect::<Vec<_>>())
+            })
+            .or_else(|| free(self.range, &all))
+            .or_else(|| free(self.range, &self.used(OccupiedSubnet::is_blocking)))
     }
 
     fn used(&self, include: impl Fn(&OccupiedSubnet) -> bool) -> Vec<Subnet> {

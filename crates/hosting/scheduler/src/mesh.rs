@@ -3,6 +3,7 @@
 //! New subnets are unique across hosts. A subnet that is fixed in a Compose file, or that an earlier version gave to
 //! several hosts, gets a unique alias instead. Its host translates between the two, so no container is renumbered.
 
+mod blocks;
 mod peers;
 mod state;
 
@@ -31,6 +32,14 @@ pub struct Topology {
     by_name: BTreeMap<String, Vec<NetworkId>>,
     /// One entry for each of `members`, in the same order.
     peers: Vec<EncodedPeer>,
+}
+
+/// What a change of the topology affects.
+#[derive(Debug, Default)]
+pub struct Affected<'a> {
+    pub hosts: BTreeSet<&'a HostId>,
+    /// Projects whose replicas may have other mesh addresses, which matters to the hosts that route to them.
+    pub projects: BTreeSet<&'a ProjectId>,
 }
 
 /// A host whose agent supports the mesh.
@@ -76,8 +85,12 @@ impl Topology {
         let mut subnets = HostSubnets::new(pool);
         let allocated =
             segments.iter().flat_map(|it| it.alias.into_iter().chain([it.network.subnet])).collect();
-        subnets.fleet =
-            Arc::new(FleetSubnets { allocated, foreign, mesh_range: Some(mesh_range), routed: Vec::new() });
+        subnets.fleet = Arc::new(FleetSubnets {
+            allocated,
+            foreign,
+            mesh_range: Some(mesh_range),
+            ..FleetSubnets::default()
+        });
         // Projects that share a network on a host each have a segment for it, and all need the same alias.
         let bridge = |it: &Segment| (it.network.host_id.clone(), it.network.subnet);
         let mut aliases: BTreeMap<_, _> =
@@ -102,11 +115,34 @@ impl Topology {
             }
             routed.insert(id, segment.alias.unwrap_or(subnet));
         }
-        if members.len() > 1 {
-            Arc::make_mut(&mut subnets.fleet).routed = routed.values().copied().chain([mesh_range]).collect();
-        }
         let segments = segments.into_iter().map(|it| (it.network.id.clone(), it)).collect();
-        (Self { members, segments, routed, subnets: subnets.fleet, ..Self::default() }.indexed(), new)
+        let mut topology = Self { members, segments, routed, subnets: subnets.fleet, ..Self::default() };
+        if topology.members.len() > 1 {
+            let blocks = topology.assign_blocks(pool, mesh_range);
+            let fleet = Arc::make_mut(&mut topology.subnets);
+            fleet.routed = topology.routed.values().copied().chain([mesh_range]).collect();
+            fleet.blocks = blocks;
+        }
+        (topology.indexed(), new)
+    }
+
+    /// Returns whose desired states may differ from those of an `old` topology.
+    pub fn affected_since<'a>(&'a self, old: &'a Self) -> Affected<'a> {
+        if self.members != old.members || self.peers != old.peers {
+            return Affected { hosts: self.members().chain(old.members()).collect(), ..Affected::default() };
+        }
+        let mut affected = Affected::default();
+        for (one, other) in [(self, old), (old, self)] {
+            let differs = |(id, segment): &(&NetworkId, &Segment)| {
+                other.segments.get(*id) != Some(*segment) || other.routed.get(*id) != one.routed.get(*id)
+            };
+            for (_, Segment { name, network, .. }) in one.segments.iter().filter(differs) {
+                let sharing = one.routes(one.by_name.get(name)).map(|(it, _)| &it.network.host_id);
+                affected.hosts.extend(sharing.chain([&network.host_id]));
+                affected.projects.insert(&network.project_id);
+            }
+        }
+        affected
     }
 
     fn indexed(mut self) -> Self {

@@ -128,12 +128,16 @@ impl Services {
             self.store.put_inventory(id.clone(), applied.inventory.as_ref()).await?;
             self.live.with_entry(id, |entry| entry.state.inventory = Some(applied.inventory.clone().into()));
         }
+        let occupied = self.occupied_in_pool(id);
         let (changed, resources_changed, deleted) = self.live.with_entry(id, |entry| {
             let tracker = &mut entry.state;
             let before = tracker.resources();
             let changed = tracker.record_applied(applied, now);
             (changed, tracker.resources() != before, tracker.deleted_volumes(applied))
         });
+        if self.occupied_in_pool(id) != occupied {
+            self.topology.invalidate();
+        }
         if !applied.removed.is_empty() {
             let assigned = self.assigned_replicas(id).await?;
             self.delete_replica_records(id, &assigned, applied.removed.iter()).await?;

@@ -9,7 +9,7 @@ use host_proto::DesiredState;
 use host_proto::encoded::Shared;
 use host_proto::id::{HostId, ProjectId};
 use host_proto::message::Facts;
-use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::hosting::{ProjectSnapshot, Subnet};
 use scheduler::mesh::Topology;
 use server_base::lock;
 use store::StoreError;
@@ -45,10 +45,21 @@ impl Services {
             return Ok(());
         }
         let new = Arc::new(self.build_topology().await.inspect_err(|_| cache.invalidate())?);
-        if std::mem::replace(&mut *lock(&cache.current), new.clone()) != new {
-            new.members().for_each(|host| self.live.state_changed(host));
-        }
+        let old = std::mem::replace(&mut *lock(&cache.current), new.clone());
+        let affected = new.affected_since(&old);
+        affected.hosts.into_iter().for_each(|host| self.live.state_changed(host));
+        self.ingress.addresses_changed(&affected.projects).await;
         Ok(())
+    }
+
+    /// The parts of the pool that a host has reported to use for something else.
+    pub(super) fn occupied_in_pool(&self, host: &HostId) -> Vec<Subnet> {
+        let occupied = self.live.occupied_subnets(host);
+        occupied.iter().map(|it| it.subnet).filter(|it| self.is_in_pool(*it)).collect()
+    }
+
+    fn is_in_pool(&self, subnet: Subnet) -> bool {
+        subnet.prefix > self.networks.prefix && subnet.overlaps(self.networks)
     }
 
     async fn build_topology(&self) -> Result<Topology, StoreError> {
@@ -56,10 +67,11 @@ impl Services {
         self.guard.keep_networks(&mut hosts).await?;
         let mut foreign = Vec::new();
         for host in hosts.iter().map(|it| &it.host).filter(|it| it.facts.wg.is_some()) {
-            foreign.extend(crate::live::local_subnets(&host.facts));
-            foreign.extend(self.live.scheduler_inputs(&host.id).occupied_subnets.iter().map(|it| it.subnet));
+            foreign.extend(
+                crate::live::local_subnets(&host.facts).into_iter().filter(|it| self.is_in_pool(*it)),
+            );
+            foreign.extend(self.occupied_in_pool(&host.id));
         }
-        foreign.retain(|it| it.prefix > self.networks.prefix && it.overlaps(self.networks));
         let (topology, aliases) = Topology::build(hosts, self.networks, self.mesh, foreign);
         if !aliases.is_empty() {
             self.store.set_mesh_aliases(aliases).await?;

@@ -46,6 +46,7 @@ impl Services {
         }
         let loads = self.store.host_loads(host_ids, query.ports).await?;
         let leftover = self.orphaned_volumes(loads.iter().map(|load| &load.host.id)).await?;
+        let fleet = self.topology.get().subnets();
         let views = loads.into_iter().map(|mut load| {
             load.scoped_labels.hide_from(&query.project.name, &mut load.host.labels);
             let mut ports = BTreeMap::new();
@@ -72,7 +73,8 @@ impl Services {
                 inventory: load.inventory,
                 subnets: HostSubnets {
                     range: self.networks,
-                    fleet: self.topology.get().subnets(),
+                    fleet: fleet.clone(),
+                    blocks: fleet.blocks_of(&load.host.id).to_vec(),
                     managed: load.networks.iter().map(|(_, it)| it.subnet).collect(),
                     // If several networks share a name, the oldest is joined.
                     shared: load

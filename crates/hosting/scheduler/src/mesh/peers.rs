@@ -48,7 +48,10 @@ impl Topology {
     }
 
     fn encode_peer(&self, id: &HostId, member: &Member, endpoints: Vec<SocketAddr>) -> Item {
-        let subnets: BTreeSet<_> = self.routes(self.by_host.get(id)).map(|(_, it)| it.to_string()).collect();
+        let blocks = self.subnets.blocks_of(id);
+        let subnets = self.routes(self.by_host.get(id)).map(|(_, it)| it);
+        let outside = subnets.filter(|it| !blocks.iter().any(|block| block.contains(it.base)));
+        let subnets: BTreeSet<_> = outside.chain(blocks.iter().copied()).map(|it| it.to_string()).collect();
         Item::element(&Peer {
             host_id: id.clone(),
             public_key: member.public_key.clone(),

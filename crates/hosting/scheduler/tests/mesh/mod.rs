@@ -47,7 +47,11 @@ fn extend(
 ) -> DesiredState {
     let mut shared = Shared::default();
     build(hosts).0.extend(&mut state, &mut shared, &host.id, projects, is_reachable);
-    match Frame::<ToAgent>::decode(&EncodedState::new(&state, shared).text()).unwrap().body {
+    decode(&state, shared)
+}
+
+fn decode(state: &DesiredState, shared: Shared) -> DesiredState {
+    match Frame::<ToAgent>::decode(&EncodedState::new(state, shared).text()).unwrap().body {
         ToAgent::DesiredState(state) => *state,
         other => panic!("{other:?}"),
     }
@@ -103,6 +107,69 @@ fn routed_subnets_are_unique_and_stable_whatever_hosts_had_before() {
         let id = &hosts[0].segments[0].network.id;
         assert_eq!(build(&hosts[..2]).0.routed_subnet(id), topology.routed_subnet(id));
     }
+}
+
+/// Members with the first mesh addresses.
+fn numbered<const N: usize>(subnets: [&[&str]; N]) -> Vec<MeshHost> {
+    let mut hosts: Vec<_> = (1..).zip(subnets).map(|(number, subnets)| member(number, subnets)).collect();
+    hosts.iter_mut().zip(1..).for_each(|(it, number)| it.host.mesh_ip = [10, 98, 0, number].into());
+    hosts
+}
+
+fn with_blocks(hosts: &[MeshHost], pool: &str, foreign: &[&str]) -> Topology {
+    let foreign = foreign.iter().copied().map(subnet).collect();
+    Topology::build(hosts.to_vec(), subnet(pool), subnet("10.98.0.0/16"), foreign).0
+}
+
+fn received(topology: &Topology, host: &MeshHost) -> DesiredState {
+    let (mut state, mut shared) = (DesiredState::empty("e", 1), Shared::default());
+    topology.extend(&mut state, &mut shared, &host.host.id, &[], |_| true);
+    decode(&state, shared)
+}
+
+#[test]
+fn a_block_is_routed_only_if_nothing_else_is_in_it() {
+    let routes = |first: &[&str], second: &[&str], foreign: &[&str]| {
+        let hosts = numbered([first, second, &[]]);
+        let state = received(&with_blocks(&hosts, "10.208.0.0/12", foreign), &hosts[2]);
+        state.peers.iter().map(|it| it.allowed_ips[1..].join(" ")).collect::<Vec<_>>()
+    };
+    assert_eq!(routes(&[], &[], &[]), ["10.208.0.0/22", "10.208.4.0/22"]);
+    assert_eq!(routes(&["10.208.1.0/24", "10.208.5.0/24"], &[], &[]), ["10.208.0.0/22 10.208.4.0/22", ""]);
+    assert_eq!(
+        routes(&["10.208.0.0/24"], &["10.208.1.0/24"], &[]),
+        ["10.208.0.0/24", "10.208.1.0/24 10.208.4.0/22"]
+    );
+    assert_eq!(routes(&["10.208.0.0/24"], &[], &["10.208.3.0/25", "10.208.4.9/32"]), ["10.208.0.0/24", ""]);
+    assert_eq!(routes(&["10.208.0.0/21"], &[], &[]), ["10.208.0.0/21", ""]);
+    // Both get an alias, and neither bridge may be behind a route to the other host.
+    assert_eq!(routes(&["10.208.3.0/24"], &["10.208.3.0/24"], &[]), ["10.208.4.0/24", "10.208.5.0/24"]);
+}
+
+#[test]
+fn only_a_new_block_updates_hosts_that_do_not_share_the_network() {
+    const POOL: &str = "10.208.0.0/20";
+    let mut hosts = numbered([&[], &["10.208.4.0/24"], &[]]);
+    let mut steps = Vec::new();
+    loop {
+        let old = with_blocks(&hosts, POOL, &[]);
+        let blocks = old.subnets().blocks_of(&hosts[0].host.id).to_vec();
+        let free = HostSubnets { blocks, fleet: old.subnets(), ..HostSubnets::new(subnet(POOL)) }.next();
+        let Some(free) = free else { break };
+        let mut subnets: Vec<_> = hosts[0].segments.iter().map(|it| it.network.subnet.to_string()).collect();
+        subnets.push(free.to_string());
+        hosts[0].segments = member(1, &subnets.iter().map(String::as_str).collect::<Vec<_>>()).segments;
+        let new = with_blocks(&hosts, POOL, &[]);
+        let affected = new.affected_since(&old).hosts;
+        assert_eq!(affected, old.affected_since(&new).hosts);
+        for host in hosts.iter().filter(|it| !affected.contains(&it.host.id)) {
+            assert_eq!(received(&old, host), received(&new, host));
+        }
+        steps.push((free.base.octets()[2], affected.len()));
+    }
+    // The first network is shared with the second host. The blocks of other hosts are used last.
+    assert_eq!(steps[..9], [(0, 2), (1, 1), (2, 1), (3, 1), (12, 3), (13, 1), (14, 1), (15, 1), (5, 3)]);
+    assert_eq!(steps.len(), 15);
 }
 
 #[test]
