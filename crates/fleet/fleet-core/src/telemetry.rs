@@ -15,14 +15,24 @@ use opamp_proto::InstanceUid;
 use server_base::charts::Chart;
 use server_base::lock;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// How long the window of a silent agent is kept.
 const RETENTION: Duration = Duration::from_secs(600);
 
+/// A window, and when its last report arrived.
+type Entry = Mutex<(Window, Instant)>;
+
+/// Passes a window with the present time on the clock of its last report, so that a clock step does not age it.
+fn read_entry<R>(entry: &Entry, read: impl FnOnce(&Window, UnixMillis) -> R) -> R {
+    let (window, received) = &*lock(entry);
+    read(window, window.last_report_at().unwrap_or_default().after(received.elapsed()))
+}
+
 /// The window of each agent that reported within the retention time.
 #[derive(Debug)]
 pub struct Telemetry {
-    windows: Mutex<HashMap<InstanceUid, Arc<Mutex<Window>>>>,
+    windows: Mutex<HashMap<InstanceUid, Arc<Entry>>>,
     /// Notified on the first report after a period with none.
     pub(crate) first_report: Notify,
     /// The fleet's throughput over time; empty unless this server is the leader.
@@ -58,19 +68,24 @@ fn backlogs(window: &Window, now: UnixMillis) -> Option<Vec<Backlog>> {
 
 impl Telemetry {
     pub(crate) fn record(&self, uid: InstanceUid, report: Report, now: UnixMillis) {
-        let (is_first, window) = {
-            let mut all = lock(&self.windows);
-            (all.is_empty(), all.entry(uid).or_default().clone())
+        let (is_first, entry) = {
+            let (mut all, new) =
+                (lock(&self.windows), || Arc::new((Window::default(), Instant::now()).into()));
+            (all.is_empty(), all.entry(uid).or_insert_with(new).clone())
         };
-        lock(&window).record(report, now);
+        let (window, received) = &mut *lock(&entry);
+        window.record(report, now);
+        if window.last_report_at() == Some(now) {
+            *received = Instant::now();
+        }
         if is_first {
             self.first_report.notify_one();
         }
     }
 
-    pub fn read<R>(&self, uid: InstanceUid, read: impl FnOnce(&Window) -> R) -> Option<R> {
-        let window = lock(&self.windows).get(&uid).cloned()?;
-        Some(read(&lock(&window)))
+    pub fn read<R>(&self, uid: InstanceUid, read: impl FnOnce(&Window, UnixMillis) -> R) -> Option<R> {
+        let entry = lock(&self.windows).get(&uid).cloned()?;
+        Some(read_entry(&entry, read))
     }
 
     /// The agents that have a window.
@@ -79,50 +94,46 @@ impl Telemetry {
     }
 
     /// Reads every window, without blocking the reports of other agents meanwhile.
-    fn read_all<R>(&self, read: impl Fn(&Window) -> Option<R>) -> Vec<(InstanceUid, R)> {
-        let all: Vec<_> = lock(&self.windows).iter().map(|(uid, window)| (*uid, window.clone())).collect();
-        all.iter().filter_map(|(uid, window)| Some((*uid, read(&lock(window))?))).collect()
+    fn read_all<R>(&self, read: impl Fn(&Window, UnixMillis) -> Option<R>) -> Vec<(InstanceUid, R)> {
+        let all: Vec<_> = lock(&self.windows).iter().map(|(uid, entry)| (*uid, entry.clone())).collect();
+        all.iter().filter_map(|(uid, entry)| Some((*uid, read_entry(entry, &read)?))).collect()
     }
 
     /// The sum over this server's agents that are reporting.
-    pub(crate) fn rates(&self, now: UnixMillis) -> Option<Rates> {
-        total(self.read_all(|window| window.rates(now)).into_iter().map(|(_, rates)| rates))
+    pub(crate) fn rates(&self) -> Option<Rates> {
+        total(self.read_all(Window::rates).into_iter().map(|(_, rates)| rates))
     }
 
     pub(crate) fn baseline(&self, uid: InstanceUid, now: UnixMillis) -> Option<Baseline> {
-        self.read(uid, |window| Baseline::of(window, now))?
+        Some(self.read(uid, Baseline::of)??.taken_at(now))
     }
 
     pub(crate) fn reading(&self, uid: InstanceUid) -> Option<Reading> {
-        self.read(uid, |window| window.reading().cloned())?
+        self.read(uid, |window, _| window.reading().cloned())?
     }
 
     pub(crate) fn readings(&self) -> Vec<(InstanceUid, Reading)> {
-        self.read_all(|window| window.reading().cloned())
+        self.read_all(|window, _| window.reading().cloned())
     }
 
     /// Whether an agent delivers; `None` if this server has no metrics of it.
-    pub fn delivery(&self, uid: InstanceUid, now: UnixMillis) -> Option<Delivery> {
-        Some(self.reading(uid)?.delivery(now))
+    pub fn delivery(&self, uid: InstanceUid) -> Option<Delivery> {
+        self.read(uid, |window, now| Some(window.reading()?.delivery(now)))?
     }
 
     /// An agent's queues that do not drain; `None` if that is unknown.
-    pub(crate) fn backlogs_of(&self, uid: InstanceUid, now: UnixMillis) -> Option<Vec<Backlog>> {
-        self.read(uid, |window| backlogs(window, now))?
+    pub(crate) fn backlogs_of(&self, uid: InstanceUid) -> Option<Vec<Backlog>> {
+        self.read(uid, backlogs)?
     }
 
     /// The agents with queues that do not drain.
-    pub(crate) fn backlogs(&self, now: UnixMillis) -> Vec<(InstanceUid, Vec<Backlog>)> {
-        self.read_all(|window| backlogs(window, now).filter(|found| !found.is_empty()))
+    pub(crate) fn backlogs(&self) -> Vec<(InstanceUid, Vec<Backlog>)> {
+        self.read_all(|window, now| backlogs(window, now).filter(|found| !found.is_empty()))
     }
 
     /// Forgets agents that have stopped reporting, and returns them.
-    pub(crate) fn prune(&self, now: UnixMillis) -> Vec<InstanceUid> {
-        let is_old = |at| now.since(at) >= RETENTION;
+    pub(crate) fn prune(&self) -> Vec<InstanceUid> {
         let mut windows = lock(&self.windows);
-        windows
-            .extract_if(|_, window| lock(window).last_report_at().is_some_and(is_old))
-            .map(|(uid, _)| uid)
-            .collect()
+        windows.extract_if(|_, entry| lock(entry).1.elapsed() >= RETENTION).map(|(uid, _)| uid).collect()
     }
 }

@@ -2,7 +2,6 @@
 
 use opamp_server::Server;
 use server_base::charts::{INTERVAL, TOTAL};
-use server_base::clock;
 use server_base::tasks::every;
 
 use crate::opamp::Endpoint;
@@ -11,7 +10,7 @@ use crate::telemetry::{Rates, total};
 
 /// The sum over this server's agents.
 pub(crate) async fn local(server: Server<Endpoint>) -> Option<Rates> {
-    tokio::task::spawn_blocking(move || server.handler().configs.telemetry.rates(clock::now())).await.ok()?
+    tokio::task::spawn_blocking(move || server.handler().configs.telemetry.rates()).await.ok()?
 }
 
 pub(crate) async fn sample(server: Server<Endpoint>) {

@@ -42,14 +42,15 @@ pub(crate) async fn run(server: Server<Endpoint>) {
     }
 }
 
-fn read(configs: &Configs, agent: &Arc<LiveAgent>, now: UnixMillis) -> Option<(InstanceUid, Reading)> {
+fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Reading)> {
     let (uid, data) = (agent.instance_uid(), agent.data());
     let (is_described, capabilities) =
         agent.read(|it| (it.part(Part::Description).is_some(), it.capabilities()));
     let is_unapplied = data.config_tracker().as_ref().is_some_and(|it| it.placement().is_unapplied());
     let reading = Reading {
         connected_since: data.since(),
-        delivery: configs.telemetry.delivery(uid, now),
+        connected_for: data.connected_for(),
+        delivery: configs.telemetry.delivery(uid),
         expects_metrics: !data.is_idle() && configs.collects_metrics_of(agent),
         is_unapplied: is_unapplied && capabilities.has(Bit::ReportsRemoteConfig),
         is_unhealthy: data.health() == Some(false),
@@ -84,7 +85,7 @@ async fn step(
         };
         for agent in scanned.agents().filter(is_due) {
             arrivals.extend((agent.data().since() >= resumed_before).then(|| agent.instance_uid()));
-            readings.extend(read(&scanned.handler().configs, &agent, now));
+            readings.extend(read(&scanned.handler().configs, &agent));
         }
         (arrivals, readings)
     });

@@ -112,11 +112,8 @@ fn accept(server: &Server<Endpoint>, headers: &HeaderMap) -> Result<UploadSink, 
 fn record(configs: &Configs, uid: InstanceUid, body: &[u8]) -> Result<(), UploadRefusal> {
     let (telemetry, now) = (&configs.telemetry, clock::now());
     // Dropped without an error, which would only cause a retry. The next export has the same counters.
-    if telemetry
-        .read(uid, |window| window.last_report_at())
-        .flatten()
-        .is_some_and(|at| at <= now && now.since(at) < MIN_INTERVAL)
-    {
+    let age = telemetry.read(uid, |window, now| Some(now.since(window.last_report_at()?))).flatten();
+    if age.is_some_and(|age| age < MIN_INTERVAL) {
         return Ok(());
     }
     let report = agent_config::own_metrics::decode(body)

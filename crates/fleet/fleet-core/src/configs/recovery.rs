@@ -74,7 +74,7 @@ impl Configs {
         recovery(&self.comparisons.history)
     }
 
-    /// When the wall clock last stepped. A step that is too small to freeze anything still makes recent reports look old.
+    /// When the wall clock last stepped. A step that is too small to freeze anything still shifts deadlines.
     pub(crate) fn clock_stepped_at(&self) -> Option<Instant> {
         let mut clocks = lock(&self.comparisons.clocks);
         let (expected, now) = (clocks.1.after(clocks.0.elapsed()), clock::now());

@@ -1,8 +1,8 @@
 //! Per-agent state kept beside the OpAMP session: session number, pending write, poll cadence and desired
 //! configuration. Kept small, since a server may hold 100,000 agents.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use fleet_model::assignment::delivery::bit;
@@ -15,6 +15,8 @@ use opamp_proto::Moment;
 use opamp_proto::glance::HealthOutline;
 use opamp_proto::server::Kept;
 use opamp_proto::wire::{ComponentHealth, Message as _};
+use server_base::lock;
+use tokio::time::Instant;
 
 use super::OfferedCredential;
 use crate::configs::config_tracker::sanitize_text;
@@ -25,7 +27,8 @@ use crate::configs::{ConfigTracker, Offers};
 pub struct AgentState {
     /// The number of the session on this server; 0 before the agent was admitted.
     session: AtomicU64,
-    since: AtomicI64,
+    /// When the session began, on both clocks.
+    since: Mutex<Option<(UnixMillis, Instant)>>,
     /// Whether the first report was written with the enrolment.
     enrolled: AtomicBool,
     silent: AtomicBool,
@@ -67,7 +70,7 @@ const SUPERVISOR_STOPPED: &str = "Supervisor is shutdown";
 impl AgentState {
     /// Records the agent's admission. `enrolled` means that its first report is already stored.
     pub(crate) fn admit(&self, session: u64, since: UnixMillis, enrolled: bool) {
-        self.since.store(since.0, Ordering::Relaxed);
+        *lock(&self.since) = Some((since, Instant::now()));
         self.enrolled.store(enrolled, Ordering::Relaxed);
         self.session.store(session, Ordering::Release);
     }
@@ -78,7 +81,11 @@ impl AgentState {
 
     /// When the session began.
     pub(crate) fn since(&self) -> UnixMillis {
-        UnixMillis(self.since.load(Ordering::Relaxed))
+        lock(&self.since).map(|(at, _)| at).unwrap_or_default()
+    }
+
+    pub(crate) fn connected_for(&self) -> Duration {
+        lock(&self.since).map(|(_, at)| at.elapsed()).unwrap_or_default()
     }
 
     /// Whether the first report was written with the enrolment.
@@ -119,7 +126,7 @@ impl AgentState {
     }
 
     pub(crate) fn deferral(&self) -> Option<Box<str>> {
-        server_base::lock(&self.deferral).clone()
+        lock(&self.deferral).clone()
     }
 
     /// The set of its unhealthy components; `None` if it reports no components.
@@ -146,7 +153,7 @@ impl AgentState {
         self.started.store(health.start_time_unix_nano, Ordering::Relaxed);
         self.idle.store(self.started() == 0 && health.status == "no configuration", Ordering::Relaxed);
         let is_deferring = awaited_exporters(&health.status).next().is_some();
-        *server_base::lock(&self.deferral) = is_deferring.then(|| sanitize_text(&health.status).into());
+        *lock(&self.deferral) = is_deferring.then(|| sanitize_text(&health.status).into());
         // Most reports have no unhealthy component, and so need no names.
         let components = health.components_healthy();
         let tree = (components == Some(false)).then(|| ComponentHealth::decode(encoded).ok()).flatten();
@@ -157,12 +164,12 @@ impl AgentState {
 
     /// Locks its desired configuration and status.
     pub(crate) fn config_tracker(&self) -> MutexGuard<'_, Option<Box<ConfigTracker>>> {
-        self.config_tracker.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.config_tracker)
     }
 
     /// Locks its packages and connection settings. Lock this before `config_tracker` and the session.
     pub(crate) fn offers(&self) -> MutexGuard<'_, Option<Box<Offers>>> {
-        server_base::lock(&self.offers)
+        lock(&self.offers)
     }
 
     /// Whether assignments apply to it.
@@ -186,18 +193,18 @@ impl AgentState {
     /// Records that an effective configuration is stored without its secrets.
     pub(crate) fn set_scrubbed(&self, reported: &[u8], stored: &[u8]) {
         let digests = [reported, stored].map(|bytes| Kept::of(bytes, false));
-        *self.scrubbed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(digests));
+        *lock(&self.scrubbed) = Some(Box::new(digests));
     }
 
     /// Whether `stored` is the stored form of the `reported` effective configuration.
     pub(crate) fn is_stored_as(&self, reported: &Kept, stored: &[u8]) -> bool {
-        let scrubbed = self.scrubbed.lock().unwrap_or_else(PoisonError::into_inner);
+        let scrubbed = lock(&self.scrubbed);
         reported.is(stored) || scrubbed.as_deref().is_some_and(|[from, to]| from == reported && to.is(stored))
     }
 
     /// Locks its pending write.
     pub(crate) fn pending(&self) -> MutexGuard<'_, Option<Arc<AgentWrite>>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending)
     }
 
     /// Whether the last silence check has seen its message of this time.
@@ -213,6 +220,6 @@ impl AgentState {
 
     /// Locks its usual time between messages.
     pub(crate) fn poll_gap(&self) -> MutexGuard<'_, PollGap> {
-        server_base::lock(&self.poll_gap)
+        lock(&self.poll_gap)
     }
 }

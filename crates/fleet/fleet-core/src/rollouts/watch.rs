@@ -22,7 +22,7 @@ impl Rollouts {
     pub(super) fn poll_agents(&mut self) {
         self.last_presence_check = Instant::now();
         let (now, configs, server) = (clock::now(), &self.configs, &self.server);
-        configs.telemetry.prune(now).into_iter().for_each(|uid| configs.changes.mark(uid));
+        configs.telemetry.prune().into_iter().for_each(|uid| configs.changes.mark(uid));
         let Some(changed) = configs.take_changes(true) else { return };
         let plan = configs.plan();
         for (id, (_, rollout)) in &mut self.running {

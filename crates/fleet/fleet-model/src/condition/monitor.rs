@@ -44,6 +44,8 @@ impl Findings {
 #[derive(Debug, Clone)]
 pub struct Reading {
     pub connected_since: UnixMillis,
+    /// On the monotonic clock.
+    pub connected_for: Duration,
     /// The judgement of its own metrics; `None` if this server has none.
     pub delivery: Option<Delivery>,
     /// Whether its own metrics should arrive.
@@ -75,7 +77,8 @@ impl Monitor {
 
     /// Returns the findings to store, if they differ from the stored ones.
     pub fn observe(&mut self, reading: Reading, now: UnixMillis) -> Option<Findings> {
-        self.unapplied_since = reading.is_unapplied.then(|| self.unapplied_since.unwrap_or(now));
+        self.unapplied_since =
+            reading.is_unapplied.then(|| self.unapplied_since.map_or(now, |it| it.min(now)));
         let unapplied_since = self.unapplied_since.filter(|since| now.since(*since) >= APPLY_TIMEOUT);
         let findings = Findings { delivery: self.delivery(reading, now), unapplied_since };
         self.warm_connection.take_if(|_| findings.delivery.is_none());
@@ -85,7 +88,7 @@ impl Monitor {
 
     fn delivery(&mut self, reading: Reading, now: UnixMillis) -> Option<DeliveryState> {
         let stored = self.stored.delivery.as_ref();
-        let is_warming_up = now.since(reading.connected_since) < WARM_UP;
+        let is_warming_up = reading.connected_for < WARM_UP;
         let is_warm = self.warm_connection == Some(reading.connected_since);
         // A Collector that fails at every start still exports its own metrics, without any traffic.
         let delivery = reading.delivery.filter(|it| !(reading.is_unhealthy && matches!(it, Delivery::Idle)));

@@ -162,6 +162,7 @@ fn a_group_counts_its_worst_agents_and_names_a_command_that_lists_them() {
 const fn reading(delivery: Option<Delivery>) -> Reading {
     Reading {
         connected_since: START,
+        connected_for: Duration::ZERO,
         delivery,
         expects_metrics: true,
         is_unapplied: false,
@@ -171,7 +172,8 @@ const fn reading(delivery: Option<Delivery>) -> Reading {
 
 /// Shows the monitor an agent that connected `seconds` ago, and returns what it stores.
 fn observe(monitor: &mut Monitor, seconds: u64, delivery: Option<Delivery>) -> Option<Findings> {
-    let change = monitor.observe(reading(delivery), START.after(Duration::from_secs(seconds)));
+    let connected_for = Duration::from_secs(seconds);
+    let change = monitor.observe(Reading { connected_for, ..reading(delivery) }, START.after(connected_for));
     change.inspect(|findings| monitor.stored = findings.clone())
 }
 
@@ -184,7 +186,7 @@ fn findings_change_only_with_the_state_of_delivery() {
     let stale = observe(monitor, 990, Some(Delivery::Unknown)).unwrap();
     assert!(matches!(stale.delivery, Some(DeliveryState::Stale(_))), "{stale:?}");
     assert_eq!(observe(monitor, 9_000, None), None);
-    let turned_off = Reading { expects_metrics: false, ..reading(None) };
+    let turned_off = Reading { expects_metrics: false, connected_for: Duration::MAX, ..reading(None) };
     assert_eq!(monitor.observe(turned_off, UnixMillis(START.0 * 20)), Some(Findings::default()));
 }
 

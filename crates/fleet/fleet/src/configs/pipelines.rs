@@ -42,7 +42,7 @@ pub(super) async fn agent_pipelines(
         let pipelines =
             graph::from_effective(&config.and_then(|config| config.config_map).unwrap_or_default());
         let health = parts.get(Part::Health).and_then(|bytes| ComponentHealth::decode(bytes.clone()).ok());
-        let window = context.configs.telemetry.read(uid, Window::clone);
+        let window = context.configs.telemetry.read(uid, |window, _| window.clone());
         let mut graph = json(&pipelines, health.as_ref(), window.as_ref());
         graph.pipelines.iter_mut().for_each(|pipeline| correct_health(pipeline, &failing, is_connected));
         graph

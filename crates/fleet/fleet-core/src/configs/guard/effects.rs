@@ -14,7 +14,6 @@ use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{AgentCapabilities as Bit, CustomMessage, EffectiveConfig, Message as _};
 use opamp_server::Server;
-use server_base::clock;
 use store::StoreError;
 use tokio::time::Instant;
 
@@ -131,21 +130,18 @@ impl Configs {
             return Ok(());
         }
         let Some(next) = offered_outline(plan, tracker) else { return Ok(()) };
-        let (uid, now) = (agent.instance_uid(), clock::now());
+        let uid = agent.instance_uid();
         let backlogs = match agent.data().deferral() {
             // The supervisor guards its queues. Without this offer, it would go on to apply the one that it replaces.
             Some(_) => Some(Vec::new()),
-            None => self.telemetry.backlogs_of(uid, now),
+            None => self.telemetry.backlogs_of(uid),
         };
         let mut state = self.ledger.lock();
         let current = state.outline(uid).filter(|_| !is_blank).unwrap_or_default();
         let mut open = state.effects(&current, &next);
         open.extend(match backlogs {
             Some(backlogs) => lost_queues(&current, &backlogs),
-            None if now.since(agent.data().since()) < METRICS_GRACE => state.queues(uid),
-            None if self.clock_stepped_at().is_some_and(|at| at.elapsed() < METRICS_GRACE) => {
-                state.queues(uid)
-            }
+            None if agent.data().connected_for() < METRICS_GRACE => state.queues(uid),
             None => Vec::new(),
         });
         open.dedup();
@@ -255,6 +251,6 @@ impl Configs {
 
     /// This server's agents with queues that do not drain.
     pub(crate) fn local_backlogs(&self) -> Vec<(Uid, Vec<Backlog>)> {
-        self.telemetry.backlogs(clock::now()).into_iter().map(|(uid, all)| (Uid(uid), all)).collect()
+        self.telemetry.backlogs().into_iter().map(|(uid, all)| (Uid(uid), all)).collect()
     }
 }

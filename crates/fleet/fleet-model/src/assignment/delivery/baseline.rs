@@ -142,6 +142,17 @@ impl Baseline {
         })
     }
 
+    /// Dates it by a clock that has stepped since the window's last report.
+    #[must_use]
+    pub const fn taken_at(self, taken: UnixMillis) -> Self {
+        Self { taken, ..self }
+    }
+
+    /// A baseline precedes its release, even if the clock has been set back since.
+    pub(crate) fn before(self, release: UnixMillis) -> Self {
+        self.taken_at(self.taken.min(release))
+    }
+
     /// The baseline of an agent that has no history, but will report once it runs a configuration.
     pub fn blank(now: UnixMillis) -> Self {
         Self { taken: now, interval_seconds: DEFAULT_INTERVAL_SECONDS, is_blank: true, ..Self::default() }
