@@ -256,7 +256,11 @@ impl Supervisor {
     }
 
     fn receive_offer(&mut self, offer: Offer) {
-        let (running, offered) = (self.current().clone(), offer.config.clone());
+        // A first Collector that started within this second has accepted nothing, and no plan could name it.
+        let is_unused = self.config == Config::default()
+            && self.collector.as_ref().is_some_and(|it| it.started.elapsed().as_secs() == 0);
+        let running = if is_unused { Config::default() } else { self.current().clone() };
+        let offered = offer.config.clone();
         self.events.push(Event::Offered {
             at: Instant::now(),
             running,
