@@ -105,6 +105,27 @@ async fn ten_times_the_hosts_are_sent_at_most_ten_times_the_states_and_bytes() {
 }
 
 #[tokio::test]
+async fn a_new_project_is_sent_only_to_its_host_and_all_others_already_route_to_it() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let fleet = Fleet::start(&server, 4).await;
+    fleet.take_sent();
+    deploy_ok(&fleet.api, "services: {web: {image: 'web:1'}}").await;
+    let (mut states, mut updated) = (Vec::new(), Vec::new());
+    for host in &fleet.hosts {
+        let observed = host.observed.lock().unwrap();
+        let list = if observed.state_sizes.is_empty() { &mut states } else { &mut updated };
+        list.push(observed.last().clone());
+    }
+    assert_eq!((updated.len(), states.len()), (1, 3));
+    let block = updated[0].networks[0].subnet.replace("/24", "/22");
+    assert!(states.iter().all(|it| it.peers.iter().any(|peer| peer.allowed_ips.contains(&block))), "{block}");
+    drop(fleet);
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn update_of_a_global_service_sends_only_the_changed_names() {
     simulate();
     let global = |version| format!("services: {{web: {{image: 'web:{version}', deploy: {{mode: global}}}}}}");
