@@ -10,6 +10,7 @@ use hosting_store::host_holds::HostHold;
 use model::Role;
 use model::alert::Owner;
 use model::hold::{Decision, Hold, HoldKind};
+use scheduler::restore::users;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -97,7 +98,8 @@ pub(crate) async fn host_effects(context: &Context, host: &Host) -> Result<Vec<S
     if status.connected_at.is_none() {
         let name = &host.name;
         return Ok(vec![format!(
-            "{name} is not connected; what it would remove is unknown, and it is held again if it is ahead"
+            "{name} is not connected, so the effects are unknown; unless it is held again, it removes the containers that \
+             the database does not know, and its services return to the data in their recorded volumes"
         )]);
     }
     let projects = context.store.projects_on(host.id.clone()).await?;
@@ -128,6 +130,14 @@ pub(crate) async fn host_effects(context: &Context, host: &Host) -> Result<Vec<S
                 )
             }));
         }
+        let volumes =
+            project.volumes.iter().filter(|it| it.host_id == host.id && status.unknown_replicas > 0);
+        lines.extend(volumes.filter(|it| users(project, it).next().is_none()).map(|it| {
+            format!(
+                "{name} does not use volume {} on {}; if a removed container did, its writes stay there",
+                it.spec.name, host.name
+            )
+        }));
         let outdated = project.deployment.iter().filter(|it| hold.deployments.contains(&it.id.0));
         lines.extend(outdated.map(|it| format!("deployment {} of {name} continues", it.id.0)));
     }

@@ -40,7 +40,7 @@ fn inject(model: &Model, arguments: Arguments<'_>) {
     model.host(arguments[0]).inject(fault, duration(arguments[2]));
 }
 
-fn run_docker(model: &Model, arguments: Arguments<'_>) {
+pub(super) fn run_docker(model: &Model, arguments: Arguments<'_>) {
     let (host, project) = (model.host(arguments[0]), project_of(arguments[0]));
     host.docker(|engine| match arguments[1] {
         "stop" => engine.stop_project(project),

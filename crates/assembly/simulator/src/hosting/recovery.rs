@@ -46,6 +46,10 @@ async fn recover_host(world: &mut World, name: &'static str) -> Option<String> {
             }
         }
         "normal" if host["in_sync"] == true => return None,
+        // The host asks for this, after a restore has lost the record of a volume.
+        "normal" if host["problems"].to_string().contains("remove it with docker volume rm") => {
+            super::machines::run_docker(&world.hosting, &[name, "volume-prune"]);
+        }
         "normal" => {}
         "cordoned" => set_host(world, &[name, "admin", "normal"]).await,
         _ => change_host(world, &[name, "admin"], "undrain", Value::Null).await,
