@@ -2,6 +2,7 @@
 //! by `NAMESPACE/NAME`, and it deletes every managed resource that an offer lacks. A revision is therefore a [`Change`]
 //! to what the Bridge reports: it sets the resources that it names, and deletes those whose file is `$patch: delete`.
 
+pub mod cluster;
 pub mod resource;
 pub mod standalone;
 #[cfg(test)]

@@ -16,6 +16,7 @@ pub mod expectations;
 pub mod files;
 pub mod gate;
 pub mod graph;
+pub mod interner;
 pub mod layers;
 mod merge;
 pub mod outline;

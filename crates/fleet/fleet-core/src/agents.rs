@@ -108,7 +108,7 @@ impl Fleet {
         };
         let plan = self.configs.plan();
         let compare = move || config::compare(&plan, config, row, files, effective);
-        Ok(tokio::task::spawn_blocking(compare).await.unwrap_or_default())
+        Ok(server_base::tasks::blocking(compare).await.unwrap_or_default())
     }
 
     /// Like `offered`, for an agent that may have layers or variables.
@@ -119,7 +119,7 @@ impl Fleet {
     ) -> Result<(Option<Offered>, Option<Vec<Drift>>), StoreError> {
         let (agent, plan) = (self.configs.stored_agent(uid).await?, self.configs.plan());
         let compare = move || Some(config::with_drift(&plan, agent?.offered(&plan)?, effective));
-        Ok(tokio::task::spawn_blocking(compare).await.ok().flatten().unwrap_or_default())
+        Ok(server_base::tasks::blocking(compare).await.ok().flatten().unwrap_or_default())
     }
 
     /// Forgets a disconnected agent.

@@ -10,7 +10,7 @@ use crate::telemetry::{Rates, total};
 
 /// The sum over this server's agents.
 pub(crate) async fn local(server: Server<Endpoint>) -> Option<Rates> {
-    tokio::task::spawn_blocking(move || server.handler().configs.telemetry.rates()).await.ok()?
+    server_base::tasks::blocking(move || server.handler().configs.telemetry.rates()).await.ok()?
 }
 
 pub(crate) async fn sample(server: Server<Endpoint>) {

@@ -75,7 +75,7 @@ impl Context {
             estimate
         };
         let mut estimate =
-            tokio::task::spawn_blocking(accumulate).await.map_err(|error| ApiError::internal(&error))?;
+            server_base::tasks::blocking(accumulate).await.map_err(|error| ApiError::internal(&error))?;
         let effective = self.configs.effective_outlines(estimate.with_local_files()).await?;
         let data = std::mem::take(&mut estimate.groups).compare(self).await?;
         let mut plan = ChangePlan { drop: data.drop, ..estimate.finish(&effective) };

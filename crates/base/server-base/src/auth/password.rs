@@ -71,7 +71,7 @@ impl Passwords {
         let Ok(_permit) = self.workers.acquire().await else { return PasswordCheck::Busy };
         let user_exists = hash.is_some();
         let hash = hash.unwrap_or_else(|| DUMMY_HASH.to_owned());
-        let matches = tokio::task::spawn_blocking(move || {
+        let matches = crate::tasks::blocking(move || {
             let parsed = PasswordHash::new(&hash).ok();
             parsed.is_some_and(|hash| Argon2::default().verify_password(password.as_bytes(), &hash).is_ok())
         });
@@ -85,7 +85,7 @@ impl Passwords {
     pub async fn hash(&self, password: Zeroizing<String>) -> HashOutcome {
         let Ok(_slot) = self.queue_slots.try_acquire() else { return HashOutcome::Busy };
         let Ok(_permit) = self.workers.acquire().await else { return HashOutcome::Busy };
-        match tokio::task::spawn_blocking(move || hash(&password)).await {
+        match crate::tasks::blocking(move || hash(&password)).await {
             Ok(Ok(hash)) => HashOutcome::Done(hash),
             Ok(Err(error)) => HashOutcome::Failed(error),
             Err(error) => HashOutcome::Failed(HashError(error.to_string())),

@@ -113,6 +113,5 @@ async fn read(file: File, offset: u64, length: usize) -> io::Result<(File, Vec<u
             return Ok((file, chunk));
         }
     }
-    tokio::task::spawn_blocking(move || file.read_exact_at(&mut chunk, offset).map(|()| (file, chunk)))
-        .await?
+    crate::tasks::blocking(move || file.read_exact_at(&mut chunk, offset).map(|()| (file, chunk))).await?
 }

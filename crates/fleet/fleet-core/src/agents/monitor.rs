@@ -77,7 +77,7 @@ async fn step(
     let (Endpoint { store, hub, .. }, scanned) = (server.handler(), server.clone());
     let mut watched: HashSet<InstanceUid> = monitors.keys().copied().collect();
     // Scanning 100,000 agents takes many milliseconds, so keep it off the threads that serve requests.
-    let scan = tokio::task::spawn_blocking(move || {
+    let scan = server_base::tasks::blocking(move || {
         let (mut arrivals, mut readings) = (Vec::new(), Vec::new());
         watched.extend(scanned.handler().configs.telemetry.agents());
         let is_due = |agent: &LiveAgent| {
@@ -135,7 +135,7 @@ async fn excuse_disabled_metrics(
             .filter_map(|(uid, bytes): (_, bytes::Bytes)| is_disabled(bytes).then_some(uid))
             .collect()
     };
-    let disabled: Vec<_> = tokio::task::spawn_blocking(parse).await.unwrap_or_default();
+    let disabled: Vec<_> = server_base::tasks::blocking(parse).await.unwrap_or_default();
     changes.iter_mut().filter(|(uid, _)| disabled.contains(uid)).for_each(|(_, it)| it.delivery = None);
     Ok(())
 }

@@ -23,7 +23,7 @@ pub(crate) async fn run(server: Server<Endpoint>) {
         ticker.tick().await;
         let server = server.clone();
         // Scanning 100,000 agents takes several milliseconds, so keep it off the threads that serve requests.
-        let scan = tokio::task::spawn_blocking(move || {
+        let scan = server_base::tasks::blocking(move || {
             let now = clock::now();
             let has_heartbeats = server.handler().configs.plan().offer_slots().contains(&Slot::Opamp);
             for agent in server.agents().filter(|agent| has_heartbeats || needs_check(agent)) {

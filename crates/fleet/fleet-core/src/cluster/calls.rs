@@ -89,7 +89,7 @@ async fn find_sessions(State(server): ServerState, Json(uids): Json<Vec<Uid>>) -
 
 async fn sync(State(server): ServerState, Json(sequence): Json<u64>) -> Reply<SyncReply> {
     catch_up(&server, false).await?;
-    let reply = tokio::task::spawn_blocking(move || server.handler().configs.report(&server, sequence));
+    let reply = server_base::tasks::blocking(move || server.handler().configs.report(&server, sequence));
     reply.await.map(Json).map_err(|error| ApiError::internal(&error))
 }
 

@@ -97,8 +97,9 @@ impl Configs {
                 };
                 chunk.iter().filter_map(baseline).collect::<Vec<_>>()
             };
-            let baselines =
-                tokio::task::spawn_blocking(seal_all).await.map_err(|_| StoreError::Missing("a baseline"))?;
+            let baselines = server_base::tasks::blocking(seal_all)
+                .await
+                .map_err(|_| StoreError::Missing("a baseline"))?;
             saved.extend(baselines.iter().map(|item| item.uid));
             if !baselines.is_empty() {
                 self.store.put_baselines(baselines).await?;

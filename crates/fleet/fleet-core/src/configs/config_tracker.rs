@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use agent_config::outline::Outline;
 use agent_config::secret::Scrubber;
 use fleet_model::assignment::apply_status::{apply_status, config_state};
 use fleet_model::assignment::slot_status::SlotStatus;
@@ -40,6 +41,8 @@ pub(crate) struct ConfigTracker {
     pub(super) withheld: Option<Box<Withheld>>,
     /// Fingerprint of the last offer that the ledger recorded as applied.
     pub(super) recorded: Option<u64>,
+    /// The last offer that its session was given, until the agent has answered it. A later one may be held meanwhile.
+    pub(super) unanswered: Option<(Arc<ConfigOffer>, Arc<Outline>)>,
     /// Whether it was offered anything in this session.
     pub(super) was_offered: bool,
     /// Set if it is a Kubernetes OpAMP Bridge.
@@ -80,6 +83,7 @@ impl ConfigTracker {
             offer: None,
             withheld: None,
             recorded: None,
+            unanswered: None,
             was_offered: false,
             bridge: None,
             pods: None,
@@ -125,6 +129,11 @@ impl ConfigTracker {
     /// Whether it reports this hash as applied.
     pub(super) fn has_applied(&self, hash: &[u8]) -> bool {
         self.status == RemoteConfigStatus::Applied && self.hash.as_deref() == Some(hash)
+    }
+
+    /// Whether it reports this hash as applied or failed.
+    pub(super) fn has_answered(&self, hash: &[u8]) -> bool {
+        self.status != RemoteConfigStatus::Applying && self.hash.as_deref() == Some(hash)
     }
 
     /// The hash in its last remote configuration status; empty if there is none.

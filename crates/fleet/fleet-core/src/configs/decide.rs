@@ -146,7 +146,10 @@ impl Configs {
         desired: Desired,
     ) -> Option<Box<Stack>> {
         let (uid, applied_hash) = (agent.instance_uid(), tracker.reported_hash());
-        let running = self.ledger.lock().outline(uid).or_else(|| agent.data().is_idle().then(Arc::default));
+        let unanswered = tracker.unanswered.as_ref().filter(|(offer, _)| !tracker.has_answered(offer.hash()));
+        let running =
+            unanswered.map(|(_, outline)| outline.clone()).or_else(|| self.ledger.lock().outline(uid));
+        let running = running.or_else(|| agent.data().is_idle().then(Arc::default));
         Stack::new(plan, Subject { uid, attributes, applied_hash, running: running.as_ref() }, desired)
             .map(Box::new)
     }

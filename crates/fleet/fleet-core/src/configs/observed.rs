@@ -5,7 +5,7 @@ use std::time::Duration;
 use fleet_model::assignment::ApplyStatus;
 use fleet_model::assignment::delivery::Reading;
 use fleet_model::assignment::rollout::Incarnation;
-use fleet_model::assignment::slot_status::SlotStatus;
+use fleet_model::assignment::slot_status::{Coupling, SlotStatus};
 use fleet_model::{Assignment, Slot};
 use model::UnixMillis;
 use opamp_proto::{InstanceUid, Part};
@@ -19,6 +19,8 @@ use crate::opamp::{Endpoint, LiveAgent};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Observed {
     pub(crate) slot_status: Option<SlotStatus>,
+    #[serde(default)]
+    pub(crate) coupling: Coupling,
     pub(crate) healthy: Option<bool>,
     /// The set of its unhealthy components; `None` if it reports no components.
     pub(crate) components: Option<u64>,
@@ -55,8 +57,12 @@ impl Configs {
         let data = agent.data();
         let gap = data.poll_gap().rounded();
         let is_described = agent.read(|session| session.part(Part::Description).is_some());
+        let coupling = data.config_tracker().as_ref().and_then(|tracker| {
+            Some(tracker.stack.as_ref()?.parts.iter().find(|part| part.slot == slot)?.coupling)
+        });
         Observed {
             slot_status: self.slot_status(agent, slot),
+            coupling: coupling.unwrap_or_default(),
             healthy: data.health(),
             components: data.unhealthy_components(),
             silent: data.is_silent(),

@@ -4,11 +4,11 @@
 mod connection;
 mod kept;
 mod packages;
-mod shared;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_config::interner::OfferInterner;
 use fleet_model::assignment::slot_status::{Outcome, SlotStatus};
 use fleet_model::assignment::{ApplyStatus, Desired, SlotContent};
 use fleet_model::{ConfigState, Slot};
@@ -46,8 +46,8 @@ pub(super) struct SharedOfferState {
     /// Whether the server's public address uses TLS.
     tls: bool,
     server_ca: Option<String>,
-    connections: shared::OfferInterner<ConnectionOffer>,
-    packages: shared::OfferInterner<PackagesOffer>,
+    connections: OfferInterner<ConnectionOffer>,
+    packages: OfferInterner<PackagesOffer>,
 }
 
 impl SharedOfferState {

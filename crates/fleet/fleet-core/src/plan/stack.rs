@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use agent_config::bridge;
 use agent_config::outline::Outline;
-use fleet_model::assignment::slot_status::SlotStatus;
+use fleet_model::assignment::slot_status::{Coupling, SlotStatus};
 use fleet_model::assignment::{ApplyStatus, Desired, DesiredSource};
 use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, Slot};
 use model::{AssignmentId, Attributes, RevisionId};
@@ -21,6 +21,7 @@ use super::compose::{Rendering, is_baseless};
 
 const NO_BASE: &str = "it runs a configuration that no assignment provides, and a layer alone would replace it; \
                        assign a base configuration";
+const AWAITED_BASE: &str = "the rollout of its base configuration has not reached it";
 
 /// The agent properties that determine its stack.
 #[derive(Debug, Clone, Copy)]
@@ -42,6 +43,7 @@ pub(crate) struct Part {
     pub(crate) revision: Option<RevisionId>,
     /// Why the agent cannot accept its revision, or the one being rolled out.
     pub(crate) refusal: Option<Box<str>>,
+    pub(crate) coupling: Coupling,
     /// The revision that it contributed to the last applied offer, or `None` if none was applied in this session.
     applied: Option<Option<RevisionId>>,
     /// Whether a failure of the offer is attributed to it.
@@ -78,7 +80,12 @@ pub(crate) struct Stack {
 impl Part {
     const fn new(slot: Slot, desired: Desired) -> Self {
         let (revision, refusal, applied, last_reported) = (desired.revision(), None, None, None);
-        Self { slot, desired, revision, refusal, applied, is_blamed: false, was_healthy: true, last_reported }
+        let (coupling, is_blamed, was_healthy) = (Coupling::Free, false, true);
+        Self { slot, desired, revision, refusal, coupling, applied, is_blamed, was_healthy, last_reported }
+    }
+
+    fn lacks_base(&self) -> bool {
+        matches!(self.refusal.as_deref(), Some(NO_BASE | AWAITED_BASE))
     }
 
     /// Returns the revision being rolled out, unless the agent already has it.
@@ -177,22 +184,28 @@ impl Stack {
             part.revision = part.revision.filter(|_| part.refusal.is_none());
         }
         // An offer to a Bridge does not affect resources that it omits.
-        if self.base().revision.is_none() && !is_bridge && !self.may_go_without_base(plan, agent) {
+        if let Some(reason) = self.need_for_base(plan, agent).filter(|_| !is_bridge) {
             for part in &mut self.parts[1..] {
                 part.revision = None;
-                part.refusal = Some(NO_BASE.into());
+                part.refusal = Some(reason.into());
             }
         }
         for index in 0..self.parts.len() {
             let part = &self.parts[index];
-            if let Some(id) = part.pending(plan).filter(|_| part.refusal.as_deref() != Some(NO_BASE)) {
+            if let Some(id) = part.pending(plan).filter(|_| !part.lacks_base()) {
+                let mut joint = self.parts.iter().zip(self.revisions(plan, facts, Some((part.slot, id))));
+                let other = joint.find(|(it, revision)| it.slot != part.slot && it.revision != *revision);
+                let coupling = other.and_then(|(it, _)| it.desired.assignment()).map(Coupling::Carries);
                 let refusal =
                     unsuitable(id).or_else(|| self.render(plan, facts, Some((part.slot, id))).err());
                 self.parts[index].refusal = refusal.map(Into::into);
+                self.parts[index].coupling = coupling.unwrap_or_default();
             }
         }
         let revisions = self.revisions(plan, facts, None);
-        self.parts.iter_mut().zip(&revisions).for_each(|(part, revision)| part.revision = *revision);
+        for (part, revision) in self.parts.iter_mut().zip(&revisions).filter(|(it, id)| it.revision != **id) {
+            (part.revision, part.coupling) = (*revision, Coupling::Carried);
+        }
         if revisions.iter().all(Option::is_none) {
             self.outcome = self.emptied(plan).map_or(Outcome::Plain, Outcome::Emptied);
             return;
@@ -217,14 +230,20 @@ impl Stack {
         };
     }
 
-    /// Whether layers can be offered without a base, because they would not replace an existing configuration.
-    fn may_go_without_base(&self, plan: &Plan, agent: Subject<'_>) -> bool {
-        match self.base().desired {
+    /// Why layers cannot be offered alone: they would replace an existing configuration, or start before their base.
+    fn need_for_base(&self, plan: &Plan, agent: Subject<'_>) -> Option<&'static str> {
+        let is_idle = self.running.as_ref().is_some_and(|it| it.is_empty());
+        let replaces_nothing = match self.base().desired {
+            _ if self.base().revision.is_some() => true,
+            Desired::Waiting(_) if is_idle && self.base().pending(plan).is_some() => {
+                return Some(AWAITED_BASE);
+            }
             cleared @ Desired::Clear(_) => {
                 plan.offer(agent.uid, cleared).is_some_and(|it| is_blank(plan, it.hash()))
             }
             _ => is_blank(plan, agent.applied_hash) || is_baseless(agent.applied_hash),
-        }
+        };
+        (!replaces_nothing).then_some(NO_BASE)
     }
 
     /// Returns the offer that removes the last layer. It lets a Collector run its local files.
@@ -270,8 +289,7 @@ impl Stack {
         }
         let upcoming = |part: &Part| {
             let is_paused = plan.assignment(part.desired.assignment()?)?.state == AssignmentState::Paused;
-            part.pending(plan)
-                .filter(|_| part.refusal.as_deref().is_none_or(|it| it == NO_BASE) && !is_paused)
+            part.pending(plan).filter(|_| (part.refusal.is_none() || part.lacks_base()) && !is_paused)
         };
         let joint: Vec<_> = self
             .parts

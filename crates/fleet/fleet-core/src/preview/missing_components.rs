@@ -27,7 +27,7 @@ pub async fn find(
         });
         ConfigFiles::try_new(files).map(|files| RequiredComponents::of(&files)).unwrap_or_default()
     };
-    let required = tokio::task::spawn_blocking(parse).await.unwrap_or_default();
+    let required = server_base::tasks::blocking(parse).await.unwrap_or_default();
     if required.is_empty() {
         return Ok(MissingComponents::default());
     }

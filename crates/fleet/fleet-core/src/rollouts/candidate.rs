@@ -4,11 +4,11 @@
 use agent_config::ConfigFiles;
 use fleet_model::Slot;
 use fleet_model::assignment::{Desired, DesiredSource};
-use model::{AssignmentId, Attributes};
+use model::AssignmentId;
 use opamp_proto::wire::AgentConfigMap;
 
 use super::Plan;
-use crate::configs::ConfigTracker;
+use super::release::attributes;
 use crate::opamp::LiveAgent;
 use crate::plan::compose::Composition;
 use crate::plan::stack::Stack;
@@ -44,9 +44,4 @@ pub(super) fn render_files(
     let parts = agent_config::layers::with_draft(&parts, name, files);
     let composition = std::sync::Arc::new(Composition::of(plan, &parts, true, Vec::new())?);
     Ok(composition.render(&plan.secrets, plan.labels(agent.instance_uid()), &attributes(agent))?.to_wire())
-}
-
-fn attributes(agent: &LiveAgent) -> Attributes {
-    let tracker = agent.data().config_tracker();
-    agent.read(|session| tracker.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session))
 }

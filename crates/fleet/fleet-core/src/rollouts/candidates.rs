@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fleet_model::assignment::recovery::Answer;
+use fleet_model::assignment::rollout::shuffle_key;
 use fleet_model::assignment::{ApplyStatus, Desired};
 use fleet_model::{Assignment, ConfigState};
 use model::{AssignmentId, RevisionId};
@@ -60,7 +61,7 @@ impl Rollouts {
             found.dedup_by_key(|(_, uid, _)| *uid);
             found.into_iter().map(|(_, uid, is_healthy)| (uid, is_healthy)).collect()
         };
-        tokio::task::spawn_blocking(scan).await.unwrap_or_default()
+        server_base::tasks::blocking(scan).await.unwrap_or_default()
     }
 
     /// Deletes a clearing assignment once every agent that had its configuration has responded.
@@ -108,13 +109,4 @@ fn candidate_health(agent: &Observed, id: AssignmentId, target: RevisionId) -> O
     let is_pending = desired.assignment() == Some(id) && desired.revision() != Some(target);
     let is_capable = slot_status.is_capable();
     (is_pending && is_capable && !agent.silent).then_some(agent.healthy != Some(false))
-}
-
-/// Returns a sort key that is independent of where and when the agent was created.
-fn shuffle_key(uid: InstanceUid, id: AssignmentId) -> u64 {
-    let mut hash = 0xcbf2_9ce4_8422_2325u64 ^ id.0.cast_unsigned();
-    for byte in uid.as_bytes() {
-        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    }
-    hash
 }

@@ -70,7 +70,7 @@ impl Configs {
         let higher_priority = preview_query(&self.plan(), proposal, revision, 0).higher_priority;
         let higher_priority = higher_priority.iter().map(|(_, selector)| selector.to_string()).collect();
         let effects =
-            tokio::task::spawn_blocking(move || Effects::of(to_config_files(&stored).ok().as_ref()));
+            server_base::tasks::blocking(move || Effects::of(to_config_files(&stored).ok().as_ref()));
         let (slot, selector, effects) =
             (proposal.slot, proposal.selector.to_string(), effects.await.unwrap_or_default());
         let request = CoverageRequest { slot, revision, selector, higher_priority, effects };
@@ -113,6 +113,6 @@ impl Configs {
             });
             Some(sum)
         };
-        tokio::task::spawn_blocking(scan).await.ok().flatten().unwrap_or_default()
+        server_base::tasks::blocking(scan).await.ok().flatten().unwrap_or_default()
     }
 }

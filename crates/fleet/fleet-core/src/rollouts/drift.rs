@@ -31,7 +31,7 @@ impl Rollouts {
             let compare = move || {
                 scrub::drift(&secrets.scrubber, &files, effective).is_some_and(|found| !found.is_empty())
             };
-            let drifted = tokio::task::spawn_blocking(compare).await.unwrap_or(false);
+            let drifted = server_base::tasks::blocking(compare).await.unwrap_or(false);
             self.configs.finish_drift_check(&agent, fingerprint, drifted);
         }
     }

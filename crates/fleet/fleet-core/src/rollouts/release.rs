@@ -80,7 +80,8 @@ impl Rollouts {
                 let previous = plan.grant(assignment.id, uid).map_or(SlotContent::Unknown, Grant::content);
                 (previous, self.configs.telemetry.baseline(uid, now))
             });
-            (uid, Grant { previous, baseline, ..Grant::new(target, batch, was_healthy, now) })
+            let at = self.carried_at(plan, assignment, uid).unwrap_or(now);
+            (uid, Grant { previous, baseline, ..Grant::new(target, batch, was_healthy, at) })
         };
         let grant = candidates.into_iter().map(grant).collect();
         let approval = ApprovalState::NotRequested;

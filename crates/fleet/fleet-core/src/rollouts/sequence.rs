@@ -1,8 +1,9 @@
 //! Serialises the rollouts of a base and its layers. An agent is in the open stage of only one at a time, and is
-//! subject to the gates of the one that released it last.
+//! subject to the gates of the one that released it last. Revisions that need each other share their stages instead.
 
 use fleet_model::assignment::rollout::Phase;
-use fleet_model::assignment::{FaultKind, Grant};
+use fleet_model::assignment::slot_status::Coupling;
+use fleet_model::assignment::{ApprovalState, FaultKind, Grant, Rollout};
 use fleet_model::{Assignment, AssignmentState};
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
@@ -45,11 +46,22 @@ fn is_affected_by_failure(plan: &Plan, assignment: &Assignment, uid: InstanceUid
 }
 
 impl Rollouts {
-    /// Returns a predicate for whether another rollout is still testing an agent or rolling it back.
+    fn coupling(&self, assignment: &Assignment, uid: InstanceUid) -> Coupling {
+        self.configs.observe(&self.server, assignment, uid, false).map(|it| it.coupling).unwrap_or_default()
+    }
+
+    /// When another rollout's stage brought the revision to an agent. Dating its grant back keeps both gates in force.
+    pub(super) fn carried_at(&self, plan: &Plan, one: &Assignment, uid: InstanceUid) -> Option<UnixMillis> {
+        let at = neighbours(plan, one).iter().filter_map(|it| Some(plan.grant(it.id, uid)?.at)).max();
+        at.filter(|_| self.coupling(one, uid) == Coupling::Carried)
+    }
+
+    /// Returns a predicate for whether another rollout is still testing an agent or rolling it back, or would get past
+    /// its own stage with it.
     pub(super) fn busy_predicate<'a>(
         &'a self,
         plan: &'a Plan,
-        assignment: &Assignment,
+        assignment: &'a Assignment,
         now: UnixMillis,
     ) -> impl Fn(InstanceUid) -> bool + use<'a> {
         let machine = |one: &'a Assignment| {
@@ -58,21 +70,28 @@ impl Rollouts {
             (one, rollout, phase.is_some_and(|phase| phase != Phase::AwaitingApproval))
         };
         let others: Vec<_> = neighbours(plan, assignment).into_iter().map(machine).collect();
-        move |uid| {
-            others.iter().any(|(one, rollout, is_open)| {
-                let is_known = rollout.is_some_and(|rollout| rollout.has(uid));
-                match (one.state, plan.grant(one.id, uid)) {
-                    (AssignmentState::RollingBack, Some(grant)) => grant.reverted,
-                    // This rollout may be the fix for what holds the agent in the other one.
-                    _ if rollout.is_some_and(|rollout| rollout.is_held(uid)) => false,
-                    // A state machine learns of its new stage in the next iteration.
-                    (AssignmentState::Rolling, Some(grant)) => {
-                        !grant.reverted && grant.batch == one.batches && (*is_open || !is_known)
-                    }
-                    (AssignmentState::Rolling, None) => *is_open && is_known,
-                    _ => false,
+        let tests = move |&(one, rollout, is_open): &(&Assignment, Option<&Rollout>, bool), uid| {
+            let is_known = rollout.is_some_and(|rollout| rollout.has(uid));
+            match (one.state, plan.grant(one.id, uid)) {
+                (AssignmentState::RollingBack, Some(grant)) => grant.reverted,
+                // This rollout may be the fix for what holds the agent in the other one.
+                _ if rollout.is_some_and(|rollout| rollout.is_held(uid)) => false,
+                // A state machine learns of its new stage in the next iteration.
+                (AssignmentState::Rolling, Some(grant)) => {
+                    !grant.reverted && grant.batch == one.batches && (is_open || !is_known)
                 }
-            })
+                (AssignmentState::Rolling, None) => is_open && is_known,
+                _ => false,
+            }
+        };
+        let gated = others.iter().filter(|it| {
+            it.0.approval == ApprovalState::Pending || plan.grants(it.0.id).any(|(uid, _)| tests(it, uid))
+        });
+        let gated: Vec<_> = gated.map(|it| it.0.id).collect();
+        move |uid| match (!others.is_empty()).then(|| self.coupling(assignment, uid)) {
+            None | Some(Coupling::Carried) => false,
+            Some(Coupling::Carries(id)) if gated.contains(&id) => true,
+            Some(_) => others.iter().any(|it| tests(it, uid)),
         }
     }
 
@@ -91,7 +110,10 @@ impl Rollouts {
         }
         candidates.retain(|(uid, _)| !others.iter().any(|one| is_affected_by_failure(plan, one, *uid)));
         let is_busy = self.busy_predicate(plan, assignment, now);
-        candidates.sort_by_cached_key(|(uid, _)| is_busy(*uid));
+        candidates.sort_by_cached_key(|(uid, _)| {
+            let coupling = self.coupling(assignment, *uid);
+            (coupling != Coupling::Carried, is_busy(*uid), coupling != Coupling::Free)
+        });
         (!candidates.is_empty() || assignment.batches > 0).then_some(candidates)
     }
 }

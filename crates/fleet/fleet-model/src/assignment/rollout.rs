@@ -161,6 +161,15 @@ pub fn batch_size(agents: u64, percent: u8) -> u64 {
     (agents * u64::from(percent.clamp(1, 100))).div_ceil(100).max(1)
 }
 
+/// Returns the order in which a rollout releases agents. It is independent of where and when an agent was created.
+pub fn shuffle_key(uid: InstanceUid, id: model::AssignmentId) -> u64 {
+    let mut hash = 0xcbf2_9ce4_8422_2325u64 ^ id.0.cast_unsigned();
+    for byte in uid.as_bytes() {
+        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
+    }
+    hash
+}
+
 #[cfg(test)]
 mod arrival_tests;
 #[cfg(test)]

@@ -4,6 +4,17 @@ use crate::assignment::recovery::KEPT;
 use crate::assignment::{ApplyStatus, Desired};
 use crate::{ConfigPlacement, ConfigState};
 
+/// How a revision that is being rolled out depends on the rollout of another part of one agent's configuration.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Coupling {
+    #[default]
+    Free,
+    /// The agent already has it, because another rollout's stage took it along.
+    Carried,
+    /// Releasing the agent would take along the revision of this assignment.
+    Carries(model::AssignmentId),
+}
+
 /// An agent's state in one slot, as a rollout sees it.
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct SlotStatus {

@@ -118,7 +118,7 @@ pub(super) async fn diff_drafts(
 pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| ApiError::internal(&error))
+    server_base::tasks::blocking(work).await.map_err(|error| ApiError::internal(&error))
 }
 
 fn files(files: Vec<NewFile>) -> Result<ConfigFiles, agent_config::InvalidFiles> {

@@ -175,7 +175,7 @@ async fn replay(context: &Context, witness: &Witness) -> Result<Result<Compariso
             let (drop, records) = (volume_drop(&diff), compared.input.count());
             Comparison { effects: diff.effects, drop, records, limits: diff.limits }
         };
-        tokio::task::spawn_blocking(summarize).await.map_err(|error| error.to_string())
+        server_base::tasks::blocking(summarize).await.map_err(|error| error.to_string())
     };
     let shared = context.replays.get((witness.uid, witness.offers.clone(), ids));
     Ok(shared.get_or_init(|| run).await.clone())

@@ -256,9 +256,8 @@ impl Supervisor {
     }
 
     fn receive_offer(&mut self, offer: Offer) {
-        // A first Collector that started within this second has accepted nothing, and no plan could name it.
-        let is_unused = self.config == Config::default()
-            && self.collector.as_ref().is_some_and(|it| it.started.elapsed().as_secs() == 0);
+        // A machine that was installed within this second has accepted nothing, and no plan could name it.
+        let is_unused = self.installed_at.elapsed().as_secs() == 0;
         let running = if is_unused { Config::default() } else { self.current().clone() };
         let offered = offer.config.clone();
         self.events.push(Event::Offered {

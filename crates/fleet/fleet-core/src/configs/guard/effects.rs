@@ -31,7 +31,7 @@ const MAX_LISTED: usize = 20;
 /// Maximum number of effective configurations held in memory at once.
 const CHUNK_SIZE: usize = 500;
 
-fn offered_outline(plan: &Plan, tracker: &ConfigTracker) -> Option<Arc<Outline>> {
+pub(super) fn offered_outline(plan: &Plan, tracker: &ConfigTracker) -> Option<Arc<Outline>> {
     tracker.stack.as_ref().map_or_else(|| plan.plain_outline(tracker.desired), |stack| stack.outline(plan))
 }
 
@@ -99,6 +99,14 @@ fn held(effects: &[Effect]) -> Withheld {
 impl Configs {
     /// Records the outline of an offer that the agent has applied.
     pub(super) fn record_applied(&self, agent: &LiveAgent, plan: &Plan, tracker: &mut ConfigTracker) {
+        if tracker.unanswered.as_ref().is_some_and(|(offer, _)| tracker.has_answered(offer.hash()))
+            && let Some((offer, outline)) = tracker.unanswered.take()
+            && tracker.offer.as_ref() != Some(&offer)
+            && tracker.has_applied(offer.hash())
+        {
+            tracker.recorded = None;
+            self.ledger.lock().record(agent.instance_uid(), outline);
+        }
         let Some(offer) = tracker.offer.as_ref().filter(|_| tracker.bridge.is_none()) else { return };
         let fingerprint = offer.hash().last_chunk().copied().map(u64::from_be_bytes);
         if tracker.recorded != fingerprint
@@ -243,7 +251,7 @@ impl Configs {
                 all.map(|(uid, bytes)| (uid, cache.entry(bytes).or_insert_with_key(outline).clone()))
                     .collect()
             };
-            let parsed: Vec<_> = tokio::task::spawn_blocking(parse).await.unwrap_or_default();
+            let parsed: Vec<_> = server_base::tasks::blocking(parse).await.unwrap_or_default();
             all.extend(parsed);
         }
         Ok(all)
