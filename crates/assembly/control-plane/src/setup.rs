@@ -191,7 +191,7 @@ async fn initialize(
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, SetupError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| SetupError::Random(io::Error::other(error)))
+    server_base::tasks::blocking(work).await.map_err(|error| SetupError::Random(io::Error::other(error)))
 }
 
 /// Creates the data directory with mode 0700, as it holds keys and hashes. A shared directory, such as `/tmp` or a home

@@ -88,7 +88,7 @@ impl AppliedConfigs {
 
 pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Arc<Checkout>) -> Result<(), SyncError> {
     let (api, path) = (&attempt.api.clone(), attempt.source.settings.path.clone());
-    let loaded = tokio::task::spawn_blocking(move || manifest::load(&checkout, &path));
+    let loaded = server_base::tasks::blocking(move || manifest::load(&checkout, &path));
     let mut configs = loaded.await.map_err(temporary)?.map_err(SyncError::Permanent)?;
     let mut exists = Vec::new();
     for (name, config) in &mut configs {

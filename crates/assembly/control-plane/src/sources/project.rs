@@ -60,7 +60,7 @@ async fn read(api: &LocalApi, source: &StoredSource, checkout: Arc<Checkout>) ->
         app: hosting::services::apps::settings(&source.app).map_err(SyncError::Permanent)?,
         ..Options::default()
     };
-    let packed = tokio::task::spawn_blocking(move || {
+    let packed = server_base::tasks::blocking(move || {
         let root = format!("{}/", checkout.root.display());
         pack(&checkout, &settings.path, &options, variables, &adoption.paths)
             .map_err(|it| it.to_string().replace(&root, ""))

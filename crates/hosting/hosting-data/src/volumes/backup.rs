@@ -406,7 +406,7 @@ pub(crate) async fn await_host(context: &Context, backup: &BackupRecord) -> Resu
 async fn reject_empty_dump(context: &Context, backup: &BackupRecord) -> Result<Option<String>, ApiError> {
     let (path, identity) = (context.backups.directory.join(&backup.key), super::identity(context).await?);
     let start =
-        tokio::task::spawn_blocking(move || transfer::read_start(&path, &identity, MAX_EMPTY_DUMP_BYTES));
+        server_base::tasks::blocking(move || transfer::read_start(&path, &identity, MAX_EMPTY_DUMP_BYTES));
     Ok(match start.await.map_err(|error| ApiError::internal(&error))? {
         Ok(start) if start.len() as u64 == MAX_EMPTY_DUMP_BYTES || !dump::is_empty(&start) => None,
         Ok(_) => Some("the dump is empty; check the dump command with muster exec".to_owned()),

@@ -82,7 +82,7 @@ pub(super) async fn scan(context: &Context, target: &str) -> Result<Vec<BackupRe
 
 async fn list(context: &Context, target: Option<TargetRecord>) -> Result<Listing, String> {
     let directory = context.backups.directory.clone();
-    let local = tokio::task::spawn_blocking(move || list_directory(&directory, "")).await;
+    let local = server_base::tasks::blocking(move || list_directory(&directory, "")).await;
     let local = local.map_err(describe)?.map_err(describe)?;
     let (is_bucket, files) = match remote(context, target, "")? {
         Some(prefix) => (true, prefix.list().await.map_err(describe)?.into_iter().collect()),

@@ -115,7 +115,7 @@ pub(super) async fn store(
     let _changes = context.backups.changes.lock().await;
     running_backup(context, id, host).await?;
     let path = context.backups.directory.join(&backup.key);
-    let moved = tokio::task::spawn_blocking(move || {
+    let moved = server_base::tasks::blocking(move || {
         DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(&path))?;
         temporary.persist(&path)?;
         path.ancestors().skip(1).take(3).try_for_each(|directory| File::open(directory)?.sync_all())

@@ -83,7 +83,7 @@ impl Services {
             }
             Some(files)
         };
-        Ok(tokio::task::spawn_blocking(list).await.ok().flatten())
+        Ok(server_base::tasks::blocking(list).await.ok().flatten())
     }
 }
 

@@ -39,7 +39,7 @@ fn at_most(count: usize, limit: usize) -> Result<(), String> {
 /// Hashes the passwords. This is slow, so call it before locking ingress state.
 pub(super) async fn hash(users: Option<Vec<BasicAuthUser>>) -> Result<Users, ApiError> {
     let Some(users) = users else { return Ok(None) };
-    let hashed = tokio::task::spawn_blocking(move || hash_all(users)).await;
+    let hashed = server_base::tasks::blocking(move || hash_all(users)).await;
     hashed.map_err(|error| ApiError::internal(&error))?.map(Some).map_err(invalid("users"))
 }
 

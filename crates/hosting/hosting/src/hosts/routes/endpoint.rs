@@ -200,7 +200,7 @@ fn close_as_unknown(request: &mut Request<Body>) -> Option<Response> {
 
 /// Serves the install script.
 pub(super) async fn script(State(context): State<Context>) -> Result<Response, ApiError> {
-    let text = tokio::task::spawn_blocking(move || {
+    let text = server_base::tasks::blocking(move || {
         context.agents.script(&context.info.public_url, context.info.ca_pem.as_deref())
     })
     .await
@@ -216,7 +216,7 @@ pub(super) async fn binary(
     PathParam(arch): PathParam,
 ) -> Result<Response, ApiError> {
     let agents = context.agents.clone();
-    let found = tokio::task::spawn_blocking(move || agents.all().get(&arch).cloned()).await;
+    let found = server_base::tasks::blocking(move || agents.all().get(&arch).cloned()).await;
     let found = found.map_err(|error| ApiError::internal(&error))?;
     let found = found.ok_or_else(|| ApiError::not_found("no agent binary for this architecture"))?;
     let file = tokio::fs::File::open(&found.path).await.map_err(|error| ApiError::internal(&error))?;

@@ -266,7 +266,7 @@ pub(super) async fn create_token(
     let token = context.store.create_join_token(new, caller.entry("join-token.create", "join-token")).await?;
     let (agents, info) = (context.agents.clone(), context.info.clone());
     let command_token = text.clone();
-    let command = tokio::task::spawn_blocking(move || {
+    let command = server_base::tasks::blocking(move || {
         agents.command(&info.public_url, info.ca_pem.as_deref(), &command_token)
     });
     let command = command.await.map_err(|error| ApiError::internal(&error))?;

@@ -17,7 +17,7 @@ pub(super) async fn install(
     caller: Caller,
 ) -> Result<Json<SupervisorInstall>, ApiError> {
     caller.require(Role::Viewer)?;
-    let command = tokio::task::spawn_blocking(move || {
+    let command = server_base::tasks::blocking(move || {
         let info = &context.info;
         let script = context.agents.command(&info.public_url, info.ca_pem.as_deref(), "--supervisor");
         // Over a WebSocket, changes reach the agent immediately instead of at its next poll.
