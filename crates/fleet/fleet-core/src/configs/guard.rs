@@ -106,7 +106,9 @@ impl Configs {
         let offer = verdict.ok().flatten();
         tracker.was_offered |= offer.is_some();
         if agent.read(|session| session.offered().map(|(offered, _)| offered) != offer.as_ref()) {
-            if let Some(offer) = offer.clone().filter(|it| tracker.offer.as_ref() == Some(it)) {
+            if let Some(offer) =
+                offer.clone().filter(|it| tracker.bridge.is_none() && tracker.offer.as_ref() == Some(it))
+            {
                 tracker.unanswered = effects::offered_outline(plan, tracker).map(|outline| (offer, outline));
             }
             agent.offer_config(offer);

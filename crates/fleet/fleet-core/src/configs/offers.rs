@@ -21,6 +21,12 @@ use opamp_server::StatusReport;
 use super::{AgentUpdate, ConfigTracker, Configs, Plan};
 use crate::opamp::{LiveAgent, OfferedCredential};
 
+/// The attributes that selectors see. The agent's tracker must not be locked.
+pub(crate) fn attributes(agent: &LiveAgent) -> model::Attributes {
+    let tracker = agent.data().config_tracker();
+    agent.read(|session| tracker.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session))
+}
+
 /// Offer state of an agent that has such an assignment or a credential, or that reported a status for either.
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
@@ -59,10 +65,7 @@ impl SharedOfferState {
 impl Offers {
     /// Finds the winning assignment of each slot. Returns the slots whose stored state may be stale.
     fn rematch(&mut self, agent: &LiveAgent, plan: &Plan) -> Vec<Slot> {
-        let tracker = agent.data().config_tracker();
-        let attributes =
-            agent.read(|session| tracker.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session));
-        drop(tracker);
+        let attributes = attributes(agent);
         self.packages.set_platform(&attributes);
         let (mut before, mut lost) = (std::mem::take(&mut self.slots), Vec::new());
         for &slot in plan.offer_slots() {

@@ -8,7 +8,7 @@ use model::AssignmentId;
 use opamp_proto::wire::AgentConfigMap;
 
 use super::Plan;
-use super::release::attributes;
+use crate::configs::offers::attributes;
 use crate::opamp::LiveAgent;
 use crate::plan::compose::Composition;
 use crate::plan::stack::Stack;

@@ -13,8 +13,8 @@ use server_base::clock;
 use store::StoreError;
 
 use super::super::preview::{Proposal, preview_query};
-use super::release::attributes;
 use crate::configs::Configs;
+use crate::configs::offers::attributes;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::route;
 use crate::plan::{Plan, to_config_files};

@@ -16,9 +16,9 @@ use store::StoreError;
 
 use super::Rollouts;
 use super::coverage::goal_effects;
+use crate::configs::Configs;
 use crate::configs::baselines::BaselineCandidate;
-use crate::configs::offers::installed_package;
-use crate::configs::{ConfigTracker, Configs};
+use crate::configs::offers::{attributes, installed_package};
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{Uid, route, wrap};
 use crate::plan::Plan;
@@ -191,11 +191,6 @@ fn rollback_fallback(
         if is_remote { SlotContent::Unknown } else { SlotContent::Empty },
         Some(BaselineCandidate { agent, is_remote, is_collector }),
     )
-}
-
-pub(super) fn attributes(agent: &LiveAgent) -> model::Attributes {
-    let tracker = agent.data().config_tracker();
-    agent.read(|session| tracker.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session))
 }
 
 /// The canary selector, if the next stage is the canary stage. A settled revision needs none.
