@@ -320,9 +320,14 @@ fn unnamed_job(model: &Model, project: &str, rewinds: u32) -> Option<Suspicion> 
 async fn overdue_job(world: &World, project: &str) -> Option<Suspicion> {
     let model = &world.hosting;
     let has_job = |host: &ModelHost| {
-        host.engine().active().any(|it| it.is_working && it.spec.labels.contains_key(CRON_JOB))
+        // A host that a person has cordoned or drained takes no run.
+        let is_closed = model.shown.hosts.iter().any(|it| it["name"] == host.name && it["mode"] != "normal");
+        !is_closed && host.engine().active().any(|it| it.is_working && it.spec.labels.contains_key(CRON_JOB))
     };
-    let is_due = model.hosts_of(project).any(has_job) && !model.shown.is_deploying(project);
+    // A replica that a rollback could not replace keeps the label of a job that the rollback has removed.
+    let deployment = model.shown.deployments.get(project);
+    let has_leftover = deployment.is_some_and(|it| text(&it["reason"]).contains("not fully rolled back"));
+    let is_due = model.hosts_of(project).any(has_job) && !has_leftover && !model.shown.is_deploying(project);
     let has_run = model.ledger(project).jobs.get(CRON_JOB).is_some_and(|it| it.elapsed() < CRON_INTERVAL);
     (is_due && !has_run && world.api.items("/holds").await.is_empty())
         .then(|| (Invariant::Convergence, "a cron job does not run", project.to_owned()))

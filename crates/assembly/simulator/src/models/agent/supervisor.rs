@@ -49,6 +49,7 @@ pub struct Supervisor {
     pub(super) partition_end: Instant,
     pub(super) outage_end: Instant,
     installed_at: Instant,
+    first_offer_at: Option<Instant>,
     session: AgentSession,
     saved: Option<Saved>,
     connection: ConnectionState,
@@ -79,6 +80,7 @@ impl Supervisor {
             partition_end: now,
             outage_end: now,
             installed_at: now,
+            first_offer_at: None,
             saved: None,
             connection: ConnectionState::default(),
             next_export: now,
@@ -256,8 +258,8 @@ impl Supervisor {
     }
 
     fn receive_offer(&mut self, offer: Offer) {
-        // A machine that was installed within this second has accepted nothing, and no plan could name it.
-        let is_unused = self.installed_at.elapsed().as_secs() == 0;
+        // A machine that got its first offer within this second has accepted nothing, and no plan could name it.
+        let is_unused = self.first_offer_at.get_or_insert_with(Instant::now).elapsed().as_secs() == 0;
         let running = if is_unused { Config::default() } else { self.current().clone() };
         let offered = offer.config.clone();
         self.events.push(Event::Offered {
