@@ -11,6 +11,7 @@ use model::Role;
 use model::alert::Owner;
 use model::hold::{Decision, Hold, HoldKind};
 use scheduler::restore::users;
+use scheduler::storage::effects;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -138,8 +139,12 @@ pub(crate) async fn host_effects(context: &Context, host: &Host) -> Result<Vec<S
                 it.spec.name, host.name
             )
         }));
-        let outdated = project.deployment.iter().filter(|it| hold.deployments.contains(&it.id.0));
-        lines.extend(outdated.map(|it| format!("deployment {} of {name} continues", it.id.0)));
+        if let Some(outdated) = project.deployment.as_ref().filter(|it| hold.deployments.contains(&it.id.0)) {
+            let line = format!("deployment {} of {name} continues", outdated.id.0);
+            // A later deployment, which the database has lost, may have withdrawn what this one confirmed.
+            lines.extend(effects(project, Some(project), None).values().map(|it| format!("{line}: {it}")));
+            lines.insert(line);
+        }
     }
     let trash = context.store.trash_on(host.id.clone()).await?;
     let purged = trash.iter().filter_map(trash::volume).filter(|it| it.is_purging && it.is_deletable());

@@ -74,6 +74,7 @@ pub fn review(
             review.other_writers(change.service, release, view);
         }
     }
+    review.superseded_volumes();
     review.remaining_effects();
     proposed.iter().for_each(|change| review.new_anonymous_volumes(change));
     review.findings.destructive.dedup();
@@ -114,16 +115,15 @@ impl<'a> Review<'a> {
         self.snapshot.releases.get(service.current.as_ref()?)
     }
 
-    /// Returns the mounts that a service currently writes and that no service will write afterwards.
-    fn abandoned(&self, service: &Service) -> Vec<&'a Mount> {
+    /// Returns the mounts that a release writes and that no service will write afterwards.
+    fn abandoned(&self, release: Option<&'a Release>) -> Vec<&'a Mount> {
         let next = |other: &Service| match self.proposed.iter().find(|it| it.service.id == other.id) {
             Some(proposed) => proposed.release,
             None => self.current(other),
         };
         let services = || self.snapshot.services.iter().chain(self.proposed.iter().map(|it| it.service));
-        let current_mounts =
-            self.current(service).map(|it| writable_mounts(self.snapshot, it, None)).unwrap_or_default();
-        let unused = current_mounts
+        let mounts = release.map(|it| writable_mounts(self.snapshot, it, None)).unwrap_or_default();
+        let unused = mounts
             .iter()
             .filter(|it| !services().any(|other| writes(self.snapshot, next(other), &it.storage)));
         unused.map(|it| it.mount).collect()
@@ -131,11 +131,11 @@ impl<'a> Review<'a> {
 
     fn empty_volumes(&mut self, change: &Proposed<'_>, release: &Release) {
         let name = &change.service.name;
-        let abandoned = self.abandoned(change.service);
+        let abandoned = self.abandoned(self.current(change.service));
         let mut kept = abandoned.clone();
         if change.service.current.is_none() {
             let removed = self.proposed.iter().filter(|it| it.release.is_none());
-            kept.extend(removed.flat_map(|it| self.abandoned(it.service)));
+            kept.extend(removed.flat_map(|it| self.abandoned(self.current(it.service))));
         }
         let kept: Vec<_> = kept.into_iter().map(|it| format!("`{}`", source(it))).collect();
         let verb = if kept.len() == 1 { "is" } else { "are" };
@@ -163,6 +163,22 @@ impl<'a> Review<'a> {
         }
         lines.dedup();
         self.findings.destructive.append(&mut lines);
+    }
+
+    /// The replicas of a deployment that this one supersedes may have written to volumes that no current release has.
+    fn superseded_volumes(&mut self) {
+        let (snapshot, mut lines) = (self.snapshot, BTreeSet::new());
+        for service in snapshot.services.iter().filter(|it| it.current.is_some()) {
+            let named: Vec<_> = self.abandoned(self.current(service)).into_iter().map(source).collect();
+            let replicas = snapshot.replicas_of(&service.id).filter(|it| it.is_active());
+            let replicas = replicas.filter(|it| service.current.as_ref() != Some(&it.release_id));
+            let volumes = replicas.flat_map(|it| self.abandoned(snapshot.release_of(it))).map(source);
+            lines.extend(volumes.filter(|it| !named.contains(it)).map(|volume| {
+                let name = &service.name;
+                format!("{name} does not use `{volume}`, to which an unfinished deployment may have written; it is kept")
+            }));
+        }
+        self.findings.destructive.extend(lines);
     }
 
     /// Warns that a rollback takes an existing volume away from the running service that gains it. A new volume is a
