@@ -436,7 +436,7 @@ impl Rollouts {
             Step::Release(size) => self.release(plan, (assignment, target), candidates, size, now).await?,
             Step::Wait(_) => None,
             // A pending canary stage prevents the rollout from finishing, even if no agent is connected.
-            Step::Finish if release::canary(assignment).is_some() => {
+            Step::Finish if assignment.next_canary().is_some() => {
                 self.release(plan, (assignment, target), candidates, 0, now).await?
             }
             Step::Finish => self.end(plan, (assignment, target), now).await?,

@@ -120,6 +120,23 @@ pub struct Assignment {
 }
 
 impl Assignment {
+    /// The canary selector, if the next stage is the canary stage. A settled revision needs none.
+    pub fn next_canary(&self) -> Option<Selector> {
+        let is_next = self.batches == 0 && self.settled != self.target;
+        Selector::parse(self.rollout_strategy.canary().filter(|_| is_next)?).ok()
+    }
+
+    /// This assignment, paused because no agent matches its canary selector.
+    #[must_use]
+    pub fn paused_for_canary(&self, now: UnixMillis) -> Self {
+        let selector = self.rollout_strategy.canary().unwrap_or_default();
+        let text = format!(
+            "no connected agent matches the canary selector {selector}; connect one or change it, then resume"
+        );
+        let pause = Some(Fault { kind: FaultKind::NoCanary, agent: None, text });
+        Self { state: AssignmentState::Paused, pause, updated_at: now, ..self.clone() }
+    }
+
     /// Returns the revision that its agents should converge on: the target, or else the settled one.
     pub fn goal(&self) -> Option<RevisionId> {
         self.target.or(self.settled)

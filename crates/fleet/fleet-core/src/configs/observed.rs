@@ -21,6 +21,9 @@ pub(crate) struct Observed {
     pub(crate) slot_status: Option<SlotStatus>,
     #[serde(default)]
     pub(crate) coupling: Coupling,
+    /// Whether its stack has a revision in this slot that it is not known to have applied.
+    #[serde(default)]
+    pub(crate) is_unproven: bool,
     pub(crate) healthy: Option<bool>,
     /// The set of its unhealthy components; `None` if it reports no components.
     pub(crate) components: Option<u64>,
@@ -57,12 +60,15 @@ impl Configs {
         let data = agent.data();
         let gap = data.poll_gap().rounded();
         let is_described = agent.read(|session| session.part(Part::Description).is_some());
-        let coupling = data.config_tracker().as_ref().and_then(|tracker| {
-            Some(tracker.stack.as_ref()?.parts.iter().find(|part| part.slot == slot)?.coupling)
+        let part = data.config_tracker().as_ref().and_then(|tracker| {
+            let part = tracker.stack.as_ref()?.parts.iter().find(|part| part.slot == slot)?;
+            Some((part.coupling, part.revision.is_some() && !part.is_applied()))
         });
+        let (coupling, is_unproven) = part.unwrap_or_default();
         Observed {
             slot_status: self.slot_status(agent, slot),
-            coupling: coupling.unwrap_or_default(),
+            coupling,
+            is_unproven,
             healthy: data.health(),
             components: data.unhealthy_components(),
             silent: data.is_silent(),

@@ -102,7 +102,7 @@ impl Part {
         })
     }
 
-    fn is_applied(&self) -> bool {
+    pub(crate) fn is_applied(&self) -> bool {
         self.applied == Some(self.revision)
     }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use agent_config::{bridge, restore};
 use fleet_model::assignment::delivery::Baseline;
-use fleet_model::assignment::{ApplyStatus, ApprovalState, Desired, Fault, FaultKind, SlotContent};
-use fleet_model::{Assignment, AssignmentState, Grant, Slot};
+use fleet_model::assignment::{ApplyStatus, ApprovalState, Desired, SlotContent};
+use fleet_model::{Assignment, Grant, Slot};
 use fleet_store::AssignmentChange;
-use model::{AssignmentId, RevisionId, Selector, UnixMillis};
+use model::{AssignmentId, RevisionId, UnixMillis};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ impl Rollouts {
         count: u64,
         now: UnixMillis,
     ) -> Result<Option<AssignmentChange>, StoreError> {
-        let is_canary = canary(assignment).is_some();
+        let is_canary = assignment.next_canary().is_some();
         if !is_canary {
             candidates.truncate(usize::try_from(count).unwrap_or(usize::MAX));
         }
@@ -69,7 +69,7 @@ impl Rollouts {
             all.map(|(uid, previous, baseline)| (uid.0, (previous, baseline))).collect();
         candidates.retain(|(uid, _)| !is_canary || prepared.contains_key(uid));
         if candidates.is_empty() {
-            return Ok(Some(no_canary(assignment, now)));
+            return Ok(Some(AssignmentChange::of(assignment.paused_for_canary(now))));
         }
         if candidates.iter().any(|(uid, _)| is_busy(*uid)) {
             return Ok(None);
@@ -99,7 +99,7 @@ impl Configs {
     ) -> Result<Vec<Prepared>, StoreError> {
         let plan = self.plan();
         let assignment = plan.assignment(request.assignment).ok_or(StoreError::Missing("the assignment"))?;
-        let (selector, mut by_hash, mut prepared) = (canary(assignment), HashMap::new(), Vec::new());
+        let (selector, mut by_hash, mut prepared) = (assignment.next_canary(), HashMap::new(), Vec::new());
         let (mut baseline_candidates, local_only) =
             (Vec::new(), restore::local_only().map(|files| files.hash()));
         let effects = goal_effects(&plan, assignment);
@@ -134,7 +134,11 @@ impl Configs {
         by_hash: &mut HashMap<Vec<u8>, Option<RevisionId>>,
     ) -> Result<Option<SlotContent>, StoreError> {
         let (uid, slot) = (agent.instance_uid(), assignment.slot);
-        let Some(slot_status) = self.slot_status(agent, slot) else { return Ok(Some(SlotContent::Unknown)) };
+        // After a restore, it may run a revision of the layer that the database has lost.
+        let is_known = !(matches!(slot, Slot::Layer(_)) && agent.data().keeps_config());
+        let Some(slot_status) = self.slot_status(agent, slot).filter(|_| is_known) else {
+            return Ok(Some(SlotContent::Unknown));
+        };
         if let Some(grant) =
             plan.grant(assignment.id, uid).filter(|grant| grant.previous != SlotContent::Unknown)
         {
@@ -191,24 +195,4 @@ fn rollback_fallback(
         if is_remote { SlotContent::Unknown } else { SlotContent::Empty },
         Some(BaselineCandidate { agent, is_remote, is_collector }),
     )
-}
-
-/// The canary selector, if the next stage is the canary stage. A settled revision needs none.
-pub(super) fn canary(assignment: &Assignment) -> Option<Selector> {
-    let is_next = assignment.batches == 0 && assignment.settled != assignment.target;
-    Selector::parse(assignment.rollout_strategy.canary().filter(|_| is_next)?).ok()
-}
-
-fn no_canary(assignment: &Assignment, now: UnixMillis) -> AssignmentChange {
-    let selector = assignment.rollout_strategy.canary().unwrap_or_default();
-    let text = format!(
-        "no connected agent matches the canary selector {selector}; connect one or change it, then resume"
-    );
-    let pause = Some(Fault { kind: FaultKind::NoCanary, agent: None, text });
-    AssignmentChange::of(Assignment {
-        state: AssignmentState::Paused,
-        pause,
-        updated_at: now,
-        ..assignment.clone()
-    })
 }

@@ -22,7 +22,7 @@ pub(super) fn neighbours<'p>(plan: &'p Plan, assignment: &Assignment) -> Vec<&'p
     plan.assignments().iter().filter(is_neighbour).collect()
 }
 
-/// Whether another rollout has released an agent since this grant, which had passed its stage or was held by then.
+/// Whether another rollout has released an agent since this grant, which had passed its stage or was stuck by then.
 pub(super) fn is_superseded(
     plan: &Plan,
     neighbours: &[&Assignment],
@@ -48,6 +48,11 @@ fn is_affected_by_failure(plan: &Plan, assignment: &Assignment, uid: InstanceUid
 impl Rollouts {
     fn coupling(&self, assignment: &Assignment, uid: InstanceUid) -> Coupling {
         self.configs.observe(&self.server, assignment, uid, false).map(|it| it.coupling).unwrap_or_default()
+    }
+
+    /// Such an agent is open to other rollouts, because one of them may be what ends the outage.
+    fn awaits_outage(&self, assignment: &Assignment, uid: InstanceUid) -> bool {
+        self.running.get(&assignment.id).is_some_and(|(_, rollout)| rollout.awaits_outage(uid))
     }
 
     /// When another rollout's stage brought the revision to an agent. Dating its grant back keeps both gates in force.
@@ -91,7 +96,7 @@ impl Rollouts {
         move |uid| match (!others.is_empty()).then(|| self.coupling(assignment, uid)) {
             None | Some(Coupling::Carried) => false,
             Some(Coupling::Carries(id)) if gated.contains(&id) => true,
-            Some(_) => others.iter().any(|it| tests(it, uid)),
+            Some(_) => others.iter().any(|it| tests(it, uid) && !self.awaits_outage(it.0, uid)),
         }
     }
 
@@ -108,11 +113,18 @@ impl Rollouts {
         if others.is_empty() || candidates.is_empty() {
             return Some(candidates);
         }
-        candidates.retain(|(uid, _)| !others.iter().any(|one| is_affected_by_failure(plan, one, *uid)));
+        let has_failed = |uid| others.iter().any(|one| is_affected_by_failure(plan, one, uid));
+        // Its own earlier revision may be the cause of that failure, and this rollout the repair.
+        let is_suspect =
+            |uid| self.configs.observe(&self.server, assignment, uid, false).is_some_and(|it| it.is_unproven);
+        candidates.retain(|&(uid, _)| {
+            !has_failed(uid) || is_affected_by_failure(plan, assignment, uid) || is_suspect(uid)
+        });
         let is_busy = self.busy_predicate(plan, assignment, now);
         candidates.sort_by_cached_key(|(uid, _)| {
             let coupling = self.coupling(assignment, *uid);
-            (coupling != Coupling::Carried, is_busy(*uid), coupling != Coupling::Free)
+            let is_shared = has_failed(*uid) || others.iter().any(|one| self.awaits_outage(one, *uid));
+            (coupling != Coupling::Carried, is_busy(*uid), is_shared, coupling != Coupling::Free)
         });
         (!candidates.is_empty() || assignment.batches > 0).then_some(candidates)
     }

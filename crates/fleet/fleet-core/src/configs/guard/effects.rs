@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use agent_config::effects::{Backlog, Effect, lost_queues};
 use agent_config::outline::Outline;
-use fleet_model::assignment::FaultKind;
+use fleet_model::assignment::{Desired, FaultKind, SlotContent};
 use fleet_model::remote_config::{DRAIN_CAPABILITY, awaited_exporters};
-use fleet_model::{Assignment, AssignmentState};
+use fleet_model::{Assignment, AssignmentState, Slot};
 use fleet_store::outlines::Confirmed;
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
-use opamp_proto::wire::{AgentCapabilities as Bit, CustomMessage, EffectiveConfig, Message as _};
+use opamp_proto::wire::{
+    AgentCapabilities as Bit, AgentRemoteConfig, CustomMessage, EffectiveConfig, Message as _,
+};
 use opamp_server::Server;
 use store::StoreError;
 use tokio::time::Instant;
@@ -47,6 +49,8 @@ fn is_undone(plan: &Plan, uid: InstanceUid, effect: &Effect) -> bool {
             Effect::InvalidMerge(_) => false,
             // The revision may be what blocks the queue.
             Effect::LostQueue(_) => assignment.state == AssignmentState::RollingBack,
+            // The agent may have had it before the revision.
+            _ if grant.previous == SlotContent::Unknown && assignment.slot != Slot::Config => false,
             _ => has(grant.revision) && !grant.previous.revision().is_some_and(has),
         }
     })
@@ -114,7 +118,14 @@ impl Configs {
             && let Some(outline) = offered_outline(plan, tracker)
         {
             tracker.recorded = fingerprint;
+            let is_baseline = matches!(tracker.effective_desired(), Desired::Clear(_));
             self.ledger.lock().record(agent.instance_uid(), outline);
+            if is_baseline && self.recovery().lost_at.is_some() {
+                // A rollback may have returned it to a configuration that the database has lost.
+                let files = AgentRemoteConfig::decode(offer.encode()).unwrap_or_default().config;
+                let running = Outline::of_wire(&files.unwrap_or_default());
+                self.ledger.lock().correct(agent.instance_uid(), running);
+            }
         }
     }
 

@@ -268,6 +268,16 @@ fn server_restart_repeats_the_soak() {
 }
 
 #[test]
+fn agent_that_another_rollout_released_still_gates_its_stage_after_a_server_restart() {
+    let mut sim = Simulation::new(vec![failing(FailureMode::Unhealthy, 30); 2], 50, Strategy::default());
+    assert_eq!(sim.run(5), None);
+    sim.restart();
+    sim.rollout.configure(&sim.assignment);
+    sim.rollout.supersede(uid(0));
+    assert_eq!((sim.run_until_fault(), sim.grants.len()), (FaultKind::HealthLost, 1));
+}
+
+#[test]
 fn approval_is_asked_after_the_soak_and_the_gates_keep_watching() {
     let strategy = |approval| Strategy { approval: Some(approval), ..Strategy::default() };
     for (approval, expected) in [(Approval::First, 1), (Approval::Every, 2)] {

@@ -334,12 +334,15 @@ impl Rollout {
         self.update(uid, |released| released.forgiven = true);
     }
 
-    /// Leaves an agent to the gates of a rollout that has released it since. One that was held has not tested this
-    /// revision, so it must still pass its stage.
+    /// Leaves an agent to the gates of a rollout that has released it since. One that is not known to have tested
+    /// this revision, because of a hold, an outage or a restart of the server, must still pass its stage.
     pub fn supersede(&mut self, uid: InstanceUid) {
-        let stage = self.stage;
+        let (stage, gates, is_open) =
+            (self.stage, self.gates(), self.approval == ApprovalState::NotRequested);
         self.update(uid, |agent| {
-            agent.is_shared |= agent.is_held() && agent.applied_at.is_none();
+            let is_in_doubt = agent.is_measured(gates) && agent.verdict.is_open();
+            agent.is_shared |=
+                (agent.applied_at.is_none() && (is_open || agent.is_held())) || (is_open && is_in_doubt);
             agent.forgiven |= !agent.is_shared || agent.batch < stage;
         });
     }
@@ -374,6 +377,12 @@ impl Rollout {
     /// Whether a released agent's offer is withheld.
     pub fn is_held(&self, uid: InstanceUid) -> bool {
         self.released.get(&uid).is_some_and(Released::is_held)
+    }
+
+    /// Whether a released agent waits for the end of an outage, which has no deadline.
+    pub fn awaits_outage(&self, uid: InstanceUid) -> bool {
+        let awaits = |agent: &Released| agent.is_measured(self.gates()) && agent.verdict == Verdict::Outage;
+        self.released.get(&uid).is_some_and(awaits)
     }
 
     /// The counts, and what the current stage waits for.

@@ -47,7 +47,7 @@ pub(super) struct Released {
     pub(super) unhealthy_since: Option<UnixMillis>,
     /// Whether its failures are ignored, as after an operator resumes the rollout.
     pub(super) forgiven: bool,
-    /// Whether another rollout released it while it was held, so that it gets both revisions at once.
+    /// Whether another rollout released it before it had passed its stage, so that the gates of both apply.
     pub(super) is_shared: bool,
     /// The gate that it failed. Never reset, so a flapping agent counts exactly once.
     pub(super) failure: Option<FaultKind>,
