@@ -72,12 +72,17 @@ impl ReplicaHistory {
         self.down_since = self.down_since.or(Some(now)).filter(|_| !is_ready(report));
     }
 
-    /// Corrects the times after `now`. The state counts from now, and such restarts are forgotten.
+    /// Corrects the times after `now`. The state counts from now. Such restarts keep their intervals and end just
+    /// before now, so that a crash loop goes on.
     pub fn limit_to(&mut self, now: UnixMillis) {
         self.state_since = self.state_since.map(|at| at.min(now));
         self.down_since = self.down_since.map(|at| at.min(now));
-        self.restarted_at.retain(|at| *at <= now);
-        self.loop_began_at = self.loop_began_at.map(|at| at.min(now));
+        let latest = self.restarted_at.iter().copied().fold(now, Ord::max);
+        let step = latest.since(now) + Duration::from_millis(1);
+        for at in self.restarted_at.iter_mut().chain(&mut self.loop_began_at).filter(|at| **at > now) {
+            *at = at.before(step);
+        }
+        self.restarted_at.sort_unstable();
     }
 
     fn crash_loop_since(&self, report: Option<&ReplicaReport>, now: UnixMillis) -> Option<UnixMillis> {
