@@ -17,25 +17,35 @@ fn fixed_seeds_keep_every_invariant() {
     assert!(summary.failures.is_empty() && summary.steps > 0, "{summary}");
 }
 
-/// Plays every second script, since all of them come close to the time limit of one test.
+/// Plays every fourth script, to stay well within the time limit of one test.
 #[cfg(test)]
 fn play_regression_scripts(first: usize) {
     let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts")).unwrap();
     let paths: BTreeSet<_> = files.map(|file| file.unwrap().path()).collect();
-    let paths = paths.into_iter().skip(first).step_by(2);
+    let paths = paths.into_iter().skip(first).step_by(4);
     let scripts = paths.map(|path| std::fs::read_to_string(path).unwrap().parse().unwrap());
     let summary = play_all(Path::new(BINARY), 1, scripts);
     assert!(summary.failures.is_empty() && summary.runs > 0, "{summary}");
 }
 
 #[test]
-fn even_regression_scripts_keep_every_invariant() {
+fn first_quarter_of_the_regression_scripts_keeps_every_invariant() {
     play_regression_scripts(0);
 }
 
 #[test]
-fn odd_regression_scripts_keep_every_invariant() {
+fn second_quarter_of_the_regression_scripts_keeps_every_invariant() {
     play_regression_scripts(1);
+}
+
+#[test]
+fn third_quarter_of_the_regression_scripts_keeps_every_invariant() {
+    play_regression_scripts(2);
+}
+
+#[test]
+fn last_quarter_of_the_regression_scripts_keeps_every_invariant() {
+    play_regression_scripts(3);
 }
 
 #[test]
