@@ -40,6 +40,9 @@ enum Command {
         /// Save each failing script in this directory
         #[arg(long)]
         save: Option<PathBuf>,
+        /// Mutate these scripts instead of generating new ones. Only the saved file then reproduces a run
+        #[arg(long, value_name = "FILE", num_args = 1.., requires = "save")]
+        mutate: Vec<String>,
     },
     /// Play one seed or script file, with a trace
     Play { input: String },
@@ -79,14 +82,15 @@ fn report(summary: &Summary, failure: Option<(&Script, &Violation)>, directory: 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let binary = std::env::current_exe()?;
     let has_failed = match Command::parse() {
-        Command::Search { from, seconds, count, jobs, save } => {
+        Command::Search { from, seconds, count, jobs, save, mutate } => {
+            let corpus = mutate.iter().map(|it| read(it)).collect::<Result<Vec<_>, _>>()?;
+            let script = |seed| Script::mutate(&corpus, seed).unwrap_or_else(|| Script::generate(seed));
             let from = from.unwrap_or_else(|| u64::from(std::process::id()) * 1_000_000);
             let (deadline, cores) =
                 (Instant::now() + Duration::from_secs(seconds), std::thread::available_parallelism()?);
             save.iter().try_for_each(std::fs::create_dir_all)?;
             println!("Seeds from {from}");
-            let scripts =
-                (from..).take(count).take_while(|_| Instant::now() < deadline).map(Script::generate);
+            let scripts = (from..).take(count).take_while(|_| Instant::now() < deadline).map(script);
             let summary = play_observed(&binary, jobs.unwrap_or(cores.get()), scripts, |summary, failure| {
                 report(summary, failure, save.as_deref())
             });

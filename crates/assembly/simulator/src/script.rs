@@ -2,6 +2,7 @@
 //! any of its steps can be removed.
 
 mod generate;
+mod mutate;
 
 use std::fmt;
 use std::str::FromStr;

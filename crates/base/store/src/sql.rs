@@ -73,7 +73,7 @@ impl Connection {
     /// Begins a transaction that excludes every other writer, in any process.
     pub fn begin_write(&self) -> Result<()> {
         match self {
-            Self::Sqlite(conn) => Ok(conn.execute_batch("BEGIN IMMEDIATE")?),
+            Self::Sqlite(conn) => Ok(control(conn, "BEGIN IMMEDIATE")?),
             Self::Postgres(session) => Ok(session.begin(postgres::BEGIN_WRITE)?),
         }
     }
@@ -81,7 +81,7 @@ impl Connection {
     /// Until the guard is dropped, every statement sees the same committed state.
     pub fn snapshot(&self) -> Result<Snapshot<'_>> {
         match self {
-            Self::Sqlite(conn) => conn.execute_batch("BEGIN")?,
+            Self::Sqlite(conn) => control(conn, "BEGIN")?,
             Self::Postgres(session) => session.begin("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")?,
         }
         Ok(Snapshot(self))
@@ -89,7 +89,7 @@ impl Connection {
 
     pub fn commit(&self) -> Result<()> {
         match self {
-            Self::Sqlite(conn) => Ok(conn.execute_batch("COMMIT")?),
+            Self::Sqlite(conn) => Ok(control(conn, "COMMIT")?),
             Self::Postgres(session) => Ok(session.commit()?),
         }
     }
@@ -99,7 +99,7 @@ impl Connection {
         match self {
             Self::Sqlite(conn) if conn.is_autocommit() => {}
             Self::Sqlite(conn) => {
-                if let Err(error) = conn.execute_batch("ROLLBACK") {
+                if let Err(error) = control(conn, "ROLLBACK") {
                     tracing::error!(error = &error as &dyn std::error::Error, "rollback failed");
                 }
             }
@@ -113,6 +113,11 @@ impl Connection {
             session.prefetched().clear();
         }
     }
+}
+
+/// Begins or ends a transaction. Compiling the statement would cost more than a small read.
+fn control(conn: &rusqlite::Connection, sql: &str) -> rusqlite::Result<()> {
+    conn.prepare_cached(sql)?.raw_execute().map(drop)
 }
 
 /// A read-only transaction.
