@@ -129,21 +129,26 @@ fn plan_cancellation(
         ..Plan::new(format!("Cancel the move of {project}/{service} to {to}."), destructive, [line])
     };
     let is_reachable = live.supports(&leg.to.id, FEATURE) && !live.is_without_engine(&leg.to.id);
+    let is_in_doubt = match record.state {
+        MoveState::Starting => !is_reachable,
+        _ => record.waiting_for.as_ref().is_some_and(|it| it.ends_with(super::steps::AFTER_LOSS)),
+    };
     let line = match record.state {
-        MoveState::Copying => format!("= {service} keeps running on {from}"),
-        MoveState::Finishing => format!("~ {service} starts again on {from}"),
+        MoveState::Copying if !is_in_doubt => format!("= {service} keeps running on {from}"),
+        MoveState::Finishing if !is_in_doubt => format!("~ {service} starts again on {from}"),
         MoveState::Starting if is_reachable && record.return_reason.is_none() => {
             format!("~ {service} has switched to {to}, and moves back to {from} with its data")
         }
-        MoveState::Starting if !is_reachable && force => {
+        _ if is_in_doubt && force => {
             let loss = format!(
                 "{service} returns to the old copy, without later writes on {to}, and runs twice if {to} is still on"
             );
             return Ok((plan(format!("~ {service} starts on {from}"), vec![loss]), Cancellation::Forced));
         }
-        MoveState::Starting if !is_reachable => {
+        _ if is_in_doubt => {
+            let state = if is_reachable { "on hold" } else { "unreachable" };
             return Err(ApiError::conflict(format!(
-                "{to} is unreachable and may have newer data than {from}; wait for it, or give that data up with --force"
+                "{to} is {state} and may have newer data than {from}; wait for it, or give that data up with --force"
             )));
         }
         _ => {

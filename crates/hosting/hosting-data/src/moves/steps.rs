@@ -24,6 +24,8 @@ const RECENT_PASS: Duration = Duration::from_secs(3);
 const MAX_LIVE_PASSES: u32 = 3;
 /// How long a restarted server waits for the new host before it restarts the services on the old one.
 const RECONNECT_TIME: Duration = Duration::from_secs(15);
+/// Ends the reason for which a move waits if it may have switched in the history that the database has lost.
+pub(super) const AFTER_LOSS: &str = "the database may have lost the switch, see muster holds";
 
 /// Takes the next step of a move, if it is due.
 pub(super) async fn advance(context: &Context, mut record: MoveRecord) -> Result<(), ApiError> {
@@ -220,9 +222,13 @@ impl Change<'_> {
                 .await;
         }
         let reason = "the server's database lost the end of the move";
+        let is_original_used =
+            self.is_in_use(&leg.from.id, self.engine_names(&originals)).await == Some(true);
+        let may_be_newer = !is_original_used
+            && self.host(&leg.to.id).is_some_and(|it| it.host.adopting || is_copy_used.is_none());
         if is_copy_used == Some(true)
             && [&originals, &copies].iter().all(|it| it.len() == leg.volumes.len())
-            && self.is_in_use(&leg.from.id, self.engine_names(&originals)).await != Some(true)
+            && !is_original_used
         {
             self.switch();
             self.record.replaced.clear();
@@ -231,6 +237,9 @@ impl Change<'_> {
                 self.record.service, leg.to.name
             );
             self.finish(Some([reason.to_owned(), place]));
+        } else if may_be_newer && self.record.cancellation != Some(Cancellation::Forced) {
+            let (from, to) = (&leg.from.name, &leg.to.name);
+            self.wait_for(format!("host {to}, which may have newer data than {from}; {AFTER_LOSS}"));
         } else if self.context.history.frozen_since().is_some() && self.record.cancellation.is_none() {
             self.wait_for("the holds after a restore to be answered; see muster holds");
         } else {
