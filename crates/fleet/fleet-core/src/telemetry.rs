@@ -13,7 +13,7 @@ use fleet_model::assignment::delivery::{Baseline, Delivery, Reading, Report, Rol
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use server_base::charts::Chart;
-use server_base::lock;
+use server_base::{clock, lock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -23,10 +23,11 @@ const RETENTION: Duration = Duration::from_secs(600);
 /// A window, and when its last report arrived.
 type Entry = Mutex<(Window, Instant)>;
 
-/// Passes a window with the present time on the clock of its last report, so that a clock step does not age it.
+/// Passes a window with the present time. A clock step does not age it.
 fn read_entry<R>(entry: &Entry, read: impl FnOnce(&Window, UnixMillis) -> R) -> R {
-    let (window, received) = &*lock(entry);
-    read(window, window.last_report_at().unwrap_or_default().after(received.elapsed()))
+    let ((window, received), now) = (&mut *lock(entry), clock::now());
+    window.follow_clock(received.elapsed(), now);
+    read(window, now)
 }
 
 /// The window of each agent that reported within the retention time.
@@ -74,6 +75,7 @@ impl Telemetry {
             (all.is_empty(), all.entry(uid).or_insert_with(new).clone())
         };
         let (window, received) = &mut *lock(&entry);
+        window.follow_clock(received.elapsed(), now);
         window.record(report, now);
         if window.last_report_at() == Some(now) {
             *received = Instant::now();
@@ -105,7 +107,7 @@ impl Telemetry {
     }
 
     pub(crate) fn baseline(&self, uid: InstanceUid, now: UnixMillis) -> Option<Baseline> {
-        Some(self.read(uid, Baseline::of)??.taken_at(now))
+        self.read(uid, |window, _| Baseline::of(window, now))?
     }
 
     pub(crate) fn reading(&self, uid: InstanceUid) -> Option<Reading> {

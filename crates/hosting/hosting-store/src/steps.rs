@@ -347,37 +347,7 @@ pub(super) fn apply(
             trash::trash_project(db.conn, project, it, deletion, now)?
         }
         ProjectWrite::RestoreProject(domains) => trash::restore_project(db.conn, project, domains)?,
-        ProjectWrite::RestartTimers(deployment) => restart_timers(db, project, *deployment, now)?,
-    }
-    Ok(())
-}
-
-fn restart_timers(
-    db: &Db<'_>,
-    project: &ProjectId,
-    deployment: Option<DeploymentId>,
-    now: UnixMillis,
-) -> Result<(), StoreError> {
-    if let Some(id) = deployment {
-        let sql = "UPDATE deployment SET created_at = ?2 WHERE id = ?1 AND created_at > ?2";
-        db.conn.execute(sql, (id.0, now.0))?;
-    }
-    for sql in [
-        "UPDATE replica SET phase_since = ?2 WHERE project_id = ?1 AND phase_since > ?2",
-        "UPDATE replica SET reported_since = ?2 WHERE project_id = ?1 AND reported_since > ?2",
-    ] {
-        db.conn.execute(sql, (project.as_str(), now.0))?;
-    }
-    let row = |row: &store::sql::Row<'_>| -> Result<(String, Option<ReplicaHistory>), StoreError> {
-        Ok((row.get(0)?, json::read_optional(row, 1, "replica history")?))
-    };
-    let sql = "SELECT id, history FROM replica WHERE project_id = ?1";
-    let histories = json::rows(&mut db.conn.prepare_cached(sql)?, [project.as_str()], row)?;
-    for (id, history) in histories {
-        let Some(mut history) = history else { continue };
-        history.limit_to(now);
-        let row = (id.as_str(), json::encode(&history, "replica history")?);
-        db.conn.execute("UPDATE replica SET history = ?2 WHERE id = ?1", row)?;
+        ProjectWrite::RestartTimers(deployment) => super::timers::restart(db, project, *deployment, now)?,
     }
     Ok(())
 }

@@ -37,9 +37,13 @@ pub fn step(open: &[Alert], evaluation: Evaluation<'_>) -> Changes {
     let Evaluation { conditions, rules, now, .. } = evaluation;
     let causes: BTreeSet<_> =
         conditions.iter().filter(|it| !it.is_unknown).filter_map(Problem::cause_key).collect();
+    // A start that came from a clock that was ahead does not make its problem new when the corrected clock gets there.
+    let postdated = open.iter().filter(|it| it.fired_at.is_some_and(|at| it.condition.since > Some(at)));
+    let postdated: BTreeSet<_> = postdated.map(|it| (it.condition.key(), it.condition.since)).collect();
     // A condition younger than the delay neither starts an alert nor keeps one open, unless it has effects to inhibit.
     let is_eligible = |it: &&Problem| {
-        let is_old = known_start(it, now).is_none_or(|since| now.since(since) >= rules.delay(it.rule));
+        let is_old = known_start(it, now).is_none_or(|since| now.since(since) >= rules.delay(it.rule))
+            || postdated.contains(&(it.key(), it.since));
         rules.is_enabled(it.rule) && (is_old || causes.contains(&it.key()))
     };
     let mut found: BTreeMap<(Rule, &str), &Problem> =

@@ -104,6 +104,10 @@ impl Span {
     fn length(self) -> Duration {
         self.to.since(self.from)
     }
+
+    const fn times_mut(&mut self) -> [&mut UnixMillis; 2] {
+        [&mut self.from, &mut self.to]
+    }
 }
 
 /// Item counts of one signal.

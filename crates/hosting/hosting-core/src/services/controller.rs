@@ -70,11 +70,7 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
                 None => return,
             },
             () = timer => {}
-            // The deadlines were computed from the earlier wall clock.
-            () = clock_step(clocks) => {
-                clocks = (Instant::now(), clock::now());
-                due.extend(deadlines.keys().cloned());
-            }
+            () = clock_step(clocks) => {}
             () = invalidated => {
                 if let Err(error) = services.refresh_topology(None).await {
                     tracing::error!("cannot update the mesh: {error}", error = error_chain(&error));
@@ -89,6 +85,16 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
         while let Ok(project) = dirty.try_recv() {
             due.insert(project);
         }
+        if let Some(old) = time_without_step(clocks) {
+            clocks = (Instant::now(), clock::now());
+            if clocks.1 > old
+                && let Err(error) = services.store.postpone_timers(old, clocks.1).await
+            {
+                tracing::error!(error = %error_chain(&error), "cannot adjust timers to a step of the clock");
+            }
+            // The deadlines were computed from the earlier wall clock.
+            due.extend(deadlines.keys().cloned());
+        }
         let now = Instant::now();
         due.extend(deadlines.iter().filter(|(_, at)| **at <= now).map(|(project, _)| project.clone()));
         for project in due {
@@ -102,13 +108,14 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
     }
 }
 
-/// Returns when the wall clock has been stepped since both clocks were read.
-async fn clock_step((instant, wall): (Instant, UnixMillis)) {
-    loop {
-        let (now, expected) = (clock::now(), wall.after(instant.elapsed()));
-        if now.since(expected).max(expected.since(now)) > CLOCK_CHECK_INTERVAL {
-            return;
-        }
+/// If the wall clock has been stepped since both clocks were read, what it would show otherwise.
+fn time_without_step((instant, wall): (Instant, UnixMillis)) -> Option<UnixMillis> {
+    let (now, expected) = (clock::now(), wall.after(instant.elapsed()));
+    (now.since(expected).max(expected.since(now)) > CLOCK_CHECK_INTERVAL).then_some(expected)
+}
+
+async fn clock_step(clocks: (Instant, UnixMillis)) {
+    while time_without_step(clocks).is_none() {
         tokio::time::sleep(CLOCK_CHECK_INTERVAL).await;
     }
 }

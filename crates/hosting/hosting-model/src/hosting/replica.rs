@@ -1,6 +1,7 @@
 //! A replica's desired state and its host's last report.
 
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
@@ -83,6 +84,13 @@ impl ReplicaHistory {
             *at = at.before(step);
         }
         self.restarted_at.sort_unstable();
+    }
+
+    /// Moves the times in `range` forward by `step`.
+    pub fn postpone(&mut self, range: RangeInclusive<UnixMillis>, step: Duration) {
+        let others = [&mut self.state_since, &mut self.down_since, &mut self.loop_began_at];
+        let times = self.restarted_at.iter_mut().chain(others.into_iter().flatten());
+        times.filter(|at| range.contains(&**at)).for_each(|at| *at = at.after(step));
     }
 
     fn crash_loop_since(&self, report: Option<&ReplicaReport>, now: UnixMillis) -> Option<UnixMillis> {

@@ -106,6 +106,21 @@ async fn assert_ends(api: &Api<'_>, id: u32, state: &str, reason: &str) {
 }
 
 #[tokio::test]
+async fn a_release_is_still_watched_after_the_clock_steps_forward() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let (host, _) = CrashingHost::join(&server, &api).await;
+    deploy_ok(&api, &web("web:1", "")).await;
+    deploy_ok(&api, &web("web:2", "")).await;
+    Simulation::install(server_base::clock::now_utc() + Duration::from_hours(1), 2);
+    host.crash("web:2");
+    assert_ends(&Api::admin(&server).await, 2, "rolled back", "after it was deployed").await;
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_release_that_crash_loops_after_done_is_rolled_back_across_a_server_restart() {
     simulate();
     let dir = tempfile::tempdir().unwrap();

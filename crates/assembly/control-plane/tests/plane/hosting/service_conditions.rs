@@ -207,7 +207,8 @@ async fn an_abort_needs_no_attention_and_deploying_the_previous_files_ends_a_rol
 async fn a_release_that_replaced_a_running_one_is_down_when_it_exits_with_zero() {
     let mut shop = Shop::deploy("services: {web: {image: 'web:1'}}").await;
     deploy_ok(&Api::admin(&shop.server).await, "services: {web: {image: 'web:2'}}").await;
-    shop.skip(6).await;
+    // The watch outlasts a step of the wall clock.
+    sleep(Duration::from_mins(6)).await;
     shop.host.edit(|script| script.exit_code = Some(0));
     shop.host.set("web", Exited, 0);
     let condition = shop.agree(Rule::ServiceDown, "shop/web", WEB_PAGES).await;

@@ -142,15 +142,9 @@ impl Baseline {
         })
     }
 
-    /// Dates it by a clock that has stepped since the window's last report.
-    #[must_use]
-    pub const fn taken_at(self, taken: UnixMillis) -> Self {
-        Self { taken, ..self }
-    }
-
     /// A baseline precedes its release, even if the clock has been set back since.
     pub(crate) fn before(self, release: UnixMillis) -> Self {
-        self.taken_at(self.taken.min(release))
+        Self { taken: self.taken.min(release), ..self }
     }
 
     /// The baseline of an agent that has no history, but will report once it runs a configuration.

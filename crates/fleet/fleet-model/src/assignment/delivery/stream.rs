@@ -111,6 +111,12 @@ impl Stream {
         }
     }
 
+    pub(super) fn times_mut(&mut self) -> impl Iterator<Item = &mut UnixMillis> {
+        let spans =
+            self.failure.iter_mut().flat_map(|it| [&mut it.first, &mut it.last]).chain(&mut self.success);
+        spans.flat_map(Span::times_mut).chain(&mut self.backlog_at).chain(&mut self.drained_at)
+    }
+
     /// Whether it exports to a backend. What the others print proves nothing about delivery.
     pub(super) fn is_backend(&self) -> bool {
         let kind = self.id.split_once('/').map_or(&*self.id, |(kind, _)| kind);

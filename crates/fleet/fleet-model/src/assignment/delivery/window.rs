@@ -23,6 +23,8 @@ const MAX_INTERVAL: Duration = Duration::from_secs(120);
 const STALE_AFTER: Duration = Duration::from_secs(75);
 /// Added to three reporting intervals before an agent counts as silent.
 const SILENCE_MARGIN: Duration = Duration::from_secs(15);
+/// A larger difference between the wall clock and the monotonic clock is a step.
+const MAX_CLOCK_DRIFT: Duration = Duration::from_secs(5);
 
 /// One export of a Collector's own metrics.
 #[derive(Debug, Clone, Default)]
@@ -148,6 +150,18 @@ impl Window {
     /// When the last report arrived.
     pub fn last_report_at(&self) -> Option<UnixMillis> {
         self.reading().map(Reading::at)
+    }
+
+    /// Moves all times along with a clock that has stepped. `age` is that of the last report, by the monotonic clock.
+    pub fn follow_clock(&mut self, age: Duration, now: UnixMillis) {
+        let Some(reading) = &mut self.reading else { return };
+        let step = now.0.saturating_sub(reading.at().after(age).0);
+        if Duration::from_millis(step.unsigned_abs()) > MAX_CLOCK_DRIFT {
+            let spans = self.samples.iter_mut().map(|(span, _)| span).chain([&mut reading.span]);
+            let streams = Arc::make_mut(&mut reading.streams).iter_mut().flat_map(Stream::times_mut);
+            let times = spans.flat_map(Span::times_mut).chain(streams).chain([&mut reading.started]);
+            times.for_each(|at| at.0 = at.0.saturating_add(step));
+        }
     }
 
     /// Applies a report that arrived at `now`.
