@@ -84,7 +84,7 @@ pub struct Facts<'a> {
 pub fn needs_reach(assignment: &Assignment, status: Option<&Status>) -> bool {
     let has_deadline =
         matches!(status.and_then(|status| status.phase), Some(Phase::Applying(_) | Phase::Soaking(_)));
-    assignment.state == AssignmentState::Done
+    matches!(assignment.state, AssignmentState::Done | AssignmentState::RolledBack)
         || (assignment.state == AssignmentState::Rolling && !has_deadline)
 }
 
@@ -205,10 +205,12 @@ impl Facts<'_> {
     fn stopped(&self) -> Condition {
         let Self { assignment, title, .. } = *self;
         let kind = assignment.pause.as_ref().map_or(FaultKind::Operator, |fault| fault.kind);
+        let is_held = assignment.state == AssignmentState::RolledBack && self.reach.held > 0;
         let (reason, verb, is_expected) = match assignment.state {
             AssignmentState::Paused => ("paused", "is paused", kind == FaultKind::Operator),
             AssignmentState::Aborted => ("aborted", "was aborted", true),
             AssignmentState::RollingBack => ("rolling_back", "is being rolled back", false),
+            _ if is_held => ("rollback_held", "was rolled back except on held agents", false),
             _ => ("rolled_back", "was rolled back", !self.is_recent()),
         };
         let drop = Some(assignment.observed_drop()).filter(|drop| !drop.is_none());
@@ -219,6 +221,7 @@ impl Facts<'_> {
             None => cause(kind).to_owned(),
         };
         let next_step = match (assignment.state, kind, drop) {
+            _ if is_held => "muster holds".to_owned(),
             (.., Some(drop)) => format!("{} --accept-drop {drop}", self.command("retry")),
             (AssignmentState::Paused, FaultKind::Operator | FaultKind::NoCanary, _) => self.command("resume"),
             (AssignmentState::Paused, ..) => self.command("agents"),

@@ -44,8 +44,11 @@ impl SlotStatus {
     /// With `keeps`, the state of an agent that keeps what it runs. To a rollout, it is an agent that waits for a stage.
     #[must_use]
     pub fn kept_if(self, keeps: bool) -> Self {
-        if !keeps || self.desired == Desired::Unmanaged || !self.is_capable() {
+        if !keeps || self.desired == Desired::Unmanaged {
             return self;
+        } else if !self.is_capable() {
+            // It is not offered the settled revision either.
+            return Self { placement: ConfigPlacement { revision: None, ..self.placement }, ..self };
         }
         let assignment = self.desired.assignment();
         Self {

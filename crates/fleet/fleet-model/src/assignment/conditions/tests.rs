@@ -124,3 +124,11 @@ fn the_reach_is_needed_exactly_where_it_changes_the_conditions() {
         }
     }
 }
+
+#[test]
+fn a_rollback_needs_attention_for_as_long_as_an_agent_is_held() {
+    let rolled_back = Assignment { state: AssignmentState::RolledBack, ..assignment(1) };
+    let condition = worst(&rolled_back, &Reach { matched: 2, held: 1, ..Reach::default() }, None, LATER);
+    assert_eq!((condition.health(), condition.reason), (Warning, "rollback_held"));
+    assert_eq!(condition.next_step.as_deref(), Some("muster holds"));
+}
