@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::models::host::{Behavior, Event, ModelHost, Process, Rows};
 use host_proto::desired::ReplicaSpec;
-use host_proto::id::ServiceId;
+use host_proto::id::{ReplicaId, ServiceId};
 use tokio::time::Instant;
 
 use super::compose::VOLUME_KEY;
@@ -42,6 +42,8 @@ struct Acknowledged {
 #[derive(Default)]
 pub(super) struct Ledger {
     acknowledged: Vec<Acknowledged>,
+    /// The databases without a volume that have been judged. They never gain rows, even if a successor does.
+    without_volume: BTreeSet<ReplicaId>,
     /// What volumes had when they went into the trash.
     trashed: Vec<Acknowledged>,
     /// Whether a confirmed loss may still take effect. It covers the change's rollback too.
@@ -129,6 +131,13 @@ impl Ledger {
     pub(super) fn judge(&mut self, host: String, event: Event, hosts: &[ModelHost], violations: &Violations) {
         match event {
             Event::Wrote { spec, volume, rows } => {
+                let is_other = |it: &Acknowledged| it.service.as_ref() != Some(&spec.service_id);
+                if volume.is_none()
+                    && !self.without_volume.insert(spec.replica_id.clone())
+                    && self.acknowledged.iter().all(is_other)
+                {
+                    return;
+                }
                 let key = spec.env[VOLUME_KEY].expose().to_owned();
                 let place = (host, volume.unwrap_or_default());
                 self.record(Acknowledged { service: Some(spec.service_id), key, place, rows }, violations);
