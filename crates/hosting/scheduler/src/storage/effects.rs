@@ -243,9 +243,8 @@ impl<'a> Comparison<'a> {
             }
             // A new service with the same image is probably this one under another name.
             let image = current.spec.container.image.to_string();
-            let mut renamed = self.successors().filter(|(_, it)| {
-                same_image(&image, &it.spec.container.image.to_string()) && !has_mount_at(it, &mount.target)
-            });
+            let mut renamed =
+                self.successors().filter(|(_, it)| same_image(&image, &it.spec.container.image.to_string()));
             if let Some((heir, _)) = renamed.next().filter(|_| heirs().next().is_none()) {
                 let (heir, old, name) = (&heir.name, source(mount), &service.name);
                 let text =

@@ -132,12 +132,13 @@ impl<'a> Review<'a> {
     fn empty_volumes(&mut self, change: &Proposed<'_>, release: &Release) {
         let name = &change.service.name;
         let abandoned = self.abandoned(self.current(change.service));
-        let mut kept = abandoned.clone();
-        if change.service.current.is_none() {
-            let removed = self.proposed.iter().filter(|it| it.release.is_none());
-            kept.extend(removed.flat_map(|it| self.abandoned(self.current(it.service))));
-        }
-        let kept: Vec<_> = kept.into_iter().map(|it| format!("`{}`", source(it))).collect();
+        let removed =
+            self.proposed.iter().filter(|it| it.release.is_none() && change.service.current.is_none());
+        let orphaned: Vec<_> = removed
+            .flat_map(|it| self.abandoned(self.current(it.service)).into_iter().map(|old| (it.service, old)))
+            .collect();
+        let kept = abandoned.iter().chain(orphaned.iter().map(|(_, old)| old));
+        let kept: Vec<_> = kept.map(|it| format!("`{}`", source(it))).collect();
         let verb = if kept.len() == 1 { "is" } else { "are" };
         let kept_suffix =
             if kept.is_empty() { String::new() } else { format!("; {} {verb} kept", kept.join(", ")) };
@@ -154,6 +155,9 @@ impl<'a> Review<'a> {
             for described in abandoned.iter().copied().filter(is_unmounted).chain([*mount]) {
                 self.effects
                     .remove(&Effect::PathLosesData(change.service.id.clone(), described.target.clone()));
+            }
+            for (service, old) in orphaned.iter().filter(|(_, old)| old.target == mount.target) {
+                self.effects.remove(&Effect::PathLosesData(service.id.clone(), old.target.clone()));
             }
             let noun = if mount.bind_subpath().is_some() { "directory" } else { "volume" };
             lines.push(format!(
@@ -184,7 +188,12 @@ impl<'a> Review<'a> {
     /// Warns that a rollback takes an existing volume away from the running service that gains it. A new volume is a
     /// destructive line already.
     fn returning_volumes(&mut self, service: &Service, release: &Release) {
-        let Some(current) = self.current(service).filter(|it| it.spec.scale.count() > 0) else { return };
+        let image = release.spec.container.image.to_string();
+        let removed = self.proposed.iter().filter(|it| it.release.is_none());
+        let mut removed = removed.filter_map(|it| self.current(it.service));
+        let before_rename = || removed.find(|it| same_image(&image, &it.spec.container.image.to_string()));
+        let current = self.current(service).or_else(before_rename);
+        let Some(current) = current.filter(|it| it.spec.scale.count() > 0) else { return };
         for WritableMount { mount, storage, .. } in writable_mounts(self.snapshot, release, None) {
             let (name, volume) = (&service.name, source(mount));
             if self.snapshot.volumes.iter().any(|it| it.spec.name == volume)
