@@ -1,33 +1,24 @@
 //! Rate-limits agents whose own reports keep changing their desired configuration. The policy is
 //! `fleet_model::assignment::damper::Damper`. This module tracks it per agent.
 
-use std::sync::{MutexGuard, PoisonError};
-
-use fleet_model::assignment::Damper;
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
-use server_base::clock;
+use server_base::{clock, lock};
 
 use super::Configs;
 use crate::opamp::Endpoint;
 
-type Dampers = std::collections::HashMap<InstanceUid, Damper>;
-
 impl Configs {
-    fn dampers(&self) -> MutexGuard<'_, Dampers> {
-        self.dampers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether an agent's own report may change its desired configuration now.
     pub(super) fn may_change(&self, uid: InstanceUid) -> bool {
-        self.dampers().entry(uid).or_default().change(clock::now()).is_ok()
+        lock(&self.dampers).entry(uid).or_default().change(clock::now()).is_ok()
     }
 
     /// Re-evaluates damped agents whose delay has passed, and drops expired dampers.
     pub(crate) fn retry_damped_agents(&self, server: &Server<Endpoint>) {
         let now = clock::now();
         let due: Vec<_> = {
-            let mut dampers = self.dampers();
+            let mut dampers = lock(&self.dampers);
             dampers.retain(|_, damper| !damper.is_expired(now));
             dampers.iter().filter(|(_, damper)| damper.may_change(now)).map(|(uid, _)| *uid).collect()
         };

@@ -65,9 +65,9 @@ pub(crate) struct State {
     /// `None` confirms every loss, for a change that was in progress during an upgrade.
     confirmed: HashMap<Confirmed, BTreeSet<Option<Effect>>>,
     spent: Vec<(InstanceUid, Effect)>,
-    /// This server's held agents, and whether their local files matter.
+    /// This server's held agents, and whether their effective configurations matter.
     pub(super) held: HashMap<InstanceUid, bool>,
-    /// The effective configurations of those whose local files matter.
+    /// The effective configurations that matter.
     pub(super) effective: HashMap<InstanceUid, Arc<Outline>>,
     pub(super) reviewed: Option<Instant>,
     /// Effects by pair of digests.

@@ -135,7 +135,12 @@ impl Configs {
     ) -> Result<Option<SlotContent>, StoreError> {
         let (uid, slot) = (agent.instance_uid(), assignment.slot);
         // After a restore, it may run a revision of the layer that the database has lost.
-        let is_known = !(matches!(slot, Slot::Layer(_)) && agent.data().keeps_config());
+        let is_held = || {
+            let base = self.recovery().lost_at.and_then(|_| self.slot_status(agent, Slot::Config));
+            base.is_some_and(|it| it.apply_status == Some(ApplyStatus::Held))
+                && self.ledger.lock().queues(uid).is_empty()
+        };
+        let is_known = !(slot.is_layer() && (agent.data().keeps_config() || is_held()));
         let Some(slot_status) = self.slot_status(agent, slot).filter(|_| is_known) else {
             return Ok(Some(SlotContent::Unknown));
         };

@@ -137,7 +137,7 @@ impl Configs {
         tracker: &ConfigTracker,
         offer: &ConfigOffer,
     ) -> Result<(), Withheld> {
-        let (is_sent, is_blank, capabilities) = agent.read(|session| {
+        let (is_sent, has_no_hash, capabilities) = agent.read(|session| {
             let is_sent = session.config_hash() == Some(&offer.hash()[..])
                 || session.offered().is_some_and(|(offered, _)| offered.hash() == offer.hash());
             (is_sent, runs_nothing_remote(session), session.capabilities())
@@ -156,7 +156,11 @@ impl Configs {
             None => self.telemetry.backlogs_of(uid),
         };
         let mut state = self.ledger.lock();
-        let current = state.outline(uid).filter(|_| !is_blank).unwrap_or_default();
+        // An agent that exited while applying an offer reports no hash, but runs what it had before.
+        let may_run = capabilities.has(Bit::ReportsEffectiveConfig)
+            && !agent.data().is_idle()
+            && state.effective.get(&uid).is_none_or(|it| it.has_pipelines());
+        let current = state.outline(uid).filter(|_| !has_no_hash || may_run).unwrap_or_default();
         let mut open = state.effects(&current, &next);
         open.extend(match backlogs {
             Some(backlogs) => lost_queues(&current, &backlogs),
@@ -177,7 +181,7 @@ impl Configs {
             }
             return Ok(());
         }
-        state.held.insert(uid, open.iter().any(|effect| effect.depends_on_local_files(&current)));
+        state.held.insert(uid, has_no_hash || open.iter().any(|it| it.depends_on_local_files(&current)));
         Err(held(&open))
     }
 
