@@ -11,7 +11,7 @@ use agent_config::bridge;
 use agent_config::outline::Outline;
 use fleet_model::assignment::slot_status::{Coupling, SlotStatus};
 use fleet_model::assignment::{ApplyStatus, Desired, DesiredSource};
-use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, Slot};
+use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Slot};
 use model::{AssignmentId, Attributes, RevisionId};
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
@@ -100,6 +100,13 @@ impl Part {
         assignment.is_some_and(|it| {
             self.revision.is_some() && it.target == self.revision && it.settled != it.target
         })
+    }
+
+    /// Whether it may take along the target of `other`. Stages that had ended before that rollout began may not.
+    fn may_carry(&self, plan: &Plan, uid: InstanceUid, other: &Assignment) -> bool {
+        let own = self.desired.assignment().and_then(|id| plan.assignment(id).zip(plan.grant(id, uid)));
+        self.is_staged(plan)
+            && own.is_some_and(|(own, grant)| grant.batch == own.batches || grant.at >= other.rollout_started)
     }
 
     pub(crate) fn is_applied(&self) -> bool {
@@ -288,8 +295,10 @@ impl Stack {
             return current;
         }
         let upcoming = |part: &Part| {
-            let is_paused = plan.assignment(part.desired.assignment()?)?.state == AssignmentState::Paused;
-            part.pending(plan).filter(|_| (part.refusal.is_none() || part.lacks_base()) && !is_paused)
+            let other = plan.assignment(part.desired.assignment()?)?;
+            let may_join = other.state != AssignmentState::Paused
+                && (replacement.is_some() || self.parts.iter().any(|it| it.may_carry(plan, uid, other)));
+            part.pending(plan).filter(|_| (part.refusal.is_none() || part.lacks_base()) && may_join)
         };
         let joint: Vec<_> = self
             .parts

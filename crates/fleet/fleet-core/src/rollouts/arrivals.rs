@@ -63,10 +63,8 @@ impl Rollouts {
     /// revision, so the rollout waits for them to reconnect, and for the answer to their hold.
     pub(super) async fn may_have_lost_stage(&self, assignment: &Assignment) -> Result<bool, StoreError> {
         let recovery = self.configs.recovery();
-        let Some(lost_at) = recovery.lost_at else { return Ok(false) };
-        if assignment.batches > 0 || recovery.answer(assignment).is_some() {
-            return Ok(false);
-        }
+        let lost_at = recovery.lost_at.filter(|_| recovery.may_have_lost_start(assignment));
+        let Some(lost_at) = lost_at else { return Ok(false) };
         let is_early =
             clock::now().since(lost_at.max(self.started)) < self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
         Ok((is_early && self.absent(&self.configs.plan(), assignment).await? > 0)

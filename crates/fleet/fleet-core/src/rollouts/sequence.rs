@@ -120,6 +120,10 @@ impl Rollouts {
         candidates.retain(|&(uid, _)| {
             !has_failed(uid) || is_affected_by_failure(plan, assignment, uid) || is_suspect(uid)
         });
+        if self.configs.recovery().may_have_lost_start(assignment) {
+            // The same order gives the same first stage again.
+            return Some(candidates).filter(|it| !it.is_empty());
+        }
         let is_busy = self.busy_predicate(plan, assignment, now);
         candidates.sort_by_cached_key(|(uid, _)| {
             let coupling = self.coupling(assignment, *uid);

@@ -97,6 +97,11 @@ impl Recovery {
         (Some(lost_at) == self.lost_at).then_some(answer)
     }
 
+    /// Whether a rollout from before the last loss may have had a first stage that the database does not know.
+    pub fn may_have_lost_start(self, assignment: &Assignment) -> bool {
+        self.lost_at.is_some() && assignment.batches == 0 && self.answer(assignment).is_none()
+    }
+
     /// Records a person's answer for the assignment's current rollout.
     pub fn set_answer(self, assignment: &mut Assignment, answer: Answer) {
         if let Some(lost_at) = self.lost_at {
