@@ -33,7 +33,7 @@ use opamp_proto::InstanceUid;
 use opamp_server::Server;
 pub(crate) use release::{Prepare, Prepared};
 use server_base::events::Hub;
-use server_base::{clock, lock};
+use server_base::{clock, error_chain, lock};
 use steps::{audit_entry, describe};
 use store::StoreError;
 use tokio::time::Instant;
@@ -154,20 +154,14 @@ impl Rollouts {
             }
             // Create the state machines first, so that no update is lost.
             if let Err(error) = self.sync_machines().await {
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    "rollouts are waiting for the database"
-                );
+                tracing::warn!(error = %error_chain(&error), "rollouts are waiting for the database");
                 continue;
             }
             self.record(&mut placements).await;
             if let Err(error) = self.step_all().await {
                 // The next iteration retries. A commit whose response was lost shows up in the reloaded plan.
                 self.configs.peers.reload_requested.notify_one();
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    "rollouts are waiting for the database"
-                );
+                tracing::warn!(error = %error_chain(&error), "rollouts are waiting for the database");
             }
             self.publish().await;
         }
@@ -176,16 +170,10 @@ impl Rollouts {
     /// The part of an iteration that every server runs for its own agents.
     async fn record(&mut self, placements: &mut PendingPlacements) {
         if let Err(error) = self.configs.flush_baselines(&self.server).await {
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "offers to OpAMP Bridges are waiting for the database"
-            );
+            tracing::warn!(error = %error_chain(&error), "offers to OpAMP Bridges are waiting for the database");
         }
         if let Err(error) = self.configs.review_recovery(&self.server).await {
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "cannot compare agents with the database"
-            );
+            tracing::warn!(error = %error_chain(&error), "cannot compare agents with the database");
         }
         self.drain_updates(placements);
         self.configs.review_holds(&self.server).await;
@@ -273,15 +261,12 @@ impl Rollouts {
     /// respond to an offer immediately, so only the result is written.
     async fn persist_placements(&mut self, placements: &mut PendingPlacements) {
         if let Err(error) = self.configs.rejections.flush(&self.store, &self.configs.peers).await {
-            tracing::debug!(error = &error as &dyn std::error::Error, "cannot store rejected offers");
+            tracing::debug!(error = %error_chain(&error), "cannot store rejected offers");
         }
         let retained: Vec<_> = self.retained_layers.clone().into_iter().collect();
         for chunk in retained.chunks(WRITE_CHUNK) {
             if let Err(error) = self.store.retain_layers(chunk.to_vec()).await {
-                return tracing::debug!(
-                    error = &error as &dyn std::error::Error,
-                    "cannot delete former layers"
-                );
+                return tracing::debug!(error = %error_chain(&error), "cannot delete former layers");
             }
             self.hub.changed(chunk.iter().map(|(uid, _)| *uid));
         }
@@ -301,10 +286,7 @@ impl Rollouts {
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
-                tracing::debug!(
-                    error = &error as &dyn std::error::Error,
-                    "configuration state updates are delayed"
-                );
+                tracing::debug!(error = %error_chain(&error), "configuration state updates are delayed");
                 return;
             }
             chunk.iter().for_each(|(uid, slot, _)| drop(placements.remove(&(*uid, *slot))));
@@ -334,6 +316,7 @@ impl Rollouts {
 
     /// Advances every rollout by one step.
     async fn step_all(&mut self) -> Result<(), StoreError> {
+        self.store_baselines().await?;
         self.reopen_all().await?;
         let (plan, recovery) = (self.configs.plan(), self.configs.recovery());
         for assignment in plan.in_progress() {

@@ -5,11 +5,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use agent_config::collector::Area;
 use agent_config::effects::Backlog;
-use fleet_api::telemetry::Throughput;
-pub use fleet_model::assignment::delivery::Window;
-use fleet_model::assignment::delivery::{Baseline, Delivery, Reading, Report, Role, Signal};
+use fleet_model::assignment::delivery::{Baseline, Delivery, Reading, Report, Window};
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use server_base::charts::Chart;
@@ -52,14 +49,6 @@ pub type Rates = [f32; 4];
 /// The sum, or `None` if there is nothing to add.
 pub(crate) fn total(rates: impl Iterator<Item = Rates>) -> Option<Rates> {
     rates.reduce(|sum, next| std::array::from_fn(|index| sum[index] + next[index]))
-}
-
-/// A component's rates in the latest report.
-pub fn throughput(window: &Window, area: Area, id: &str, signal: &str) -> Option<Throughput> {
-    let (counts, seconds) = window.reading()?.increase(Role::of(area.as_str())?, id, Signal::of(signal)?)?;
-    let [accepted, refused, sent, failed] =
-        [counts.accepted, counts.refused, counts.sent, counts.failed].map(|count| count as f64 / seconds);
-    Some(Throughput { accepted, refused, sent, failed, queued: counts.queued.unwrap_or(0) })
 }
 
 fn backlogs(window: &Window, now: UnixMillis) -> Option<Vec<Backlog>> {

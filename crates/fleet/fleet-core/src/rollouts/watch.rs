@@ -1,14 +1,16 @@
 //! Feeds the gates that reports do not trigger: connections, restarts, components and delivery. A resting rollout is
 //! fed only the agents that changed. Any other is fed all of its agents, so every decision follows a full scan.
 
-use fleet_model::Assignment;
 use fleet_model::assignment::Rollout;
 use fleet_model::assignment::delivery::Reading;
 use fleet_model::assignment::slot_status::SlotStatus;
+use fleet_model::{Assignment, Grant};
+use fleet_store::AssignmentChange;
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use server_base::clock;
+use store::StoreError;
 use tokio::time::Instant;
 
 use super::Rollouts;
@@ -61,6 +63,24 @@ impl Rollouts {
                 missed.into_iter().for_each(|uid| configs.changes.expect_mark(uid));
             }
         }
+    }
+
+    /// Stores the baselines that the telemetry gate has revised.
+    pub(super) async fn store_baselines(&mut self) -> Result<(), StoreError> {
+        let revised = self.running.iter_mut().filter(|(_, (_, it))| !it.revised_baselines.is_empty());
+        for (id, (_, rollout)) in revised {
+            let _changing = self.configs.change_lock.lock().await;
+            let mut plan = super::Plan::clone(&self.configs.plan());
+            let Some(mut change) = plan.assignment(*id).cloned().map(AssignmentChange::of) else { continue };
+            change.grant.extend(rollout.revised_baselines.iter().filter_map(|(uid, baseline)| {
+                Some((*uid, Grant { baseline: Some(*baseline), ..*plan.grant(*id, *uid)? }))
+            }));
+            self.store.put_grants(change.clone()).await?;
+            rollout.revised_baselines.clear();
+            plan.apply(&change, change.assignment.clone());
+            self.configs.set_plan(plan);
+        }
+        Ok(())
     }
 
     /// Returns the mean items sent per second per agent, for released and for unreleased agents.

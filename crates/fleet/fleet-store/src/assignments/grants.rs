@@ -7,6 +7,7 @@ use opamp_proto::InstanceUid;
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Row};
 use store::value;
+use store::writer::Durability;
 
 use super::{AssignmentChange, fault_kind, from_json, to_json};
 use crate::Store;
@@ -35,6 +36,12 @@ impl Store {
             statement.query_and_then([id.0], |row| grant(row).map(|(_, uid, grant)| (uid, grant)))?.collect()
         })
         .await
+    }
+
+    /// Writes only the grants of a change, so that the assignment keeps its version. Durable.
+    pub async fn put_grants(&self, change: AssignmentChange) -> Result<(), StoreError> {
+        let weight = change.grant.len();
+        self.write(Durability::Durable, weight, move |db| write(db.conn, &change, &change.assignment)).await
     }
 
     /// The newest revision of any configuration that has this `config_hash`.

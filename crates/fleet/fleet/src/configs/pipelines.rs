@@ -5,10 +5,10 @@ use agent_config::graph::{self, ChangeKind, Component};
 use axum::Json;
 use axum::extract::State;
 use fleet_api::agents::FailingExporter;
-use fleet_api::telemetry::{Pipeline, PipelineGraph, PipelineHealth, PipelineNode};
+use fleet_api::telemetry::{Pipeline, PipelineGraph, PipelineHealth, PipelineNode, Throughput};
 use fleet_core::configs::config_tracker::sanitize_text;
-use fleet_core::telemetry::{Window, throughput};
 use fleet_model::ConnectionState;
+use fleet_model::assignment::delivery::{Role, Signal, Window};
 use opamp_proto::Part;
 use opamp_proto::wire::{ComponentHealth, EffectiveConfig, Message};
 use server_base::clock::rfc3339;
@@ -141,4 +141,12 @@ fn health_json(health: &ComponentHealth) -> PipelineHealth {
         status: sanitize_text(&health.status),
         error: (!health.last_error.is_empty()).then(|| sanitize_text(&health.last_error)),
     }
+}
+
+/// A component's rates in the latest report.
+fn throughput(window: &Window, area: Area, id: &str, signal: &str) -> Option<Throughput> {
+    let (counts, seconds) = window.reading()?.increase(Role::of(area.as_str())?, id, Signal::of(signal)?)?;
+    let [accepted, refused, sent, failed] =
+        [counts.accepted, counts.refused, counts.sent, counts.failed].map(|count| count as f64 / seconds);
+    Some(Throughput { accepted, refused, sent, failed, queued: counts.queued.unwrap_or(0) })
 }

@@ -159,16 +159,22 @@ impl Baseline {
 
     /// Takes a reading from before the update, which may wait for the end of an outage. An exporter that delivers again
     /// has no fault of its own that could excuse the revision.
-    pub(crate) fn note_recoveries(&mut self, reading: &Reading) {
+    pub(crate) fn note_recoveries(&mut self, reading: &Reading) -> bool {
         let taken = self.taken;
         let works = |it: &&Stream| it.failure.is_none() && it.success.is_some_and(|span| span.to > taken);
+        self.clear_faults(|known| reading.streams.iter().filter(works).any(|it| it.key == known.key))
+    }
+
+    /// Records that these exporters had failed in an outage, and not by themselves. Returns whether that is new.
+    pub(super) fn clear_faults(&mut self, was_in_outage: impl Fn(&KnownStream) -> bool) -> bool {
+        let mut is_changed = false;
         for known in self.streams.iter_mut().flatten() {
-            if (known.role, known.past) == (Role::Exporter, Past::Failing)
-                && reading.streams.iter().filter(works).any(|it| it.key == known.key)
-            {
+            if (known.role, known.past) == (Role::Exporter, Past::Failing) && was_in_outage(known) {
                 known.past = Past::Faltering;
+                is_changed = true;
             }
         }
+        is_changed
     }
 
     /// Whether the agent reports metrics.

@@ -53,7 +53,7 @@ pub(super) struct Suspicion {
     pub(super) component: Option<Box<str>>,
     pub(super) evidence: Evidence,
     /// When the witnesses last showed an outage.
-    outage_at: Option<UnixMillis>,
+    pub(super) outage_at: Option<UnixMillis>,
     /// Since when nothing excuses the symptom.
     unexcused_since: Option<UnixMillis>,
 }

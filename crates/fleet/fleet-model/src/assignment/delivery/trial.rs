@@ -196,6 +196,16 @@ impl Trial {
         if is_masked { Verdict::Outage } else { worst }
     }
 
+    /// Records in the baseline which of its failures the witnesses share. Returns whether that changes it.
+    pub(crate) fn note_outages(&self, baseline: &mut Baseline) -> bool {
+        let Some(run) = &self.run else { return false };
+        baseline.clear_faults(|known| {
+            let is_renamed = !run.reading.streams.iter().any(|it| it.key == known.key && it.is_present);
+            let mut shared = run.suspicions.iter().filter(|it| it.outage_at.is_some());
+            shared.any(|it| it.group == Group::Stream(known.key) || (is_renamed && it.signal == known.signal))
+        })
+    }
+
     /// Why the verdict is `Failing`, for operators.
     pub(crate) fn reason(&self) -> String {
         let blamed = self.run.as_ref().zip(self.blamed).and_then(|(run, index)| run.suspicions.get(index));

@@ -11,7 +11,7 @@ use pace::Pace;
 
 use super::released::{Gates, Incarnation, Released};
 use super::{APPLY_TIMEOUT, Coverage, Doubt, Fault, FaultKind, Phase, Status, Step, batch_size};
-use crate::assignment::delivery::{Expectations, Reading, Update, Verdict, Witnesses};
+use crate::assignment::delivery::{Baseline, Expectations, Reading, Update, Verdict, Witnesses};
 use crate::assignment::strategy::{DEFAULT_SOAK, RolloutRecord, VolumeDrop};
 use crate::assignment::{ApplyStatus, ApprovalState, Assignment, Grant, Slot, Strategy};
 
@@ -39,6 +39,9 @@ pub struct Rollout {
     /// Number of unreleased agents that disconnected gracefully.
     others_departed: u64,
     pub(super) released: HashMap<InstanceUid, Released>,
+    /// Baselines that have changed since their grants. The caller stores and clears them, because a new state machine
+    /// would take an exporter that failed in an outage for one with a fault of its own.
+    pub revised_baselines: HashMap<InstanceUid, Baseline>,
     pace: Pace,
 }
 
@@ -228,8 +231,10 @@ impl Rollout {
     ) {
         let gates = self.gates();
         let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
-        if let (Some(baseline), Some(reading), None) = (&mut agent.baseline, reading, agent.applied_at) {
-            baseline.note_recoveries(reading);
+        if let (Some(baseline), Some(reading), None) = (&mut agent.baseline, reading, agent.applied_at)
+            && baseline.note_recoveries(reading)
+        {
+            self.revised_baselines.insert(uid, *baseline);
         }
         let (Some(baseline), Some(applied)) = (&agent.baseline, agent.applied_at) else { return };
         let update = Update {
@@ -260,9 +265,14 @@ impl Rollout {
             true => Witnesses::new(&unchanged(), trials(), now),
             false => Witnesses::default(),
         };
-        for agent in self.released.values_mut().filter(|agent| agent.is_judged()) {
+        for (uid, agent) in self.released.iter_mut().filter(|(_, agent)| agent.is_judged()) {
             let verdict = agent.trial.judge(&witnesses, now);
             agent.set_verdict(verdict, now);
+            if let Some(baseline) = &mut agent.baseline
+                && agent.trial.note_outages(baseline)
+            {
+                self.revised_baselines.insert(*uid, *baseline);
+            }
         }
     }
 
