@@ -406,10 +406,7 @@ impl Configs {
         let _guard = self.change_lock.lock().await;
         uids.iter().for_each(|uid| self.rejections.set(*uid, None));
         if let Err(error) = self.ledger.forget(&self.store, uids).await {
-            tracing::warn!(
-                error = &error as &dyn std::error::Error,
-                "cannot store what forgotten agents run"
-            );
+            tracing::warn!(error = %server_base::error_chain(&error), "cannot store what forgotten agents run");
         }
         if self.plan().has_labels(uids) {
             let mut next = Plan::clone(&self.plan());

@@ -60,11 +60,6 @@ const WRITE_CHUNK: usize = 4000;
 /// Placements waiting to be written, with the time they were queued.
 type PendingPlacements = HashMap<(InstanceUid, Slot), (ConfigPlacement, Instant)>;
 
-/// Whether an agent counts as having applied a revision only because it reports no status.
-fn is_assumed(apply_status: ApplyStatus, placement: &ConfigPlacement) -> bool {
-    apply_status == ApplyStatus::Applied && placement.state == ConfigState::Offered
-}
-
 #[derive(Debug)]
 pub(crate) struct Rollouts {
     pub(crate) configs: Arc<Configs>,
@@ -249,7 +244,7 @@ impl Rollouts {
             } else if let Some(apply_status) = update.apply_status.filter(|_| is_target(&update.placement)) {
                 // Progress with another revision is irrelevant to this one.
                 rollout.update_status(uid, apply_status, update.healthy);
-                rollout.set_assumed(uid, is_assumed(apply_status, &update.placement));
+                rollout.set_assumed(uid, update.placement.is_assumed(apply_status));
             }
             if rollout.has(uid) != was_released {
                 self.former.remove(id);
@@ -322,7 +317,6 @@ impl Rollouts {
         for assignment in plan.in_progress() {
             match assignment.state {
                 _ if recovery.is_frozen(assignment) => {}
-                AssignmentState::Rolling if self.may_have_lost_stage(assignment).await? => {}
                 AssignmentState::Rolling => self.step(assignment.id).await?,
                 AssignmentState::RollingBack => self.finish_rollback(assignment.id).await?,
                 AssignmentState::Clearing if self.is_synced(assignment) => self.clear(assignment).await?,
@@ -388,6 +382,7 @@ impl Rollouts {
             Step::Stop(fault) => return Ok((Some(self.stop(plan, assignment, fault, now).await?), false)),
             // A failure on the known agents is enough to stop, but proceeding requires all servers to be in sync.
             _ if !self.is_synced(assignment) => return Ok((None, false)),
+            _ if self.may_have_lost_stage(assignment).await? => return Ok((None, false)),
             Step::Release(_) | Step::AskApproval | Step::Finish => {}
         }
         let candidates = self.candidates(assignment, target).await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use agent_config::outline::Outline;
 use fleet_model::Slot;
-use fleet_model::assignment::recovery::{Evidence, Recovery, Verdict};
+use fleet_model::assignment::recovery::{Evidence, Recovery, Verdict, part};
 use model::{AssignmentId, UnixMillis};
 use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig};
 use opamp_proto::{InstanceUid, Part};
@@ -50,15 +50,6 @@ fn recovery(history: &History) -> Recovery {
     Recovery { lost_at: history.lost_at(), frozen_since: history.frozen_since() }
 }
 
-/// The stored key of the slots that share one offer and one status.
-const fn part(slot: Slot) -> i64 {
-    match slot {
-        Slot::Config | Slot::Layer(_) => 0,
-        Slot::Opamp | Slot::Telemetry | Slot::Other => -1,
-        Slot::Package(id) => id.0,
-    }
-}
-
 /// The evidence of an agent that does not report its offer. `has_other` is whether it reports another one.
 pub(super) fn mismatch(agent: &LiveAgent, has_other: bool) -> Evidence {
     match has_other {
@@ -92,16 +83,22 @@ impl Configs {
         Ok(())
     }
 
+    /// An agent that exited while applying an offer reports no hash, but runs what it had before.
+    pub(super) fn may_run_remote(&self, agent: &LiveAgent) -> bool {
+        agent.read(|session| !session.config_hash().unwrap_or_default().is_empty())
+            || (agent.read(|session| session.capabilities().has(Bit::ReportsEffectiveConfig))
+                && !agent.data().is_idle()
+                && self.ledger.lock().outline(agent.instance_uid()).is_some())
+    }
+
     /// Takes the pipelines of an agent that may differ from its report, because its stored outline predates the loss.
     pub(super) fn correct_outline(&self, agent: &LiveAgent, report: &StatusReport<'_>) {
         let recovery = self.recovery();
         if let Some(lost_at) = recovery.lost_at
             && !lock(&agent.data().recovered).contains(&(part(Slot::Config), lost_at))
             && recovery.verdict(Evidence::Other, agent.data().was_enrolled(), clock::now()) == Verdict::Keep
-            && agent.read(|session| {
-                !session.config_hash().unwrap_or_default().is_empty()
-                    || !session.capabilities().has(Bit::ReportsRemoteConfig)
-            })
+            && (self.may_run_remote(agent)
+                || !agent.read(|it| it.capabilities().has(Bit::ReportsRemoteConfig)))
             && let Some(effective) = report.part::<EffectiveConfig>(Part::EffectiveConfig)
         {
             let effective = Outline::of_wire(&effective.config_map.unwrap_or_default());
@@ -154,7 +151,7 @@ impl Configs {
         if self.comparisons.history.lost_at().is_none() {
             return true;
         }
-        let verdict = config_evidence(agent, tracker).map_or(Verdict::Offer, |evidence| {
+        let verdict = config_evidence(self, agent, tracker).map_or(Verdict::Offer, |evidence| {
             let layers = tracker.stack.iter().flat_map(|stack| stack.layers()).map(|part| part.desired);
             let assignments = layers.chain([tracker.desired]).filter_map(|desired| desired.assignment());
             self.compare(agent, plan, (Slot::Config, evidence), assignments)
@@ -189,7 +186,7 @@ impl Configs {
 }
 
 /// `None` if the agent is not offered a configuration.
-fn config_evidence(agent: &LiveAgent, tracker: &ConfigTracker) -> Option<Evidence> {
+fn config_evidence(configs: &Configs, agent: &LiveAgent, tracker: &ConfigTracker) -> Option<Evidence> {
     let offer = tracker.offer.as_ref()?;
     let (capabilities, is_described, is_same) = agent.read(|session| {
         let is_same = session.config_hash().filter(|hash| !hash.is_empty()).map(|hash| offer.hash() == hash);
@@ -199,6 +196,7 @@ fn config_evidence(agent: &LiveAgent, tracker: &ConfigTracker) -> Option<Evidenc
         _ if !is_described => Evidence::Awaited,
         Some(true) => Evidence::Same,
         None if !capabilities.has(Bit::ReportsRemoteConfig) => Evidence::Unreported,
-        other => mismatch(agent, other.is_some()),
+        None if !agent.read(|session| session.is_complete()) => Evidence::Awaited,
+        _ => mismatch(agent, configs.may_run_remote(agent)),
     })
 }

@@ -222,6 +222,7 @@ impl Handler for Endpoint {
         if matches!(why, Disconnect::Moved) || agent.data().session() == 0 {
             return;
         }
+        self.configs.record_unanswered(agent);
         if matches!(why, Disconnect::Goodbye) {
             self.configs.departed(agent);
         }

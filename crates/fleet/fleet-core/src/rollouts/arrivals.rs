@@ -59,14 +59,14 @@ impl Rollouts {
         Ok(())
     }
 
-    /// Whether agents may run a first stage that the database has lost. Another one would double the harm of a bad
+    /// Whether agents may run a stage that the database has lost. Another one would double the harm of a bad
     /// revision, so the rollout waits for them to reconnect, and for the answer to their hold.
     pub(super) async fn may_have_lost_stage(&self, assignment: &Assignment) -> Result<bool, StoreError> {
         let recovery = self.configs.recovery();
-        let lost_at = recovery.lost_at.filter(|_| recovery.may_have_lost_start(assignment));
+        let lost_at = recovery.lost_at.filter(|_| recovery.may_be_outdated(assignment));
         let Some(lost_at) = lost_at else { return Ok(false) };
-        let is_early =
-            clock::now().since(lost_at.max(self.started)) < self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
+        let is_early = assignment.batches == 0
+            && clock::now().since(lost_at.max(self.started)) < self.absence_timeout.unwrap_or(APPLY_TIMEOUT);
         Ok((is_early && self.absent(&self.configs.plan(), assignment).await? > 0)
             || self.store.kept_counts().await?.iter().any(|(id, _)| *id == Some(assignment.id)))
     }

@@ -10,8 +10,8 @@ use opamp_proto::InstanceUid;
 use server_base::clock;
 use store::StoreError;
 
+use super::Rollouts;
 use super::sequence::{is_superseded, neighbours};
-use super::{Rollouts, is_assumed};
 use crate::configs::live::immediate_grant;
 use crate::plan::Plan;
 use crate::preview::preview_query;
@@ -129,7 +129,7 @@ impl Rollouts {
                 && let Some(apply_status) = slot_status.apply_status
             {
                 rollout.update_status(uid, apply_status, observed.healthy);
-                rollout.set_assumed(uid, is_assumed(apply_status, &slot_status.placement));
+                rollout.set_assumed(uid, slot_status.placement.is_assumed(apply_status));
             }
         }
         let neighbours = neighbours(plan, assignment);

@@ -120,7 +120,7 @@ impl Rollouts {
         candidates.retain(|&(uid, _)| {
             !has_failed(uid) || is_affected_by_failure(plan, assignment, uid) || is_suspect(uid)
         });
-        if self.configs.recovery().may_have_lost_start(assignment) {
+        if assignment.batches == 0 && self.configs.recovery().may_be_outdated(assignment) {
             // The same order gives the same first stage again.
             return Some(candidates).filter(|it| !it.is_empty());
         }

@@ -48,10 +48,7 @@ pub(crate) async fn run(server: Server<Endpoint>) {
             timer.tick().await;
             trust.queue.filled().await;
         } else if let Err(error) = advance_all(&server, &due).await {
-            tracing::error!(
-                error = &error as &dyn std::error::Error,
-                "cannot update agent credentials; retrying"
-            );
+            tracing::error!(error = %error_chain(&error), "cannot update agent credentials; retrying");
             // Another server may have created the same CA first.
             let _ = super::remote::reload_settings(&server).await;
             due.into_iter().for_each(|(uid, csr)| trust.queue.push(uid, now, csr));

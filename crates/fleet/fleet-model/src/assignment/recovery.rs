@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::strategy::RolloutRecord;
 use super::{
     Assignment, AssignmentState, ConfigPlacement, ConfigState, DEFAULT_BATCH_PERCENT, Grant, RevisionId,
-    Strategy,
+    Slot, Strategy,
 };
 
 /// The reason in the placement of an agent that keeps what it runs. Stored placements are found by this text.
@@ -65,6 +65,15 @@ pub enum Verdict {
     Wait,
 }
 
+/// The stored key of the slots that share one offer and one status.
+pub const fn part(slot: Slot) -> i64 {
+    match slot {
+        Slot::Config | Slot::Layer(_) => 0,
+        Slot::Opamp | Slot::Telemetry | Slot::Other => -1,
+        Slot::Package(id) => id.0,
+    }
+}
+
 impl ConfigPlacement {
     /// Whether the agent keeps what it runs because the database lost changes.
     pub fn is_kept(&self) -> bool {
@@ -97,9 +106,9 @@ impl Recovery {
         (Some(lost_at) == self.lost_at).then_some(answer)
     }
 
-    /// Whether a rollout from before the last loss may have had a first stage that the database does not know.
-    pub fn may_have_lost_start(self, assignment: &Assignment) -> bool {
-        self.lost_at.is_some() && assignment.batches == 0 && self.answer(assignment).is_none()
+    /// Whether a rollout is from before the last loss, and may have gone further than the database knows.
+    pub fn may_be_outdated(self, assignment: &Assignment) -> bool {
+        self.lost_at.is_some() && self.answer(assignment).is_none()
     }
 
     /// Records a person's answer for the assignment's current rollout.
@@ -135,7 +144,10 @@ impl Recovery {
     /// Whether an agent with this grant follows the assignment, whatever it runs.
     pub fn releases(self, assignment: &Assignment, grant: Option<&Grant>) -> bool {
         match self.answer(assignment) {
-            Some(Answer::Staged) => grant.is_some_and(|grant| grant.at >= assignment.rollout_started),
+            // If the clock was set back, the newest stage seems to be older than its rollout.
+            Some(Answer::Staged) => {
+                grant.is_some_and(|it| it.at >= assignment.rollout_started || it.at == assignment.updated_at)
+            }
             Some(Answer::AtOnce) => true,
             Some(Answer::Keep) | None => false,
         }

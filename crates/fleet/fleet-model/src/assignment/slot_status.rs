@@ -28,6 +28,13 @@ pub struct SlotStatus {
     pub was_healthy: bool,
 }
 
+impl ConfigPlacement {
+    /// Whether the agent counts as having applied its revision only because it reports no status.
+    pub fn is_assumed(&self, apply_status: ApplyStatus) -> bool {
+        apply_status == ApplyStatus::Applied && self.state == ConfigState::Offered
+    }
+}
+
 impl SlotStatus {
     pub const UNMANAGED: Self = Self {
         desired: Desired::Unmanaged,

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_config::effects::{Backlog, Effect, lost_queues};
+use agent_config::effects::{Backlog, Effect, effects, lost_queues};
 use agent_config::outline::Outline;
 use fleet_model::assignment::{Desired, FaultKind, SlotContent};
 use fleet_model::remote_config::{DRAIN_CAPABILITY, awaited_exporters};
@@ -129,6 +129,18 @@ impl Configs {
         }
     }
 
+    /// An agent that disconnects without an answer may return with its offer, so what that adds is protected too.
+    pub(crate) fn record_unanswered(&self, agent: &LiveAgent) {
+        let unanswered = agent.data().config_tracker().as_ref().and_then(|it| it.unanswered.clone());
+        let Some((_, offered)) = unanswered else { return };
+        let (uid, mut state) = (agent.instance_uid(), self.ledger.lock());
+        let adds =
+            |old: Arc<Outline>| effects(&old, &offered).is_empty() && !effects(&offered, &old).is_empty();
+        if state.queues(uid).is_empty() && state.outline(uid).is_some_and(adds) {
+            state.record(uid, offered);
+        }
+    }
+
     /// Fails if the offer has an effect on the agent that is not confirmed. An offer that has left is not taken back.
     pub(super) fn check_effects(
         &self,
@@ -155,11 +167,9 @@ impl Configs {
             Some(_) => Some(Vec::new()),
             None => self.telemetry.backlogs_of(uid),
         };
+        let may_run = has_no_hash && self.may_run_remote(agent);
         let mut state = self.ledger.lock();
-        // An agent that exited while applying an offer reports no hash, but runs what it had before.
-        let may_run = capabilities.has(Bit::ReportsEffectiveConfig)
-            && !agent.data().is_idle()
-            && state.effective.get(&uid).is_none_or(|it| it.has_pipelines());
+        let may_run = may_run && state.effective.get(&uid).is_none_or(|it| it.has_pipelines());
         let current = state.outline(uid).filter(|_| !has_no_hash || may_run).unwrap_or_default();
         let mut open = state.effects(&current, &next);
         open.extend(match backlogs {
