@@ -26,3 +26,19 @@ async fn a_server_reads_what_another_server_or_psql_wrote_to_a_cached_project() 
     postgres.psql("DELETE FROM project");
     assert!(store.domains().await.unwrap().projects.is_empty());
 }
+
+#[tokio::test]
+async fn a_clock_step_postpones_only_the_watches_that_are_running() {
+    const NOW: i64 = 1_800_000_000_000;
+    const HOUR: i64 = 3_600_000;
+    let postgres = Postgres::start();
+    let server = join(&postgres.url()).await;
+    let store = &server.hosting;
+    deploy(store, 1, 1, &["a.test"]).await;
+    for (before, after) in [(NOW + 1, NOW + 1 + HOUR), (NOW - HOUR, NOW - HOUR)] {
+        postgres.psql(&format!("UPDATE deployment SET state = 'done', watch_until = {before}"));
+        store.postpone_timers(UnixMillis(NOW), UnixMillis(NOW + HOUR)).await.unwrap();
+        let deployments = store.deployments(None, i64::MAX, 1).await.unwrap();
+        assert_eq!(deployments[0].watch.until, Some(UnixMillis(after)));
+    }
+}
