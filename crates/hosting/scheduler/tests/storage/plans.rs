@@ -10,7 +10,7 @@ const WITHOUT_DATA: &str = "pg starts without the data in `data`, which db used;
 
 #[test]
 fn edit_is_destructive_only_if_it_separates_a_service_from_its_data() {
-    let cases: [(&[&str], &[&str], &[&str]); 17] = [
+    let cases: [(&[&str], &[&str], &[&str]); 18] = [
         (&[], &["db data:/d"], &[EMPTY]),
         (&[], &["db data:/d:ro external:/e"], &[]),
         (&["db data:/d logs:/l"], &["db data:/d logs:/l"], &[]),
@@ -25,8 +25,13 @@ fn edit_is_destructive_only_if_it_separates_a_service_from_its_data() {
         ),
         (&["db data:/d /srv/logs:/l"], &["db"], &["db does not use `data`, `/srv/logs`, which are kept"]),
         (&["db data:/d", "web logs:/l"], &["db logs:/d"], &["db mounts `logs` at /d instead of `data`"]),
-        (&["db data:/d", "web logs:/l"], &["-db", "pg logs:/d"], &[WITHOUT_DATA]),
-        (&["db data:/d"], &["-db", "pg external:/d"], &[WITHOUT_DATA]),
+        (&["db data:/d", "web logs:/l"], &["-db", "pg logs:/d image=db"], &[WITHOUT_DATA]),
+        (&["db data:/d"], &["-db", "pg external:/d image=db"], &[WITHOUT_DATA]),
+        (
+            &["db data:/d"],
+            &["-db", "pg new:/d image=db"],
+            &["pg (`new`) starts on a new, empty volume; `data` is kept"],
+        ),
         (&[], &["db ./site:/d"], &[]),
         (&[], &["db ./pg:/d"], &["db (`./pg`) starts on a new, empty directory"]),
         (&[], &["db ./pg:/d global"], &["db (`./pg`) starts on a new, empty directory"]),
@@ -181,8 +186,8 @@ fn a_service_that_gains_an_existing_volume_is_told_what_a_rollback_does() {
     let told =
         "db: after a rollback of this deployment it does not use `data`, which keeps what it has written";
     assert_eq!(warnings(&["db", "web data:/d"], &["db data:/d", "web"]), [told]);
-    assert_eq!(warnings(&["old", "web data:/d"], &["-old", "db data:/d", "web"]), [told]);
-    assert_eq!(warnings(&["old data:/d"], &["-old", "db data:/d"]), NONE);
+    assert_eq!(warnings(&["old", "web data:/d"], &["-old", "db data:/d image=old", "web"]), [told]);
+    assert_eq!(warnings(&["old data:/d"], &["-old", "db data:/d image=old"]), NONE);
     assert_eq!(warnings(&["db data:/d"], &["db data:/d new:/n"]), NONE);
     assert_eq!(warnings(&["web data:/d"], &["db data:/d", "web"]), NONE);
 }

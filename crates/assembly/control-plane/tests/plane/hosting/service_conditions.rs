@@ -92,7 +92,7 @@ impl Shop {
         ToServer::JobResult(TaskResult { id, log_size: 0, outcome: Outcome::default() })
     }
 
-    /// Moves the wall clock past a limit, without running the timers in between.
+    /// Moves the wall clock past a limit. The timers of replicas and watches move along, so they need a `sleep`.
     async fn skip(&mut self, minutes: i64) {
         Simulation::install(clock::now_utc() + time::Duration::minutes(minutes), 2);
         self.operator = first_admin(&self.server).await;
@@ -205,9 +205,8 @@ async fn an_abort_needs_no_attention_and_deploying_the_previous_files_ends_a_rol
 
 #[tokio::test]
 async fn a_release_that_replaced_a_running_one_is_down_when_it_exits_with_zero() {
-    let mut shop = Shop::deploy("services: {web: {image: 'web:1'}}").await;
+    let shop = Shop::deploy("services: {web: {image: 'web:1'}}").await;
     deploy_ok(&Api::admin(&shop.server).await, "services: {web: {image: 'web:2'}}").await;
-    // The watch outlasts a step of the wall clock.
     sleep(Duration::from_mins(6)).await;
     shop.host.edit(|script| script.exit_code = Some(0));
     shop.host.set("web", Exited, 0);
@@ -302,7 +301,7 @@ async fn a_backup_suppresses_only_the_services_that_it_stops_and_not_for_ever() 
     shop.stop_for_backup().await;
     shop.host.set("web", Exited, 0);
     shop.until_firing(&["service_down shop/web"]).await;
-    shop.skip(30).await;
+    sleep(Duration::from_mins(30)).await;
     shop.until_firing(&["service_down shop/db", "service_down shop/web"]).await;
     shop.server.stop().await;
 }
