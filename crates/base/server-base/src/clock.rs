@@ -1,8 +1,11 @@
 //! The wall clock and the API's timestamp format: RFC 3339, UTC, with milliseconds.
 
+use std::time::Duration;
+
 use model::UnixMillis;
 use time::OffsetDateTime;
 use time::macros::format_description;
+use tokio::time::Instant;
 
 use crate::simulation::Simulation;
 
@@ -14,6 +17,25 @@ pub fn now() -> UnixMillis {
 /// The only place where the server reads the wall clock.
 pub fn now_utc() -> OffsetDateTime {
     Simulation::current().map_or_else(OffsetDateTime::now_utc, |simulation| simulation.now())
+}
+
+/// The monotonic clock and the wall clock at one moment. Comparing two readings shows a step of the wall clock.
+#[derive(Debug, Clone, Copy)]
+pub struct Reading {
+    pub instant: Instant,
+    pub wall: UnixMillis,
+}
+
+impl Reading {
+    pub fn now() -> Self {
+        Self { instant: Instant::now(), wall: now() }
+    }
+
+    /// If the wall clock has stepped by more than `tolerance` since `earlier`, what it would show otherwise.
+    pub fn without_step(self, earlier: Self, tolerance: Duration) -> Option<UnixMillis> {
+        let expected = earlier.wall.after(self.instant - earlier.instant);
+        (self.wall.since(expected).max(expected.since(self.wall)) > tolerance).then_some(expected)
+    }
 }
 
 /// Converts to Unix milliseconds.

@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use model::UnixMillis;
-use store::history::{ClockJump, HistoryEvent, HistoryState, Loss, is_jump};
+use store::history::{CLOCK_TOLERANCE, ClockJump, HistoryEvent, HistoryState, Loss, is_jump};
 use store::{Store, StoreError};
 use tokio::sync::watch;
-use tokio::time::Instant;
 
-use crate::{clock, error_chain, lock};
+use crate::clock::{self, Reading};
+use crate::{error_chain, lock};
 
 /// How often the clock is checked and, in a cluster, the state is read.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ struct Cache {
     state: HistoryState,
     unsaved: Vec<HistoryEvent>,
     /// Both clocks at the last check.
-    checked_at: (Instant, UnixMillis),
+    checked_at: Reading,
 }
 
 impl History {
@@ -53,11 +53,7 @@ impl History {
         Ok(Self(Arc::new(Inner {
             store,
             frozen_since: watch::Sender::new(state.frozen_since()),
-            cache: Mutex::new(Cache {
-                state,
-                unsaved: Vec::new(),
-                checked_at: (Instant::now(), clock::now()),
-            }),
+            cache: Mutex::new(Cache { state, unsaved: Vec::new(), checked_at: Reading::now() }),
             syncing: tokio::sync::Mutex::default(),
         })))
     }
@@ -129,14 +125,14 @@ impl History {
     /// Compares the wall clock with the monotonic one.
     fn check_clock(&self) {
         let mut cache = lock(&self.0.cache);
-        let (instant, now) = (Instant::now(), clock::now());
-        let (last_instant, last) = std::mem::replace(&mut cache.checked_at, (instant, now));
+        let reading = Reading::now();
+        let (last, now) = (std::mem::replace(&mut cache.checked_at, reading), reading.wall);
         drop(cache);
-        let offset_ms = now.0.saturating_sub(last.after(instant - last_instant).0);
-        if is_jump(offset_ms) {
+        if let Some(expected) = reading.without_step(last, CLOCK_TOLERANCE) {
+            let offset_ms = now.0.saturating_sub(expected.0);
             tracing::warn!(
                 "the clock jumped from {} to {}; see `muster holds`",
-                clock::rfc3339(last),
+                clock::rfc3339(expected),
                 clock::rfc3339(now)
             );
             self.apply(HistoryEvent::Jumped(ClockJump { at: now, offset_ms, is_downtime: false }));

@@ -5,10 +5,10 @@
 use std::collections::HashSet;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use agent_config::outline::Outline;
 use fleet_model::Slot;
+use fleet_model::assignment::delivery::MAX_CLOCK_DRIFT;
 use fleet_model::assignment::recovery::{Evidence, Recovery, Verdict, part};
 use model::{AssignmentId, UnixMillis};
 use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig};
@@ -22,9 +22,6 @@ use tokio::time::Instant;
 use super::{ConfigTracker, Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
 
-/// A larger difference between the wall clock and the monotonic clock is a step.
-const MAX_CLOCK_DRIFT: Duration = Duration::from_secs(5);
-
 /// The state of one server.
 #[derive(Debug)]
 pub(super) struct Comparisons {
@@ -35,13 +32,13 @@ pub(super) struct Comparisons {
     /// Agents whose full state is awaited. A full state with no news does not reach the handler.
     awaited: Mutex<HashSet<InstanceUid>>,
     /// Both clocks at their last comparison, and the last step.
-    clocks: Mutex<(Instant, UnixMillis, Option<Instant>)>,
+    clocks: Mutex<(clock::Reading, Option<Instant>)>,
 }
 
 impl Comparisons {
     pub(super) fn new(history: History) -> Self {
         let applied = Mutex::new(recovery(&history));
-        let clocks = Mutex::new((Instant::now(), clock::now(), None));
+        let clocks = Mutex::new((clock::Reading::now(), None));
         Self { history, applied, clocks, unsaved: Mutex::default(), awaited: Mutex::default() }
     }
 }
@@ -68,10 +65,9 @@ impl Configs {
     /// When the wall clock last stepped. A step that is too small to freeze anything still shifts deadlines.
     pub(crate) fn clock_stepped_at(&self) -> Option<Instant> {
         let mut clocks = lock(&self.comparisons.clocks);
-        let (expected, now) = (clocks.1.after(clocks.0.elapsed()), clock::now());
-        let has_stepped = now.since(expected).max(expected.since(now)) > MAX_CLOCK_DRIFT;
-        *clocks = (Instant::now(), now, has_stepped.then(Instant::now).or(clocks.2));
-        clocks.2
+        let now = clock::Reading::now();
+        *clocks = (now, now.without_step(clocks.0, MAX_CLOCK_DRIFT).map(|_| now.instant).or(clocks.1));
+        clocks.1
     }
 
     /// Loads which parts of an agent follow the database. Call it before its first report is handled.

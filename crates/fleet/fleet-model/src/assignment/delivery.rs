@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use stream::Counts;
 pub use trial::{Expectations, Verdict};
 pub(super) use trial::{Trial, Update};
-pub use window::{MAX_STREAMS, Reading, Report, Window};
+pub use window::{MAX_CLOCK_DRIFT, MAX_STREAMS, Reading, Report, Window};
 pub(super) use witnesses::Witnesses;
 
 /// The longest that the gate waits for traffic without a regular period, and for other agents to show whether a

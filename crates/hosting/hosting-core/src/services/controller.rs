@@ -11,8 +11,9 @@ use hosting_store::ProjectWrite;
 use model::UnixMillis;
 use scheduler::Change;
 use serde_json::json;
+use server_base::clock::{self, Reading};
+use server_base::error_chain;
 use server_base::tasks::stopped;
-use server_base::{clock, error_chain};
 use store::{AuditEntry, Expected, StoreError};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -50,7 +51,7 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
     }
     let mut deadlines: BTreeMap<ProjectId, Instant> = BTreeMap::new();
     let mut rebuild_at = Instant::now();
-    let mut clocks = (Instant::now(), clock::now());
+    let mut clocks = Reading::now();
     loop {
         let next = deadlines.values().min().copied();
         let timer = async {
@@ -85,13 +86,19 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
         while let Ok(project) = dirty.try_recv() {
             due.insert(project);
         }
-        if let Some(old) = time_without_step(clocks) {
-            clocks = (Instant::now(), clock::now());
-            if clocks.1 > old
-                && let Err(error) = services.store.postpone_timers(old, clocks.1).await
+        let reading = Reading::now();
+        if let Some(old) = reading.without_step(clocks, CLOCK_CHECK_INTERVAL) {
+            // No project may be judged by the new clock before its timers have moved.
+            while reading.wall > old
+                && let Err(error) = services.store.postpone_timers(old, reading.wall).await
             {
-                tracing::error!(error = %error_chain(&error), "cannot adjust timers to a step of the clock");
+                tracing::error!(error = %error_chain(&error), "cannot adjust timers to the clock; retrying");
+                tokio::select! {
+                    () = tokio::time::sleep(RETRY_DELAY) => {}
+                    () = stopped(&mut stopping) => return,
+                }
             }
+            clocks = reading;
             // The deadlines were computed from the earlier wall clock.
             due.extend(deadlines.keys().cloned());
         }
@@ -108,14 +115,8 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
     }
 }
 
-/// If the wall clock has been stepped since both clocks were read, what it would show otherwise.
-fn time_without_step((instant, wall): (Instant, UnixMillis)) -> Option<UnixMillis> {
-    let (now, expected) = (clock::now(), wall.after(instant.elapsed()));
-    (now.since(expected).max(expected.since(now)) > CLOCK_CHECK_INTERVAL).then_some(expected)
-}
-
-async fn clock_step(clocks: (Instant, UnixMillis)) {
-    while time_without_step(clocks).is_none() {
+async fn clock_step(since: Reading) {
+    while Reading::now().without_step(since, CLOCK_CHECK_INTERVAL).is_none() {
         tokio::time::sleep(CLOCK_CHECK_INTERVAL).await;
     }
 }

@@ -24,7 +24,7 @@ const STALE_AFTER: Duration = Duration::from_secs(75);
 /// Added to three reporting intervals before an agent counts as silent.
 const SILENCE_MARGIN: Duration = Duration::from_secs(15);
 /// A larger difference between the wall clock and the monotonic clock is a step.
-const MAX_CLOCK_DRIFT: Duration = Duration::from_secs(5);
+pub const MAX_CLOCK_DRIFT: Duration = Duration::from_secs(5);
 
 /// One export of a Collector's own metrics.
 #[derive(Debug, Clone, Default)]
