@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use host_proto::id::{ProjectId, ServiceId};
 use hosting_model::hosting::{DeploymentId, ReplicaHistory};
+use hosting_model::service::canary::Stage;
 use model::UnixMillis;
 use store::error::StoreError;
 use store::sql::Row;
@@ -17,7 +18,8 @@ const TIMER_SPAN: Duration = Duration::from_mins(20);
 
 impl Store {
     /// Moves running timers along with a clock that has stepped forward from `old` to `now`. Otherwise the step would
-    /// end crash loops, watches and the waits for new replicas. Durable.
+    /// end crash loops, watches, canary soaks and the waits for new replicas. A second call changes nothing if the step
+    /// is longer than the timers. Durable.
     pub async fn postpone_timers(&self, old: UnixMillis, now: UnixMillis) -> Result<(), StoreError> {
         let (from, step) = (old.before(TIMER_SPAN), now.since(old));
         self.write(Durability::Durable, 1, move |db| {
@@ -34,17 +36,32 @@ impl Store {
             let watches = json::rows(&mut db.conn.prepare_cached(sql)?, range, |row| {
                 let mut excused: BTreeMap<ServiceId, UnixMillis> =
                     json::read_optional(row, 2, "deployment watch")?.unwrap_or_default();
-                excused.values_mut().for_each(|until| *until = until.after(step));
+                excused.values_mut().filter(|it| it.0 <= range.1).for_each(|it| *it = it.after(step));
                 let until = row.get::<_, Option<i64>>(1)?.map(|it| UnixMillis(it).after(step).0);
                 Ok((row.get::<_, i64>(0)?, until, json::encode(&excused, "deployment watch")?))
             })?;
             for watch in watches {
                 db.conn.execute("UPDATE deployment SET watch_until = ?2, excused = ?3 WHERE id = ?1", watch)?;
             }
-            Ok(())
+            postpone_canaries(db, old, step)
         })
         .await
     }
+}
+
+fn postpone_canaries(db: &Db<'_>, old: UnixMillis, step: Duration) -> Result<(), StoreError> {
+    let sql = "SELECT d.id, i.service_id, i.canary FROM deployment d
+               JOIN deployment_item i ON i.deployment_id = d.id WHERE d.state = 'running'";
+    let row = |row: &Row<'_>| -> Result<(i64, String, Vec<Stage>), StoreError> {
+        Ok((row.get(0)?, row.get(1)?, json::read_optional(row, 2, "canary")?.unwrap_or_default()))
+    };
+    for (deployment, service, mut stages) in json::rows(&mut db.conn.prepare_cached(sql)?, [], row)? {
+        let starts = stages.iter_mut().filter_map(|it| it.started_at.as_mut());
+        starts.filter(|at| **at <= old).for_each(|at| *at = at.after(step));
+        let sql = "UPDATE deployment_item SET canary = ?3 WHERE deployment_id = ?1 AND service_id = ?2";
+        db.conn.execute(sql, (deployment, service.as_str(), json::encode(&stages, "canary")?))?;
+    }
+    Ok(())
 }
 
 /// See `ProjectWrite::RestartTimers`.

@@ -1,9 +1,12 @@
 //! Canaries from the API to simulated hosts, also outdated ones.
 
+use std::time::Duration;
+
 use host_proto::ToServer;
 use host_proto::canary::Comparison;
 use host_proto::message::IngressStatus;
 use serde_json::json;
+use server_base::simulation::Simulation;
 use testkit::until_async;
 
 use super::{IngressHost, NAME, assert_refused, until_response_contains, web};
@@ -93,5 +96,32 @@ async fn a_stage_that_awaits_approval_raises_one_event() {
     assert_eq!(api.outcome(&id).await.state, "done");
     let (_, deliveries) = api.call("GET", "/webhooks/ops/deliveries", None).await;
     assert_eq!(deliveries["items"].as_array().unwrap().len(), 1, "{deliveries}");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_forward_clock_step_does_not_end_a_soak() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = IngressHost::join(&server, &api, "h1").await;
+    let file = |version| web(version, &format!("{NAME}, canary: {{stages: [10], soak: 1m}}"));
+    let report = |canaries| {
+        let status = IngressStatus { canaries: Some(canaries), ..IngressStatus::default() };
+        host.outbox.send(ToServer::IngressStatus(status)).unwrap();
+    };
+    report([].into());
+    deploy_ok(&api, &file(1)).await;
+    let started_at = tokio::time::Instant::now();
+    let id = api.deploy(&file(2)).await.1["id"].take();
+    let split = host.state(|it| it.ingress?.routes.pop()?.canary).await;
+    Simulation::install(server_base::clock::now_utc() + Duration::from_hours(1), 2);
+    let mut traffic = Comparison::default();
+    traffic.baseline.latency[0] = 800;
+    traffic.canary.latency[0] = 120;
+    report([(split.id, traffic)].into());
+    assert_eq!(Api::admin(&server).await.outcome(&id).await.state, "done");
+    assert!(started_at.elapsed() >= Duration::from_mins(1));
     server.stop().await;
 }
