@@ -53,14 +53,19 @@ pub(crate) async fn test_restore(context: &Context, test: RestoreTest) -> Result
     let hosts = all_hosts(context, &snapshot).await?;
     let blueprint = scheduler::copy::restore_test(&snapshot, &hosts, &service).map_err(ApiError::conflict)?;
     let purpose = Purpose::RestoreTest { service, load_command, check };
-    let record = CopyRecord { backups, ..new_record(&project, purpose, &created_by)? };
+    let record = CopyRecord { backups, ..new_record(context, &project, purpose, &created_by)? };
     let entry = AuditEntry::system(record.created_at, "restore-test.start", format!("project/{project}"));
     queue(context, record, blueprint, None, entry).await
 }
 
-fn new_record(project: &str, purpose: Purpose, author: &str) -> Result<CopyRecord, StoreError> {
+fn new_record(
+    context: &Context,
+    project: &str,
+    purpose: Purpose,
+    author: &str,
+) -> Result<CopyRecord, StoreError> {
     let id = new_id()?.as_str().replace("tsk_", "rhs_");
-    Ok(CopyRecord::new(id, project, purpose, author, clock::now()))
+    Ok(CopyRecord::new(id, project, purpose, author, clock::now(), context.history.lost_at()))
 }
 
 async fn queue(

@@ -55,7 +55,7 @@ async fn advance(context: &Context) -> Result<Duration, ApiError> {
     let moves: Vec<MoveRecord> = context.store.records(Filter::Active).await?;
     context.moves.relays.retain(|stream| moves.iter().any(|it| it.stream_id() == Some(stream)));
     let interval = match () {
-        () if moves.is_empty() || context.history.frozen_since().is_some() => IDLE_POLL_INTERVAL,
+        () if moves.is_empty() || context.history.state().held_loss().is_some() => IDLE_POLL_INTERVAL,
         () if moves.iter().any(|it| it.state == MoveState::Finishing) => FINISHING_POLL_INTERVAL,
         () => BUSY_POLL_INTERVAL,
     };

@@ -33,7 +33,9 @@ impl Services {
             None if self.has_unproven_release(snapshot, deployment).await? => {
                 let (project, now) = (&snapshot.project.name, clock::now());
                 let purpose = Purpose::Rehearsal { deployment: Some(deployment.id) };
-                let record = CopyRecord::new(id.clone(), project, purpose, &deployment.created_by, now);
+                let lost_at = self.store.history_state().await?.loss.map(|it| it.at);
+                let record =
+                    CopyRecord::new(id.clone(), project, purpose, &deployment.created_by, now, lost_at);
                 let entry = AuditEntry::system(now, "rehearsal.start", format!("project/{project}"));
                 let entry = entry.with(None, Some(serde_json::json!({ "rehearsal": id })));
                 self.store.add_copy(record.clone(), entry).await?;

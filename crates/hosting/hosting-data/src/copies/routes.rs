@@ -51,7 +51,7 @@ async fn start(
     let hosts = super::all_hosts(&context, &snapshot).await?;
     let blueprint =
         scheduler::copy::rehearsal(&snapshot, &hosts, &plan.proposal()).map_err(ApiError::conflict)?;
-    let record = super::new_record(&name, Purpose::Rehearsal { deployment: None }, &caller.name())?;
+    let record = super::new_record(&context, &name, Purpose::Rehearsal { deployment: None }, &caller.name())?;
     let entry = caller.entry("rehearsal.start", format!("project/{name}"));
     let record = super::queue(&context, record, blueprint, Some(&request), entry).await?;
     Ok((StatusCode::CREATED, Json(view(&context, &caller, record).await?)))

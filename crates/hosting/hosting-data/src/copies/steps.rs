@@ -122,7 +122,7 @@ async fn step(
     if matches!(record.purpose, Purpose::Rehearsal { deployment: Some(_) }) && deployment.is_none() {
         return Ok(Next::Cancel("its deployment was aborted or superseded"));
     }
-    if context.history.lost_at().is_some_and(|at| at >= record.created_at) {
+    if context.history.lost_at() != record.lost_at {
         return Ok(Next::Cancel("the server's database was restored"));
     }
     if clock::now().since(record.created_at) > TIMEOUT {

@@ -1,5 +1,6 @@
 //! The transitions of a move. Each collects changes to the record, the project and the tasks, which are committed together.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use host_proto::id::{HostId, VolumeId};
@@ -151,6 +152,7 @@ impl<'a> Change<'a> {
         Moving {
             services: self.record.services.clone(),
             stopped_at_ms: self.record.leg.stopped_at.map(|it| it.0),
+            down: self.record.leg.down.clone(),
         }
     }
 
@@ -244,12 +246,14 @@ impl<'a> Change<'a> {
     /// Removes the old containers, and starts the last pass. Docker could restart a container that is only stopped.
     pub(super) fn stop(&mut self) -> Result<(), StoreError> {
         let (replicas, snapshot) = (self.old_replicas(), &self.snapshot);
+        let is_paused =
+            self.host(&self.record.leg.from.id).is_some_and(|it| it.host.mode == HostMode::Maintenance);
+        let name = |it: &Replica| Some(snapshot.service_of(it)?.name.clone());
+        let working: BTreeSet<_> =
+            replicas.iter().filter(|it| is_paused || snapshot.is_working(it)).filter_map(name).collect();
+        self.record.leg.down = replicas.iter().filter_map(name).filter(|it| !working.contains(it)).collect();
         if self.record.return_reason.is_none() {
-            let is_paused =
-                self.host(&self.record.leg.from.id).is_some_and(|it| it.host.mode == HostMode::Maintenance);
-            let working = replicas.iter().filter(|it| is_paused || snapshot.is_working(it));
-            self.record.awaited =
-                working.filter_map(|it| Some(snapshot.service_of(it)?.name.clone())).collect();
+            self.record.awaited = working;
         }
         let releases = replicas.iter().filter_map(|it| snapshot.release_of(it));
         let grace = Duration::from_millis(releases.map(|it| it.spec.container.stop.grace_ms).sum());

@@ -72,10 +72,12 @@ pub(super) async fn start(
         size_bytes,
         cancellation: None,
         waiting_for: None,
+        may_have_switched: false,
         downtime_ms: None,
         error: None,
         created_by: entry.actor.name.clone(),
         created_at: entry.at,
+        lost_at: context.history.lost_at(),
         finished_at: None,
     };
     let (_backups, _moves) = (context.backups.changes.lock().await, context.moves.changes.lock().await);

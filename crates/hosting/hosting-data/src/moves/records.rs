@@ -30,10 +30,16 @@ pub(super) struct MoveRecord {
     pub(super) size_bytes: u64,
     pub(super) cancellation: Option<Cancellation>,
     pub(super) waiting_for: Option<String>,
+    /// Whether it waits because it may have switched in a history that the database has lost.
+    #[serde(default)]
+    pub(super) may_have_switched: bool,
     pub(super) downtime_ms: Option<u64>,
     pub(super) error: Option<String>,
     pub(super) created_by: String,
     pub(super) created_at: UnixMillis,
+    /// `History::lost_at` when it was created.
+    #[serde(default)]
+    pub(super) lost_at: Option<UnixMillis>,
     pub(super) finished_at: Option<UnixMillis>,
 }
 
@@ -49,6 +55,9 @@ pub(super) struct Leg {
     /// The replicas that move, once their successors are being created.
     pub(super) slots: Option<Vec<Slot>>,
     pub(super) stopped_at: Option<UnixMillis>,
+    /// The services that did not work when they were stopped.
+    #[serde(default)]
+    pub(super) down: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -101,7 +110,15 @@ impl Record for MoveRecord {
 
 impl Leg {
     pub(super) const fn new(from: Side, to: Side) -> Self {
-        Self { from, to, volumes: Vec::new(), pass: None, slots: None, stopped_at: None }
+        Self {
+            from,
+            to,
+            volumes: Vec::new(),
+            pass: None,
+            slots: None,
+            stopped_at: None,
+            down: BTreeSet::new(),
+        }
     }
 }
 

@@ -131,7 +131,7 @@ fn plan_cancellation(
     let is_reachable = live.supports(&leg.to.id, FEATURE) && !live.is_without_engine(&leg.to.id);
     let is_in_doubt = match record.state {
         MoveState::Starting => !is_reachable,
-        _ => record.waiting_for.as_ref().is_some_and(|it| it.ends_with(super::steps::AFTER_LOSS)),
+        _ => record.may_have_switched,
     };
     let line = match record.state {
         MoveState::Copying if !is_in_doubt => format!("= {service} keeps running on {from}"),

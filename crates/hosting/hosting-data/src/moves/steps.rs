@@ -24,8 +24,6 @@ const RECENT_PASS: Duration = Duration::from_secs(3);
 const MAX_LIVE_PASSES: u32 = 3;
 /// How long a restarted server waits for the new host before it restarts the services on the old one.
 const RECONNECT_TIME: Duration = Duration::from_secs(15);
-/// Ends the reason for which a move waits if it may have switched in the history that the database has lost.
-pub(super) const AFTER_LOSS: &str = "the database may have lost the switch, see muster holds";
 
 /// Takes the next step of a move, if it is due.
 pub(super) async fn advance(context: &Context, mut record: MoveRecord) -> Result<(), ApiError> {
@@ -38,8 +36,12 @@ pub(super) async fn advance(context: &Context, mut record: MoveRecord) -> Result
         return Ok(context.store.put_record(record, cancellations, None, clock::now()).await?);
     };
     let hosts = context.services.host_views(&HostViewQuery::project_hosts(&snapshot, true)).await?;
-    let mut change =
-        Change::new(context, snapshot, hosts, MoveRecord { waiting_for: None, ..record.clone() });
+    let mut change = Change::new(
+        context,
+        snapshot,
+        hosts,
+        MoveRecord { waiting_for: None, may_have_switched: false, ..record.clone() },
+    );
     match record.state {
         MoveState::Starting => change.await_services().await?,
         _ => change.copy().await?,
@@ -68,9 +70,8 @@ impl Change<'_> {
 
     /// Whether the hosts may have gone further than the database knows.
     fn is_history_lost(&self) -> bool {
-        let (history, leg) = (&self.context.history, &self.record.leg);
-        history.frozen_since().is_some()
-            || history.lost_at().is_some_and(|at| at >= self.record.created_at)
+        let leg = &self.record.leg;
+        self.context.history.lost_at() != self.record.lost_at
             || [&leg.from.id, &leg.to.id]
                 .into_iter()
                 .filter_map(|it| self.host(it))
@@ -239,8 +240,10 @@ impl Change<'_> {
             self.finish(Some([reason.to_owned(), place]));
         } else if may_be_newer && self.record.cancellation != Some(Cancellation::Forced) {
             let (from, to) = (&leg.from.name, &leg.to.name);
-            self.wait_for(format!("host {to}, which may have newer data than {from}; {AFTER_LOSS}"));
-        } else if self.context.history.frozen_since().is_some() && self.record.cancellation.is_none() {
+            let cause = "the database may have lost the switch, see muster holds";
+            self.wait_for(format!("host {to}, which may have newer data than {from}; {cause}"));
+            self.record.may_have_switched = true;
+        } else if self.context.history.state().held_loss().is_some() && self.record.cancellation.is_none() {
             self.wait_for("the holds after a restore to be answered; see muster holds");
         } else {
             self.record.replaced.clear();

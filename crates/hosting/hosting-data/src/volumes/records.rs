@@ -79,6 +79,9 @@ pub(crate) struct RestoreRecord {
     pub(crate) error: Option<String>,
     pub(crate) created_by: String,
     pub(crate) created_at: i64,
+    /// `History::lost_at` when it was created.
+    #[serde(default)]
+    pub(crate) lost_at: Option<UnixMillis>,
     /// The deployment that waits for it.
     #[serde(default)]
     pub(crate) deployment: Option<i64>,

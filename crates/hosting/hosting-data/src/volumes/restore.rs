@@ -52,7 +52,7 @@ pub(crate) async fn start(
         services: switch.services.into_iter().collect(),
         empty_volumes: request.empty_volumes,
         state: if request.dry_run { RestoreState::Planned } else { RestoreState::Copying },
-        ..record(&snapshot, items, (target.host.id.clone(), host), &entry.actor.name)?
+        ..record(context, &snapshot, items, (target.host.id.clone(), host), &entry.actor.name)?
     };
     if !request.dry_run {
         save(context, &restore, entry).await?;
@@ -89,7 +89,7 @@ pub(crate) async fn start_reloads(
     let restore = RestoreRecord {
         services: data.reloads.iter().map(|it| it.service.clone()).collect(),
         deployment: Some(deployment.id.0),
-        ..record(snapshot, items, host, &deployment.created_by)?
+        ..record(context, snapshot, items, host, &deployment.created_by)?
     };
     save(context, &restore, AuditEntry::system(clock::now(), "restore.start", "project")).await
 }
@@ -130,6 +130,7 @@ async fn check_host(context: &Context, id: &HostId, items: &[RestoreVolume]) -> 
 }
 
 fn record(
+    context: &Context,
     snapshot: &ProjectSnapshot,
     items: Vec<RestoreVolume>,
     (host_id, host): (HostId, String),
@@ -150,6 +151,7 @@ fn record(
         error: None,
         created_by: author.to_owned(),
         created_at: now,
+        lost_at: context.history.lost_at(),
         deployment: None,
         previous: Vec::new(),
         is_loaded: false,

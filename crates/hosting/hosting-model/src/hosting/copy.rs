@@ -101,13 +101,23 @@ pub struct CopyRecord {
     pub notes: Vec<String>,
     pub created_by: String,
     pub created_at: UnixMillis,
+    /// `History::lost_at` when it was created.
+    #[serde(default)]
+    pub lost_at: Option<UnixMillis>,
     pub finished_at: Option<UnixMillis>,
     pub removed_at: Option<UnixMillis>,
 }
 
 impl CopyRecord {
     /// A queued record.
-    pub fn new(id: String, project: &str, purpose: Purpose, created_by: &str, now: UnixMillis) -> Self {
+    pub fn new(
+        id: String,
+        project: &str,
+        purpose: Purpose,
+        created_by: &str,
+        now: UnixMillis,
+        lost_at: Option<UnixMillis>,
+    ) -> Self {
         Self {
             id,
             project: project.to_owned(),
@@ -123,6 +133,7 @@ impl CopyRecord {
             notes: Vec::new(),
             created_by: created_by.to_owned(),
             created_at: now,
+            lost_at,
             finished_at: None,
             removed_at: None,
         }

@@ -118,6 +118,9 @@ pub struct Moving {
     pub services: BTreeSet<String>,
     /// When the move stopped them, in Unix milliseconds.
     pub stopped_at_ms: Option<i64>,
+    /// Those that were already down then, so that the move does not explain their outage.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub down: BTreeSet<String>,
 }
 
 impl VolumeSpec {

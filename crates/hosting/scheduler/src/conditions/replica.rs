@@ -156,8 +156,11 @@ impl DownReplica<'_> {
             return Some(self.failure());
         }
         let service = self.snapshot.service_of(replica).map_or("", |it| &it.name);
+        let next_step = format!("muster services moves {}", self.snapshot.project.name);
+        if moves::moving(self.snapshot, service).is_some_and(|it| it.down.contains(service)) {
+            return Some(Outage::fault("not_started", "it has not worked since before its move", next_step));
+        }
         if moves::stopped_at(self.snapshot, service).is_some_and(|at| is_within(at, BACKUP_LIMIT, now)) {
-            let next_step = format!("muster services moves {}", self.snapshot.project.name);
             return Some(Outage::expected("moving", "a replica is moving to another host", next_step));
         }
         if self.is_stopped_by_backup() {

@@ -62,7 +62,11 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
         return Ok(());
     }
     let restored_at = context.store.setting(RESTORED_AT).await?.and_then(|it| it.parse::<i64>().ok());
-    let is_outdated = restored_at.max(context.history.lost_at().map(|at| at.0)) > Some(restore.created_at);
+    let is_outdated = match context.history.lost_at() {
+        // A restore by an earlier release recorded no loss.
+        None => restored_at > Some(restore.created_at),
+        lost_at => lost_at != restore.lost_at,
+    };
     // Hosts keep what they run until a person has read what their holds would change.
     let is_unanswered = async || {
         Ok::<_, StoreError>(
