@@ -45,7 +45,7 @@ test: export CARGO_PROFILE_DEV_STRIP ?= symbols
 # Each further codegen unit repeats work, which only pays off with spare cores.
 test: export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= $(shell echo $$((($$(nproc) + 1) / 2)))
 # Thousands of short processes seed from the kernel instead of measuring CPU jitter for about 50 ms each.
-test: export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 1
+test sim: export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 1
 test: ## Run everything that CI runs
 	@tools/bootstrap test
 	@tools/test

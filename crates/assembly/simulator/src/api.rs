@@ -24,6 +24,22 @@ pub(crate) fn scope(team: &str) -> Value {
     json!({ "projects": names, "configs": names, "hosts": label, "agents": label })
 }
 
+/// An object's state and conditions, without the messages that say nothing is wrong.
+pub(crate) fn describe(object: &Value) -> String {
+    let conditions =
+        object["conditions"].as_array().into_iter().flatten().map(|it| match text(&it["message"]) {
+            "" => text(&it["type"]).to_owned(),
+            message => format!("{} is {}: {message}", text(&it["type"]), text(&it["health"])),
+        });
+    let fields = ["config", "revision", "state"].map(|key| object[key].to_string());
+    let parts: Vec<_> = fields.into_iter().filter(|it| it != "null").chain(conditions).collect();
+    parts.join(", ").replace('"', "")
+}
+
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
 /// Calls the API as `admin`, or as the operator of team `a` or `b`. Clones share the record of calls.
 #[derive(Clone)]
 pub(crate) struct Api {

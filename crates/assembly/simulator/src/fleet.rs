@@ -20,7 +20,7 @@ pub(crate) use recovery::recover;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::api::TEAMS;
+use crate::api::{TEAMS, describe, text};
 use crate::operation::Operation;
 use crate::world::{Breakage, Setup, World};
 
@@ -195,20 +195,4 @@ fn user(choice: &str, team: &'static str) -> &'static str {
 /// Selects `all` of a team's agents, or those in the `ring`.
 fn selector(team: &str, choice: &str) -> String {
     format!("label:team={team}{}", if choice == "ring" { ",label:ring=1" } else { "" })
-}
-
-/// An agent's row or an assignment, without the parts that say nothing is wrong.
-fn describe(object: &Value) -> String {
-    let conditions =
-        object["conditions"].as_array().into_iter().flatten().map(|it| match text(&it["message"]) {
-            "" => text(&it["type"]).to_owned(),
-            message => format!("{} is {}: {message}", text(&it["type"]), text(&it["health"])),
-        });
-    let fields = ["config", "revision", "state"].map(|key| object[key].to_string());
-    let parts: Vec<_> = fields.into_iter().filter(|it| it != "null").chain(conditions).collect();
-    parts.join(", ").replace('"', "")
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

@@ -29,7 +29,7 @@ use serde_json::{Value, json};
 use server_base::clock;
 use tokio::time::Instant;
 
-use crate::api::TEAMS;
+use crate::api::{TEAMS, text};
 use crate::operation::{Arguments, Operation};
 use crate::violation::Invariant;
 use crate::world::{Breakage, Setup, World};
@@ -149,6 +149,13 @@ const fn operation(
     Operation { name, feature, weight, routes, arguments, run }
 }
 
+/// Work that began after the last restore must not end because of it. A reverted host can look like another restore.
+fn check_cause(world: &World, project: &str, work: &Value) {
+    if text(&work["error"]).contains("the server's database") && !world.hosting.ledger(project).is_reverted {
+        world.violations.report(Invariant::Convergence, "a restore ends later work", work.to_string());
+    }
+}
+
 /// Reads a list that is filtered by a project, which may not exist.
 async fn project_items(world: &World, path: &str) -> Vec<Value> {
     list(&world.api.get(path).await.unwrap_or_default()["items"]).to_vec()
@@ -165,10 +172,6 @@ fn team_of(name: &str) -> &'static str {
 
 fn project_of(name: &str) -> &'static str {
     PROJECTS[team_index(name)]
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }
 
 fn list(value: &Value) -> &[Value] {

@@ -1,15 +1,18 @@
 //! Plays one script. A process plays only one, so that global state cannot carry over.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use server_base::lock;
 use server_base::simulation::Simulation;
 use tokio::time::Instant;
 
+use crate::api::describe;
 use crate::script::Script;
 use crate::violation::{Invariant, Violation, Violations};
 use crate::world::World;
@@ -26,6 +29,7 @@ const START: i64 = 1_799_031_000;
 /// When the run began, and whether its trace is printed.
 static TRACE: OnceLock<(Instant, bool)> = OnceLock::new();
 static DIGEST: AtomicU64 = AtomicU64::new(0);
+static SHOWN: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
 /// The result of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +54,16 @@ pub(crate) fn trace(line: std::fmt::Arguments<'_>) {
     DIGEST.store(hash, Ordering::Relaxed);
     if *is_printed {
         eprintln!("{line}");
+    }
+}
+
+/// Prints what the server shows about an object whenever that changes. It is not part of the digest.
+#[expect(clippy::print_stderr, reason = "the trace is for a person")]
+pub(crate) fn trace_shown(subject: std::fmt::Arguments<'_>, object: &Value) {
+    let Some((since, true)) = TRACE.get() else { return };
+    let description = describe(object);
+    if lock(&SHOWN).insert(subject.to_string(), description.clone()).as_ref() != Some(&description) {
+        eprintln!("{:9.3}     {subject}: {description}", since.elapsed().as_secs_f64());
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::configs::{self, config_of};
 use super::{describe, team_of, text};
+use crate::run::trace_shown;
 use crate::violation::Invariant;
 use crate::world::World;
 
@@ -30,6 +31,7 @@ pub(super) async fn read_agents(world: &mut World) -> BTreeMap<&'static str, Val
         if world.fleet.subjects.get(name).is_none_or(|(known, _)| *known != subject) {
             world.fleet.subjects.insert(name, (subject, Instant::now()));
         }
+        trace_shown(format_args!("agent {name}"), &row);
         rows.insert(name, row);
     }
     rows
@@ -51,6 +53,7 @@ pub(super) async fn check(world: &mut World, assignments: &[Value]) {
     }
     let before = std::mem::take(&mut world.fleet.miscounted);
     for assignment in assignments {
+        trace_shown(format_args!("assignment {}", text(&assignment["id"])), assignment);
         check_blame(world, assignment);
         if has_succeeded(assignment) {
             check_success(world, assignment, &before).await;

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::compose::{CRON_JOB, MIGRATION, PUBLIC_PROJECT, VOLUME_KEY, domain};
 use super::ledger::repository;
 use super::{Model, PROJECTS, list, project_items, project_of, team_of, text};
+use crate::run::trace_shown;
 use crate::violation::Invariant;
 use crate::world::{Breakage, World};
 
@@ -158,6 +159,9 @@ pub(super) async fn read(world: &mut World) {
     for project in PROJECTS {
         let latest = project_items(world, &format!("/deployments?project={project}&limit=1")).await.pop();
         shown.deployments.extend(latest.map(|it| (project, it)));
+    }
+    for it in &shown.services {
+        trace_shown(format_args!("{}/{}", text(&it["project"]), text(&it["name"])), it);
     }
     world.hosting.shown = shown;
     if world.faults.rewinds > 0 {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::changes::{PROJECT, change};
-use super::{operation, project_items, text};
+use super::{check_cause, operation, project_items, text};
 use crate::operation::{Arguments, Operation};
 use crate::world::World;
 
@@ -29,9 +29,14 @@ pub(super) static OPERATIONS: [Operation; 2] = [
 /// Returns once the move has reached a state, so that the next operation meets it there.
 async fn start(world: &mut World, arguments: Arguments<'_>) {
     let project = arguments[0];
+    let path = format!("/moves?project={project}");
+    let earlier = project_items(world, &path).await;
     change(world, arguments, "POST", format!("/services/{project}/db/move"), json!({})).await;
     for _ in 0..120 {
-        let moves = project_items(world, &format!("/moves?project={project}")).await;
+        let moves = project_items(world, &path).await;
+        for new in moves.iter().filter(|new| earlier.iter().all(|it| it["id"] != new["id"])) {
+            check_cause(world, project, new);
+        }
         if moves.first().is_none_or(|it| it["state"] == arguments[2] || !it["finished_at"].is_null()) {
             return;
         }

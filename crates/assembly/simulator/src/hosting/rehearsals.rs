@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::changes::{DEPLOY, PROJECT, deployment_of, send_deployment};
 use super::compose::{self, CRON_JOB, IMAGES};
-use super::{Model, list, operation, project_items, team_of, text};
+use super::{Model, check_cause, list, operation, project_items, team_of, text};
 use crate::models::host::{Behavior, Event};
 use crate::operation::{Arguments, Operation};
 use crate::violation::{Invariant, Violations};
@@ -45,6 +45,7 @@ async fn rehearse(world: &mut World, arguments: Arguments<'_>) {
     world.wait(REHEARSAL_TIME).await;
     let result = world.api.get(&path).await.unwrap_or_default();
     crate::run::trace(format_args!("    {} {} {}", result["state"], result["error"], result["notes"]));
+    check_cause(world, project, &result);
     let has_web = list(&result["services"]).contains(&json!("web"));
     if result["state"] == "passed" && has_web && !Behavior::of(image).can_start() {
         world.violations.report(
