@@ -156,6 +156,12 @@ impl Store {
     }
 }
 
+/// When the database was last found to have lost changes. A record that stores this value can tell a later loss by a
+/// difference. The order of two times cannot, because the clock may have been wrong at either.
+pub fn lost_at(conn: &Connection) -> Result<Option<UnixMillis>, StoreError> {
+    Ok(read::<Loss>(conn, LOSS)?.map(|loss| loss.at))
+}
+
 fn load(conn: &Connection) -> Result<HistoryState, StoreError> {
     Ok(HistoryState { loss: read(conn, LOSS)?, jump: read(conn, CLOCK_JUMP)? })
 }

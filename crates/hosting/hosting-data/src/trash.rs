@@ -67,7 +67,7 @@ async fn sweep(context: &Context, seen: Vec<String>, elapsed: Duration) -> Resul
 /// How long an entry stays; `None` if only a person purges it. An entry from before the database lost changes may
 /// have been restored and used since.
 fn time_left(context: &Context, entry: &Entry) -> Option<Duration> {
-    let is_from_lost_history = context.history.lost_at().is_some_and(|at| entry.deleted_at <= at);
+    let is_from_lost_history = context.history.lost_at() != entry.lost_at;
     context.trash_retention.0.filter(|_| !is_from_lost_history).map(|it| it.saturating_sub(entry.age))
 }
 

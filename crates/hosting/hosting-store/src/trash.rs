@@ -83,6 +83,9 @@ pub struct Entry {
     pub item: Item,
     pub deletion: Deletion,
     pub deleted_at: UnixMillis,
+    /// [`store::history::lost_at`] when it was stored.
+    #[serde(default)]
+    pub lost_at: Option<UnixMillis>,
     /// How long it has been in the trash while a server was running.
     #[serde(skip)]
     pub age: Duration,
@@ -101,6 +104,7 @@ impl Entry {
             is_purging: deletion.is_purged,
             deletion,
             deleted_at: now,
+            lost_at: None,
             age: Duration::ZERO,
         }
     }
@@ -197,7 +201,8 @@ fn insert(conn: &Connection, entry: &Entry) -> Result<(), StoreError> {
                ON CONFLICT (id) DO NOTHING";
     let project = entry.project_id.as_ref().map(ProjectId::as_str);
     let host = entry.volume().map(|it| it.host_id.as_str());
-    let document = json::encode(entry, "trash entry")?;
+    let document =
+        json::encode(&Entry { lost_at: store::history::lost_at(conn)?, ..entry.clone() }, "trash entry")?;
     conn.execute(sql, (&entry.id, project, host, i64::from(entry.is_purging), document))?;
     Ok(())
 }

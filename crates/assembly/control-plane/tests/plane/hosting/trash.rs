@@ -268,17 +268,37 @@ async fn an_entry_expires_by_running_time_once_its_host_is_online() {
 #[tokio::test]
 async fn an_entry_from_before_a_server_restore_never_expires() {
     simulate();
+    for clock_error_hours in [0, -1, 1] {
+        let site = Site::start(&database("a", "")).await;
+        let api = Api::admin(&site.server).await;
+        deploy_ok(&api, &database("b", "")).await;
+        delete_unused(&api).await;
+        let at = clock::now().0 + clock_error_hours * 3_600_000;
+        let loss = json!({ "at": at, "evidence": "a restore", "is_released": true });
+        let sql = format!(
+            "UPDATE trash SET age_ms = 999999999; INSERT INTO setting (name, value) VALUES ('history_loss', '{loss}')"
+        );
+        let site = site.restart(&sql).await;
+        let api = Api::admin(&site.server).await;
+        let entries = items(&api, "/trash").await;
+        assert!(entries[0]["expires_at"].is_null() && entries[0]["purging"] == false, "{entries:?}");
+        site.server.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_later_entry_expires_although_the_clock_was_ahead_at_the_restore() {
+    simulate();
     let site = Site::start(&database("a", "")).await;
+    deploy_ok(&Api::admin(&site.server).await, &database("b", "")).await;
+    let at = clock::now().after(Duration::from_hours(1));
+    let loss = json!({ "at": at, "evidence": "a restore", "is_released": true });
+    let site =
+        site.restart(&format!("INSERT INTO setting (name, value) VALUES ('history_loss', '{loss}')")).await;
     let api = Api::admin(&site.server).await;
-    deploy_ok(&api, &database("b", "")).await;
     delete_unused(&api).await;
-    let loss = json!({ "at": clock::now(), "evidence": "a restore", "is_released": true });
-    let sql = format!(
-        "UPDATE trash SET age_ms = 999999999; INSERT INTO setting (name, value) VALUES ('history_loss', '{loss}')"
-    );
-    let site = site.restart(&sql).await;
-    let entries = items(&Api::admin(&site.server).await, "/trash").await;
-    assert!(entries[0]["expires_at"].is_null() && entries[0]["purging"] == false, "{entries:?}");
+    let entries = items(&api, "/trash").await;
+    assert!(entries[0]["expires_at"].is_string(), "{entries:?}");
     site.server.stop().await;
 }
 
