@@ -117,7 +117,9 @@ impl Model {
             found.push((host.name.to_owned(), rules));
             let engine = host.engine();
             let is_shared = |volume: &String| engine.has_foreign_writer(volume);
-            for it in engine.processes.values().filter(|it| it.volume.as_ref().is_some_and(is_shared)) {
+            for it in
+                engine.processes.values().filter(|it| it.is_database() && it.volumes.iter().any(is_shared))
+            {
                 let is_certain = it.is_working && self.is_under_control(&it.spec.project);
                 let rules: &[_] =
                     if is_certain { &["volume_shared"] } else { &["volume_shared", "optional"] };

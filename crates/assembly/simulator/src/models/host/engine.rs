@@ -91,6 +91,8 @@ pub struct Process {
     pub restarts: u64,
     /// The volume at [`DATA_PATH`].
     pub volume: Option<String>,
+    /// Every volume that it mounts.
+    pub volumes: BTreeSet<String>,
     /// When it last started or crashed.
     since: Instant,
     restart_delay: Duration,
@@ -316,6 +318,7 @@ impl Engine {
             is_working: false,
             restarts: 0,
             volume: data.and_then(|it| it.storage.volume.clone()),
+            volumes: container.volumes.clone(),
             since: Instant::now(),
             restart_delay: Duration::ZERO,
         };
