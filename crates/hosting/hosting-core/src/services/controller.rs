@@ -88,15 +88,9 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
         }
         let reading = Reading::now();
         if let Some(old) = reading.without_step(clocks, CLOCK_CHECK_INTERVAL) {
-            // No project may be judged by the new clock before its timers have moved.
-            while reading.wall > old
-                && let Err(error) = services.store.postpone_timers(old, reading.wall).await
-            {
-                tracing::error!(error = %error_chain(&error), "cannot adjust timers to the clock; retrying");
-                tokio::select! {
-                    () = tokio::time::sleep(RETRY_DELAY) => {}
-                    () = stopped(&mut stopping) => return,
-                }
+            tokio::select! {
+                () = postpone_timers(&services, old, reading.wall) => {}
+                () = stopped(&mut stopping) => return,
             }
             clocks = reading;
             // The deadlines were computed from the earlier wall clock.
@@ -112,6 +106,16 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
                 deadlines.insert(project, Instant::now() + wait);
             }
         }
+    }
+}
+
+/// Retries until it succeeds, because no project may be judged by the new clock before its timers have moved.
+async fn postpone_timers(services: &Services, old: UnixMillis, now: UnixMillis) {
+    while now > old
+        && let Err(error) = services.store.postpone_timers(old, now).await
+    {
+        tracing::error!(error = %error_chain(&error), "cannot adjust timers to the clock; retrying");
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
