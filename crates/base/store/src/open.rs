@@ -26,7 +26,6 @@ pub(crate) fn sqlite(options: &OpenOptions, now: UnixMillis) -> Result<OpenedDat
     let lock = (options.purpose == Purpose::Serve).then(|| lock(&options.path)).transpose()?;
     let conn = open_writer(options)?;
     migrate::run(&conn, options, now)?;
-    conn.set_prepared_statement_cache_capacity(256);
     let writer = Connection::Sqlite(conn);
     let epoch = match options.purpose {
         Purpose::Serve => {
@@ -90,9 +89,7 @@ fn open_writer(options: &OpenOptions) -> Result<rusqlite::Connection, StoreError
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let conn = rusqlite::Connection::open_with_flags(&options.path, flags)?;
     conn.busy_timeout(options.busy_timeout)?;
-    // Make query plans independent of bound values. Otherwise SQLite recompiles a statement whenever a bound value
-    // might affect its plan, which is a quarter of the cost of an enrolment.
-    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
+    reuse_statements(&conn)?;
     migrate::check_application_id(&conn, &options.path)?;
     conn.execute_batch(
         "PRAGMA journal_mode = WAL;
@@ -109,4 +106,12 @@ fn open_writer(options: &OpenOptions) -> Result<rusqlite::Connection, StoreError
         conn.query_row(&format!("PRAGMA max_page_count = {pages}"), [], |_| Ok(()))?;
     }
     Ok(conn)
+}
+
+/// Makes a connection compile each statement once.
+pub(crate) fn reuse_statements(conn: &rusqlite::Connection) -> rusqlite::Result<()> {
+    // Background tasks cycle through their statements, so a cache that lacks room for all of them keeps missing.
+    conn.set_prepared_statement_cache_capacity(512);
+    // Otherwise SQLite recompiles a statement whenever a bound value might affect its plan.
+    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true).map(drop)
 }

@@ -14,16 +14,6 @@ pub struct Reader {
     pub conn: Connection,
 }
 
-impl Reader {
-    /// A reader that runs every statement of a store, and therefore caches more of them.
-    pub(crate) fn only(conn: Connection) -> Self {
-        if let Connection::Sqlite(conn) = &conn {
-            conn.set_prepared_statement_cache_capacity(512);
-        }
-        Self { conn }
-    }
-}
-
 pub type ReadQueue = Arc<Queue<Box<dyn FnOnce(&Reader) + Send>>>;
 
 pub fn open(path: &Path, busy_timeout: Duration) -> Result<Connection, StoreError> {
@@ -31,7 +21,7 @@ pub fn open(path: &Path, busy_timeout: Duration) -> Result<Connection, StoreErro
     let conn = rusqlite::Connection::open_with_flags(path, flags)?;
     conn.busy_timeout(busy_timeout)?;
     conn.execute_batch("PRAGMA query_only = ON; PRAGMA cache_size = -1024; PRAGMA temp_store = MEMORY;")?;
-    conn.set_prepared_statement_cache_capacity(64);
+    crate::open::reuse_statements(&conn)?;
     Ok(Connection::Sqlite(conn))
 }
 
@@ -39,5 +29,20 @@ pub fn run(reader: &Reader, queue: &ReadQueue) {
     while let Some(job) = queue.pop() {
         job(reader);
         reader.conn.clear_prefetched();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bound_value_does_not_recompile_a_statement() {
+        let Ok(Connection::Sqlite(conn)) = open(Path::new(":memory:"), Duration::ZERO) else { panic!() };
+        let mut statement = conn.prepare_cached("SELECT name FROM sqlite_schema LIMIT ?1").unwrap();
+        for limit in 1..4 {
+            statement.exists([limit]).unwrap();
+        }
+        assert_eq!(statement.get_status(rusqlite::StatementStatus::RePrepare), 0);
     }
 }

@@ -116,7 +116,7 @@ impl Store {
             vault: Vault::default(),
             meter: Arc::default(),
             blocks_caller: options.blocks_caller,
-            own_reader: Mutex::new(own_reader.map(Reader::only)),
+            own_reader: Mutex::new(own_reader.map(|conn| Reader { conn })),
         };
         for (index, conn) in readers.into_iter().enumerate() {
             let queue = Arc::clone(&inner.reads);
