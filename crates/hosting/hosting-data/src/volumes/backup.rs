@@ -120,6 +120,7 @@ pub(crate) fn find_volume<'a>(
 
 /// Creates the record of a backup that has not started.
 pub(crate) fn record(
+    context: &Context,
     request: &NewBackup,
     entry: &AuditEntry,
     scheduled: bool,
@@ -132,6 +133,7 @@ pub(crate) fn record(
         restore_command: request.options.restore_command.clone(),
         target: request.options.target.clone().unwrap_or_default(),
         scheduled,
+        lost_at: context.history.lost_at(),
         created_by: entry.actor.name.clone(),
         created_at: entry.at.0,
         ..BackupRecord::default()
@@ -150,7 +152,7 @@ pub(crate) async fn start(
     let volume = find_volume(&snapshot, &request.volume, Some(BackupMode::Dump))?;
     let options = resolve(request.options, scheduled_options(context, &snapshot, volume).await?)?;
     request.options = method::for_stopped_database(&snapshot, volume, options);
-    let backup = record(&request, &entry, scheduled)?;
+    let backup = record(context, &request, &entry, scheduled)?;
     dispatch(context, &snapshot, &request, backup, entry).await
 }
 
@@ -166,7 +168,7 @@ pub(crate) async fn start_best(
     let volume = find_volume(&snapshot, volume, Some(BackupMode::Dump))?;
     let options = method::best(&snapshot, volume, scheduled_options(context, &snapshot, volume).await?);
     let request = NewBackup { project: project.to_owned(), volume: volume.id.to_string(), options };
-    let backup = record(&request, &entry, false)?;
+    let backup = record(context, &request, &entry, false)?;
     Ok(dispatch(context, &snapshot, &request, backup, entry).await?.id)
 }
 
@@ -183,7 +185,7 @@ pub(crate) async fn start_full_dump(
     let options = BackupOptions { target, mode: Some(BackupMode::Dump), ..BackupOptions::default() };
     let (project, options) = (snapshot.project.name.clone(), resolve(options, BackupOptions::default())?);
     let request = NewBackup { project, volume: volume.id.to_string(), options };
-    Ok(dispatch(context, snapshot, &request, record(&request, &entry, false)?, entry).await?.id)
+    Ok(dispatch(context, snapshot, &request, record(context, &request, &entry, false)?, entry).await?.id)
 }
 
 /// Starts a temporary backup that stops no container. Returns `None` if only stopping a database would be consistent.
@@ -198,7 +200,7 @@ pub(crate) async fn start_online(
     let Some(options) = method::online(snapshot, volume, scheduled) else { return Ok(None) };
     let request =
         NewBackup { project: snapshot.project.name.clone(), volume: volume.id.to_string(), options };
-    let backup = BackupRecord { temporary: true, ..record(&request, &entry, false)? };
+    let backup = BackupRecord { temporary: true, ..record(context, &request, &entry, false)? };
     dispatch(context, snapshot, &request, backup, entry).await.map(Some)
 }
 

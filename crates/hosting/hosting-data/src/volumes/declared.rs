@@ -44,6 +44,7 @@ fn record(project: &str, volume: String, declaration: &Declared<'_>) -> Schedule
         },
         checked_at: now,
         set_at: now,
+        lost_at: None,
         covered: MountPoints::new(),
         declared_by: Some(declaration.service.to_owned()),
         // Adding the line must not stop a service.
@@ -66,7 +67,7 @@ pub(super) fn effective(snapshot: &ProjectSnapshot, stored: &[ScheduleRecord]) -
                 let (checked_at, set_at) =
                     if is_same { (old.checked_at, old.set_at) } else { (new.checked_at, new.set_at) };
                 let starts_early = old.starts_early && new.starts_early;
-                all.push(ScheduleRecord { checked_at, set_at, starts_early, ..new });
+                all.push(ScheduleRecord { checked_at, set_at, starts_early, lost_at: old.lost_at, ..new });
             }
         }
     }
@@ -111,7 +112,10 @@ pub(super) async fn mirror(context: &Context, project: &str) -> Result<(), Store
             .delete_record::<ScheduleRecord>(&gone.id(), Some(entry("backup-schedule.delete", gone)))
             .await?;
     }
-    for changed in new.into_iter().filter(|it| !old.contains(it)) {
+    for mut changed in new.into_iter().filter(|it| !old.contains(it)) {
+        if !old.iter().any(|it| it.volume == changed.volume && it.set_at == changed.set_at) {
+            changed.lost_at = context.history.lost_at();
+        }
         let after = serde_json::json!(changed.view(&snapshot));
         let entry = entry("backup-schedule.declare", &changed).with(None, Some(after));
         context.store.put_record(changed, Vec::new(), Some(entry), now).await?;

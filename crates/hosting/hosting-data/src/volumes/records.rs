@@ -47,6 +47,8 @@ pub(crate) struct BackupRecord {
     pub(crate) failures: u32,
     pub(crate) retry_at: i64,
     pub(crate) scheduled: bool,
+    /// `History::lost_at` when it began.
+    pub(crate) lost_at: Option<UnixMillis>,
     pub(crate) created_by: String,
     pub(crate) created_at: i64,
     pub(crate) finished_at: Option<i64>,
@@ -120,6 +122,9 @@ pub(crate) struct ScheduleRecord {
     /// When an operator set it.
     #[serde(default)]
     pub(crate) set_at: i64,
+    /// `History::lost_at` at that time.
+    #[serde(default)]
+    pub(crate) lost_at: Option<UnixMillis>,
     /// Where services have written to the volume since then.
     #[serde(default)]
     pub(crate) covered: MountPoints,

@@ -74,6 +74,7 @@ pub(super) async fn set(
         options,
         checked_at: entry.at.0,
         set_at: entry.at.0,
+        lost_at: context.history.lost_at(),
         declared_by: None,
         starts_early: false,
         restore_test,
@@ -178,8 +179,12 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
         if let Err(error) = started.await {
             let (state, error, finished_at) =
                 (BackupState::Failed, Some(error.detail().to_owned()), Some(now.0));
-            let failed =
-                BackupRecord { state, error, finished_at, ..backup::record(&request, &entry, true)? };
+            let failed = BackupRecord {
+                state,
+                error,
+                finished_at,
+                ..backup::record(context, &request, &entry, true)?
+            };
             context.store.put_record(failed.clone(), Vec::new(), None, now).await?;
             backup::report_failure(context, &failed).await?;
             notify_changed(context, &failed.project);
@@ -207,15 +212,18 @@ pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) ->
     let schedule =
         context.store.record::<ScheduleRecord>(&format!("{}/{}", newest.project, newest.volume)).await?;
     let Some(schedule) = schedule.filter(|_| context.history.frozen_since().is_none()) else { return Ok(()) };
-    let backups: Vec<BackupRecord> = context.store.records(Filter::Project(Some(schedule.project))).await?;
+    let mut backups: Vec<BackupRecord> =
+        context.store.records(Filter::Project(Some(schedule.project))).await?;
     // A restored schedule may keep less than the lost one did, so it spares earlier backups until it is set again.
+    let lost_at = context.history.lost_at();
+    backups
+        .retain(|it| it.volume == schedule.volume && (schedule.lost_at == lost_at || it.lost_at == lost_at));
+    // Earlier releases recorded only the time of a restore.
     let restored_at = context.store.setting(RESTORED_AT).await?.and_then(|it| it.parse::<i64>().ok());
-    let lost_at = restored_at.max(context.history.lost_at().map(|at| at.0));
-    let since = lost_at.filter(|at| *at > schedule.set_at).unwrap_or(i64::MIN);
+    let since = restored_at.filter(|at| lost_at.is_none() && *at > schedule.set_at).unwrap_or(i64::MIN);
     // A backup that is dated in the future would displace every new one.
     let period = since..=clock::now().horizon().0;
-    let backups: Vec<_> =
-        backups.iter().filter(|it| it.volume == schedule.volume && period.contains(&it.created_at)).collect();
+    let backups: Vec<_> = backups.iter().filter(|it| period.contains(&it.created_at)).collect();
     let tests: Vec<TestRecord> = context.store.records(Filter::Active).await?;
     let mut expired = retention::expired(&backups, schedule.retention);
     expired.retain(|backup| tests.iter().all(|it| it.backup != backup.id));

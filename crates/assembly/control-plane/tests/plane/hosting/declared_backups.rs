@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host_proto::task::backup::{BACKUPS_PATH, BackupLocation};
 use host_proto::task::{EXEC_JOBS, JOBS, JobKind, Outcome, TaskResult};
-use host_proto::{ToAgent, ToServer};
+use host_proto::{Secret, ToAgent, ToServer};
 use model::alert::Rule;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -13,6 +13,7 @@ use testkit::raw::Connection;
 use testkit::{HelloOptions, Machine, Operator, SimHost, poll_until_some, until_async, within};
 
 use super::adoption::{plan, request};
+use super::guard::write_store;
 use super::hosts::{Api, deploy_ok};
 use crate::agreement::{views_agree, views_recover};
 use crate::fixture::{TestServer, simulate};
@@ -25,8 +26,11 @@ type Jobs = Arc<Mutex<Vec<JobKind>>>;
 
 /// Joins a host on which every job succeeds, except a check that has the word `broken`.
 async fn host(server: &TestServer, api: &Api<'_>) -> Jobs {
+    connect(server, api, api.join(&Machine::named("h1")).await.host_token).await
+}
+
+async fn connect(server: &TestServer, api: &Api<'_>, token: Secret) -> Jobs {
     let (machine, address, jobs) = (Machine::named("h1"), server.console, Jobs::default());
-    let token = api.join(&machine).await.host_token;
     let options =
         HelloOptions { features: [JOBS, EXEC_JOBS].map(str::to_owned).into(), ..HelloOptions::default() };
     let (mut host, seen) = (SimHost::connect(address, token.expose(), &machine, options).await, jobs.clone());
@@ -201,4 +205,50 @@ async fn one_line_dumps_a_database_and_tests_the_dump_and_a_failed_test_alerts()
     test("true").await;
     views_recover(&server, &operator, Rule::RestoreTestFailed, "shop/data", &["/volumes"]).await;
     server.stop().await;
+}
+
+/// Lets four more backups be due, and returns the IDs of those that remain, newest first.
+async fn rotate(api: &Api<'_>) -> Vec<Value> {
+    let next_minute = 60 - server_base::clock::now().0.unsigned_abs() / 1_000 % 60;
+    tokio::time::sleep(Duration::from_secs(next_minute + 3 * 60 + 30)).await;
+    let list = api.call("GET", "/backups", None).await.1;
+    let verified = list["items"].as_array().unwrap().iter().filter(|it| it["state"] == "succeeded");
+    verified.map(|it| it["id"].clone()).collect()
+}
+
+#[tokio::test]
+async fn a_restored_schedule_spares_earlier_backups_until_it_changes_whatever_the_clock_showed() {
+    simulate();
+    if server_base::simulation::Simulation::current().is_none() {
+        // It would take 24 real minutes.
+        return;
+    }
+    let keeping = |count| stack("db", "data", &format!("{{schedule: '* * * * *', retention: {count}}}"));
+    for clock_error_hours in [-1, 1] {
+        let dir = tempfile::tempdir().unwrap();
+        let server = TestServer::start(dir.path()).await;
+        let api = Api::admin(&server).await;
+        let token = api.join(&Machine::named("h1")).await.host_token;
+        connect(&server, &api, token.clone()).await;
+        deploy_ok(&api, &keeping(2)).await;
+        let (earlier, password) = (rotate(&api).await, server.first_start.admin_password.clone());
+        assert_eq!(earlier.len(), 2);
+        server.stop().await;
+
+        let at = server_base::clock::now().0 + clock_error_hours * 3_600_000;
+        let loss = json!({ "at": at, "evidence": "a restore", "is_released": true });
+        write_store(
+            dir.path(),
+            &format!("INSERT INTO setting (name, value) VALUES ('history_loss', '{loss}')"),
+        )
+        .await;
+        let mut server = TestServer::start(dir.path()).await;
+        server.first_start.admin_password = password;
+        let api = Api::admin(&server).await;
+        connect(&server, &api, token).await;
+        assert_eq!(rotate(&api).await[2..], earlier, "{clock_error_hours}");
+        deploy_ok(&api, &keeping(3)).await;
+        assert_eq!(rotate(&api).await.len(), 3, "{clock_error_hours}");
+        server.stop().await;
+    }
 }
