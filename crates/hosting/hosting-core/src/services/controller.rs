@@ -109,12 +109,15 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
     }
 }
 
-/// Retries until it succeeds, because no project may be judged by the new clock before its timers have moved.
+/// Outlasts an outage of the database, because no project should be judged by the new clock before its timers have moved.
 async fn postpone_timers(services: &Services, old: UnixMillis, now: UnixMillis) {
     while now > old
         && let Err(error) = services.store.postpone_timers(old, now).await
     {
-        tracing::error!(error = %error_chain(&error), "cannot adjust timers to the clock; retrying");
+        tracing::error!(error = %error_chain(&error), "cannot adjust timers to the clock");
+        if !error.is_retryable() {
+            return;
+        }
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }

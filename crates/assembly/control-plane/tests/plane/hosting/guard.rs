@@ -10,6 +10,7 @@ use host_proto::message::Facts;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use server_base::clock;
+use server_base::simulation::Simulation;
 use store::writer::Durability;
 use store::{OpenOptions, Store};
 use tempfile::TempDir;
@@ -292,5 +293,18 @@ async fn discarding_a_hold_does_not_undo_what_an_offline_host_has_missed() {
     answer(&api, "project:shop", "discard").await;
     assert_eq!(api.call("GET", "/services/shop/old", None).await.0, StatusCode::NOT_FOUND);
     assert_eq!([api.service("web").await.replicas.len(), api.service("far").await.replicas.len()], [1, 1]);
+    site.server.stop().await;
+}
+
+#[tokio::test]
+async fn an_unreadable_record_does_not_stop_other_projects_after_a_clock_step() {
+    simulate();
+    let site = Site::start("services: {web: {image: 'web:1'}}").await;
+    let api = Api::admin(&site.server).await;
+    write_store(site.dir.path(), "UPDATE deployment SET excused = 'unreadable'").await;
+    if Simulation::current().is_some() {
+        Simulation::install(clock::now_utc() + std::time::Duration::from_hours(1), 2);
+    }
+    deploy_blog(&api, 1).await;
     site.server.stop().await;
 }

@@ -1,5 +1,6 @@
 //! The cache of projects on a shared database.
 
+use hosting_model::service::canary::{Stage, StageState};
 use model::UnixMillis;
 use testkit::Postgres;
 
@@ -40,5 +41,24 @@ async fn a_clock_step_postpones_only_the_watches_that_are_running() {
         store.postpone_timers(UnixMillis(NOW), UnixMillis(NOW + HOUR)).await.unwrap();
         let deployments = store.deployments(None, i64::MAX, 1).await.unwrap();
         assert_eq!(deployments[0].watch.until, Some(UnixMillis(after)));
+    }
+}
+
+#[tokio::test]
+async fn a_clock_step_postpones_a_running_canary_once() {
+    let (old, now) = (UnixMillis(1_800_000_000_000), UnixMillis(1_800_003_600_000));
+    let postgres = Postgres::start();
+    let server = join(&postgres.url()).await;
+    deploy(&server.hosting, 1, 1, &["a.test"]).await;
+    let (state, started_at) = (StageState::Soaking, Some(old));
+    let stage = Stage { percent: 10, state, started_at, approved_by: None, traffic: Default::default() };
+    let stages = serde_json::json!([stage]);
+    postgres.psql(&format!(
+        "UPDATE deployment SET state = 'running'; UPDATE deployment_item SET canary = '{stages}'"
+    ));
+    for _ in 0..2 {
+        server.hosting.postpone_timers(old, now).await.unwrap();
+        let deployments = server.hosting.deployments(None, i64::MAX, 1).await.unwrap();
+        assert_eq!(deployments[0].items[0].canary[0].started_at, Some(now));
     }
 }
