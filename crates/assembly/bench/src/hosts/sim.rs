@@ -23,7 +23,7 @@ use super::machine;
 use super::websocket::{HostSocket, Received};
 use crate::target::Target;
 
-/// Totals across all simulated hosts, and a switch for them.
+/// Totals across all simulated hosts, and what else they share.
 #[derive(Debug, Default)]
 pub(super) struct HostCounters {
     /// Desired states received.
@@ -36,6 +36,9 @@ pub(super) struct HostCounters {
     pub(super) bytes: AtomicU64,
     /// While set, the hosts skip their metrics reports.
     pub(super) is_quiet: AtomicBool,
+    /// Hosts that have joined take turns to decode messages. Otherwise a new host would wait behind all of them, and miss
+    /// the deadline for its hello.
+    turn: tokio::sync::Mutex<()>,
 }
 
 /// A host that joined.
@@ -110,7 +113,13 @@ impl SimHost {
             },
             () = tokio::time::sleep_until(deadline) => Input::Timer,
         };
-        self.handle(input).await?;
+        let counters = self.counters.clone();
+        let must_wait = self.state.is_some() && matches!(input, Input::Text(_));
+        let turn = if must_wait { Some(counters.turn.lock().await) } else { None };
+        tokio::task::yield_now().await;
+        self.session.handle(self.now(), input);
+        drop(turn);
+        self.process_outputs().await?;
         if self.session.is_online() && Instant::now() >= self.next_metrics {
             self.next_metrics += METRICS_INTERVAL;
             if self.counters.is_quiet.load(Ordering::Relaxed) {
@@ -124,8 +133,11 @@ impl SimHost {
     }
 
     async fn handle(&mut self, input: Input) -> anyhow::Result<()> {
-        let now = self.now();
-        self.session.handle(now, input);
+        self.session.handle(self.now(), input);
+        self.process_outputs().await
+    }
+
+    async fn process_outputs(&mut self) -> anyhow::Result<()> {
         while let Some(output) = self.session.poll_output() {
             let now = self.now();
             match output {

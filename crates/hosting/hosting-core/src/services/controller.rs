@@ -28,8 +28,9 @@ const MAX_STEPS: usize = 16;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Maximum interval between reconciles of a deployment in progress.
 const DEPLOYMENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay between topology rebuilds, per connected host.
-const REBUILD_PAUSE: Duration = Duration::from_micros(200);
+/// Delay between topology rebuilds, per pair of connected hosts, and its limit.
+const REBUILD_PAUSE: Duration = Duration::from_micros(5);
+const MAX_REBUILD_PAUSE: Duration = Duration::from_secs(5);
 /// How often the wall clock is compared with the monotonic clock, and by how much it may deviate unnoticed.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -77,9 +78,9 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
                     tracing::error!("cannot update the mesh: {error}", error = error_chain(&error));
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
-                // A rebuild reads every host, and every join triggers one. Project steps do not wait for this pause.
+                // After a join, every host gets a new list of all others. Project steps do not wait for this pause.
                 let hosts = u32::try_from(services.live.connected().len()).unwrap_or(u32::MAX);
-                rebuild_at = Instant::now() + REBUILD_PAUSE * hosts;
+                rebuild_at = Instant::now() + (REBUILD_PAUSE * hosts * hosts).min(MAX_REBUILD_PAUSE);
             }
             () = stopped(&mut stopping) => return,
         }
