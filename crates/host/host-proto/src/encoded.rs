@@ -2,15 +2,17 @@
 //! hosts have in common are encoded once for all of them. The hashes tell whether a state has changed (R26), and which
 //! lines a `delta` can leave out.
 
+mod cache;
 mod lines;
 
 use std::sync::Arc;
 
+pub use cache::{ListCache, StateCache};
 pub use lines::{Item, List};
 pub(crate) use lines::{combine, line_hash, to_hex};
 use serde::Serialize;
 
-use crate::desired::{DesiredState, Ingress, Section, SectionHashes};
+use crate::desired::{DesiredState, Dns, Ingress, Section, SectionHashes};
 use crate::mesh::Mesh;
 
 /// Lists that are already encoded. Each takes the place of the same list of a [`DesiredState`].
@@ -45,13 +47,13 @@ impl PartialEq for EncodedState {
 
 impl From<&DesiredState> for EncodedState {
     fn from(state: &DesiredState) -> Self {
-        Self::new(state, Shared::default())
+        Self::new(state, Shared::default(), &mut StateCache::default())
     }
 }
 
 impl EncodedState {
     /// Encodes a state, and computes its section hashes.
-    pub fn new(state: &DesiredState, shared: Shared) -> Self {
+    pub fn new(state: &DesiredState, shared: Shared, cache: &mut StateCache) -> Self {
         // No `..`, so that a new field cannot be forgotten.
         #[rustfmt::skip]
         let DesiredState {
@@ -60,28 +62,29 @@ impl EncodedState {
             certificates, registry, gc,
         } = state;
         let mut out = Writer::default();
-        out.field("networks", networks).end(Section::Networks);
-        out.field("firewall", firewall).end(Section::Firewall);
-        out.raw(",\"peers\":[").list(shared.peers.unwrap_or_else(|| List::of(peers))).raw("]");
+        out.array("networks", cache.networks.encode(networks)).end(Section::Networks);
+        out.array("firewall", cache.firewall.encode(firewall)).end(Section::Firewall);
+        out.array("peers", shared.peers.unwrap_or_else(|| List::of(peers)));
         if let Some(mesh) = mesh {
             out.mesh(mesh, shared.mesh_addresses);
         }
         out.end(Section::Peers);
-        out.field("volumes", volumes).end(Section::Volumes);
+        out.array("volumes", cache.volumes.encode(volumes)).end(Section::Volumes);
         out.field("files", files).end(Section::Files);
-        out.field("replicas", replicas).field("fenced_replica_ids", fenced_replica_ids);
+        out.array("replicas", cache.replicas.encode(replicas))
+            .field("fenced_replica_ids", fenced_replica_ids);
         if !takeovers.is_empty() {
             out.field("takeovers", takeovers);
         }
         out.field("registry", registry).end(Section::Replicas);
-        out.field("routes", routes);
+        out.array("routes", cache.routes.encode(routes));
         if let Some(ingress) = ingress {
             out.ingress(ingress, shared.http_routes);
         }
         out.end(Section::Routes);
         let certificates = shared.certificates.unwrap_or_else(|| List::of(certificates));
-        out.raw(",\"certificates\":[").list(certificates).raw("]").end(Section::Certificates);
-        out.field("dns", dns).end(Section::Dns);
+        out.array("certificates", certificates).end(Section::Certificates);
+        out.dns(dns, cache).end(Section::Dns);
         let section_hashes = std::mem::take(&mut out.section_hashes);
         out.field("removals", removals).field("mode", mode).field("gc", gc);
         let hashes =
@@ -183,6 +186,14 @@ impl Writer {
         self
     }
 
+    fn array(&mut self, name: &str, list: Arc<List>) -> &mut Self {
+        self.raw(",").value(&name).raw(":[");
+        if !list.0.is_empty() {
+            self.list(list);
+        }
+        self.raw("]")
+    }
+
     fn flush(&mut self) {
         let item = Item::new(std::mem::take(&mut self.text));
         self.push(Arc::new(List(vec![item])));
@@ -197,6 +208,16 @@ impl Writer {
     fn end(&mut self, section: Section) {
         self.flush();
         self.section_hashes.insert(section, to_hex(std::mem::take(&mut self.hash)));
+    }
+
+    fn dns(&mut self, dns: &Dns, cache: &mut StateCache) -> &mut Self {
+        let Dns { domain, ttl_s, records, upstreams, service_addresses } = dns;
+        self.raw(",\"dns\":{\"domain\":").value(domain).field("ttl_s", ttl_s);
+        self.array("records", cache.records.encode(records)).field("upstreams", upstreams);
+        if !service_addresses.is_empty() {
+            self.array("service_addresses", cache.service_addresses.encode(service_addresses));
+        }
+        self.raw("}")
     }
 
     fn mesh(&mut self, mesh: &Mesh, shared: Option<Arc<List>>) {

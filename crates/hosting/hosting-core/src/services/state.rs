@@ -1,5 +1,5 @@
-//! Builds a host's desired state from the projects that the guard admits. It contains decrypted files and credentials,
-//! so it is kept only until it is sent.
+//! Builds a host's desired state from the projects that the guard admits. Its decrypted files and credentials are kept
+//! only until it is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use host_proto::desired::RegistryAuth;
-use host_proto::encoded::{EncodedState, Shared};
+use host_proto::encoded::{EncodedState, Shared, StateCache};
 use host_proto::generation::StateVersion;
 use host_proto::id::{FileId, HostId};
 use host_proto::server::{Input, Plan};
@@ -66,10 +66,11 @@ impl Services {
         number: u64,
         plan: Plan,
         last: &mut Option<StateVersion>,
+        cache: &mut StateCache,
         would_send: impl Fn(&EncodedState) -> bool,
     ) -> Result<NextState, StoreError> {
         let Some((mut encoded, Pending { mut state, departing, admitted })) =
-            self.load_desired_state(id).await?
+            self.load_desired_state(id, cache).await?
         else {
             return Ok(NextState::Nothing);
         };
@@ -98,6 +99,7 @@ impl Services {
     pub(super) async fn load_desired_state(
         &self,
         id: &HostId,
+        cache: &mut StateCache,
     ) -> Result<Option<(EncodedState, Pending)>, StoreError> {
         let Some(HostRows { host, projects, trash, registries }) = self.store.host_rows(id.clone()).await?
         else {
@@ -150,7 +152,7 @@ impl Services {
         let mut shared = Shared::default();
         ingress.add_to_desired_state(id, &self.sealer, &topology, &mut state, &mut shared);
         self.add_mesh(&topology, &mut state, &mut shared, id, &projects).await?;
-        Ok(Some((EncodedState::new(&state, shared), Pending { state, departing, admitted })))
+        Ok(Some((EncodedState::new(&state, shared, cache), Pending { state, departing, admitted })))
     }
 
     /// A replica that is being removed is left out of the state but keeps its networks, and an adopting host removes

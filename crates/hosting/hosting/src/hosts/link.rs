@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use host_proto::encoded::{EncodedState, StateCache};
 use host_proto::generation::StateVersion;
 use host_proto::id::HostId;
 use host_proto::message::{CloseCode, DockerFacts, ErrorCode, ErrorMessage, Intervals};
@@ -73,6 +74,7 @@ pub(crate) async fn serve(context: &Context, peer: HostPeer, socket: Socket) {
         receivers: None,
         epoch_due: false,
         stored: None,
+        encoded: StateCache::default(),
         generation_floor: 0,
         subscribers: Vec::new(),
         retry_at: None,
@@ -128,6 +130,7 @@ struct Connection {
     epoch_due: bool,
     /// The latest version that the database is known to have had. An older one means that it has lost history.
     stored: Option<StateVersion>,
+    encoded: StateCache,
     /// The generation that every state must exceed, whatever its epoch. Only the published wire format has one.
     generation_floor: u64,
     /// When to recompute the desired state after a failure.
@@ -329,8 +332,9 @@ impl Connection {
         self.update_acme_primary().await?;
         let plan = Plan { above: plan.above.max(self.generation_floor), ..plan };
         let session = &self.session;
-        let would_send = |state: &host_proto::encoded::EncodedState| session.would_send(state);
-        match self.services.next_state(&self.id, self.number, plan, &mut self.stored, would_send).await? {
+        let would_send = |state: &EncodedState| session.would_send(state);
+        let (stored, encoded) = (&mut self.stored, &mut self.encoded);
+        match self.services.next_state(&self.id, self.number, plan, stored, encoded, would_send).await? {
             NextState::Send(state) => Ok(state.into()),
             NextState::Nothing => Ok(Input::NoState),
             NextState::HistoryLost => {

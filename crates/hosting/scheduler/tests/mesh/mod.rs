@@ -51,7 +51,10 @@ fn extend(
 }
 
 fn decode(state: &DesiredState, shared: Shared) -> DesiredState {
-    match Frame::<ToAgent>::decode(&EncodedState::new(state, shared).text()).unwrap().body {
+    match Frame::<ToAgent>::decode(&EncodedState::new(state, shared, &mut Default::default()).text())
+        .unwrap()
+        .body
+    {
         ToAgent::DesiredState(state) => *state,
         other => panic!("{other:?}"),
     }

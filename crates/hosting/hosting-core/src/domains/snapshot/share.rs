@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use host_proto::DesiredState;
 use host_proto::desired::{Certificate, HttpRoute, Ingress};
-use host_proto::encoded::{Item, List, Shared};
+use host_proto::encoded::{Item, List, ListCache, Shared};
 use host_proto::id::HostId;
 use hosting_model::hosting::Replica;
 use scheduler::mesh::Topology;
@@ -25,7 +25,7 @@ pub(super) struct Encoded {
     /// Weak, so that the keys are decrypted only while a state that has them waits to be sent.
     certificates: Mutex<Weak<List>>,
     has_exports: OnceLock<bool>,
-    last_routes: Arc<Mutex<RouteCache>>,
+    last_routes: Arc<Mutex<ListCache<HttpRoute>>>,
 }
 
 impl Encoded {
@@ -36,23 +36,6 @@ impl Encoded {
             last_routes: self.last_routes.clone(),
             ..Self::default()
         })
-    }
-}
-
-/// The routes that were encoded last. They are compared by position, because only a rebuild adds or removes one.
-#[derive(Debug, Default)]
-struct RouteCache(Vec<(HttpRoute, Item)>);
-
-impl RouteCache {
-    /// Encodes the routes that have changed, and returns the items of all.
-    fn encode(&mut self, routes: Vec<HttpRoute>) -> Vec<Item> {
-        let mut previous = std::mem::take(&mut self.0).into_iter();
-        for route in routes {
-            let unchanged = previous.next().filter(|(old, _)| *old == route);
-            let item = unchanged.map_or_else(|| Item::element(&route), |(_, item)| item);
-            self.0.push((route, item));
-        }
-        self.0.iter().map(|(_, item)| item.clone()).collect()
     }
 }
 
@@ -143,7 +126,7 @@ impl Snapshot {
         let routes = scheduler::ingress::routes(&self.rows.domains, address);
         let routes = routes.into_iter().map(|(_, route)| route).collect();
         let routes = scheduler::access::apply_rules(routes, &self.rows.rules);
-        List::new(lock(&self.encoded.last_routes).encode(routes))
+        lock(&self.encoded.last_routes).encode(&routes)
     }
 
     fn encode_certificates(&self, sealer: &Sealer) -> Arc<List> {
@@ -157,32 +140,5 @@ impl Snapshot {
         });
         *cached = Arc::downgrade(&list);
         list
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use host_proto::desired::Domain;
-    use host_proto::id::ServiceId;
-
-    use super::*;
-
-    fn route(port: u16) -> HttpRoute {
-        HttpRoute {
-            domain: Domain { port, ..Domain::default() },
-            service_id: ServiceId::generate(1, [1; 10]),
-            service: "shop/web".to_owned(),
-            upstreams: Vec::new(),
-            rules: Vec::new(),
-            canary: None,
-        }
-    }
-
-    #[test]
-    fn only_changed_routes_are_encoded_again() {
-        let (kept, item) = (Item::element(&"kept"), |port: u16| Item::element(&route(port)));
-        let mut cache = RouteCache(vec![(route(1), kept.clone()), (route(2), kept.clone())]);
-        assert_eq!(cache.encode(vec![route(1), route(3), route(4)]), [kept.clone(), item(3), item(4)]);
-        assert_eq!(cache.encode(vec![route(1)]), [kept]);
     }
 }

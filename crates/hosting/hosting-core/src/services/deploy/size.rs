@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use host_proto::encoded::StateCache;
 use host_proto::id::{FileId, HostId};
 use hosting_model::hosting::{Host, ProjectSnapshot, Release};
 use scheduler::HostView;
@@ -88,7 +89,10 @@ impl Services {
             if growth.bytes() < MIN_CHECKED_GROWTH {
                 continue;
             }
-            let current = self.load_desired_state(id).await?.map_or(0, |(state, _)| state.size());
+            let current = self
+                .load_desired_state(id, &mut StateCache::default())
+                .await?
+                .map_or(0, |(state, _)| state.size());
             let total = current + growth.bytes();
             if total > MAX_STATE_BYTES {
                 let (bytes, count, service) = &growth.largest;
