@@ -51,10 +51,11 @@ impl Store {
         .await
     }
 
-    /// Loads every project, except isolated copies.
+    /// Loads every project, except isolated copies, by name.
     pub async fn project_snapshots(&self) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
         let mut snapshots = self.shared_projects(self.project_ids().await?).await?;
         snapshots.retain(|it| !it.project.is_copy());
+        snapshots.sort_by(|a, b| a.project.name.cmp(&b.project.name));
         Ok(snapshots)
     }
 

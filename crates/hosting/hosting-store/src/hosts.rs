@@ -17,7 +17,7 @@ use store::value::{millis, optional_millis, signed, unsigned};
 use store::version::Expected;
 use store::writer::Durability;
 
-use super::cache::Query;
+use super::cache::{Query, View};
 use super::json;
 use crate::Store;
 
@@ -25,7 +25,7 @@ pub(super) const COLUMNS: &str =
     "id, name, machine_id, instance_id, wg_public_key, mesh_ip, labels, facts, agent_version, mode,
     allowed_paths, adopting, generation, joined_at, last_seen, version, epoch, maintenance_since";
 
-pub(super) static PROFILES: Query<Vec<Host>> = Query {
+static PROFILES: Query<Vec<Host>> = Query {
     name: "profiles",
     load: |conn, _, _| {
         let sql = format!("SELECT {COLUMNS} FROM host ORDER BY name");
@@ -33,6 +33,20 @@ pub(super) static PROFILES: Query<Vec<Host>> = Query {
         json::rows(&mut conn.prepare_cached(&sql)?, [], profile).map(Some)
     },
 };
+
+/// Passes each host to `complete`, by name, with a row of uncached `columns`. Copying a cached host is cheaper than
+/// decoding its facts again.
+pub(super) fn all_with<T>(
+    view: &View<'_>,
+    columns: &str,
+    complete: impl Fn(Host, &Row<'_>) -> Result<T, StoreError>,
+) -> Result<Vec<T>, StoreError> {
+    let profiles = view.get(&PROFILES, "hosts")?.unwrap_or_default();
+    let mut profiles = profiles.iter().cloned();
+    let mut select = view.conn.prepare_cached(&format!("SELECT {columns} FROM host ORDER BY name"))?;
+    let row = |row: &Row<'_>| complete(profiles.next().ok_or(StoreError::Corrupt("host"))?, row);
+    select.query_and_then([], row)?.collect()
+}
 
 /// A partial update of a host; `None` leaves a field unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -73,14 +87,15 @@ pub enum HostRemovalOutcome {
 impl Store {
     /// Every host, by name.
     pub async fn hosts(&self) -> Result<Vec<Host>, StoreError> {
-        self.read(|reader| {
-            let sql = format!("SELECT {COLUMNS} FROM host ORDER BY name");
-            json::rows(&mut reader.conn.prepare_cached(&sql)?, [], host)
+        self.read_cached(|view| {
+            all_with(view, "generation, last_seen", |host, row| {
+                Ok(Host { generation: unsigned(row.get(0)?), last_seen: optional_millis(row, 1)?, ..host })
+            })
         })
         .await
     }
 
-    /// Like `hosts`, but cached, and therefore without `generation` and `last_seen`.
+    /// Like `hosts`, but shared, and therefore without `generation` and `last_seen`.
     pub async fn host_profiles(&self) -> Result<Arc<Vec<Host>>, StoreError> {
         Ok(self.read_cached(|view| view.get(&PROFILES, "hosts")).await?.unwrap_or_default())
     }
@@ -242,7 +257,7 @@ pub(super) fn insert(conn: &Connection, host: &Host) -> Result<(), StoreError> {
         host.wg_public_key,
         host.mesh_ip.to_string(),
         json::encode(&host.labels, "label")?,
-        json::encode(&host.facts, "fact")?,
+        json::encode(host.facts.as_ref(), "fact")?,
         host.agent_version,
         host.mode.as_str(),
         json::encode(&host.allowed_paths, "path")?,
@@ -264,7 +279,7 @@ pub(super) fn host(row: &Row<'_>) -> Result<Host, StoreError> {
         wg_public_key: row.get(4)?,
         mesh_ip: json::parsed::<Ipv4Addr>(row, 5, "address")?,
         labels: json::read(row, 6, "label")?,
-        facts: json::read(row, 7, "fact")?,
+        facts: Arc::new(json::read(row, 7, "fact")?),
         agent_version: row.get(8)?,
         mode: HostMode::of(&mode).ok_or(StoreError::Corrupt("host mode"))?,
         allowed_paths: json::read(row, 10, "path")?,

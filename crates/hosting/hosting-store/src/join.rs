@@ -211,8 +211,8 @@ fn replace_machine(db: &mut Db<'_>, attempt: &JoinAttempt, id: &HostId) -> Resul
     host.machine_id.clone_from(&attempt.machine_id);
     host.instance_id.clone_from(&attempt.instance_id);
     host.wg_public_key.clone_from(&attempt.wg_public_key);
-    host.facts = attempt.facts.clone();
-    let facts = json::encode(&host.facts, "fact")?;
+    host.facts = attempt.facts.clone().into();
+    let facts = json::encode(host.facts.as_ref(), "fact")?;
     db.conn.execute(
         "UPDATE host SET machine_id = ?2, instance_id = ?3, wg_public_key = ?4, facts = ?5, ratchet = '{}', boot_id = ''
          WHERE id = ?1",
@@ -233,7 +233,7 @@ fn new_host(conn: &Connection, attempt: &JoinAttempt, token: &JoinToken) -> Resu
         wg_public_key: attempt.wg_public_key.clone(),
         mesh_ip,
         labels: Labels::new(),
-        facts: attempt.facts.clone(),
+        facts: attempt.facts.clone().into(),
         agent_version: attempt.agent_version.clone(),
         mode: HostMode::Normal,
         maintenance_since: None,

@@ -105,13 +105,8 @@ impl Store {
     }
 }
 
-/// Copies the cached hosts, which is cheaper than decoding their facts again.
 fn all_hosts(view: &View<'_>) -> Result<Vec<(Host, ScopedLabels)>, StoreError> {
-    let profiles = view.get(&hosts::PROFILES, "hosts")?.unwrap_or_default();
-    let sql = "SELECT scoped_labels FROM host ORDER BY name";
-    let labels: Vec<ScopedLabels> =
-        json::rows(&mut view.conn.prepare_cached(sql)?, [], |row| json::read(row, 0, "label"))?;
-    Ok(profiles.iter().cloned().zip(labels).collect())
+    hosts::all_with(view, "scoped_labels", |host, row| Ok((host, json::read(row, 0, "label")?)))
 }
 
 /// `ids` is a JSON array.

@@ -15,7 +15,7 @@ use super::{hosts, json};
 use crate::Store;
 
 impl Store {
-    /// Every host with its networks, by name.
+    /// Every host's [profile](Store::host_profiles) with its networks, by name.
     pub async fn mesh_hosts(&self) -> Result<Vec<MeshHost>, StoreError> {
         self.read_cached(|view| {
             let sql = "SELECT id, mesh_alias FROM network_place WHERE mesh_alias IS NOT NULL";
@@ -28,14 +28,11 @@ impl Store {
                 alias: aliases.get(&network.id).copied(),
                 network,
             };
-            let columns = hosts::COLUMNS;
-            let sql = format!("SELECT {columns}, mesh_observed_ip, mesh_settings FROM host ORDER BY name");
-            let next_column = columns.split(',').count();
-            let mut found = json::rows(&mut view.conn.prepare_cached(&sql)?, [], |row| {
+            let mut found = hosts::all_with(view, "mesh_observed_ip, mesh_settings", |host, row| {
                 Ok(MeshHost {
-                    host: hosts::host(row)?,
-                    observed_ip: json::parsed_optional(row, next_column, "address")?,
-                    settings: json::read(row, next_column + 1, "mesh settings")?,
+                    host,
+                    observed_ip: json::parsed_optional(row, 0, "address")?,
+                    settings: json::read(row, 1, "mesh settings")?,
                     segments: Vec::new(),
                 })
             })?;

@@ -70,6 +70,16 @@ impl Store {
         self.read_cached(move |view| on_host(view, &host)).await
     }
 
+    /// Returns the projects with containers or volumes on any host.
+    pub async fn placed_projects(&self) -> Result<Vec<Arc<ProjectSnapshot>>, StoreError> {
+        self.read_cached(|view| {
+            let sql = "SELECT project_id FROM replica UNION SELECT project_id FROM volume_place ORDER BY 1";
+            let id = |row: &Row<'_>| json::parsed(row, 0, "project id");
+            snapshots(view, &json::rows(&mut view.conn.prepare_cached(sql)?, [], id)?)
+        })
+        .await
+    }
+
     /// Returns the IDs of all projects, which a server reconciles at startup.
     pub async fn project_ids(&self) -> Result<Vec<ProjectId>, StoreError> {
         self.read(|reader| {
@@ -252,7 +262,7 @@ pub(super) fn on_host(view: &View<'_>, host: &HostId) -> Result<Vec<Arc<ProjectS
     let sql = "SELECT project_id FROM replica WHERE host_id = ?1
                UNION SELECT project_id FROM network_place WHERE host_id = ?1
                UNION SELECT project_id FROM volume_place WHERE host_id = ?1
-               UNION SELECT project_id FROM adoption WHERE host_id = ?1";
+               UNION SELECT project_id FROM adoption WHERE host_id = ?1 ORDER BY 1";
     let id = |row: &Row<'_>| json::parsed(row, 0, "project id");
     let ids: Vec<ProjectId> = json::rows(&mut view.conn.prepare_cached(sql)?, [host.as_str()], id)?;
     snapshots(view, &ids)

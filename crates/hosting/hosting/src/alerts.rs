@@ -33,8 +33,9 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
     let projects = context.store.project_snapshots().await?;
     let upgrade = conditions::recent_upgrade(&context).await?;
     let (mut subjects, mut hosts) = (Vec::new(), Hosts::new());
+    let by_host = conditions::by_host(&projects);
     for host in context.store.hosts().await? {
-        let facts = conditions::host_facts(&context, &host, &projects, upgrade.as_ref()).await?;
+        let facts = conditions::host_facts(&context, &host, &by_host, upgrade.as_ref()).await?;
         // The console's page for adding a host has the path of a host with this name.
         let path = format!("/hosts/{}", if host.name == "add" { host.id.as_str() } else { &host.name });
         let owner = Owner::Host(host.name.clone(), host.labels.clone());

@@ -1,8 +1,9 @@
 //! Loads what `scheduler::conditions` needs to judge services, hosts and jobs. Lists, pages and alerts all come here.
 
-use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use host_proto::id::ProjectId;
+use host_proto::id::{HostId, ProjectId};
 use hosting_core::live::disks;
 use hosting_core::services::image_updates::wants_updates;
 use hosting_model::hosting::{Deployment, Host, ProjectSnapshot, Replica, Service, Task, TaskKind};
@@ -19,16 +20,6 @@ use store::StoreError;
 
 use crate::context::Context;
 
-/// Returns the conditions of a project's services, in their order.
-pub(crate) async fn of_services(
-    context: &Context,
-    snapshot: &ProjectSnapshot,
-    hosts: &Hosts,
-) -> Result<Vec<Vec<Condition>>, StoreError> {
-    let deployments = recent_deployments(context, vec![snapshot.project.id.clone()]).await?.concat();
-    judge_services(context, snapshot, hosts, &deployments).await
-}
-
 /// Returns the deployments that [`judge_services`] needs for each of these projects.
 pub(crate) async fn recent_deployments(
     context: &Context,
@@ -37,6 +28,7 @@ pub(crate) async fn recent_deployments(
     context.store.latest_deployments(projects, clock::now().before(FAILURE_RETENTION)).await
 }
 
+/// Returns the conditions of a project's services, in their order.
 pub(crate) async fn judge_services(
     context: &Context,
     snapshot: &ProjectSnapshot,
@@ -73,19 +65,31 @@ pub(crate) async fn recent_upgrade(context: &Context) -> Result<Option<Upgrade>,
     Ok(context.store.upgrades(None, 1).await?.pop().filter(|it| it.finished_at.is_none_or(|at| at > oldest)))
 }
 
-/// Collects the facts about a host. `projects` must include those that have something on it.
-pub(crate) async fn host_facts<'a, P: Borrow<ProjectSnapshot> + Sync>(
+/// The projects that have containers or volumes on each host.
+pub(crate) type ProjectsByHost<'a> = BTreeMap<&'a HostId, Vec<&'a ProjectSnapshot>>;
+
+pub(crate) fn by_host(projects: &[Arc<ProjectSnapshot>]) -> ProjectsByHost<'_> {
+    let mut found = ProjectsByHost::new();
+    for project in projects {
+        let volumes = project.volumes.iter().map(|it| &it.host_id);
+        for host in project.containers().map(|it| &it.host_id).chain(volumes).collect::<BTreeSet<_>>() {
+            found.entry(host).or_default().push(project);
+        }
+    }
+    found
+}
+
+/// Collects the facts about a host.
+pub(crate) async fn host_facts<'a>(
     context: &Context,
     host: &'a Host,
-    projects: &'a [P],
+    projects: &ProjectsByHost<'a>,
     upgrade: Option<&Upgrade>,
 ) -> Result<HostFacts<'a>, StoreError> {
     let live = &context.services.live;
     let leftover = context.services.orphaned_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
     let has_failed =
         |upgrade: &&Upgrade| upgrade.plan.hosts.iter().any(|it| it.id == host.id && it.has_failed());
-    let projects: Vec<&ProjectSnapshot> =
-        projects.iter().map(P::borrow).filter(|it: &&ProjectSnapshot| it.is_on(&host.id)).collect();
     let status = live.status(&host.id);
     let disk_problems = disks::problems(&disks::latest(&host.facts, status.metrics.as_deref()));
     Ok(HostFacts {
@@ -93,7 +97,7 @@ pub(crate) async fn host_facts<'a, P: Borrow<ProjectSnapshot> + Sync>(
         presence: live.host_presence(host),
         is_connected: status.connected_at.is_some(),
         offline_after: live.timers.offline_after,
-        projects,
+        projects: projects.get(&host.id).cloned().unwrap_or_default(),
         trash: if disk_problems.is_empty() { None } else { trash_usage(context, host).await? },
         disk_problems,
         incidents: status.alerts,

@@ -49,7 +49,7 @@ impl HostingMetrics {
                 (_, false) => &mut joining,
             } += 1;
         }
-        let (hosts, now) = (live.presences(&services.store.hosts().await?), clock::now());
+        let (hosts, now) = (live.presences(&services.store.host_profiles().await?), clock::now());
         let (mut desired, mut ready) = (0, 0);
         let labels = ["working", "degraded", "failed", "stranded", "stopped"];
         let mut states = labels.map(|label| (label, 0));

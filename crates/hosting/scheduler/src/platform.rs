@@ -81,7 +81,7 @@ pub(crate) fn missing_platform(
             .then(|| built().cloned().collect::<Vec<_>>().join(" or "));
     }
     // A build has one platform.
-    let is_built = container.image.to_string().starts_with(BUILT_IN_REGISTRY);
+    let is_built = container.image.registry() == BUILT_IN_REGISTRY;
     let needed = container
         .engine
         .platform

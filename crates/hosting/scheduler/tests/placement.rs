@@ -32,7 +32,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         wg_public_key: String::new(),
         mesh_ip: Ipv4Addr::LOCALHOST,
         labels: zone.map(|zone| ("zone".to_owned(), zone.to_owned())).into_iter().collect(),
-        facts,
+        facts: facts.into(),
         agent_version: String::new(),
         mode: HostMode::Normal,
         allowed_paths: Vec::new(),
@@ -430,7 +430,7 @@ proptest! {
 fn mixed(change: impl Fn(&mut ServiceSpec)) -> Fleet {
     let mut fleet = Fleet::new(None, 1, vec![host(1, None), host(2, None), host(3, None)]);
     for (view, arch) in fleet.hosts.iter_mut().zip(["x86_64", "aarch64", "aarch64"]) {
-        view.host.facts.arch = arch.to_owned();
+        std::sync::Arc::make_mut(&mut view.host.facts).arch = arch.to_owned();
     }
     fleet.snapshot.releases.values_mut().for_each(|it| change(&mut it.spec));
     fleet
@@ -457,10 +457,9 @@ fn a_replica_goes_only_to_a_host_of_its_platform_unless_it_names_the_host() {
 fn failover_prefers_the_platform_that_an_image_ran_on_and_requires_it_for_a_built_one() {
     for (image, last_resort) in [("web:1", vec!["h1"]), ("muster.internal/shop/web:1", vec![])] {
         let mut fleet = mixed(|spec| spec.container.image = image.parse().unwrap());
-        fleet
-            .hosts
-            .iter_mut()
-            .for_each(|it| it.host.facts.docker.as_mut().unwrap().host_access = Some(false));
+        fleet.hosts.iter_mut().for_each(|it| {
+            std::sync::Arc::make_mut(&mut it.host.facts).docker.as_mut().unwrap().host_access = Some(false)
+        });
         fleet.add_serving_replica(1, &fleet.release().id.clone(), 1);
         fleet.hosts[1].presence = Presence::Offline;
         fleet.hosts[1].failed_over = true;

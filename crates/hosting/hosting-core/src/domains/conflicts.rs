@@ -1,7 +1,6 @@
 //! Detects conflicts that prevent hosts from serving a new domain, for deployment plans and `POST /domains`.
 
 use host_proto::id::ProjectId;
-use hosting_model::hosting::Host;
 use hosting_model::hosting::ingress::Settings;
 use hosting_model::service::{Protocol, ServiceSpec};
 use hosting_store::Store;
@@ -30,8 +29,7 @@ pub async fn host_conflicts(
     settings: &Settings,
     replanned: Option<&ProjectId>,
 ) -> Result<Vec<String>, StoreError> {
-    let loads = store.host_loads(None, true).await?;
-    let all: Vec<Host> = loads.iter().map(|it| it.host.clone()).collect();
+    let all = store.host_profiles().await?;
     let hosts = scheduler::ingress::hosts(&all);
     if hosts.is_empty() {
         return Ok(vec![
@@ -40,7 +38,7 @@ pub async fn host_conflicts(
         ]);
     }
     let mut refusals = Vec::new();
-    for load in loads.iter().filter(|load| hosts.iter().any(|it| it.id == load.host.id)) {
+    for load in store.host_loads(Some(hosts.iter().map(|it| it.id.clone()).collect()), true).await? {
         let host = &load.host.name;
         let others = load.ports.iter().filter(|it| Some(&it.project_id) != replanned);
         refusals.extend(others.filter_map(|it| port_conflict(&it.service, &it.spec, host, settings)));

@@ -1,6 +1,7 @@
 //! Hosts and join tokens. Whether a host is online is derived from its connection, not stored.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use host_proto::id::HostId;
 use host_proto::message::Facts;
@@ -25,8 +26,8 @@ pub struct Host {
     pub mesh_ip: Ipv4Addr,
     /// Set by operators; selectors of services match them.
     pub labels: Labels,
-    /// The facts that it last reported.
-    pub facts: Facts,
+    /// The facts that it last reported. They are shared, because a placement copies every host.
+    pub facts: Arc<Facts>,
     /// Last reported version of the host agent.
     pub agent_version: String,
     pub mode: HostMode,

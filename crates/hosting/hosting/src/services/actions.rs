@@ -35,16 +35,14 @@ pub(super) async fn list(
 ) -> Result<Json<ServiceList>, ApiError> {
     let parameters = parameters.only(&["project"])?;
     let hosts = service_json::hosts(&context).await?;
-    let projects = match parameters.get("project") {
-        Some(name) => vec![find(&context, name).await?.project],
-        None => context.store.projects().await?,
+    let mut projects = match parameters.get("project") {
+        Some(name) => vec![find(&context, name).await?.into()],
+        None => context.store.project_snapshots().await?,
     };
-    let mut items = Vec::new();
-    for project in projects.into_iter().filter(|it| caller.can_access_project(&it.name)) {
-        let Some(snapshot) = context.store.project(project.id.as_str()).await? else { continue };
-        items.extend(service_json::services(&context, &snapshot, &hosts).await?);
-    }
-    Ok(Json(ServiceList { items }))
+    projects.retain(|it| caller.can_access_project(&it.project.name));
+    let projects = projects.iter().map(AsRef::as_ref).collect();
+    let services = service_json::services_of_each(&context, projects, &hosts).await?;
+    Ok(Json(ServiceList { items: services.into_iter().flatten().collect() }))
 }
 
 /// Shows a service.

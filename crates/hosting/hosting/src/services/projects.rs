@@ -35,13 +35,13 @@ pub(super) async fn list(
     caller: Caller,
 ) -> Result<Json<ProjectList>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
+    let mut projects = context.store.project_snapshots().await?;
+    projects.retain(|it| caller.can_access_project(&it.project.name));
+    let snapshots = projects.iter().map(AsRef::as_ref).collect();
+    let services = service_json::services_of_each(&context, snapshots, &hosts).await?;
     let mut items = Vec::new();
-    for project in
-        context.store.projects().await?.into_iter().filter(|it| caller.can_access_project(&it.name))
-    {
-        if let Some(snapshot) = context.store.project(project.id.as_str()).await? {
-            items.push(project_json(&context, &caller, snapshot, &hosts).await?);
-        }
+    for (snapshot, services) in projects.iter().zip(services) {
+        items.push(project_json(&context, &caller, snapshot, services, &hosts).await?);
     }
     Ok(Json(ProjectList { items }))
 }
@@ -57,7 +57,8 @@ pub(super) async fn show(
 ) -> Result<Json<ProjectJson>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
     let snapshot = find(&context, &name).await?;
-    Ok(Json(project_json(&context, &caller, snapshot, &hosts).await?))
+    let services = service_json::services(&context, &snapshot, &hosts).await?;
+    Ok(Json(project_json(&context, &caller, &snapshot, services, &hosts).await?))
 }
 
 /// Plans a deployment without changing anything. Requires the operator role, because a plan reveals whether a variable
@@ -338,7 +339,8 @@ pub async fn find_deployment(context: &Context, id: &str) -> Result<Deployment, 
 async fn project_json(
     context: &Context,
     caller: &Caller,
-    snapshot: ProjectSnapshot,
+    snapshot: &ProjectSnapshot,
+    services: Vec<hosting_api::services::Service>,
     hosts: &service_json::Hosts,
 ) -> Result<ProjectJson, ApiError> {
     let used = |name: &str| {
@@ -351,16 +353,15 @@ async fn project_json(
     let volumes = snapshot.volumes.iter().map(|it| Volume {
         name: it.spec.name.clone(),
         host: service_json::host_name(hosts, &it.host_id),
-        used: used(&it.spec.name) || scheduler::anonymous::is_mounted(&snapshot, &it.spec),
+        used: used(&it.spec.name) || scheduler::anonymous::is_mounted(snapshot, &it.spec),
     });
     let deployment = match &snapshot.deployment {
         Some(deployment) => Some(service_json::redact_for_caller(
             caller,
-            deployment_json(context, deployment, &snapshot).await?,
+            deployment_json(context, deployment, snapshot).await?,
         )),
         None => None,
     };
-    let services = service_json::services(context, &snapshot, hosts).await?;
     Ok(ProjectJson {
         name: snapshot.project.name.clone(),
         conditions: service_json::project_conditions(&services),

@@ -17,10 +17,11 @@ use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 
+use crate::conditions::{judge_services, recent_deployments};
 use crate::context::{Context, hide_task_output};
 
 pub async fn hosts(context: &Context) -> Result<Hosts, ApiError> {
-    Ok(context.services.live.presences(&context.store.hosts().await?))
+    Ok(context.services.live.presences(&context.store.host_profiles().await?))
 }
 
 /// Removes job output that the caller may not read from a deployment. Every role may read a replica's log.
@@ -54,15 +55,30 @@ pub async fn services(
     snapshot: &ProjectSnapshot,
     hosts: &Hosts,
 ) -> Result<Vec<ServiceJson>, ApiError> {
-    let conditions = crate::conditions::of_services(context, snapshot, hosts).await?;
-    let volume_hosts =
-        context.services.volume_hosts(Some(snapshot.hosts().into_iter().cloned().collect())).await?;
-    let convert = |(it, mut conditions): (&Service, Vec<Condition>)| {
-        // The volume raises the alert about it.
-        conditions.extend(scheduler::storage::service_condition(snapshot, it, &volume_hosts));
-        service(context, snapshot, it, hosts, conditions)
-    };
-    Ok(snapshot.services.iter().zip(conditions).map(convert).collect())
+    Ok(services_of_each(context, vec![snapshot], hosts).await?.pop().unwrap_or_default())
+}
+
+/// Converts the services of each project. The number of queries does not grow with the projects that are at rest.
+pub(super) async fn services_of_each(
+    context: &Context,
+    projects: Vec<&ProjectSnapshot>,
+    hosts: &Hosts,
+) -> Result<Vec<Vec<ServiceJson>>, ApiError> {
+    let ids = projects.iter().map(|it| it.project.id.clone()).collect();
+    let used: BTreeSet<HostId> = projects.iter().flat_map(|it| it.hosts()).cloned().collect();
+    let deployments = recent_deployments(context, ids).await?;
+    let volume_hosts = context.services.volume_hosts(Some(used.into_iter().collect())).await?;
+    let mut all = Vec::new();
+    for (snapshot, deployments) in projects.into_iter().zip(deployments) {
+        let conditions = judge_services(context, snapshot, hosts, &deployments).await?;
+        let convert = |(it, mut conditions): (&Service, Vec<Condition>)| {
+            // The volume raises the alert about it.
+            conditions.extend(scheduler::storage::service_condition(snapshot, it, &volume_hosts));
+            service(context, snapshot, it, hosts, conditions)
+        };
+        all.push(snapshot.services.iter().zip(conditions).map(convert).collect());
+    }
+    Ok(all)
 }
 
 /// The conditions of a project's services that are not true, and each other type once.

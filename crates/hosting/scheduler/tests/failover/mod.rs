@@ -115,7 +115,7 @@ fn h61_a_host_with_a_broken_mesh_comes_last() {
 fn nothing_fails_over_from_or_to_an_old_agent() {
     for old in 0..2 {
         let mut cluster = deployed(2, &[("web", spec("web:1"))]);
-        cluster.views[old].host.facts.docker = Some(Default::default());
+        std::sync::Arc::make_mut(&mut cluster.views[old].host.facts).docker = Some(Default::default());
         cluster.link(0, Link::Cut);
         cluster.run(200);
         assert_eq!(cluster.hosts_of("web"), [0]);

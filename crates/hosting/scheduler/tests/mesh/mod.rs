@@ -17,8 +17,8 @@ fn subnet(text: &str) -> Subnet {
 
 fn member(number: u8, subnets: &[&str]) -> MeshHost {
     let mut host = host(number, None).host;
-    host.facts.wg = Some(WireGuardFacts::default());
-    host.facts.private_ips = vec![[192, 168, 0, number].into()];
+    std::sync::Arc::make_mut(&mut host.facts).wg = Some(WireGuardFacts::default());
+    std::sync::Arc::make_mut(&mut host.facts).private_ips = vec![[192, 168, 0, number].into()];
     let segments = subnets.iter().zip(0..).map(|(text, index)| Segment {
         name: format!("net{index}"),
         alias: None,
@@ -66,7 +66,7 @@ fn peers_have_their_subnets_and_no_endpoint_that_is_the_hosts_own_address() {
     for (host, number) in hosts.iter_mut().zip(1..) {
         host.host.mesh_ip = [10, 98, 0, number].into();
     }
-    hosts[2].host.facts.private_ips.push([192, 168, 0, 2].into());
+    std::sync::Arc::make_mut(&mut hosts[2].host.facts).private_ips.push([192, 168, 0, 2].into());
     let state = extend(&hosts, DesiredState::empty("e", 1), &hosts[1].host, &[], |_| true);
     let peers: Vec<_> =
         state.peers.iter().map(|it| format!("{} {:?}", it.allowed_ips.join(" "), it.endpoints)).collect();
@@ -191,7 +191,7 @@ fn endpoints_start_with_the_override_and_skip_a_shared_nat() {
 #[test]
 fn names_leave_out_unreachable_hosts_and_old_agents() {
     let mut hosts = [1, 2, 3, 4].map(|number| member(number, &["10.208.0.0/24"]));
-    hosts[3].host.facts.wg = None;
+    std::sync::Arc::make_mut(&mut hosts[3].host.facts).wg = None;
     let mut fleet = Fleet::new(None, 4, (1..=4).map(|number| host(number, None)).collect());
     let release = fleet.release().id.clone();
     for (index, number) in (1..=4).enumerate() {

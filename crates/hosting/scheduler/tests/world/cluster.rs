@@ -48,7 +48,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new(hosts: u8) -> Self {
         let mut sim = Sim::new();
-        sim.host.host.facts.docker.as_mut().unwrap().host_access = Some(false);
+        std::sync::Arc::make_mut(&mut sim.host.host.facts).docker.as_mut().unwrap().host_access = Some(false);
         let network = sim.snapshot.networks.remove(0);
         let (mut views, mut machines) = (Vec::new(), Vec::new());
         for number in 0..hosts {

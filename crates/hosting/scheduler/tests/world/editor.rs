@@ -105,7 +105,7 @@ impl Editor {
             let mut view = Sim::new().host;
             view.host.id = HostId::generate(1, [number; 10]);
             view.host.name = format!("h{number}");
-            view.host.facts.docker.as_mut().unwrap().host_access = Some(false);
+            std::sync::Arc::make_mut(&mut view.host.facts).docker.as_mut().unwrap().host_access = Some(false);
             view
         };
         Self {

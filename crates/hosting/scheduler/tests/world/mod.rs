@@ -40,7 +40,7 @@ fn host(id: &HostId) -> Host {
         wg_public_key: String::new(),
         mesh_ip: Ipv4Addr::LOCALHOST,
         labels: BTreeMap::new(),
-        facts,
+        facts: facts.into(),
         agent_version: String::new(),
         mode: HostMode::Normal,
         allowed_paths: Vec::new(),

@@ -1,4 +1,4 @@
-//! The statements of one update must not grow with the other projects or with the project's history.
+//! The statements of one update or list must not grow with the other projects or with the project's history.
 
 use host_proto::ToServer;
 use host_proto::message::{Facts, IngressStatus};
@@ -90,5 +90,36 @@ async fn an_update_after_ten_times_the_deployments_reads_no_more() {
     let (early, late) = (work[2], work[29]);
     eprintln!("the 3rd and 30th deployment: {early:?}, {late:?}");
     assert!(late.statements * 4 <= early.statements * 5 && late.rows * 4 <= early.rows * 5, "{work:?}");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn lists_of_ten_times_the_hosts_and_projects_run_no_more_statements() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let _host = ingress_host(&server, &api).await;
+    let mut statements = Vec::new();
+    for numbers in [0..2, 2..20] {
+        for number in numbers.clone() {
+            api.join(&Machine::named(&format!("idle-{number}"))).await;
+            assert_eq!(api.outcome(&deploy(&api, number, 1).await).await.state, "done");
+        }
+        for (path, count) in
+            [("/hosts", numbers.end + 1), ("/services", numbers.end), ("/projects", numbers.end)]
+        {
+            // A request may fill the cache, or share its time with a background task.
+            let mut least = u64::MAX;
+            for _ in 0..10 {
+                let before = server.store.work().statements;
+                let list = api.call("GET", path, None).await.1;
+                assert_eq!(list["items"].as_array().unwrap().len(), count as usize, "{path}");
+                least = least.min(server.store.work().statements - before);
+            }
+            statements.push(least);
+        }
+    }
+    assert_eq!(statements[..3], statements[3..]);
     server.stop().await;
 }

@@ -14,7 +14,7 @@ impl Services {
         if credentials.is_empty() {
             return Ok(plan);
         }
-        let (grants, hosts) = (self.store.registry_grants().await?, self.store.hosts().await?);
+        let (grants, hosts) = (self.store.registry_grants().await?, self.store.host_profiles().await?);
         let project = &plan.project.name;
         for planned in plan.planned.iter().filter(|it| it.change != Change::Unchanged) {
             let Some(image) = planned.release.as_ref().map(|it| &it.spec.container.image) else { continue };

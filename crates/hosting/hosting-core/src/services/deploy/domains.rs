@@ -119,7 +119,7 @@ async fn port_conflicts(
         }
     }
     if !own_conflicts.is_empty() {
-        let all = services.store.hosts().await?;
+        let all = services.store.host_profiles().await?;
         let hosts = scheduler::ingress::hosts(&all);
         own_conflicts.retain(|(name, _)| hosts.iter().any(|it| it.name == **name));
     }

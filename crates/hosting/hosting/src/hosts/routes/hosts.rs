@@ -27,7 +27,7 @@ use server_base::http::request::{Body, Parameters, PathParam};
 use server_base::http::version::{IfMatch, WithEtag};
 
 use super::plans;
-use crate::conditions::recent_upgrade;
+use crate::conditions::{ProjectsByHost, by_host, recent_upgrade};
 use crate::context::plans::{DryRun, preview};
 use crate::context::{Context, find_host};
 
@@ -41,9 +41,10 @@ const SECS_PER_DAY: u64 = 24 * 60 * 60;
     responses((status = OK, description = "All hosts, sorted by name.", body = HostList)))]
 pub(super) async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<HostList>, ApiError> {
     let upgrade = recent_upgrade(&context).await?;
-    let mut items = Vec::new();
+    let projects = context.store.placed_projects().await?;
+    let (projects, mut items) = (by_host(&projects), Vec::new());
     for host in context.store.hosts().await?.into_iter().filter(|it| caller.can_access_host(&it.labels)) {
-        items.push(describe_host(&context, &caller, host, upgrade.as_ref()).await?);
+        items.push(describe_host(&context, &caller, host, &projects, upgrade.as_ref()).await?);
     }
     Ok(Json(HostList { items }))
 }
@@ -323,18 +324,19 @@ async fn token_json(context: &Context, token: JoinToken, now: UnixMillis) -> Res
 
 async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<HostJson, ApiError> {
     let upgrade = recent_upgrade(context).await?;
-    describe_host(context, caller, host, upgrade.as_ref()).await
+    let projects = context.store.shared_projects_on(host.id.clone()).await?;
+    describe_host(context, caller, host, &by_host(&projects), upgrade.as_ref()).await
 }
 
 async fn describe_host(
     context: &Context,
     caller: &Caller,
     host: Host,
+    projects: &ProjectsByHost<'_>,
     upgrade: Option<&Upgrade>,
 ) -> Result<HostJson, ApiError> {
     let status = context.services.live.status(&host.id);
-    let projects = context.store.shared_projects_on(host.id.clone()).await?;
-    let facts = crate::conditions::host_facts(context, &host, &projects, upgrade).await?;
+    let facts = crate::conditions::host_facts(context, &host, projects, upgrade).await?;
     let conditions = context.status.json(&host.name, conditions(&facts));
     let facts = redact_for_caller(caller, facts);
     let problems = problems(&facts);
