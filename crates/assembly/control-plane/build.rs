@@ -1,4 +1,4 @@
-//! Finds or builds the console that this crate embeds, and passes its directory on as `CONSOLE_DIST`.
+//! Finds or builds the console that this crate embeds, and passes a compressed copy on as `CONSOLE_DIST`.
 //!
 //! It is `MUSTER_CONSOLE_DIR` if set, else `console/dist` if that has been built. Otherwise npm builds a copy of the
 //! sources in `OUT_DIR`, as under `cargo install`. A binary is never built without a console, which
@@ -9,6 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, io};
 
+use flate2::Compression;
+use flate2::read::GzEncoder;
+
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// What the console's build reads in `docs/`.
@@ -16,7 +19,7 @@ const MANUAL: [&str; 3] = ["README.md", "guide", "reference"];
 
 fn main() {
     println!("cargo::rerun-if-env-changed=MUSTER_CONSOLE_DIR");
-    match locate() {
+    match locate().and_then(|dist| compress(&dist)) {
         Ok(dist) => println!("cargo::rustc-env=CONSOLE_DIST={}", dist.display()),
         Err(error) => {
             let fix = "Building it needs Node.js 20.19 or newer, npm and access to an npm registry. \
@@ -42,17 +45,34 @@ fn locate() -> Result<PathBuf> {
     }
 }
 
-fn build(sources: &Path) -> Result<PathBuf> {
-    let work = Path::new(&env::var("OUT_DIR")?).join("console");
-    if work.exists() {
-        fs::remove_dir_all(&work)?;
+fn empty_directory(name: &str) -> Result<PathBuf> {
+    let path = Path::new(&env::var("OUT_DIR")?).join(name);
+    if path.exists() {
+        fs::remove_dir_all(&path)?;
     }
-    fs::create_dir(&work)?;
+    fs::create_dir(&path)?;
+    Ok(path)
+}
+
+/// Copies a directory with each file in gzip format, under the same name.
+fn compress(dist: &Path) -> Result<PathBuf> {
+    let compressed = empty_directory("compressed")?;
+    copy(dist, &compressed, |from, to| {
+        io::copy(
+            &mut GzEncoder::new(fs::File::open(from)?, Compression::default()),
+            &mut fs::File::create(to)?,
+        )
+    })?;
+    Ok(compressed)
+}
+
+fn build(sources: &Path) -> Result<PathBuf> {
+    let work = empty_directory("console")?;
     for entry in fs::read_dir(sources)? {
         let entry = entry?;
         if entry.file_name() != "node_modules" && entry.file_name() != "dist" {
             println!("cargo::rerun-if-changed={}", entry.path().display());
-            copy(&entry.path(), &work.join(entry.file_name()))?;
+            copy(&entry.path(), &work.join(entry.file_name()), |from, to| fs::copy(from, to))?;
         }
     }
     let docs = sources.join("../docs");
@@ -65,14 +85,14 @@ fn build(sources: &Path) -> Result<PathBuf> {
     Ok(work.join("dist"))
 }
 
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
+fn copy(from: &Path, to: &Path, copy_file: fn(&Path, &Path) -> io::Result<u64>) -> io::Result<()> {
     if !from.is_dir() {
-        return fs::copy(from, to).map(drop);
+        return copy_file(from, to).map(drop);
     }
-    fs::create_dir(to)?;
+    fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        copy(&entry.path(), &to.join(entry.file_name()))?;
+        copy(&entry.path(), &to.join(entry.file_name()), copy_file)?;
     }
     Ok(())
 }

@@ -1,12 +1,16 @@
 //! Serves the console assets that `build.rs` embeds in the binary. Any other path is a route of the single-page
 //! application.
 
-use axum::body::{Body, Bytes};
+use std::io::Read;
+
+use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use flate2::bufread::GzDecoder;
 use rust_embed::{EmbeddedFile, RustEmbed};
 use server_base::http::problem::ApiError;
 
+/// Each file is in gzip format.
 #[derive(RustEmbed)]
 #[folder = "$CONSOLE_DIST"]
 struct Files;
@@ -51,7 +55,13 @@ fn file_response(path: &str, asset: EmbeddedFile, headers: &HeaderMap) -> Respon
         });
     let mut response = match is_cached {
         true => StatusCode::NOT_MODIFIED.into_response(),
-        false => Response::new(Body::from(Bytes::from_owner(asset.data))),
+        false => {
+            let mut content = Vec::new();
+            if let Err(error) = GzDecoder::new(&asset.data[..]).read_to_end(&mut content) {
+                return ApiError::internal(&error).into_response();
+            }
+            Response::new(Body::from(content))
+        }
     };
     let response_headers = response.headers_mut();
     response_headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(cache_control));
