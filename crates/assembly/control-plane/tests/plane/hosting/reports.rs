@@ -267,6 +267,9 @@ async fn host_metrics_update_last_seen_and_track_engine_restarts() {
     .await;
     assert_eq!(first["engine"], "28.5.2", "{first}");
 
+    // The paused clock may not have moved since the hello.
+    let seen_at = server_base::clock::now();
+    testkit::until("a later time", || server_base::clock::now() > seen_at).await;
     host.send(engine_metrics(None)).await;
     let without = until_engine(&api, None).await;
     let engine_down = "the container engine is not responding; start it, or install Docker";
