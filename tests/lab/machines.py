@@ -23,24 +23,25 @@ NAMESPACES = ("-n", "-m", "-p", "-u", "-i", "-C")
 OWN = ("/etc", "/var", "/usr/local")
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-# Docker's own unit, without the socket. It is not started again by itself, so that tests say how long it is gone.
-ENGINE = """[Unit]
-Description=Docker
-After=network-online.target
-Wants=network-online.target
+# Hosts run the units of the machine's Docker packages, with these lines appended.
+PACKAGED = pathlib.Path("/lib/systemd/system")
+ENGINE = """
+[Unit]
+# Tests restart it more than three times a minute.
+StartLimitIntervalSec=0
+ConditionPathExists=!/run/lab/engine-held
 
 [Service]
-Type=notify
-ExecStart={program} --userland-proxy-path {proxy}
+ExecStart=
+ExecStart={program} -H fd:// --containerd=/run/containerd/containerd.sock --userland-proxy-path {proxy}
+"""
+DAEMON = """
+[Service]
+ExecStartPre=
 # Fewer collections in the many short-lived processes that the engine starts.
 Environment=GOGC=400
-KillMode=process
-Delegate=yes
 StandardOutput=append:{log}
 StandardError=append:{log}
-
-[Install]
-WantedBy=multi-user.target
 """
 BOOTED = """[Unit]
 After=docker.service
@@ -174,7 +175,7 @@ class Host:
         for path in OWN:
             for part in ("upper", "work"):
                 (self.folder / f"disk{path}" / part).mkdir(parents=True, exist_ok=True)
-        for folder in (self.folder / "disk" / "docker", self.folder / "log"):
+        for folder in (self.folder / "disk" / "docker", self.folder / "disk" / "containerd", self.folder / "log"):
             folder.mkdir(exist_ok=True)
         if not self.path("/etc/docker").exists():
             # Nothing of the machine's own engine, its key among it, or of what is enabled there.
@@ -193,7 +194,7 @@ class Host:
             self.path("/etc/hosts").write_text(f"127.0.0.1 localhost {self.name}\n::1 localhost\n{NET}.254 control-plane\n{neighbours}")
             # Nothing listens there unless a test puts a resolver there; the answer is a refusal at once.
             self.path("/etc/resolv.conf").write_text(f"nameserver {NET}.254\n")
-            self.configure_engine(live_restore=True)
+            self.configure_engine()
 
     def configure_engine(self, **settings):
         """Writes daemon.json; in force after the engine's next start."""
@@ -202,16 +203,30 @@ class Host:
         config.update({key.replace("_", "-"): value for key, value in settings.items()})
         self.path("/etc/docker/daemon.json").write_text(json.dumps(config, indent=1) + "\n")
 
+    def use_live_restore(self):
+        """Lets containers outlive the running engine. By default, Docker stops them."""
+        self.configure_engine(live_restore=True)
+        self.run("systemctl", "reload", "docker")
+        until("live-restore", lambda: self.engine.call("GET", "/info")["LiveRestoreEnabled"], 60)
+
     def use_engine(self, version):
         """Which engine it has from its next boot or start on: 20, 29 or none."""
         program = engine.program(version)
         (self.folder / "engine").write_text(version)
         if self.pid:
-            self.write_unit("docker", self._docker(program) if program else None)
+            self._install_engine(program)
             self.run("systemctl", "daemon-reload")
 
-    def _docker(self, program):
-        return ENGINE.format(program=program, proxy=pathlib.Path(program).with_name("docker-proxy"), log=self.folder / "log/engine")
+    def _install_engine(self, program):
+        if not program:
+            for name in ("docker", "containerd"):
+                self.write_unit(name, None)
+            return
+        daemon = DAEMON.format(log=self.folder / "log/engine")
+        start = ENGINE.format(program=program, proxy=pathlib.Path(program).with_name("docker-proxy"))
+        self.write_unit("docker", (PACKAGED / "docker.service").read_text() + start + daemon)
+        self.write_unit("containerd", (PACKAGED / "containerd.service").read_text() + daemon)
+        shutil.copy(PACKAGED / "docker.socket", self.path("/etc/systemd/system/docker.socket"))
 
     @property
     def version(self):
@@ -221,8 +236,7 @@ class Host:
         """Starts process 1. The caller goes on with `cable` and `wait`."""
         self.prepare()
         self._sweep()
-        program = engine.program(self.version)
-        self.write_unit("docker", self._docker(program) if program else None)
+        self._install_engine(engine.program(self.version))
         (self.folder / "run").mkdir(parents=True)
         self.group.make()
         env = {"PATH": PATH, "LAB_HOST": self.mark, "HOST_DIR": str(self.folder), "HOST_NAME": self.name}
@@ -362,12 +376,20 @@ class Host:
     def thaw(self):
         self.group.freeze(False)
 
+    def stop_engine(self):
+        """Stops the socket too, through which any client would start the engine again."""
+        self.run("systemctl", "stop", "docker.socket", "docker", seconds=120)
+
     def kill_engine(self):
-        """kill -9 of dockerd, which takes its containerd along; containers go on."""
+        """kill -9 of dockerd, which stays down. Containers run until its next start, and with live-restore beyond it."""
+        held = self.path("/run/lab/engine-held")
+        held.touch()
         self.kill_unit("docker")
+        self.stop_engine()
+        held.unlink()
 
     def start_engine(self):
-        self.run("systemctl", "reset-failed", "docker", check=False)
+        self.run("systemctl", "reset-failed", "docker.socket", "docker", check=False)
         self.start_unit("docker")
         self.wait()
 

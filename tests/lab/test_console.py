@@ -32,7 +32,7 @@ class Machine:
         return {"name": self.host.name, "address": self.host.ip, "engine": self.host.engine.call("GET", "/version")["Version"]}
 
     def engine(self, runs):
-        self.host.start_engine() if runs else self.host.run("systemctl", "stop", "docker")
+        self.host.start_engine() if runs else self.host.stop_engine()
 
     def paste(self, command):
         planes.join_with(self.host, command)

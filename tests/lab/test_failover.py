@@ -139,7 +139,7 @@ def test_a_host_that_returns_without_its_engine_does_not_displace_the_replacemen
     cluster = deployed(world, SCALED)
     h1 = cluster.hosts[0]
     h1.kill_unit(AGENT, stay=True)
-    h1.run("systemctl", "stop", "docker")
+    h1.stop_engine()
     wait_for("the replacement", lambda: states(cluster, "web") == ["healthy", "healthy", "replaced"], 90)
     h1.start_unit(AGENT)
 

@@ -35,7 +35,7 @@ def test_flushed_docker_rules_show_in_hosts_list_and_show_until_docker_restarts(
     plane.deployed("page", projects.page())
 
     def is_clean():
-        return (seen := plane.host(host.name))["in_sync"] and not seen["problems"]
+        return (seen := plane.host(host.name))["in_sync"] and not seen["problems"] and ground.page(projects.ADMIN_PORT)
 
     for flush in ("nft flush ruleset", "iptables -F", "iptables -t nat -F"):
         wait_for("a host without problems", is_clean, 60)

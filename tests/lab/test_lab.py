@@ -21,7 +21,7 @@ Before=docker.service
 
 [Service]
 Type=oneshot
-ExecStart=/bin/sh -c 'if test -S /run/docker.sock; then echo there; else echo none; fi >>/var/lib/5050/boots'
+ExecStart=/bin/sh -c 'if test -e /run/docker.pid; then echo there; else echo none; fi >>/var/lib/5050/boots'
 
 [Install]
 WantedBy=multi-user.target
@@ -105,7 +105,7 @@ def test_lab_a_reboot_keeps_the_disk_and_wipes_the_rest(world, engine):
     host.reboot()
     check(host.run("cat", "/proc/sys/kernel/random/boot_id")[1] != first, "another boot_id")
     equal(host.run("cat", "/etc/kept")[1], "x\n", "files")
-    equal(host.run("cat", "/var/lib/5050/boots")[1], "there\nnone\n", "sockets of the engine before its unit")
+    equal(host.run("cat", "/var/lib/5050/boots")[1], "there\nnone\n", "the engine before its unit")
     check(host.unit_pid("clock"), "what is enabled is started")
     check("table inet gone" not in host.run("nft", "list", "tables")[1], "rules end with the boot")
     check(not host.path("/run/gone").exists(), "/run ends with the boot")
@@ -146,11 +146,15 @@ def test_lab_partition_cut_freeze_and_power_cut_do_what_they_say(world):
 
 
 @on_each_engine
-def test_lab_containers_survive_their_engine_and_its_socket_can_go(world, engine):
+def test_lab_containers_survive_their_engine_only_with_live_restore_and_its_socket_can_go(world, engine):
     ground = lab(world, 1, engine)
     host = ground.host(1)
     ground.load()
-    container = host.engine.create("web", "lab/web:v1")
+    container = host.engine.create("web", "lab/web:v1", StopTimeout=0)
+    host.run("systemctl", "restart", "docker")
+    check(not host.engine.inspect(container)["State"]["Running"], "by default, a container stops with its engine")
+    host.use_live_restore()
+    host.engine.call("POST", f"/containers/{container}/start")
     before = host.engine.inspect(container)
     begun, url = before["State"]["StartedAt"], f"http://{before['NetworkSettings']['Networks']['bridge']['IPAddress']}/"
     wait_for("the page", lambda: get(host, url) == (0, "v1\n"), 10)

@@ -153,6 +153,7 @@ def test_h42_a_machine_that_was_set_up_anew_joins_under_its_old_name(world):
 @full_only
 def test_h59_an_engine_is_replaced_in_place_by_a_much_newer_one(world):
     ground = OneHost(world, "20")
+    ground.host.use_live_restore()
     ground.shop()
     host = ground.host
     started = ground.starts("shop")

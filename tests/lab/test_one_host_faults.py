@@ -73,6 +73,7 @@ def test_state_4_r42_a_reboot_without_the_control_plane_brings_everything_back(w
 @on_each_engine
 def test_state_5_killed_agents_engines_and_servers_stop_nothing(world, engine):
     ground = running(world, engine)
+    ground.host.use_live_restore()
     seed = random.randrange(10**6)
     dice = random.Random(seed)
     started = {**ground.starts("shop"), **ground.starts("page")}
@@ -351,6 +352,7 @@ def test_h19_a_container_that_vanished_while_the_agent_was_down_is_made_again(wo
 def test_h34_h35_r37_a_container_that_vanishes_after_the_engine_was_restarted_is_noticed(world):
     ground = running(world)
     host = ground.host
+    host.use_live_restore()
     host.kill_engine()
     host.start_engine()
     gone = ground.one("page", "web")["Id"]

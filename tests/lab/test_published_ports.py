@@ -65,6 +65,7 @@ def test_a_published_port_keeps_the_client_address_and_answers_from_everywhere(w
 @on_each_engine
 def test_a_published_port_has_no_gap_while_agent_netd_and_engine_restart(world: World, engine: str) -> None:
     ground = OneHost(world, engine)
+    ground.host.use_live_restore()
     ground.plane.deployed("page", projects.page())
     poller = ground.poll(PORT, "/cgi-bin/who")
     for unit, version in ((AGENT, "v2"), ("muster-netd", "v1"), ("docker", "v2")):
