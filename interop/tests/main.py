@@ -6,7 +6,6 @@ processes, and the machine of CI has two cores. A function with `variants` is ru
 """
 
 import argparse
-import concurrent.futures
 import importlib
 import os
 import pathlib
@@ -15,6 +14,7 @@ import sys
 import time
 import traceback
 
+import schedule
 import time_limit
 import world
 from world import HERE, World
@@ -24,6 +24,7 @@ def options():
     parser = argparse.ArgumentParser(add_help=False)
     parser.add_argument("--from", dest="folder", type=pathlib.Path, default=HERE)
     parser.add_argument("--workers", type=int, default=6)
+    parser.add_argument("--shard", type=schedule.Shard.parse, default="1/1", metavar="K/N")
     parser.add_argument("--list", action="store_true")
     parser.add_argument("--without", action="append", default=[], metavar="WORD")
     parser.add_argument("words", nargs="*")
@@ -47,7 +48,7 @@ def load(folder):
     found = [f for module in modules for name, f in vars(module).items() if name.startswith("test_")]
     found = [f for f in found if world.FULL or not getattr(f, "full_only", False)]
     tests = [variant for f in found for variant in getattr(f, "variants", [f])]
-    return sorted(tests, key=lambda f: not getattr(f, "long", False))
+    return sorted(tests, key=lambda f: (not f.__name__.startswith("test_journey_"), not getattr(f, "long", False)))
 
 
 def attempt(function, ground):
@@ -61,7 +62,7 @@ def attempt(function, ground):
 
 def run(function):
     if world.stopping.is_set():
-        return function.__name__, 0.0, "  not started"
+        return function.__name__, 0.0, "  not started", []
     begun = time.monotonic()
     ground = World(function.__name__)
     problem = time_limit.run("the test", time_limit.TEST_SECONDS, lambda: attempt(function, ground))
@@ -69,7 +70,7 @@ def run(function):
         problem += ground.tails()
     if cleanup := time_limit.run("the cleanup", time_limit.CLEANUP_SECONDS, ground.close):
         problem = f"{problem}\n{cleanup}" if problem else cleanup
-    return function.__name__, time.monotonic() - begun, problem
+    return function.__name__, time.monotonic() - begun, problem, ground.steps
 
 
 def main():
@@ -77,6 +78,7 @@ def main():
     cases, words = load(asked.folder), asked.words
     chosen = [f for f in cases if not words or any(word in f.__name__ for word in words)]
     chosen = [f for f in chosen if not any(word in f.__name__ for word in asked.without)]
+    chosen = [f for f in chosen if asked.shard.has(f.__name__)]
     if asked.list:
         print("\n".join(f.__name__ for f in chosen))
         return 0
@@ -88,13 +90,13 @@ def main():
     failed = 0
     begun = time.monotonic()
     try:
-        with concurrent.futures.ThreadPoolExecutor(asked.workers) as pool:
-            for done in concurrent.futures.as_completed([pool.submit(run, f) for f in chosen]):
-                name, seconds, problem = done.result()
-                failed += problem is not None
-                print(f"{'FAIL' if problem else 'ok  '} {seconds:6.1f} s  {name}", flush=True)
-                if problem:
-                    print(problem, flush=True)
+        for name, seconds, problem, steps in schedule.results(run, chosen, asked.workers, schedule.Cpu().has_room):
+            failed += problem is not None
+            print(f"{'FAIL' if problem else 'ok  '} {seconds:6.1f} s  {name}", flush=True)
+            for step, took in steps:
+                print(f"     {took:6.1f} s    {step}", flush=True)
+            if problem:
+                print(problem, flush=True)
     finally:
         if cleanup := time_limit.run("the cleanup of shared servers", time_limit.CLEANUP_SECONDS, world.end_shared):
             print(cleanup, flush=True)

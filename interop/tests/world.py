@@ -201,6 +201,7 @@ class World:
         self.name = name
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="muster-interop-"))
         self.children, self.closers = [], []
+        self.steps = []  # of a journey: name and seconds
         self.lock = threading.Lock()
 
     def __enter__(self):
