@@ -1,6 +1,7 @@
 """Database images that behave like the official ones, made from Debian's and conda-forge's packages.
 
-They take the same variables and have the same data directories, volumes and users. `entrypoints/` has their entry points.
+They take the same variables and have the same data directories, volumes, users, ports and stop signals. Their entry
+points, in `entrypoints/`, take the same steps on a new volume.
 """
 
 import dataclasses
@@ -29,6 +30,12 @@ datadir = /var/lib/mysql
 skip-name-resolve
 innodb-log-file-size = 16M
 """
+# By entry point.
+PORTS = {"postgres": 5432, "mysql": 3306, "mongo": 27017, "redis": 6379}
+HOMES = {"postgres": "/var/lib/postgresql", "mysql": "/var/lib/mysql", "mongo": "/data/db", "redis": "/data"}
+LOCALE = "/usr/lib/locale/C.utf8"
+# A few zones are enough for MySQL's time zone tables.
+ZONES = "share/zoneinfo/Etc"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -59,18 +66,22 @@ CONDA_POSTGRES = "share/*.bki share/*.sql share/*.sample share/*.txt share/exten
 CONDA_POSTGRES += "share/zoneinfo/UTC lib/plpgsql.so lib/dict_snowball.so"
 IMAGES = {
     "postgres:15": _postgres(
-        15, "postgresql-15 postgresql-client-15 libpq5 libxml2 libicu72 tzdata",
-        "usr/share/postgresql usr/share/zoneinfo/E* usr/lib/postgresql/15/lib/plpgsql.so usr/lib/postgresql/15/lib/dict_snowball.so",
+        15, "postgresql-15 postgresql-client-15 postgresql-15-cron libpq5 libxml2 libicu72 tzdata",
+        "usr/share/postgresql usr/share/zoneinfo/E* "
+        + " ".join(f"usr/lib/postgresql/15/lib/{it}.so" for it in ("plpgsql", "dict_snowball", "cube", "earthdistance", "pg_cron")),
     ),
     "postgres:17": _postgres(17, "postgresql=17", CONDA_POSTGRES),
     "postgres:18": _postgres(18, "postgresql=18", CONDA_POSTGRES),
     "mariadb:10.11": Image(
         "mariadb-server mariadb-server-core mariadb-client mariadb-client-core libmariadb3 liburing2 libnuma1 libpmem1 libndctl6 libdaxctl1 "
-        "libaio1 libkmod2 libncurses6 libedit2 libbsd0",
-        "mysql", "mysql", "mariadbd mariadb mariadb-dump mariadb-admin my_print_defaults", ("/var/lib/mysql",),
-        "usr/bin/mariadb-install-db usr/share/mysql/*.sql usr/share/mysql/english usr/share/mysql/charsets",
+        "libaio1 libkmod2 libncurses6 libedit2 libbsd0 tzdata",
+        "mysql", "mysql", "mariadbd mariadb mariadb-dump mariadb-admin mariadb-tzinfo-to-sql my_print_defaults", ("/var/lib/mysql",),
+        f"usr/bin/mariadb-install-db usr/share/mysql/*.sql usr/share/mysql/english usr/share/mysql/charsets usr/{ZONES}",
     ),
-    "mysql:8.4": Image("mysql-server=8.4 mysql-client=8.4", "mysql", "mysql", "mysqld mysql mysqldump mysqladmin", ("/var/lib/mysql",), "share/mysql/english"),
+    "mysql:8.4": Image(
+        "mysql-server=8.4 mysql-client=8.4 tzdata", "mysql", "mysql", "mysqld mysql mysqldump mysqladmin mysql_tzinfo_to_sql",
+        ("/var/lib/mysql",), f"share/mysql/english {ZONES}",
+    ),
     "redis:7": Image("redis-server redis-tools libjemalloc2 liblzf1 libatomic1", "redis", "redis", "redis-server redis-cli", ("/data",)),
     "valkey:9": Image("valkey-server=9", "redis", "valkey", "valkey-server valkey-cli", ("/data",)),
     "mongo:8": Image("mongodb=8 mongo-tools", "mongo", "mongodb", "mongod mongodump mongorestore mongoimport mongoexport", ("/data/db", "/data/configdb")),
@@ -122,25 +133,28 @@ def _programs(image: Image, root: pathlib.Path) -> tuple[bytes, list[str]]:
     paths = {str(pathlib.Path(it).parent.resolve() / pathlib.Path(it).name) if "/../" in it else it for it in re.findall(r"(/\S+) \(0x", linked)}
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", dereference=True) as tar:
-        for path in sorted({*programs, *files, *paths}):
+        for path in sorted({*programs, *files, *paths, LOCALE}):
             tar.add(path, path.removeprefix(prefix))
     return buffer.getvalue(), [str(it).removeprefix(prefix) for it in directories]
 
 
 def _setup(image: Image) -> bytes:
-    """A layer with the entry point, its user, and the directories that the user owns."""
+    """A layer with the entry point, its user, and the directories that the user writes to."""
     script = b"".join((HERE / "entrypoints" / f"{name}.sh").read_bytes() for name in ("common", image.entrypoint))
     files = {
         "usr/local/bin/docker-entrypoint.sh": script,
-        "etc/passwd": f"root:x:0:0::/root:/bin/sh\n{image.user}:x:999:999::/tmp:/bin/sh\n".encode(),
+        "etc/passwd": f"root:x:0:0::/root:/bin/sh\n{image.user}:x:999:999::{HOMES[image.entrypoint]}:/bin/sh\n".encode(),
         "etc/group": f"root:x:0:\n{image.user}:x:999:\n".encode(),
         "etc/my.cnf": MYSQL_CONFIG.encode(),
     }
+    # A layer resets the mode of every directory above its files, and conda's prefix may be in a temporary one.
+    owners = dict.fromkeys(("/tmp", "/var/tmp", "/docker-entrypoint-initdb.d"), 0)
+    owners |= dict.fromkeys((HOMES[image.entrypoint], *image.volumes, "/var/run/postgresql", "/run/mysqld"), 999)
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
-        for path in (*image.volumes, "/var/run/postgresql", "/run/mysqld", "/docker-entrypoint-initdb.d"):
+        for path, owner in owners.items():
             entry = tarfile.TarInfo(path.lstrip("/"))
-            entry.type, entry.mode, entry.uid, entry.gid = tarfile.DIRTYPE, 0o1777, 999, 999
+            entry.type, entry.mode, entry.uid, entry.gid = tarfile.DIRTYPE, 0o1777, owner, owner
             tar.addfile(entry)
         for path, content in files.items():
             entry = tarfile.TarInfo(path)
@@ -150,13 +164,16 @@ def _setup(image: Image) -> bytes:
 
 
 def _archive(name: str, image: Image) -> bytes:
-    programs, path = _programs(image, _install(name, image))
+    root = _install(name, image)
+    programs, path = _programs(image, root)
     layers = [images._base(), programs, _setup(image)]  # noqa: SLF001
     server = image.programs.split()[0]
-    env = [f"PATH=/usr/local/bin:/bin:{':'.join(path)}", f"LAB_SERVER={server}", f"LAB_USER={image.user}", f"LAB_DATA={image.volumes[0]}", *image.env]
+    env = [f"PATH=/usr/local/bin:/bin:{':'.join(path)}", "LANG=C.UTF-8", *image.env, f"LAB_SERVER={server}", f"LAB_USER={image.user}"]
+    env += [f"LAB_HOME={HOMES[image.entrypoint]}", f"LAB_ZONES={root if image.is_conda else '/usr'}/{ZONES}"]
     config = images._image(  # noqa: SLF001
         layers, Entrypoint=["docker-entrypoint.sh"], Cmd=[server], Env=env, Volumes={it: {} for it in image.volumes},
         WorkingDir="/data" if image.entrypoint == "redis" else "/", StopSignal="SIGINT" if server == "postgres" else "SIGTERM",
+        ExposedPorts={f"{PORTS[image.entrypoint]}/tcp": {}},
     )
     archive: bytes = images.save({f"lab/{name}": (layers, config)})
     return archive

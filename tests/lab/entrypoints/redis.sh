@@ -1,4 +1,6 @@
 # shellcheck shell=sh
-# Redis and Valkey. The official builds accept clients from other addresses without a password.
+# Redis and Valkey. The official builds have protected mode off, and only the server's user can read their files.
 
+drop_root . "$@"
+umask 077
 exec "$@" --protected-mode no
