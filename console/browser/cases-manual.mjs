@@ -40,16 +40,18 @@ async function manual(page, server) {
   await page.getByLabel('Value').fill('first');
   await press(page, 'Save secret');
   const [tab] = await Promise.all([page.context().waitForEvent('page'), follow(page.getByRole('alert'), 'Learn more')]);
-  await heading(tab, 'Secrets in agent configurations').waitFor();
+  await heading(tab, 'Secrets', 2).waitFor();
 }
 
 async function narrow(page, server) {
   await signInTo(page, server, '/manual');
   await heading(page, 'Manual').waitFor();
   await look(page, "the manual's contents");
+  await page.goto(`${server.url}/manual/guide/mesh#cloned-hosts`);
+  await heading(page, 'Cloned hosts', 2).waitFor();
 }
 
 export const manualCases = [
   ['Ctrl-K finds the manual, actions, domains and volumes, and an error links to its section', manual, { refusals: [400] }],
-  ["the manual's contents fit a phone", narrow, { empty: true, theme: 'dark', width: 360 }],
+  ["the manual's contents fit a phone, and a moved section is forwarded", narrow, { empty: true, theme: 'dark', width: 360 }],
 ];

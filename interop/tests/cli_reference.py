@@ -5,7 +5,10 @@ To regenerate the pages, run `python3 -B interop/tests/cli_reference.py`.
 
 import collections
 import dataclasses
+import functools
+import itertools
 import re
+import threading
 from collections.abc import Iterable, Iterator
 
 import surface
@@ -14,14 +17,15 @@ from world import ROOT
 FOLDER = ROOT / "docs/reference/cli"
 REGENERATE = "python3 -B interop/tests/cli_reference.py"
 NOTICE = f"<!-- Generated from the binary's help. Do not edit; run `{REGENERATE}`. -->"
-# Described once in the index, as this command has them. Other commands only name them, unless their text differs.
-COMMON_FROM = "muster agents list"
-COMMON = ("--output", "--json", "--url", "--token", "--fingerprint")
+_READING = threading.Lock()
+# Described once in the index, as these commands have them. Other commands only name them, unless their text differs.
+COMMON_FROM = ("muster agents list", "muster assignments rm")
+COMMON = ("--output", "--json", "--url", "--token", "--fingerprint", "--yes", "--dry-run")
 # Variables that the binary reads although no flag shows them: (names, readers, meaning).
 UNFLAGGED = (
     ("MUSTER_CONFIG_DIR", "CLI", "Directory of `contexts.json`, which holds the logins. Defaults to `$XDG_CONFIG_HOME/muster`, else `~/.config/muster`."),
     ("XDG_CONFIG_HOME HOME", "CLI", "See `MUSTER_CONFIG_DIR`. `HOME` also expands `~` in the paths of Compose files."),
-    ("MUSTER_ID_TOKEN", "`muster login --ci`", "The [CI job's OIDC token](../../guide/sign-in.md#ci-jobs)"),
+    ("MUSTER_ID_TOKEN", "`muster login --ci`", "The [CI job's OIDC token](../../guide/access.md#ci-jobs)"),
     ("ACTIONS_ID_TOKEN_REQUEST_URL ACTIONS_ID_TOKEN_REQUEST_TOKEN", "The same", "Where GitHub Actions provides that token"),
     ("BROWSER", "`muster login --sso`", "The program that opens a URL. Defaults to `open` on macOS and `xdg-open` elsewhere."),
     ("DISPLAY WAYLAND_DISPLAY SSH_CONNECTION", "The same", "Without a display or over SSH, the URL is printed instead"),
@@ -43,7 +47,7 @@ UNFLAGGED = (
     (
         "AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_SESSION_TOKEN AWS_REGION AWS_ENDPOINT_URL",
         "Commands with `--blob-store`",
-        "Access to an [S3 blob store](../../guide/postgresql.md#blob-store)",
+        "Access to an [S3 blob store](../postgresql.md#blob-store)",
     ),
     ("PATH", "Host agent, supervisor, `muster dev`, `muster bench`", "Search path for the programs that they run"),
 )
@@ -70,6 +74,12 @@ class Entry:
     def flag(self) -> str:
         found = re.search(r"--[\w-]+", self.term)
         return found[0] if found else self.term
+
+    @property
+    def names(self) -> list[str]:
+        """The spellings of a subcommand or an option that the help shows."""
+        aliases = re.findall(r"\[alias(?:es)?: ([^]]+)", self.text)
+        return re.findall(r"[\w-]+", " ".join([self.term.partition("<")[0], *aliases]))
 
 
 @dataclasses.dataclass
@@ -137,21 +147,36 @@ def entry_table(title: str, entries: Iterable[Entry]) -> str:
     return table((title, "Description"), rows)
 
 
-def command_blocks(command: Command, everywhere: set[Entry], common: set[Entry]) -> Iterator[str]:
+def command_blocks(command: Command, everywhere: set[Entry], common: set[Entry], shared: set[Entry]) -> Iterator[str]:
     yield f"{'#' if len(command.name.split()) == 2 else '##'} {command.name}"
     yield from map(prose, command.about)
     yield "\n".join(["```text", *command.usage, "```"])
     for title, entries in command.sections.items():
-        own = [it for it in entries if it not in everywhere | common and it.flag not in ("--help", "help")]
+        own = [it for it in entries if it not in everywhere | common | shared and it.flag not in ("--help", "help")]
         if title == "Commands":
             anchor = command.name.replace(" ", "-")
-            yield table((title, "Description"), ((f"[`{it.term}`](#{anchor}-{it.term})", prose(it.text)) for it in own))
+            yield "Commands: " + ", ".join(f"[`{'`/`'.join(it.names)}`](#{anchor}-{it.term})" for it in own) + "."
         elif own:
             yield entry_table(title, own)
-    if shared := [f"`{it.flag}`" for it in command.entries() if it in common]:
-        yield f"[Common options](README.md#common-options): {', '.join(shared)}."
+    for link, described in (("[Shared options](#shared-options)", shared), ("[Common options](README.md#common-options)", common)):
+        if flags := [f"`{it.flag}`" for it in command.entries() if it in described]:
+            yield f"{link}: {', '.join(flags)}."
     if command.examples:
         yield "\n".join(["```sh", *command.examples, "```"])
+
+
+def page_blocks(commands: list[Command], everywhere: set[Entry], common: set[Entry]) -> Iterator[str]:
+    """A command with its subcommands. An option that several of them have is described once, in its most frequent meaning."""
+    counts = collections.Counter(it for command in commands for it in command.entries() if it not in everywhere | common)
+    shared: dict[str, Entry] = {}
+    for entry, count in counts.most_common():
+        if count > 1 and entry.flag.startswith("--") and entry.flag != "--help":
+            shared.setdefault(entry.flag, entry)
+    for command in commands:
+        yield from command_blocks(command, everywhere, common, set(shared.values()))
+    if shared:
+        yield "## Shared options"
+        yield entry_table("Options", (shared[flag] for flag in sorted(shared)))
 
 
 def index_blocks(root: Command, common: list[Entry]) -> Iterator[str]:
@@ -191,15 +216,26 @@ def environment_blocks(root: Command, commands: list[Command], common: set[Entry
     yield table(("Variable", "Meaning"), ((f"`{name}`", meaning) for name, meaning in INTERNAL))
 
 
+@functools.cache
+def _read_commands() -> list[Command]:
+    return [parse(name, text) for name, text in surface.help_pages("--help")]
+
+
+def all_commands() -> list[Command]:
+    """Every command of the binary, beginning with `muster` itself. Concurrent tests share one reading of the help."""
+    with _READING:
+        return _read_commands()
+
+
 def pages() -> dict[str, str]:
     """The text of every page, by file name."""
-    root, *commands = (parse(name, text) for name, text in surface.help_pages("--help"))
-    common = [entry for it in commands if it.name == COMMON_FROM for entry in it.entries() if entry.flag in COMMON]
+    root, *commands = all_commands()
+    common = list(dict.fromkeys(entry for it in commands if it.name in COMMON_FROM for entry in it.entries() if entry.flag in COMMON))
     blocks: dict[str, list[str]] = collections.defaultdict(list)
     blocks["README"] += index_blocks(root, common)
     blocks["environment"] += environment_blocks(root, commands, set(common))
-    for command in commands:
-        blocks[command.name.split()[1]] += command_blocks(command, set(root.sections["Options"]), set(common))
+    for name, group in itertools.groupby(commands, lambda command: command.name.split()[1]):
+        blocks[name] += page_blocks(list(group), set(root.sections["Options"]), set(common))
     return {f"{name}.md": "\n\n".join([NOTICE, *page]) + "\n" for name, page in blocks.items()}
 
 

@@ -1,8 +1,9 @@
-"""The generated reference is current and complete, and the manual's links resolve."""
+"""The generated reference is current and complete, the guide's commands parse, and the manual's links resolve."""
 
 import re
 
 import cli_reference
+import manual_commands
 from world import ROOT, check, equal
 
 
@@ -23,6 +24,26 @@ def test_manual_every_variable_that_the_source_reads_is_documented(world):
     equal(sorted(read - documented), [], "variables missing from UNFLAGGED and INTERNAL in cli_reference.py")
 
 
+def test_manual_every_command_parses(world):
+    pages = [ROOT / "README.md", *ROOT.glob("docs/guide/*.md"), *ROOT.glob("docs/reference/*.md")]
+    examples = [(page, example) for page in pages for example in manual_commands.examples(page.read_text())]
+    check(len(examples) > len(pages), "the search finds commands")
+    wrong = [f"{page.name}: {' '.join(example.words)}: {error}" for page, example in examples if (error := example.error())]
+    equal(wrong, [], "commands that the binary's help does not allow")
+
+
+def test_manual_a_wrong_command_is_noticed(world):
+    for line, expected in {
+        "muster agents lsit": "unexpected argument lsit",
+        "token=$(muster tokens create edge \\\n --colour red)": "unknown option --colour",
+        "true && sudo muster agents list --selector > file": "--selector needs a value",
+        "muster agents list -o xml": "-o does not take xml",
+        "muster hosts show a b": "unexpected argument b",
+        "muster hosts show # web-1": "an argument is missing",
+    }.items():
+        equal([example.error() for example in manual_commands.examples(f"```sh\n{line}\n```\n")], [expected], line)
+
+
 def prose(page):
     return re.sub(r"```.*?```", "", page.read_text(), flags=re.DOTALL)
 
@@ -32,7 +53,7 @@ def anchors(page):
 
 
 def test_manual_links_and_anchors_resolve(world):
-    pages = [ROOT / "README.md", ROOT / "docs/README.md", *ROOT.glob("docs/guide/*.md"), *ROOT.glob("docs/reference/**/*.md")]
+    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
     links = [(page, link) for page in pages for link in re.findall(r"\]\(([^):]+)\)", prose(page))]
     check(len(links) > len(pages), "the search finds links")
     broken = []

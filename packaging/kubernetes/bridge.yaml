@@ -1,4 +1,4 @@
-# The OpenTelemetry Operator's OpAMP Bridge in operator mode. See docs/guide/kubernetes-bridge.md for the Secret `muster-bridge`.
+# The OpenTelemetry Operator's OpAMP Bridge in operator mode. See docs/guide/kubernetes.md for the Secret `muster-bridge`.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -3,6 +3,8 @@ import pages, { type ManualNode } from 'virtual:manual';
 import sections from 'virtual:manual/sections';
 import { expect, test } from 'vitest';
 import { searchManual } from './manual';
+import { MOVED, movedTo } from './manual-moved';
+import released from './manual-released.txt?raw';
 import { PAGE_TOPICS, RULE_TOPICS, STATUS_TOPICS, topicOf } from './manual-topics';
 import { SECTIONS } from './navigation';
 import { routeOf } from './router.svelte';
@@ -18,6 +20,21 @@ test('pages, failures and conditions link to sections that exist', () => {
   expect(missing([...literal, ...[PAGE_TOPICS, RULE_TOPICS, STATUS_TOPICS].flatMap((topics) => Object.values(topics) as string[])])).toEqual([]);
 });
 
+test('every page and section of the released manual exists or is forwarded', () => {
+  // Each line has a page and its anchors.
+  const targets = released.trim().split('\n').flatMap((line) => {
+    const [page = '', ...anchors] = line.split(' ');
+    return ['', ...anchors.map((anchor) => `#${anchor}`)].map((hash) => movedTo(page, hash) ?? page + hash);
+  });
+  expect(targets).toContain('guide/safe-change#holds');
+  expect(missing(targets)).toEqual([]);
+});
+
+test('a forward hides no section, and leads to one', () => {
+  expect([...MOVED.keys()].filter((from) => known.has(from))).toEqual([]);
+  expect(missing([...MOVED.values()])).toEqual([]);
+});
+
 test('every page in the navigation has a section', () => {
   const all = SECTIONS.flatMap(({ tabs, details }) => [...Object.keys(tabs).map((href) => routeOf(href).page), ...details]);
   expect(all.filter((page) => page !== 'manual' && !PAGE_TOPICS[page])).toEqual([]);
@@ -30,12 +47,12 @@ test("the manual's own links resolve, and its contents list every page of the gu
 });
 
 test.each([
-  ['?page=/settings/webhooks', 'guide/webhooks'], ['?page=/alerts/history', 'guide/alerts'], ['?page=/domains&status=403', 'guide/access#roles'],
-  ['?page=/domains&status=409', 'guide/domains'], ['?page=/&rule=change_held', 'guide/holds'], ['?rule=constructor', 'README'], ['', 'README'],
+  ['?page=/settings/webhooks', 'guide/alerts#webhooks'], ['?page=/alerts/history', 'guide/alerts'], ['?page=/domains&status=403', 'guide/access#roles'],
+  ['?page=/domains&status=409', 'guide/domains'], ['?page=/&rule=change_held', 'guide/safe-change#holds'], ['?rule=constructor', 'README'], ['', 'README'],
 ])('"%s" asks for %s', (search, topic) => expect(topicOf(search)).toBe(topic));
 
 test.each([
-  ['How do I drain a host?', 'guide/failover#drain-a-host'], ['Okta', 'guide/sign-in#okta'], ['duplicate_host clone', 'guide/mesh#cloned-hosts'], ['volume backups', 'guide/backups#volume-backups'],
+  ['How do I drain a host?', 'guide/failover#drain-a-host'], ['Okta', 'reference/sign-in#okta'], ['duplicate_host clone', 'reference/host-networking#cloned-hosts'], ['volume backups', 'guide/backups#volume-backups'],
 ])('a search for "%s" finds %s first', async (text, to) => expect((await searchManual(text))[0]?.href).toBe(`/manual/${to}`));
 
 test('a search without a match, or without words, finds nothing', async () => {

@@ -1,16 +1,20 @@
-<!-- A page of the built-in manual, with its table of contents. Without a name, it forwards to the section that the query asks about. -->
+<!-- A page of the built-in manual, with its table of contents. It forwards a moved address, or a query without a name, to its section. -->
 <script lang="ts">
   import pages, { type ManualNode } from 'virtual:manual';
   import Notice from '../components/Notice.svelte';
+  import { movedTo } from '../lib/manual-moved';
   import { topicOf } from '../lib/manual-topics';
   import { router } from '../lib/router.svelte';
   import Missing from './Missing.svelte';
 
   const { name }: { name: string } = $props();
+  const forward = $derived(name === '' ? topicOf(router.search) : movedTo(name, router.hash));
   const load = $derived(Object.hasOwn(pages, name) ? pages[name] : undefined);
   const headings = (nodes: ManualNode[]) => nodes.flatMap((node) => (typeof node !== 'string' && node[0] === 'h2' ? [node] : []));
 
-  $effect(() => (name === '' ? router.go(`/manual/${topicOf(router.search)}`, true) : undefined));
+  $effect(() => {
+    if (forward) router.go(`/manual/${forward}`, true);
+  });
 
   function showSection(article: HTMLElement): void {
     const heading = [...article.querySelectorAll('[id]')].find(({ id, tagName }) => tagName !== 'H1' && `#${id}` === router.hash);
@@ -35,7 +39,7 @@
   {:catch cause}
     <Notice tone="bad" title="This page could not be loaded." raw={String(cause)}>The server is unreachable or was upgraded after this tab was opened. Reload the page.</Notice>
   {/await}
-{:else if name !== ''}<Missing />{/if}
+{:else if !forward}<Missing />{/if}
 
 <style>
   .manual { display: grid; grid-template-columns: minmax(0, 820px) 220px; gap: var(--u8); align-items: start; }
