@@ -14,11 +14,12 @@ export default defineConfig(({ mode }) => ({
     modulePreload: { polyfill: false },
     rolldownOptions: {
       output: {
-        // Without groups, a page needs dozens of tiny files. The editor, charts and graphs are large, so they stay separate.
+        // Without groups, a page needs dozens of tiny files. The editor, charts and graphs are large, and only a few
+        // pages change variables or domains, so these stay separate.
         codeSplitting: {
           groups: [
             { name: 'app', tags: ['$initial'], priority: 1 },
-            { name: 'shared', test: /src\/(components|lib)\/(?!.*(editor|chart|graph|pipelines|projectmap|checklist\.svelte$|starter|draft-yaml|vocabulary|manual(-topics)?\.ts$))/i, minShareCount: 2 },
+            { name: 'shared', test: /src\/(components|lib)\/(?!.*(editor|chart|graph|pipelines|projectmap|checklist\.svelte$|starter|draft-yaml|compose-edit|dotenv|variables|deploymentfailure|port-bypass|portguard|domain|vocabulary|manual(-topics)?\.ts$))/i, minShareCount: 2 },
           ],
         },
       },

@@ -1,10 +1,11 @@
 // New projects from an image and from a Compose file. tests/lab/test_first_app.py has one from a repository.
 import assert from 'node:assert/strict';
+import { startBuild } from '../sandbox/sample-work.mjs';
 import { signInTo } from './chromium.mjs';
-import { look, open, press, summary, write } from './steps.mjs';
+import { confirm, look, open, press, summary, write } from './steps.mjs';
 
 async function imageAndComposeFile(page, server) {
-  await server.addHost({ name: 'eu-1' });
+  const host = await server.addHost({ name: 'eu-1' });
   await signInTo(page, server, '/new-project');
   await page.getByRole('radio', { name: /^Image/ }).check();
   await page.getByLabel('Image name').fill('nginx:1.29');
@@ -12,10 +13,13 @@ async function imageAndComposeFile(page, server) {
   await page.getByLabel('MariaDB').check();
   assert.equal(await page.getByLabel('PostgreSQL').isChecked(), false);
   await page.getByRole('region', { name: 'Preview' }).getByText('Daily backup').waitFor();
+  await page.getByLabel('Variables').fill('GREETING=hello\nDATABASE_URL=postgres://localhost');
+  await page.getByText('The app gets DATABASE_URL from its new database').waitFor();
   await look(page, 'a new project from an image');
   await press(page, 'Create project');
   await summary(page, 'All 2 services are in their desired state.');
   assert.match(await page.getByRole('link', { name: 'Open', exact: true }).getAttribute('href'), /^http:\/\/[^/]+:3\d{4}$/);
+  assert.match(JSON.stringify(host.state.replicas.find(({ service }) => service === 'web')), /GREETING\W+hello/);
   await look(page, 'a project that runs');
 
   await open(page, '/new-project');
@@ -34,4 +38,43 @@ async function imageAndComposeFile(page, server) {
   assert.deepEqual([domain.service, domain.port, rules.name, rules.users], ['api', 3000, 'api.example.net', ['admin']]);
 }
 
-export const appCases = [['apps: an image and a Compose file become projects with a database', imageAndComposeFile, { empty: true, refusals: [404] }]];
+async function withinScope(page, server) {
+  const host = await server.addHost({ name: 'eu-1' });
+  const { password } = await server.api('POST', '/users', { name: 'team', role: 'operator', scope: { projects: ['blog', 'nginx', 'api'] } });
+  await signInTo(page, { url: server.url, user: 'team', password }, '/new-project');
+  await page.getByLabel('Image name').fill('nginx:1.29');
+  await page.getByLabel('Variables').fill('GREETING=hello');
+  await look(page, 'a new project within a scope');
+  assert.equal(await page.getByText(/no host/i).count(), 0);
+  await press(page, 'Create project');
+  await summary(page, '1 service is in its desired state.');
+  assert.match(JSON.stringify(host.state.replicas), /GREETING\W+hello/);
+
+  await open(page, '/new-project');
+  await page.getByRole('radio', { name: /^Compose file/ }).check();
+  await write(page, 'name: api\nservices:\n  api: {image: "api:${TAG}"}\n');
+  await page.getByLabel('Variables').fill('TAG=7');
+  await press(page, 'Review the plan');
+  await press(page, 'Deploy 1 service to 1 host');
+  await summary(page, 'Deployment 2 of api is done');
+  assert.match((await server.api('GET', '/services/api/api')).image, /api:7$/);
+  await open(page, '/projects/api');
+  await press(page, 'Edit variables');
+  await page.getByRole('textbox', { name: 'Variables' }).fill('UNUSED=1');
+  await page.getByText('Kept, because they came with the deployment: TAG.').waitFor();
+  await confirm(page, 'Save variables');
+  await page.getByRole('cell', { name: 'UNUSED' }).waitFor();
+
+  const { id, tasks } = await startBuild(server);
+  await tasks.print(id, '#6 RUN go build\nmain.go:7: undefined: serve\n');
+  await tasks.finish(id, { status: 'failed', error: 'go build exited with code 1' });
+  await server.waitFor(`/tasks/${id}`, (task) => task.finished_at);
+  await open(page, '/projects/blog');
+  await page.getByRole('alert').filter({ hasText: 'The build of api failed.' }).getByText('undefined: serve').waitFor();
+  await look(page, 'a failed build within a scope');
+}
+
+export const appCases = [
+  ['apps: a user with a scope creates projects with variables, and sees a failed build', withinScope, { empty: true, refusals: [404] }],
+  ['apps: an image and a Compose file become projects with a database', imageAndComposeFile, { empty: true, refusals: [404] }],
+];

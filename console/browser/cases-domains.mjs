@@ -19,7 +19,7 @@ async function lifecycle(page, server) {
   await look(page, 'the domain dialog');
   await page.getByLabel('Domain name').fill(NAME);
   await page.getByLabel('Password', { exact: true }).fill('open sesame');
-  await page.getByText('A published port bypasses the password.').waitFor();
+  await page.getByLabel('Close port 8080').uncheck();
   await page.getByText('Path, protocol and limits').click();
   await page.getByLabel('Largest request body').fill('2');
   await page.getByLabel('Response timeout').fill('7');
@@ -61,6 +61,7 @@ async function accessRules(page, server) {
   await signInTo(page, server, '/domains');
   await press(page, `Access to ${NAME}`);
   await press(page, 'Add user');
+  await page.getByLabel('Close port 8080').uncheck();
   await page.getByLabel('User name').fill('ann');
   await page.getByLabel('Password').fill('correct horse battery');
   await page.getByText('Forward auth, redirect and headers').click();
@@ -75,13 +76,38 @@ async function accessRules(page, server) {
 
   await press(page, `Edit the rules of ${NAME}`);
   await page.getByLabel('Allowed addresses').fill('');
-  await confirm(page, 'Save rules');
+  await confirm(page, 'Save rules and deploy');
+  await summary(page, 'Deployment 2 of shop is done');
+  assert.deepEqual((await server.api('GET', '/services/shop/web')).ports, []);
+  await page.goBack();
+  await list.getByText(/^password for ann/).waitFor();
   const [{ allow, users, headers }] = (await server.api('GET', '/domain-rules')).items;
   assert.deepEqual([allow, users, Object.values(headers)], [[], ['ann'], ['<https://example.net/>; rel=canonical']]);
   await look(page, 'a domain with rules');
   await press(page, `Remove the rules of ${NAME}`);
   await confirm(page, 'Remove rules');
   await list.getByText('No rules.').waitFor();
+}
+
+async function closedPort(page, server) {
+  await server.addHost({ name: 'eu-1' });
+  await deploy(server, 'shop', 'services:\n  web:\n    image: gitea:1\n    ports: ["8080:3000", "2222:22"]\n');
+  await signInTo(page, server, '/projects/shop');
+  await press(page, 'Add domain');
+  await page.getByLabel('Domain name').fill(NAME);
+  await page.getByLabel('Container port').fill('3000');
+  await page.getByLabel('Password', { exact: true }).fill('open sesame');
+  await page.getByRole('list', { name: 'Plan' }).getByText('web changed').waitFor();
+  await look(page, 'a domain that closes a port');
+  await page.route('**/projects/shop/deployments', (route) => route.fulfill({ status: 503 }), { times: 1 });
+  await press(page, 'Add and deploy');
+  await page.getByText('Action failed').waitFor();
+  await page.getByText('The domain is saved, but port 8080 is still open.').waitFor();
+  await confirm(page, 'Add and deploy');
+  await summary(page, 'Deployment 2 of shop is done');
+  assert.deepEqual((await server.api('GET', '/services/shop/web')).ports, ['2222/tcp → 22']);
+  assert.deepEqual((await server.api('GET', '/domain-rules')).items[0].users, ['admin']);
+  await server.waitFor('/domains', ({ items }) => items[0].backends === 1);
 }
 
 /** Without a domain in the zone, the server does not contact the name server. */
@@ -104,5 +130,6 @@ async function dnsProvider(page, server) {
 export const domainCases = [
   ['domains: a domain shows why issuance failed, gets a certificate on retry and is removed', lifecycle, { empty: true, refusals: [422] }],
   ['domains: access rules are set, changed one at a time and removed', accessRules, { empty: true, refusals: [422], theme: 'dark', width: 360 }],
+  ['domains: a password closes the published port that would bypass it', closedPort, { empty: true, refusals: [503] }],
   ['domains: a DNS provider is set and removed', dnsProvider, { empty: true }],
 ];

@@ -129,6 +129,7 @@ export const serviceCases = [
     await page.getByText('pull access denied for registry.example:5000/meter/no-such:1').first().waitFor();
     await page.getByRole('link', { name: 'reader', exact: true }).click();
     await page.getByRole('link', { name: 'See deployment 2' }).waitFor();
+    assert.equal(await page.locator('.notice').filter({ hasText: 'pull access denied' }).count(), 1);
   }, { empty: true }],
 
   ['a deployment under way is watched and aborted', async (page, server) => {

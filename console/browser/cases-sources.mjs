@@ -1,4 +1,5 @@
 // Git sources, against a repository that `git http-backend` serves on loopback.
+import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -6,6 +7,7 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { pushImage } from '../sandbox/sample-work.mjs';
 import { signInTo } from './chromium.mjs';
 import { confirm, follow, look, press, summary } from './steps.mjs';
 
@@ -26,8 +28,8 @@ async function startRepository() {
   await once(server.listen(0, '127.0.0.1'), 'listening');
   return {
     url: `http://127.0.0.1:${server.address().port}/.git`,
-    async commit(message, services) {
-      await writeFile(join(cwd, 'compose.yaml'), `services:\n${services.map((name) => `  ${name}: {image: "nginx:1.29"}\n`).join('')}`);
+    async commit(message, text, file = 'compose.yaml') {
+      await writeFile(join(cwd, file), text);
       await git('add', '.');
       await git('commit', '-m', message);
     },
@@ -35,10 +37,12 @@ async function startRepository() {
   };
 }
 
+const composeFile = (services) => `services:\n${services.map((name) => `  ${name}: {image: "nginx:1.29"}\n`).join('')}`;
+
 async function lifecycle(page, server) {
   const repository = await startRepository();
   try {
-    await repository.commit('First version', ['web', 'worker']);
+    await repository.commit('First version', composeFile(['web', 'worker']));
     await server.addHost({ name: 'eu-1' });
     await signInTo(page, server, '/services');
     await follow(page, 'Git sources');
@@ -52,7 +56,7 @@ async function lifecycle(page, server) {
     await page.getByRole('region', { name: 'webhook secret' }).waitFor();
     await page.getByText('synced', { exact: true }).waitFor();
 
-    await repository.commit('Drop the worker', ['web']);
+    await repository.commit('Drop the worker', composeFile(['web']));
     await press(page, 'Sync shop');
     await summary(page, '1 failed or waiting for approval');
     await look(page, 'a commit that waits');
@@ -67,4 +71,53 @@ async function lifecycle(page, server) {
   }
 }
 
-export const sourceCases = [['sources: a repository is deployed, and a commit that removes a service waits for approval', lifecycle, { empty: true, theme: 'dark', width: 360 }]];
+async function fillDomain(page, button, name) {
+  await press(page, button);
+  await page.getByLabel('Domain name').fill(name);
+  await page.getByLabel('Password', { exact: true }).fill('open sesame');
+}
+
+async function publishedPorts(page, server) {
+  const repository = await startRepository();
+  const synced = (id) => server.waitFor('/sources/shop', ({ state, deployment }) => state === 'synced' && deployment === id);
+  const runningBuild = async () => (await server.waitFor('/tasks?kind=build', ({ items }) => items[0]?.state === 'running')).items[0].id;
+  try {
+    await repository.commit('First version', 'FROM scratch\nEXPOSE 3000\n', 'Dockerfile');
+    const { tasks } = await server.addHost({ name: 'eu-1' });
+    await server.api('PUT', '/sources/shop', { settings: { url: repository.url, branch: 'main' } });
+    await tasks.finish(await runningBuild(), { status: 'failed', error: 'no space left on device' });
+    await signInTo(page, server, '/projects/shop');
+    await page.getByRole('alert').getByText('no space left on device').waitFor();
+    await press(page, 'Retry');
+    await tasks.finish(await runningBuild(), { digest: await pushImage(server, 'shop/web', 'built') });
+    await summary(page, '1 service is in its desired state.');
+    await synced('1');
+
+    await fillDomain(page, 'Add domain', 'shop.example.net');
+    await page.getByLabel(/Close port 3\d{4}/).waitFor();
+    await confirm(page, 'Add and deploy');
+    await synced('2');
+    assert.deepEqual((await server.api('GET', '/services/shop/web')).ports, []);
+    await fillDomain(page, 'Change domain', 'new.example.net');
+    await look(page, 'the domain of a repository');
+    await confirm(page, 'Save and deploy');
+    await page.getByRole('row', { name: /^new.example.net/ }).getByText('password for admin').waitFor();
+    await synced('3');
+
+    await repository.commit('Add a Compose file', 'services:\n  web: {image: "nginx:1.29", ports: ["8080:80"]}\n');
+    await server.api('POST', '/sources/shop/sync');
+    await synced('4');
+    await fillDomain(page, 'Add domain', 'other.example.net');
+    await page.getByText("in the repository's Compose file").waitFor();
+    assert.equal(await page.getByRole('button', { name: 'Add', exact: true }).isDisabled(), true);
+    await page.getByLabel('Leave port 8080 open').check();
+    await confirm(page, 'Add');
+  } finally {
+    await repository.close();
+  }
+}
+
+export const sourceCases = [
+  ["sources: a password closes a Dockerfile's port, and a Compose file's stays open only by consent", publishedPorts, { empty: true, refusals: [404] }],
+  ['sources: a repository is deployed, and a commit that removes a service waits for approval', lifecycle, { empty: true, theme: 'dark', width: 360 }],
+];

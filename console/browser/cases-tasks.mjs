@@ -201,9 +201,10 @@ async function oneVariable(page, server) {
   await signInTo(page, server, '/');
   await sidebar(page, 'Services');
   await follow(page, 'Project shop');
-  await press(page, 'Show deployed variables');
-  await press(page, 'Change LOG_LEVEL');
-  await page.getByRole('dialog').getByLabel('Value').fill('debug');
+  await press(page, 'Edit variables');
+  const variables = page.getByRole('textbox', { name: 'Variables' });
+  assert.equal(await variables.inputValue(), 'LOG_LEVEL=info\nPG=18\n');
+  await variables.fill('LOG_LEVEL=debug\nPG=18\n');
   await plan.getByText('LOG_LEVEL').waitFor();
   assert.match(await plan.innerText(), /^~\s*web changed[^\n]*\n[^\n]*LOG_LEVEL[^\n]*$/);
   await look(page, 'the plan of one variable');
@@ -377,7 +378,7 @@ export const taskCases = [
   ['task: the editor completes components and points out typos', typos],
   ['task: the overview lists what needs attention, including a first rollout that was rolled back', allIsWell, { workers: 4, flags: OFFLINE_SOON }],
   ['task: an unhealthy agent shows why, since when, and its output', unhealthyAgent, { empty: true }],
-  ['task: one variable is changed in five clicks, and Redeploy opens the stored file', oneVariable, { empty: true }],
+  ['task: one variable is changed in four clicks, and Redeploy opens the stored file', oneVariable, { empty: true }],
   ['task: a service is restarted, stopped and started', stopAndStart, { empty: true }],
   ['task: the activity is searched, and leads to a diff', lastNight],
   ['task: Ctrl-K finds a host, a service, an agent, an action and a page', palette],

@@ -16,6 +16,7 @@ import { consoleCases } from './cases-console.mjs';
 import { crowdCases } from './cases-crowd.mjs';
 import { demoHostCases } from './cases-demo-hosts.mjs';
 import { demoCases } from './cases-demo.mjs';
+import { deploymentCases } from './cases-deployments.mjs';
 import { domainCases } from './cases-domains.mjs';
 import { firstMinuteCases } from './cases-first-minute.mjs';
 import { hostCases } from './cases-hosts.mjs';
@@ -45,7 +46,7 @@ import { FULL } from './steps.mjs';
 /** A case is [name, body, options]; console/README.md lists the options. The longest run first. */
 const SANDBOX_CASES = [
   lookCases, firstMinuteCases, alertCases, taskCases, sampleCases, availabilityCases, crowdCases, assignmentCases, rolloutCases, workCases, serviceCases, sourceCases, appCases, offerCases, trustCases, domainCases, meshCases, releaseCases,
-  configCases, agentCases, accessCases, signInCases, hostCases, consoleCases, navigationCases, manualCases, webhookCases,
+  deploymentCases, configCases, agentCases, accessCases, signInCases, hostCases, consoleCases, navigationCases, manualCases, webhookCases,
 ].flat();
 const JOBS = Number(process.env.BROWSER_JOBS ?? 4);
 /** Playwright limits each wait, but not page.evaluate() or a case's own requests and loops. */

@@ -1,5 +1,6 @@
 // A simulated host agent without a container engine: replicas are healthy as soon as they are desired. An image whose
-// name contains "no-such" cannot be pulled, and one with "beta" fails its health check.
+// name contains "no-such" cannot be pulled, and one with "beta" fails its health check. One with "needs-key" crashes
+// unless its replica has API_KEY.
 import { createHash } from 'node:crypto';
 import WebSocket from 'ws';
 import { HostTasks } from './host-tasks.mjs';
@@ -7,6 +8,7 @@ import { until } from './server.mjs';
 
 export const GIB = 2 ** 30;
 const METRICS_MS = 5000;
+const MISSING_KEY = { state: 'restarting', restarts: 5, exit_code: 1, last_log_lines: ['Error: API_KEY is not set', '    at start (server.js:12)'] };
 const now = () => new Date().toISOString();
 const digest = (text, encoding) => createHash('sha256').update(text).digest(encoding);
 
@@ -28,6 +30,7 @@ function replicaReport(spec, { faults, startedAt, tags }) {
   if (spec.desired !== 'running') return { ...created, state: 'exited' };
   const running = { ...created, state: 'running', health: 'healthy', started_at: startedAt, ip: spec.networks?.[0]?.ip };
   if (image.ref.includes('beta')) return { ...running, state: 'unhealthy', health: 'unhealthy', last_error: 'GET /healthz returned 500' };
+  if (image.ref.includes('needs-key') && !JSON.stringify(spec).includes('API_KEY')) return { ...created, ...MISSING_KEY };
   const pulled = resolve(tags, image.ref);
   return { ...running, resolved_image: pulled && { digest: image.digest ?? pulled }, ...faults[replica_id] };
 }

@@ -28,7 +28,7 @@ export async function startBuild(sandbox) {
   return { id, tasks: sandbox.host(host).tasks };
 }
 
-/** Pushes an image without layers, as `docker push` would. */
+/** Pushes an image without layers, as `docker push` would, and returns its digest. */
 export async function pushImage(sandbox, repository, tag) {
   const { token } = await sandbox.api('POST', '/api-tokens', { label: 'ci', role: 'operator' });
   const config = JSON.stringify({ architecture: 'amd64', os: 'linux', tag });
@@ -38,6 +38,7 @@ export async function pushImage(sandbox, repository, tag) {
     const response = await fetch(`${sandbox.server.console}/v2/${repository}/${path}`, { method, body, headers: { authorization: `Basic ${btoa(`token:${token}`)}`, 'content-type': type } });
     if (!response.ok) throw new Error(`push failed: ${await response.text()}`);
   }
+  return `sha256:${sha256(JSON.stringify(manifest))}`;
 }
 
 async function seed(sandbox) {

@@ -1,7 +1,7 @@
-<!-- Changes what a Git source adds to each commit. -->
+<!-- Changes the databases and the port that a Git source adds to each commit. -->
 <script lang="ts">
   import { untrack } from 'svelte';
-  import { appOf, formOf, protect } from '../lib/apps';
+  import { appOf, formOf } from '../lib/apps';
   import { sources, type Source } from '../lib/sources';
   import AppFields from './AppFields.svelte';
   import ConfirmDialog from './ConfirmDialog.svelte';
@@ -10,13 +10,12 @@
   let form = $state(untrack(() => formOf(source.app)));
 
   async function save(): Promise<void> {
-    await protect(form);
     await sources.set(source.name, { settings: source.settings, app: appOf(form) });
     ondone();
   }
 </script>
 
-<ConfirmDialog title="Database and domain" action="Save and deploy" act={save} {onclose}>
+<ConfirmDialog title="Database and port" action="Save and deploy" act={save} {onclose}>
   <div class="form">
     <AppFields bind:form />
     <label>App service <input class="field" bind:value={form.service} placeholder="web, or the only one that is built" autocapitalize="none" /></label>

@@ -1,5 +1,5 @@
 <!-- How far a deployment is with each of its services: from which release to which, how many replicas work, what it waits
-     for, and why it failed. -->
+     for, and any warning. DeploymentFailure says why it failed. -->
 <script lang="ts">
   import { serviceHref } from '../lib/router.svelte';
   import { isOver, stepWords } from '../lib/service-words';
@@ -21,7 +21,7 @@
         <td>
           <StatusMark kind="deployed" word={one.state} />
           {#if one.waits_for}<span class="more small muted">waiting for <bdi>{visible(one.waits_for)}</bdi></span>{/if}
-          {#if one.reason}<span class="more small" class:why={one.state !== 'done'}><bdi>{visible(one.reason)}</bdi></span>{/if}
+          {#if one.reason && one.state === 'done'}<span class="more small"><bdi>{visible(one.reason)}</bdi></span>{/if}
         </td>
         <td>{stepWords(one)}</td>
         <td>
@@ -39,7 +39,6 @@
 
 <style>
   .more { display: block; overflow-wrap: anywhere; }
-  .why { color: var(--bad); }
   svg { display: block; width: 100%; max-width: 200px; height: 6px; margin-top: var(--u1); border-radius: 2px; }
   .ground { fill: var(--line); }
   .waiting { fill: var(--accent); }

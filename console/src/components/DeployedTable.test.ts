@@ -1,4 +1,4 @@
-// How far a deployment is: what a service waits for, why it failed, and no progress where it went back.
+// How far a deployment is: what a service waits for, and no progress where it went back.
 import { render } from '@testing-library/svelte';
 import { expect, test } from 'vitest';
 import { deployment } from '../testing/services';
@@ -12,9 +12,10 @@ test('under way: releases, ready of wanted, what it waits for', () => {
   expect(container.querySelector('rect.waiting')?.getAttribute('width')).toBe('50');
 });
 
-test('back again: the reason, and nothing that looks like progress', () => {
+test('back again: no second copy of the reason, and nothing that looks like progress', () => {
   const [one] = deployment().services;
   const { container, getByText } = render(DeployedTable, { deployment: deployment({ state: 'rolled back', services: [{ ...one!, state: 'failed', waits_for: null, reason: 'pull access denied' }] }) });
-  getByText('pull access denied');
+  getByText('failed');
+  expect(container.textContent).not.toContain('pull access denied');
   expect(container.querySelector('svg rect.ground')).toBeNull();
 });

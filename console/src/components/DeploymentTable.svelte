@@ -1,5 +1,6 @@
 <!-- Deployments, the newest first: how each ended, of which services, who wanted it and why. -->
 <script lang="ts">
+  import { firstLine } from '../lib/failures';
   import { deploymentHref, projectHref } from '../lib/router.svelte';
   import type { Deployment } from '../lib/services';
   import { oneLine, shortDigests, visible } from '../lib/text';
@@ -19,7 +20,7 @@
 
 {#snippet cell(id: string, one: Deployment)}
   {#if id === 'no'}<a href={deploymentHref(one.id)} data-row>{one.id}</a>
-  {:else if id === 'state'}<StatusMark kind="deployment" word={one.state} />{#if one.reason}<span class="why small"><bdi>{oneLine(one.reason, 200)}</bdi></span>{/if}
+  {:else if id === 'state'}<StatusMark kind="deployment" word={one.state} />{#if one.reason}<span class="why small"><bdi>{oneLine(firstLine(one.reason), 200)}</bdi></span>{/if}
   {:else if id === 'project'}<a href={projectHref(one.project)}>{one.project}</a>
   {:else if id === 'services'}{namesOf(one)}
   {:else if id === 'started'}<Age time={one.created_at} /> <span class="muted by">by {oneLine(one.created_by, 60)}</span>

@@ -15,9 +15,11 @@
   interface Props extends Omit<ComponentProps<typeof ConfirmDialog>, 'children'> {
     /** Null while the input is incomplete. */
     request: PlanRequest | null;
+    /** Reports the hosting plan that is shown, or null while there is none. */
+    onplan?: (plan: Plan | null) => void;
     children?: Snippet;
   }
-  const { request, children, why = null, ...rest }: Props = $props();
+  const { request, onplan, children, why = null, ...rest }: Props = $props();
   const DEBOUNCE_MS = 250;
   /** As text, so that a refresh of the page's data does not request the same plan again. */
   const key = $derived(JSON.stringify(request));
@@ -25,6 +27,9 @@
   const current = $derived(loaded?.key === key ? loaded : null);
   const plan = $derived(current?.plan);
   let delay = 0;
+  $effect(() => {
+    onplan?.(plan && 'services' in plan ? plan : null);
+  });
 
   $effect(() => {
     const asked = key;

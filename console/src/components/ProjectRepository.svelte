@@ -6,6 +6,7 @@
   import { SOURCE_MARKS, sources, type Source } from '../lib/sources';
   import { oneLine } from '../lib/text';
   import AppDialog from './AppDialog.svelte';
+  import DomainDialog from './DomainDialog.svelte';
   import Fault from './Fault.svelte';
   import KeyValues from './KeyValues.svelte';
   import Secret from './Secret.svelte';
@@ -14,7 +15,7 @@
 
   const { source, onchange }: { source: Source; onchange: () => void } = $props();
   const { url = '', branch = '', path = '' } = $derived(source.settings);
-  let editing = $state<'app' | 'source' | null>(null);
+  let editing = $state<'app' | 'domain' | 'source' | null>(null);
   let saved = $state.raw<Schema['SavedSource'] | null>(null);
   let error = $state.raw<ApiError | null>(null);
 
@@ -38,13 +39,15 @@
   <div class="actions">
     {#if source.state === 'failed' && !session.whyNot('operator')}<button type="button" class="button" onclick={retry}>Retry</button>{/if}
     {#if !session.whyNot('admin')}
-      <button type="button" class="button" onclick={() => (editing = 'app')}>Database and domain</button>
+      <button type="button" class="button" onclick={() => (editing = 'app')}>Database and port</button>
+      {#if source.app?.domain}<button type="button" class="button" onclick={() => (editing = 'domain')}>Change domain</button>{/if}
       <button type="button" class="button" onclick={() => (editing = 'source')}>Edit source</button>
     {/if}
   </div>
 </div>
 
 {#if editing === 'app'}<AppDialog {source} ondone={onchange} onclose={() => (editing = null)} />
+{:else if editing === 'domain'}<DomainDialog {source} project={source.settings.project ?? source.name} service={source.app?.service ?? 'web'} ondone={onchange} onclose={() => (editing = null)} />
 {:else if editing}<SourceDialog {source} onsaved={(value) => ((saved = value), onchange())} onclose={() => (editing = null)} />{/if}
 
 <style>

@@ -3,7 +3,7 @@
   import { ingress } from '../lib/ingress';
   import { session } from '../lib/session.svelte';
   import { Watched } from '../lib/watched.svelte';
-  import AddDomain from './AddDomain.svelte';
+  import DomainDialog from './DomainDialog.svelte';
   import DomainTable from './DomainTable.svelte';
   import Fault from './Fault.svelte';
   import Notice from './Notice.svelte';
@@ -28,7 +28,7 @@
   </div>
 </Section>
 
-{#if adding}<AddDomain {project} {service} ondone={() => list.soon()} onclose={() => (adding = false)} />{/if}
+{#if adding}<DomainDialog {project} {service} ondone={() => list.soon()} onclose={() => (adding = false)} />{/if}
 
 <style>
   .domains { display: grid; gap: var(--u3); grid-template-columns: minmax(0, 1fr); }

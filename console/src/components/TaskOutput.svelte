@@ -7,7 +7,7 @@
   import CopyButton from './CopyButton.svelte';
   import Fault from './Fault.svelte';
 
-  const { id, oncomplete }: { id: string; oncomplete: () => void } = $props();
+  const { id, oncomplete }: { id: string; oncomplete?: () => void } = $props();
   const POLL_MS = 700;
   const MAX_CHARS = 500_000;
   let output = $state('');
@@ -32,7 +32,7 @@
         error = null;
         offset = piece.next_offset;
         if (piece.text) await append(piece.text);
-        if ((complete = piece.complete)) return oncomplete();
+        if ((complete = piece.complete)) return oncomplete?.();
       } catch (cause) {
         error = asApiError(cause);
         if (error.status >= 400 && error.status < 500) return;

@@ -34,7 +34,7 @@ export const appOf = ({ service, port, domain, databases, target }: AppForm): Ap
 export const appFiles = async (project: string, body: Schema['NewApp']) => (await api.write<Schema['AppFiles']>('POST', `${projectPath(project)}/app-files`, body)).value;
 
 /** Sets the password before anything serves the domain. A name that is in use is refused, because its site would get the password. */
-export async function protect({ domain, user, password }: AppForm): Promise<void> {
+export async function protect({ domain, user, password }: Pick<AppForm, 'domain' | 'user' | 'password'>): Promise<void> {
   if (domain.trim() === '' || password === '') return;
   const { hostname, pathname } = new URL(`https://${domain.trim()}`);
   const route = { name: hostname.replace(/\.$/, ''), path: pathname.replace(/(.)\/+$/, '$1') };
@@ -54,15 +54,31 @@ export function nameFrom(text: string): string {
 const NOT_HTTP = new Set([22, 25, 53, 587, 1433, 1883, 3306, 4317, 5432, 5672, 6379, 9092, 11211, 27017]);
 const isLoopback = (address: string): boolean => /^(127\.|::1$)/.test(address);
 
-function portUrl(service: Service, text: string, hosts: Host[]): string | null {
-  const [, bound, port, inner] = /^(?:(.+):)?(\d+)\/tcp → (\d+)$/.exec(text) ?? [];
-  if (!port || NOT_HTTP.has(Number(inner)) || isLoopback(bound ?? '')) return null;
+interface PublicPort {
+  /** The address that it is bound to. */
+  bound: string | undefined;
+  host: number;
+  container: number;
+  mayBeHttp: boolean;
+}
+
+/** The TCP ports that a service publishes beyond loopback. */
+export function publicPorts(service: Service): PublicPort[] {
+  return service.ports.flatMap((text) => {
+    const [, bound, host, container] = /^(?:(.+):)?(\d+)\/tcp → (\d+)$/.exec(text) ?? [];
+    if (!host || isLoopback(bound ?? '')) return [];
+    return [{ bound, host: Number(host), container: Number(container), mayBeHttp: !NOT_HTTP.has(Number(container)) }];
+  });
+}
+
+function portUrl(service: Service, { bound, host: port, container, mayBeHttp }: PublicPort, hosts: Host[]): string | null {
+  if (!mayBeHttp) return null;
   const names = service.replicas.filter((replica) => replica.host_online).map((replica) => replica.host);
   const address = bound && bound !== '0.0.0.0' && bound !== '::' ? bound : hosts.find(({ name }) => names.includes(name))?.address;
   if (!address) return null;
   // A host that connects from loopback is the server's own machine.
   const host = isLoopback(address) ? location.hostname : address.includes(':') ? `[${address}]` : address;
-  return `${inner === '443' || inner === '8443' ? 'https' : 'http'}://${host}:${port}`;
+  return `${container === 443 || container === 8443 ? 'https' : 'http'}://${host}:${port}`;
 }
 
 /** The first domain of a service that is ready, or else its first published port that may serve HTTP. */
@@ -70,5 +86,5 @@ export function openUrl(services: Service[], domains: Domain[], hosts: Host[]): 
   const ready = services.filter((one) => one.ready > 0 && one.state !== 'completed');
   const own = domains.filter((domain) => !domain.name.startsWith('*') && ready.some((one) => one.project === domain.project && one.name === domain.service));
   const domain = own.find(({ path }) => path === '/') ?? own[0];
-  return domain?.url ?? ready.flatMap((one) => one.ports.map((port) => portUrl(one, port, hosts))).find(Boolean) ?? null;
+  return domain?.url ?? ready.flatMap((one) => publicPorts(one).map((port) => portUrl(one, port, hosts))).find(Boolean) ?? null;
 }

@@ -19,3 +19,11 @@ export const planOf = (path: string, body?: object): PlanRequest => ({ method: '
 
 /** The plan of a deletion. */
 export const planOfDelete = (path: string, query = ''): PlanRequest => ({ method: 'DELETE', path: `${path}/plan${query}` });
+
+export const changesServices = (plan: Plan): boolean => plan.services.some(({ change }) => change !== 'unchanged');
+
+/** Why a deployment cannot be confirmed; null if it can. */
+export function whyNotDeploy(plan: Plan | null): string | null {
+  if (!plan) return 'Waiting for a valid plan.';
+  return plan.refusals.length > 0 ? 'The deployment is blocked; see the plan.' : null;
+}

@@ -38,9 +38,9 @@ export const services = {
   scale: (project: string, name: string, replicas: number): Promise<Tagged<Deployment | undefined>> => api.write('POST', `${servicePath(project, name)}/scale`, { replicas }),
   operate: (project: string, name: string, action: 'restart' | 'stop' | 'start'): Promise<Tagged<Deployment | undefined>> => api.write('POST', `${servicePath(project, name)}/${action}`),
   /** Null if nothing was deployed. For operators; each read is audited. */
-  source: async (project: string): Promise<ProjectSource | null> => {
+  source: async (project: string, deployment?: string): Promise<ProjectSource | null> => {
     if (!(await services.projects()).some(({ name }) => name === project)) return null;
-    return api.get<ProjectSource>(`${projectPath(project)}/source`).catch((error: ApiError) => (error.status === 404 ? null : Promise.reject(error)));
+    return api.get<ProjectSource>(`${projectPath(project)}/source${deployment ? `?deployment=${part(deployment)}` : ''}`).catch((error: ApiError) => (error.status === 404 ? null : Promise.reject(error)));
   },
   variables: async (project: string) => (await api.get<Schema['ProjectVariableList']>(`${projectPath(project)}/variables`)).items,
   changeVariables: (project: string, variables: Record<string, string | null>) => api.write('PATCH', `${projectPath(project)}/variables`, { variables }),

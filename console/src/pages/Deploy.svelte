@@ -29,11 +29,14 @@
   import { session } from '../lib/session.svelte';
   import { curl, shellQuote } from '../lib/shell';
   import { count, oneLine, visible } from '../lib/text';
+  import { draftVariables } from '../lib/variables';
   import { COMPOSE_FILE, FIRST_COMPOSE, firstWords, nameIn, variablesIn, wishOf, type Given } from '../lib/wish';
 
   const asked = new URLSearchParams(router.search).get('project') ?? '';
+  /** The deployment whose files to open, instead of the current ones. */
+  const deployment = new URLSearchParams(router.search).get('deployment') ?? undefined;
   /** A key that no configuration can have. */
-  const DRAFT = ` deploy ${asked}`;
+  const DRAFT = ` deploy ${asked}${deployment ? ` ${deployment}` : ''}`;
   const kept = readDraft(DRAFT);
   const EMPTY = [{ name: COMPOSE_FILE, body: '' }];
   let files = $state.raw(kept?.files ?? EMPTY);
@@ -49,7 +52,8 @@
   let force = $state(false);
   /** Not saved with the draft: each deployment needs its own consent. */
   let allowHostAccess = $state(false);
-  let given = $state.raw<Given>({ variables: {}, files: {} });
+  let given = $state.raw<Given>({ variables: draftVariables.get(asked) ?? {}, files: {} });
+  draftVariables.delete(asked);
   let busy = $state(false);
   let asking = $state(false);
   let nothing = $state(false);
@@ -66,7 +70,7 @@
   /** The server adds the stored variables, files, uploads and built images. */
   const stored = $derived(source?.complete && project === asked ? source : null);
   const wish = $derived({
-    ...wishOf(text, given, '', force, allowHostAccess), files: files.map(({ name, body }) => ({ name, text: body })), ...(stored && { redeploy: {} }),
+    ...wishOf(text, given, '', force, allowHostAccess), files: files.map(({ name, body }) => ({ name, text: body })), ...(stored && { redeploy: { deployment } }),
   });
   const fileFlags = $derived(files.map(({ name }) => `-f ${shellQuote(name)}`).join(' '));
   const accessFlag = $derived(allowHostAccess ? ' --allow-host-access' : '');
@@ -106,7 +110,7 @@
 
   async function load(): Promise<void> {
     try {
-      source = await services.source(asked);
+      source = await services.source(asked, deployment);
       // A project that was never deployed may have the passwords of its databases.
       if (source || (kept && (await services.projects()).some(({ name }) => name === asked))) fixed = (await services.variables(asked)).map(({ name }) => name);
       if (!kept) openSource();
@@ -175,7 +179,7 @@
   <PageTitle
     title={asked ? `Deploy ${asked}` : 'Deploy a Compose file'} crumbs={asked ? [['/services', 'Services'], [projectHref(asked), asked]] : [['/services', 'Services']]}
     summary={isNothing ? `Project ${project} is up to date` : plan?.refusals.length === 0 ? `Plan: ${deployWords(plan)}` : null}>
-    {#snippet facts()}The file defines the whole project: services missing from it are removed. Nothing changes until you deploy.{/snippet}
+    {#snippet facts()}{deployment ? `These are the files of deployment ${oneLine(deployment, 20)}. ` : ''}The file defines the whole project: services missing from it are removed. Nothing changes until you deploy.{/snippet}
   </PageTitle>
   <Fault what="Could not load the deployed files" error={sourceError} />
   {#if source && draftAt}

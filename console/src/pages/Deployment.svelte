@@ -5,16 +5,19 @@
   import AsCommand from '../components/AsCommand.svelte';
   import CanaryStages from '../components/CanaryStages.svelte';
   import DeploymentDiff from '../components/DeploymentDiff.svelte';
+  import DeploymentFailure from '../components/DeploymentFailure.svelte';
   import PlanDialog from '../components/PlanDialog.svelte';
   import DeployedTable from '../components/DeployedTable.svelte';
   import Fault from '../components/Fault.svelte';
   import KeyValues, { type Fact } from '../components/KeyValues.svelte';
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
+  import RollbackDialog from '../components/RollbackDialog.svelte';
   import Section from '../components/Section.svelte';
   import { planOf } from '../lib/plans';
   import { api } from '../lib/api';
-  import { deploymentHref, logsHref, projectHref, router } from '../lib/router.svelte';
+  import { historyOf, rollbackOf, type Rollback } from '../lib/rollback';
+  import { deploymentHref, projectHref, router } from '../lib/router.svelte';
   import { deploymentSentence, isOver, tookWords } from '../lib/service-words';
   import { deploymentPath, services } from '../lib/services';
   import { session } from '../lib/session.svelte';
@@ -25,14 +28,20 @@
   import { Watched } from '../lib/watched.svelte';
 
   const { id }: { id: string } = $props();
-  const watched = new Watched(() => services.deployment(id));
+  const watched = new Watched(async () => {
+    const deployment = await services.deployment(id);
+    const project = isOver(deployment) ? (await services.projects()).find(({ name }) => name === deployment.project) : undefined;
+    const history = project ? await historyOf(deployment) : [];
+    return { deployment, isLatest: history[0]?.id === id, rollback: rollbackOf(id, history, project?.services ?? []) };
+  });
   $effect(() => watched.follow('projects'));
   let asking = $state(false);
   let undoing = $state(false);
-  const one = $derived(watched.value);
+  let rollingBack = $state.raw<Rollback | null>(null);
+  const one = $derived(watched.value?.deployment ?? null);
+  const rollback = $derived(watched.value?.rollback);
   const crumbs = $derived<[string, string][]>(one ? [['/services', 'Services'], [projectHref(one.project), one.project], [`/deployments?project=${encodeURIComponent(one.project)}`, 'Deployments']] : [['/services', 'Services']]);
   const took = $derived(one && tookWords(one));
-  const reasons = $derived(one?.services.filter((service) => service.state !== 'done' && service.reason && !one.reason?.includes(service.reason)) ?? []);
   const backups = $derived(one?.backups ?? []);
   const canUndo = $derived(one && isOver(one) && backups.some((backup) => backup.taken_at));
   const facts = $derived<Fact[]>(one ? [
@@ -66,17 +75,13 @@
     <p>Its project may have been removed. <a href="/deployments">View deployments</a></p>
   {:else}
     <PageTitle title="Deployment {id}" summary={one && deploymentSentence(one)} tone={one && markOf('deployment', one.state).tone} {crumbs} facts={watch}>
+      {#if rollback}<ActButton why={session.whyNot('operator')} onclick={() => (rollingBack = rollback)}>{rollback.target.id === id ? 'Roll back to this deployment' : 'Roll back'}</ActButton>{/if}
       {#if one?.state === 'running'}<ActButton look="danger" why={session.whyNot('operator')} onclick={() => (asking = true)}>Abort</ActButton>
       {:else if canUndo}<ActButton look="danger" why={session.whyNot('operator')} onclick={() => (undoing = true)}>Undo code and data</ActButton>{/if}
     </PageTitle>
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if one}
-      {#if one.reason || reasons.length > 0}
-        <Notice tone={one.state === 'done' || one.state === 'superseded' ? 'warn' : 'bad'} title={one.reason ?? 'A service failed.'}>
-          {#each reasons as service (service.name)}<p>{service.name}: <bdi>{visible(service.reason ?? '')}</bdi></p>{/each}
-          <a href="{logsHref(one.project)}&deployment={one.id}">View logs</a>
-        </Notice>
-      {/if}
+      <DeploymentFailure deployment={one} isLatest={watched.value?.isLatest ?? false} />
       <CanaryStages {id} running={one.state === 'running'} />
       <div class="two">
         <div>
@@ -102,6 +107,8 @@
     {:else if !watched.error}<p class="muted" role="status">Loading deployment</p>{/if}
   {/if}
 </div>
+
+{#if rollingBack}<RollbackDialog rollback={rollingBack} onclose={() => (rollingBack = null)} />{/if}
 
 {#if undoing && one}
   <PlanDialog request={planOf(`${deploymentPath(id)}/undo`)} title="Undo deployment {one.id}?" action="Undo code and data" danger command="muster deployments undo {shellQuote(id)}" act={undo} onclose={() => (undoing = false)} />

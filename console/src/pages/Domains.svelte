@@ -1,7 +1,7 @@
 <!-- Domains, their certificates and the ingress hosts that serve them. -->
 <script lang="ts">
   import ActButton from '../components/ActButton.svelte';
-  import AddDomain from '../components/AddDomain.svelte';
+  import DomainDialog from '../components/DomainDialog.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import DnsProvider from '../components/DnsProvider.svelte';
   import DomainCertificates from '../components/DomainCertificates.svelte';
@@ -52,7 +52,7 @@
   {#if watched.value}
     {@const [domains, rules] = watched.value}
     <DomainTable domains={domains.filter(inScope)} {rules} {ondone} />
-    {#if domains.length + rules.length > 0}<Section title="Access rules"><DomainRuleList {rules} {ondone} /></Section>{/if}
+    {#if domains.length + rules.length > 0}<Section title="Access rules"><DomainRuleList {domains} {rules} {ondone} /></Section>{/if}
   {/if}
   {#if watched.value?.[2]}
     {@const [certificates, { hosts, settings }] = watched.value[2]}
@@ -79,4 +79,4 @@
 </div>
 
 {#if editing}<IngressDialog settings={editing} {ondone} onclose={() => (editing = null)} />{/if}
-{#if adding}<AddDomain {ondone} onclose={() => (adding = false)} />{/if}
+{#if adding}<DomainDialog {ondone} onclose={() => (adding = false)} />{/if}

@@ -10,15 +10,18 @@
   import Notice from '../components/Notice.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import Section from '../components/Section.svelte';
+  import VariablesField from '../components/VariablesField.svelte';
   import { ApiError, asApiError } from '../lib/api';
-  import { appFiles, appOf, formOf, nameFrom, protect } from '../lib/apps';
+  import { appFiles, appOf, DATABASES, formOf, nameFrom, protect } from '../lib/apps';
   import { clock } from '../lib/clock.svelte';
+  import { parseDotenv } from '../lib/dotenv';
   import { keepDraft } from '../lib/drafts';
   import { hosts } from '../lib/hosts';
   import { projectHref, router } from '../lib/router.svelte';
   import { isName, NAME_RULE, services } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { sources } from '../lib/sources';
+  import { draftVariables } from '../lib/variables';
   import { Watched } from '../lib/watched.svelte';
   import { COMPOSE_FILE, nameIn } from '../lib/wish';
 
@@ -36,11 +39,17 @@
   let text = $state('');
   let typed = $state('');
   let form = $state(formOf());
+  let dotenv = $state('');
   let busy = $state(false);
   let error = $state.raw<ApiError | null>(null);
   const machines = new Watched(hosts.list);
   $effect(() => machines.follow('hosts'));
 
+  /** A scope without host labels hides the hosts, although its projects can run on any of them. */
+  const hasNoHost = $derived(machines.value?.items.length === 0 && (session.scope === null || Boolean(session.scope.hosts?.length)));
+  const parsed = $derived(parseDotenv(dotenv));
+  const names = $derived(Object.keys(parsed.values));
+  const overridden = $derived(names.filter((variable) => form.databases.some((database) => DATABASES[database]?.variable === variable)));
   const ssh = $derived(/^(ssh:|[^/:]+@)/.test(git.url.trim()));
   const suggested = $derived(kind === 'compose' ? (nameIn(text) ?? '') : nameFrom(kind === 'image' ? image : git.url));
   const name = $derived(typed.trim() || suggested);
@@ -49,6 +58,7 @@
     const role = session.whyNot('operator') ?? (kind === 'repository' ? whyNoSource : null);
     if (role) return role;
     if (kind === 'compose' && text.trim() === '') return 'Enter a Compose file.';
+    if (parsed.error) return 'Fix the variables.';
     return name === '' || isName(name) ? null : NAME_RULE;
   });
 
@@ -72,12 +82,19 @@
     const { files, warnings } = await appFiles(name, { app: appOf(form), ...(kind === 'image' ? { image } : { files: [{ name: COMPOSE_FILE, text }] }) });
     if (kind === 'compose' && warnings.length > 0) throw new ApiError(409, 'Conflict', `${warnings.join('; ')}. Clear that choice to continue.`);
     await protect(form);
-    if (kind === 'image' && (await services.plan(name, { files })).destructive.every((line) => NEW_DATABASE.test(line))) {
-      await services.deploy(name, { files, message: 'New project' });
+    // A user with a scope cannot set project variables before the first deployment, so theirs go with it.
+    const variables = session.scope ? parsed.values : {};
+    if (session.scope && kind === 'image' && names.length > 0) {
+      const { passVariables } = await import('../lib/compose-edit');
+      for (const file of files) file.text = passVariables(file.text, appOf(form).service ?? 'web', names);
+    }
+    if (kind === 'image' && (await services.plan(name, { files, variables })).destructive.every((line) => NEW_DATABASE.test(line))) {
+      await services.deploy(name, { files, variables, message: 'New project' });
       return projectHref(name);
     }
     const draft = { files: files.map((file) => ({ name: file.name, body: file.text })), message: '', basedOn: null, name, description: '', at: new Date(clock.now).toISOString() };
     if (!keepDraft(` deploy ${name}`, draft)) throw new ApiError(409, 'Conflict', 'The browser does not allow storing the draft.');
+    draftVariables.set(name, variables);
     return `/deploy?project=${encodeURIComponent(name)}`;
   }
 
@@ -86,6 +103,7 @@
     [busy, error] = [true, null];
     try {
       await requireFreeName();
+      if (!session.scope && names.length > 0) await services.changeVariables(name, parsed.values);
       router.go(await (kind === 'repository' ? follow() : deploy()));
     } catch (cause) {
       error = asApiError(cause);
@@ -98,7 +116,8 @@
 
 <div class="page">
   <PageTitle title="New project" summary="Choose what to run. Muster adds the database, HTTPS and backups." crumbs={[['/services', 'Services']]} />
-  {#if machines.value?.items.length === 0}<Notice tone="warn" title="There is no host to run it on yet."><a href="/hosts">Add a host</a></Notice>{/if}
+  {#if hasNoHost && session.scope}<Notice tone="warn" title="No host matches your scope.">Ask an admin to add or label one.</Notice>
+  {:else if hasNoHost}<Notice tone="warn" title="There is no host to run it on yet."><a href="/hosts">Add a host</a></Notice>{/if}
   <div class="two">
     <div>
       <form class="form" onsubmit={create}>
@@ -118,8 +137,24 @@
           <label>Image name <input class="field" required bind:value={image} placeholder="nginx:1.29" autocapitalize="none" spellcheck="false" /></label>
         {:else}<CodeEditor name={COMPOSE_FILE} {text} problems={[]} onchange={(next) => (text = next)} />{/if}
         <label>Project name <input class="field" required={suggested === ''} bind:value={typed} placeholder={suggested} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
-        <AppFields bind:form publishes={kind === 'repository' || (kind === 'image' && form.port !== null)} />
+        <AppFields bind:form />
         {#if kind === 'image' && form.port === null}<p class="muted small">Enter the app port if the image serves HTTP. Only those of stock web servers are known.</p>{/if}
+        <label>Domain <input class="field" bind:value={form.domain} placeholder="app.example.com" pattern="[^:]*" title="A name without https:// or a port" autocapitalize="none" spellcheck="false" /></label>
+        {#if form.domain.trim() !== ''}
+          {#if session.scope === null}
+            <div class="pair">
+              <label>Site password <input class="field" type="password" minlength="8" bind:value={form.password} placeholder="none: the site is public" autocomplete="new-password" /></label>
+              <label>Site user <input class="field" bind:value={form.user} required={form.password !== ''} autocomplete="off" autocapitalize="none" /></label>
+            </div>
+          {/if}
+          <p class="muted small">
+            Point its DNS records to your hosts. The certificate is automatic.
+            {#if form.password && kind !== 'image'}The password does not protect <code>ports</code> that a Compose file publishes.{/if}
+          </p>
+        {:else if kind === 'repository' || (kind === 'image' && form.port !== null)}<p class="muted small">Without a domain, the app is public on a free port of its host, without HTTPS.</p>{/if}
+        <VariablesField bind:text={dotenv} error={parsed.error} rows={3} />
+        {#if overridden.length > 0}<Notice tone="warn" title="The app gets {overridden.join(' and ')} from its new database, not from these variables." />{/if}
+        {#if names.length > 0 && kind !== 'image'}<p class="muted small">A Compose file gets only the variables that it uses as <code>$&lbrace;NAME&rbrace;</code>.</p>{/if}
         {#if kind !== 'image'}
           <details>
             <summary>{kind === 'repository' ? 'Branch, directory and access' : 'More settings'}</summary>
@@ -151,5 +186,6 @@
   .kind:has(:checked) { border-color: var(--accent); background: var(--accent-bg); }
   .kind input { position: absolute; top: var(--u3); right: var(--u3); }
   .kind strong { padding-top: var(--u2); font-size: var(--size-body); font-weight: 600; }
+  .pair { display: grid; grid-template-columns: minmax(0, 1fr) 120px; gap: var(--u3); }
   .more { padding-top: var(--u3); }
 </style>

@@ -2,6 +2,8 @@
 <script lang="ts">
   import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import BuildFailure from '../components/BuildFailure.svelte';
+  import DeploymentFailure from '../components/DeploymentFailure.svelte';
   import DeploymentTable from '../components/DeploymentTable.svelte';
   import Fault from '../components/Fault.svelte';
   import HostLink from '../components/HostLink.svelte';
@@ -21,6 +23,7 @@
   import { api } from '../lib/api';
   import { openUrl } from '../lib/apps';
   import { qualified } from '../lib/conditions';
+  import { failedBuilds, reportsFailedDeployment } from '../lib/failures';
   import { hosts } from '../lib/hosts';
   import { ingress } from '../lib/ingress';
   import { deploymentHref, router } from '../lib/router.svelte';
@@ -30,6 +33,7 @@
   import { curl, shellQuote } from '../lib/shell';
   import { sources } from '../lib/sources';
   import { markOf } from '../lib/states';
+  import { tasks } from '../lib/tasks';
   import { number, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
 
@@ -60,7 +64,18 @@
     const tones = all.filter((one) => !isAsMeant(one)).map((one) => qualified(markOf('service', one.state), one.conditions).tone);
     return tones.length === 0 ? 'ok' : ((['bad', 'warn', 'info'] as const).find((one) => tones.includes(one)) ?? 'warn');
   });
-  const failed = $derived(all.length === 0 && !source ? deployments.slice(0, 1).find(hasFailed) : undefined);
+  const latest = $derived(deployments[0]);
+  /** A failure is settled once the services no longer report it. */
+  const failed = $derived.by(() => {
+    if (!latest || !hasFailed(latest) || syncing) return null;
+    const isReported = project?.conditions?.some(reportsFailedDeployment);
+    return isReported || all.length === 0 || source?.deployment === latest.id ? latest : null;
+  });
+  // A user with a scope cannot read the source, but can read its builds.
+  const builds = new Watched(async () => (await tasks.list({ kind: 'build', project: name, limit: '50' })).items);
+  $effect(() => builds.follow(['projects', name]));
+  const failedBuild = $derived((project || missing) && (!source || source.state === 'failed') ? failedBuilds(builds.value ?? [], latest)[0] : undefined);
+  const isSourceExplained = $derived(source?.reasons.some((reason) => (failedBuild && reason.includes(failedBuild.id)) || (failed && reason.endsWith(`muster deployments show ${failed.id}`))));
   const again = $derived(`/deploy?project=${encodeURIComponent(name)}`);
 </script>
 
@@ -71,7 +86,7 @@
 {/snippet}
 
 <div class="page">
-  {#if missing && !source}
+  {#if missing && !source && !failedBuild}
     <h1>Project {oneLine(name, 60)} not found</h1>
     <p><a href={again}>Deploy a project with this name</a>, or <a href="/services">go to services</a>.</p>
   {:else}
@@ -80,15 +95,20 @@
       {#if all.length === 0 && syncing}<a class="button primary" href="/builds?project={encodeURIComponent(name)}">View builds</a>
       {:else if project && (all.length > 0 || !source)}<ActButton look={url ? '' : 'primary'} why={session.whyNot('operator')} onclick={() => router.go(again)}>Redeploy</ActButton>{/if}
     </PageTitle>
-    <Fault what="Could not load data" error={missing ? git.error : (watched.error ?? git.error)}><button type="button" class="button" onclick={() => (watched.soon(), git.soon())}>Try again</button></Fault>
-    {#if source?.state === 'failed' || source?.state === 'waiting'}
+    <Fault what="Could not load data" error={(missing ? null : watched.error) ?? git.error ?? builds.error}><button type="button" class="button" onclick={() => (watched.soon(), git.soon(), builds.soon())}>Try again</button></Fault>
+    {#if (source?.state === 'failed' && !isSourceExplained) || source?.state === 'waiting'}
       <Notice tone={source.state === 'failed' ? 'bad' : 'warn'} title={source.state === 'failed' ? 'Could not deploy from the repository.' : 'The latest commit waits for approval.'}>
         {#each source.reasons as reason, at (at)}<p><bdi>{oneLine(reason, 600)}</bdi></p>{/each}
+        {#if source.state === 'failed' && source.deployment && latest?.state === 'done' && latest.id !== source.deployment}
+          <p>Deployment {latest.id} has succeeded since. To sync the commit again, select Retry under Repository.</p>
+        {/if}
         {#if source.state === 'waiting'}<a href="/sources">Review it</a>
         {:else if source.deployment}<a href={deploymentHref(source.deployment)}>See deployment {source.deployment}</a>
         {:else if source.commit}<a href="/builds?project={encodeURIComponent(name)}">View builds</a>{/if}
       </Notice>
-    {:else if failed}<Notice tone="bad" title={deploymentSentence(failed)}><a href={deploymentHref(failed.id)}>See why</a></Notice>{/if}
+    {/if}
+    {#if failedBuild}{#key failedBuild.id}<BuildFailure build={failedBuild} />{/key}
+    {:else if failed}<DeploymentFailure deployment={failed} isLatest linked />{/if}
     {#if missing}{@render repository()}
     {:else if project}
       {#if project.deployment}

@@ -22,6 +22,7 @@
   import { api } from '../lib/api';
   import { openUrl } from '../lib/apps';
   import { qualified } from '../lib/conditions';
+  import { failuresOf, reportsFailedDeployment } from '../lib/failures';
   import { hosts } from '../lib/hosts';
   import { ingress } from '../lib/ingress';
   import { deploymentHref, logsHref, projectHref, serviceHref } from '../lib/router.svelte';
@@ -48,6 +49,8 @@
   const service = $derived(seen?.service ?? null);
   const tone = $derived(service && qualified(markOf('service', service.state), service.conditions).tone);
   const last = $derived(seen?.deployments[0] ?? null);
+  /** The failure of the last deployment has a notice of its own. */
+  const conditions = $derived(service?.conditions?.filter((condition) => !(last && hasFailed(last) && reportsFailedDeployment(condition))));
   const replicas = $derived([...(service?.replicas ?? [])].sort((one, other) => one.number - other.number || one.release - other.release));
   const facts = $derived<Fact[]>(service ? [
     { name: 'Image', value: service.image, code: true },
@@ -74,10 +77,10 @@
     <PartsNav label="Service pages" parts={[{ href: serviceHref(project, name), name: 'Service', here: true }, { href: logsHref(project, name), name: 'Logs' }, { href: `${serviceHref(project, name)}/terminal`, name: 'Terminal' }]} />
     <Fault what="Could not load data" error={watched.error}><button type="button" class="button" onclick={() => watched.soon()}>Try again</button></Fault>
     {#if service && seen}
-      <Conditions conditions={service.conditions} />
+      <Conditions {conditions} />
       {#if last && (!isOver(last) || hasFailed(last))}
         <Notice tone={last.state === 'running' ? 'info' : last.state === 'rolling back' ? 'warn' : 'bad'} title={deploymentSentence(last)}>
-          {last.services.find((one) => one.name === name)?.reason ?? last.reason ?? ''}
+          {#each failuresOf(last) as { cause }, at (at)}<p><bdi>{oneLine(cause, 600)}</bdi></p>{/each}
           <a href={deploymentHref(last.id)}>See deployment {last.id}</a>
         </Notice>
       {/if}

@@ -1,0 +1,81 @@
+<!-- Edits all variables of a project, and deploys its stored files once with the changes. -->
+<script lang="ts">
+  import { onMount } from 'svelte';
+  import { asApiError, type ApiError } from '../lib/api';
+  import { formatDotenv, parseDotenv, type Variables } from '../lib/dotenv';
+  import { changesServices, planOf, whyNotDeploy } from '../lib/plans';
+  import { deploymentHref, router } from '../lib/router.svelte';
+  import { deployWords } from '../lib/service-words';
+  import { projectPath, services, type Plan } from '../lib/services';
+  import { session } from '../lib/session.svelte';
+  import { oneLine } from '../lib/text';
+  import { describeChanges, editableVariables, isGeneratedPassword, projectVariables, variableChanges } from '../lib/variables';
+  import Fault from './Fault.svelte';
+  import Notice from './Notice.svelte';
+  import PlanDialog from './PlanDialog.svelte';
+  import VariablesField from './VariablesField.svelte';
+
+  interface Props {
+    project: string;
+    /** The deployment whose files to deploy, instead of the current ones. */
+    deployment?: string;
+    onclose: () => void;
+  }
+  const { project, deployment, onclose }: Props = $props();
+  let stored = $state.raw<{ own: Variables; shown: Variables; deployable: boolean }>();
+  let error = $state.raw<ApiError | null>(null);
+  let text = $state('');
+  let plan = $state.raw<Plan | null>(null);
+
+  onMount(async () => {
+    try {
+      const [own, source] = await Promise.all([projectVariables(project), services.source(project, deployment)]);
+      stored = { own, shown: editableVariables(own, source?.variables ?? {}), deployable: source?.complete ?? false };
+      text = formatDotenv(stored.shown);
+    } catch (cause) {
+      error = asApiError(cause);
+    }
+  });
+
+  const parsed = $derived(parseDotenv(text));
+  const changes = $derived(stored && !parsed.error ? variableChanges(stored.shown, parsed.values, stored.own) : {});
+  const description = $derived(describeChanges(changes));
+  const unremovable = $derived(parsed.error ? [] : Object.keys(stored?.shown ?? {}).filter((name) => !(name in parsed.values) && !(name in changes)));
+  const body = $derived({ redeploy: { deployment, variables: changes }, message: oneLine(`Variables: ${description}`) });
+  const why = $derived.by(() => {
+    if (!stored) return error ? 'The variables are unavailable.' : 'Loading variables.';
+    if (!stored.deployable && session.scope) return 'A user with a scope can change variables once the project has been deployed.';
+    if (parsed.error) return 'Fix the variables.';
+    return description ? null : 'No changes yet.';
+  });
+  const request = $derived(stored?.deployable && !why ? planOf(projectPath(project), body) : null);
+
+  /** A deployment that changes no service still saves the variables, and unlike PATCH it is allowed within a scope. */
+  async function save(): Promise<void> {
+    if (!stored?.deployable) {
+      await services.changeVariables(project, changes);
+      return;
+    }
+    const { value: started } = await services.deploy(project, body);
+    if (started) router.go(deploymentHref(started.id));
+  }
+</script>
+
+<PlanDialog
+  title="Edit variables" action={plan && changesServices(plan) ? deployWords(plan) : 'Save variables'} danger={Boolean(plan?.destructive?.length)}
+  {request} onplan={(next) => (plan = next)} why={why ?? (request && whyNotDeploy(plan))} act={save} {onclose}>
+  <Fault what="Could not load variables" {error} />
+  {#if stored}
+    <VariablesField bind:text error={parsed.error} rows={10} />
+    {#if deployment}<p class="muted">This deploys the files of deployment {deployment} again, with your changes.</p>{/if}
+    {#if Object.keys(changes).some((name) => isGeneratedPassword(name) && !name.includes('VALKEY'))}
+      <Notice tone="warn" title="The database keeps the password that it was created with.">Change it there first, or the app cannot connect.</Notice>
+    {:else if Object.keys(stored.own).some(isGeneratedPassword)}<p class="muted">Generated database passwords are kept, and not shown.</p>{/if}
+    {#if unremovable.length > 0}<p class="muted">Kept, because they came with the deployment: {oneLine(unremovable.join(', '))}.</p>{/if}
+    {#if description}
+      <p><strong>Changes:</strong> {description}.</p>
+      <p class="muted">{stored.deployable ? 'These values override those that a later deployment sends.' : 'They take effect with the next deployment.'}</p>
+    {/if}
+    {#if plan && !changesServices(plan)}<p class="muted">No service changes.</p>{/if}
+  {/if}
+</PlanDialog>
