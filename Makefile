@@ -33,25 +33,24 @@ run: ## Build and start a local server with a demo fleet
 	@cargo build --locked --profile quick --package muster
 	@exec $(TARGET)/quick/muster dev $(ARGS)
 
-check: ## Run the linters and unit tests; use this after each change
+check: ## Run the linters, and the tests of the product that has uncommitted changes
 	@tools/bootstrap lint
 	@$(MAKE) --no-print-directory console/dist/index.html
-	@tools/test $(LINTS) lib
+	@tools/test $(LINTS) changed
 
-# Incremental state, debug information and symbols slow down a full build, and every lab host copies the binary.
-test: export CARGO_INCREMENTAL ?= 0
-test: export CARGO_PROFILE_DEV_DEBUG ?= false
-test: export CARGO_PROFILE_DEV_STRIP ?= symbols
-# Each further codegen unit repeats work, which only pays off with spare cores.
-test: export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= $(shell echo $$((($$(nproc) + 1) / 2)))
+# CI builds once, so incremental state and codegen units beyond its cores would only slow it down.
+ifdef CI
+export CARGO_INCREMENTAL ?= 0
+export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= $(shell echo $$((($$(nproc) + 1) / 2)))
+endif
 # Thousands of short processes seed from the kernel instead of measuring CPU jitter for about 50 ms each.
-test sim: export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 1
+check lint test test-full lab interop pictures sim: export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 1
 test: ## Run everything that CI runs
 	@tools/bootstrap test
 	@tools/test
 
-test-full: ## Run make test, plus Docker 29, long fault runs, cargo install and the released binary
-	@MUSTER_TEST_FULL=1 $(MAKE) --no-print-directory test
+test-full: ## Run the long tests too; ARGS=PART runs one part, and ARGS=--list names them
+	@tools/test-full $(ARGS)
 
 sim: ## Simulate the whole product on new seeds for SIM_SECONDS; ARGS="play SEED" or "shrink SEED" examines one
 	@tools/bootstrap run
@@ -82,13 +81,14 @@ console: ## Lint, type-check, test and build the console
 pictures: ## Screenshot every page (three widths, two themes) into var/pictures, and update those in the guide
 	@tools/bootstrap pictures
 	@$(MAKE) --no-print-directory console/dist/index.html
-	@cargo build --package muster
+	@tools/test binaries
 	@cd console && MUSTER_BIN=$(abspath $(TARGET))/debug/muster npm run --silent pictures -- ../var/pictures $(ARGS)
 
 interop: ## Test against third-party agents and servers (ARGS=word selects tests by name)
 	@tools/bootstrap test
 	@interop/build
-	@cargo build --package muster --package opamp-client --bins --examples
+	@$(MAKE) --no-print-directory console/dist/index.html
+	@tools/test binaries
 	@MUSTER_BIN=$(abspath $(TARGET))/debug/muster interop/run $(ARGS)
 
 lab: ## Test on several hosts with their own Docker engines; needs root (ARGS=word selects tests by name)
@@ -96,7 +96,7 @@ lab: ## Test on several hosts with their own Docker engines; needs root (ARGS=wo
 	@$(MAKE) --no-print-directory console/dist/index.html
 	@interop/build go
 	@$(if $(MUSTER_TEST_FULL),tests/lab/build)
-	@cargo build --workspace --bin muster --example agent --test engine
+	@tools/test binaries
 	@MUSTER_BIN=$(abspath $(TARGET))/debug/muster tests/lab/run $(ARGS)
 
 bench: ## Run the benchmarks against opamp-go, nginx, docker run and other baselines
