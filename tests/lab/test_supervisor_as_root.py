@@ -92,6 +92,32 @@ def test_supervisor_install_command_starts_a_unit_that_survives_a_kill_and_a_sec
     check("Kept /etc/muster-supervisor/supervisor.yaml" in join_with(host, command), "a second install keeps the file")
     equal([it["instance_uid"] for it in plane.agents()], [agent["instance_uid"]], "agents")
 
+    other = plane.api("POST", "/api/v1/tokens", {"label": "other"})["token"]
+    code, said = host.run("sh", "-c", "cd /run/join && " + command.replace(plane.enrolment, other), check=False, seconds=300)
+    check(code != 0 and "keeps its previous token" in said, f"an install with another token: {said}")
+    wait_for("the agent to connect again", lambda: [it["state"] for it in plane.agents()] == ["connected"], 120, 0.3)
+    equal(host.run("systemctl", "show", "-P", "OOMPolicy", "muster-supervisor")[1].strip(), "continue", "OOMPolicy")
+
+
+def test_a_stop_after_an_oom_kill_is_a_crash_and_the_next_revision_applies(world):
+    """As systemd stops a unit without OOMPolicy. A directory stands in for the unit's cgroup."""
+    agent = Supervised(world, start=False)
+    group = re.search(r"^0::/(.*)", pathlib.Path("/proc/self/cgroup").read_text(), re.M)
+    events = world.folder / "cgroup" / (group[1] if group else "") / "memory.events"
+    events.parent.mkdir(parents=True)
+    events.write_text("oom_kill 0\n")
+    isolated = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /sys/fs/cgroup && exec "$@"', world.folder / "cgroup"]
+    agent.child = world.start("supervisor", [*isolated, binary(), "supervisor", "--config", agent.file, "--user", "0"])
+    agent.latest("health")
+    agent.applies(agent.pipeline.config("hungry"))
+    events.write_text("oom_kill 1\n")
+    agent.child.stop()
+    agent.start()
+    wait_for("the cause", lambda: any(not it.get("healthy") and "out of memory" in it.get("lastError", "") for it in agent.received("health")))
+    equal(agent.received("agentDisconnect"), [], "goodbyes")
+    agent.applies(agent.pipeline.config("modest"))
+    agent.pipeline.delivers("modest")
+
 
 @full_only
 def test_supervisor_runs_on_every_host_as_the_guides_global_service(world):

@@ -5,6 +5,7 @@ mod agent;
 mod custom;
 mod drain;
 mod launcher;
+mod oom;
 mod sampling;
 mod standby;
 mod startup;
@@ -57,6 +58,7 @@ struct Driver {
     /// The last reported health, without the status of a deferred restart.
     health: wire::ComponentHealth,
     drain: drain::Drain,
+    oom: oom::OomWatch,
     sampling: sampling::Sampling,
     server_capabilities: Vec<String>,
     was_connected: bool,
@@ -101,12 +103,21 @@ pub(crate) async fn run(
         driver = startup::start(settings, storage, takeover, account) => driver?,
         () = stop_requested() => return Ok(()),
     };
+    let mut out_of_memory = None;
     while driver.advance() {
         tokio::select! {
             input = driver.next_input() => driver.handle(input).await,
             _ = hangup.recv() => driver.enqueue(Change::Reread),
-            () = stop_requested() => driver.shut_down(),
+            () = stop_requested() => {
+                driver.poll_oom();
+                out_of_memory = driver.oom.recent();
+                driver.shut_down();
+            }
         }
+    }
+    if let Some(hash) = out_of_memory {
+        oom::leave_note(&driver.launcher.storage.directory, &hash);
+        return Err(oom::REASON.to_owned());
     }
     driver.client.stop().await;
     Ok(())
@@ -155,6 +166,7 @@ impl Driver {
     }
 
     async fn handle(&mut self, wakeup: Wakeup) {
+        self.poll_oom();
         match wakeup {
             Wakeup::Agent(event) => self.handle_event(event).await,
             Wakeup::Server(notification) => self.handle_notification(notification),
@@ -192,6 +204,9 @@ impl Driver {
         let connection = self.run.as_ref().and_then(|run| run.connection.as_ref());
         let has_fallback =
             matches!(&self.launcher.settings.mode, Mode::Collector(mode) if !mode.fallback.is_empty());
+        if let Notification::Event(Event::Disconnected { reason, .. }) = &notification {
+            self.launcher.storage.record_connection(Err(reason));
+        }
         let change = match notification {
             Notification::Event(Event::RemoteConfig(offer)) => Change::Remote(wire::AgentRemoteConfig {
                 config: Some(offer.config),
@@ -207,6 +222,7 @@ impl Driver {
             }
             Notification::Event(Event::Connected { .. }) => {
                 self.was_connected = true;
+                self.launcher.storage.record_connection(Ok(()));
                 self.is_connected = true;
                 Change::Fallback(false)
             }

@@ -5,8 +5,10 @@ use std::io::Write as _;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use crate::settings::{Settings, Sources};
+use crate::storage::{LAST_CONNECTION, SUBDIRECTORY};
 use crate::user;
 
 const NAME: &str = "muster-supervisor";
@@ -15,6 +17,9 @@ const CA: &str = "/etc/muster-supervisor/ca.pem";
 const ENVIRONMENT: &str = "/etc/muster-supervisor/environment";
 const UNIT: &str = "/etc/systemd/system/muster-supervisor.service";
 const STATE: &str = "/var/lib/muster-supervisor";
+/// How long a restarted supervisor may take to try the server, and to succeed after a first failure.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options for installing the supervisor.
 pub struct Install {
@@ -61,6 +66,7 @@ impl Install {
         let program = std::env::current_exe().map_err(|error| format!("cannot find this binary: {error}"))?;
         let account = if self.root.is_none() { Some(prepare_system()?) } else { None };
         let group = account.as_ref().map(|user| user.gid.as_raw());
+        let replaced = self.replaced_settings();
         let mut steps = Vec::new();
         if self.force || !self.path(CONFIG).exists() {
             steps.push(self.write(CONFIG, &config, 0o640, group)?);
@@ -75,10 +81,21 @@ impl Install {
         if account.is_some() {
             execute("systemctl", &["daemon-reload"])?;
             execute("systemctl", &["enable", "--quiet", NAME])?;
-            execute("systemctl", &["restart", NAME])?;
+            match replaced {
+                Some(previous) => restart_or_revert(&previous)?,
+                None => execute("systemctl", &["restart", NAME])?,
+            }
             steps.push(format!("Started {NAME}.service; follow it with: journalctl -fu {NAME}"));
         }
         Ok(steps)
+    }
+
+    /// The files of an earlier installation that has another token.
+    fn replaced_settings(&self) -> Option<Vec<(PathBuf, Vec<u8>)>> {
+        let environment = fs::read_to_string(self.path(ENVIRONMENT)).ok()?;
+        let read = |name| Some((self.path(name), fs::read(self.path(name)).ok()?));
+        (environment.lines().next() != self.environment().lines().next())
+            .then(|| [CONFIG, CA, ENVIRONMENT].into_iter().filter_map(read).collect())
     }
 
     fn check(&self, config: &str) -> Result<(), String> {
@@ -181,6 +198,36 @@ storage:
     }
 }
 
+/// An agent is bound to its token, and only the server knows whether it may change to another one.
+fn restart_or_revert(previous: &[(PathBuf, Vec<u8>)]) -> Result<(), String> {
+    let outcome = Path::new(STATE).join(SUBDIRECTORY).join(LAST_CONNECTION);
+    execute("systemctl", &["stop", NAME])?;
+    let _ = fs::remove_file(&outcome);
+    let connected = execute("systemctl", &["start", NAME]).and_then(|()| wait_for_connection(&outcome));
+    let Err(reason) = connected else { return Ok(()) };
+    for (path, content) in previous {
+        fs::write(path, content).map_err(|error| format!("cannot restore {}: {error}", path.display()))?;
+    }
+    execute("systemctl", &["restart", NAME])?;
+    Err(format!(
+        "the supervisor cannot connect with this token ({reason}), so it keeps its previous token and settings. \
+         An agent stays bound to its token until that is rotated or revoked; see muster tokens rotate --help"
+    ))
+}
+
+fn wait_for_connection(outcome: &Path) -> Result<(), String> {
+    let mut deadline = Instant::now() + CONNECT_TIMEOUT;
+    let mut last = Err(format!("no answer; see journalctl -u {NAME}"));
+    while last.is_err() && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(200));
+        if let Some(error) = fs::read_to_string(outcome).unwrap_or_default().strip_suffix('\n') {
+            last = if error.is_empty() { Ok(()) } else { Err(error.to_owned()) };
+            deadline = deadline.min(Instant::now() + RETRY_TIMEOUT);
+        }
+    }
+    last
+}
+
 /// Rejects a Collector that lacks the components that the supervisor adds to each configuration. A Collector that lists
 /// no components is accepted.
 fn check_components(collector: &Path) -> Result<(), String> {
@@ -251,6 +298,8 @@ Restart=always
 RestartSec=2
 # The supervisor stops the agent itself.
 KillMode=mixed
+# It also restarts an agent that runs out of memory, and reports that.
+OOMPolicy=continue
 StateDirectory={NAME} {NAME}/data
 StateDirectoryMode=0700
 NoNewPrivileges=yes

@@ -15,6 +15,8 @@ use std::time::Duration;
 use opamp_proto::Moment;
 
 const BACKOFF: backoff::Exponential = backoff::Exponential::seconds(1, 30);
+/// Lets the server replace a plan that takes the supervisor down with it.
+const CRASH_PAUSE: Duration = Duration::from_secs(15);
 /// A run this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 /// Time between health checks while the agent is starting.
@@ -141,6 +143,12 @@ impl Machine {
             Self { timing, process, trial: None, idle, restarts: 0, shutting_down: false, actions };
         machine.launch(now);
         machine
+    }
+
+    /// Reports that the current plan crashed under the previous supervisor, and starts it after a pause.
+    pub(crate) fn after_crash(now: Moment, timing: Timing, reason: String) -> Self {
+        let actions = VecDeque::from([Action::ReportDown(reason)]);
+        Self { process: Process::Backoff(now + CRASH_PAUSE), actions, ..Self::new(now, timing, false) }
     }
 
     pub(crate) fn is_busy(&self) -> bool {

@@ -8,6 +8,8 @@
 //! config/, candidate/, probe/    rendered files, rewritten at every start
 //! check/                         the same while the server has a configuration validated
 //! effective.yaml                 a FIFO while a Collector is on standby, then a link into config/
+//! last-connection                the outcome of the last attempt to connect, which `install` waits for
+//! out-of-memory                  left by a supervisor that was stopped because of an OOM kill
 //! agent.log, agent.log.1         the agent's output
 //! ```
 
@@ -23,6 +25,7 @@ use opamp_proto::wire::{AgentRemoteConfig, Message as _, RemoteConfigStatuses};
 use crate::plan::Files;
 
 pub(crate) const SUBDIRECTORY: &str = "muster";
+pub(crate) const LAST_CONNECTION: &str = "last-connection";
 const REMOTE_CONFIG: &str = "remote-config";
 /// Longer than the watchdog of a killed supervisor takes.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -89,6 +92,14 @@ impl Storage {
             File::open(&self.directory)?.sync_all()
         };
         write().map_err(|error: io::Error| format!("cannot write {}: {error}", path.display()))
+    }
+
+    /// Writes one line, which is empty after a success.
+    pub(crate) fn record_connection(&self, outcome: Result<(), &str>) {
+        let _ = fs::write(
+            self.directory.join(LAST_CONNECTION),
+            format!("{}\n", outcome.err().unwrap_or_default()),
+        );
     }
 
     /// Makes the subdirectory `name` contain exactly `files`, and returns its path.

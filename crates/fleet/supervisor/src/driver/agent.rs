@@ -149,6 +149,11 @@ impl Driver {
         }
     }
 
+    pub(super) fn poll_oom(&mut self) {
+        let remote = self.run.as_ref().and_then(|run| run.plan.desired.remote.as_ref());
+        self.oom.poll(remote.map(|it| it.config_hash.clone()).unwrap_or_default());
+    }
+
     pub(super) async fn handle_event(&mut self, event: Event) {
         let Some(run) = &mut self.run else { return };
         match event {
@@ -158,7 +163,8 @@ impl Driver {
                 run.started = 0;
                 run.connection = None;
                 run.tasks = JoinSet::new();
-                self.feed(Input::Exited(format!("the agent {exit_reason}")));
+                let cause = self.oom.recent().map_or("", |_| " after running out of memory");
+                self.feed(Input::Exited(format!("the agent {exit_reason}{cause}")));
             }
             // Only a candidate is blamed for output: a failed one can keep printing errors after its rollback.
             Event::ErrorOutput(_)

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use opamp_client::{FileStorage, Packages, Saved, Storage as _, TelemetrySettings};
 use opamp_proto::wire::{AgentCapabilities as Bit, AgentRemoteConfig, PackageType, RemoteConfigStatuses};
 use opamp_proto::{InstanceUid, Moment};
@@ -10,9 +11,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::Driver;
 use super::launcher::{Identity, Launcher};
 use super::telemetry::Telemetry;
+use super::{Driver, oom};
 use crate::collector::link::Link;
 use crate::machine::Machine;
 use crate::plan::{Desired, Plan};
@@ -41,7 +42,9 @@ pub(super) async fn start(
     let _ = std::fs::remove_dir_all(directory.join(super::sampling::DIRECTORY));
     let (sender, offers) = mpsc::unbounded_channel();
     let packages = uplink::packages(settings, directory, &Jobs(sender.clone()))?;
-    let (desired, LastOffer { interrupted, error }) = restore(&launcher, takeover, packages.as_ref())?;
+    let out_of_memory = oom::take_note(directory);
+    let (desired, LastOffer { interrupted, error }) =
+        restore(&launcher, takeover, packages.as_ref(), out_of_memory.as_ref())?;
     let hash = desired.remote.as_ref().map(|remote| remote.config_hash.clone());
     let (current, rejection) = match Plan::render(settings, desired.clone(), launcher.port()) {
         Ok(plan) => (plan, None),
@@ -77,7 +80,8 @@ pub(super) async fn start(
     }
     tracing::info!(instance_uid = %uid, executable = %current.desired.executable.display(), "supervisor started");
     Ok(Driver {
-        machine: Machine::new(Moment::default(), settings.agent.timing, current.files.is_none()),
+        machine: machine(settings, &current, out_of_memory),
+        oom: oom::OomWatch::start(),
         started_at: Instant::now(),
         telemetry: own_telemetry.map(|own_telemetry| Telemetry::new(&own_telemetry)),
         validator: super::custom::validator(launcher.clone(), client.clone()),
@@ -103,6 +107,14 @@ pub(super) async fn start(
     })
 }
 
+fn machine(settings: &Settings, current: &Plan, out_of_memory: Option<Bytes>) -> Machine {
+    let hash = current.desired.remote.as_ref().map(|it| it.config_hash.clone()).unwrap_or_default();
+    if current.files.is_some() && out_of_memory == Some(hash) {
+        return Machine::after_crash(Moment::default(), settings.agent.timing, oom::REASON.to_owned());
+    }
+    Machine::new(Moment::default(), settings.agent.timing, current.files.is_none())
+}
+
 /// What became of the last remote configuration that the previous supervisor was offered.
 struct LastOffer {
     /// The supervisor ended while it was applying it.
@@ -114,10 +126,15 @@ fn restore(
     launcher: &Launcher,
     takeover: Takeover,
     packages: Option<&Packages>,
+    out_of_memory: Option<&Bytes>,
 ) -> Result<(Desired, LastOffer), String> {
     let (settings, storage) = (&launcher.settings, &launcher.storage);
     let mut client_state = FileStorage::new(&storage.directory);
-    let saved = client_state.load().map_err(|error| error.to_string())?;
+    let mut saved = client_state.load().map_err(|error| error.to_string())?;
+    if let Some((saved, culprit)) = saved.as_mut().zip(out_of_memory) {
+        blame(saved, culprit);
+        client_state.save(saved).map_err(|error| error.to_string())?;
+    }
     let accepted =
         client_state.load_connection().map_err(|error| error.to_string())?.unwrap_or_default().accepted;
     if let Some(remote) = takeover.remote.filter(|_| saved.is_none()) {
@@ -164,6 +181,17 @@ fn restore(
         tap: None,
     };
     Ok((desired, last))
+}
+
+/// Fails an offer whose trial ran out of memory. One that only waited meanwhile is not to blame for the interruption.
+fn blame(saved: &mut Saved, culprit: &Bytes) {
+    let pending = saved.remote_config.as_mut().filter(|it| it.status == RemoteConfigStatuses::Applying);
+    let Some(offer) = pending else { return };
+    offer.interruptions = 0;
+    if offer.hash == culprit {
+        offer.status = RemoteConfigStatuses::Failed;
+        oom::REASON.clone_into(&mut offer.error);
+    }
 }
 
 /// Makes the server offer its configuration again if the stored copy is missing, or if an allow list refused it, since
