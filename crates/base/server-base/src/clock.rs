@@ -48,6 +48,14 @@ pub fn from_system_time(at: std::time::SystemTime) -> UnixMillis {
     millis(OffsetDateTime::from(at))
 }
 
+/// The time of an event that is `age` old. Its `recorded` time is the same at every call, so it is preferred unless the
+/// wall clock has stepped.
+pub fn ago(age: Duration, recorded: std::time::SystemTime) -> UnixMillis {
+    let measured = now().before(age);
+    let recorded = from_system_time(recorded);
+    if measured.0.abs_diff(recorded.0) < 1000 { recorded } else { measured }
+}
+
 /// Formats a time as `2026-11-30T03:04:05.678Z`, clamped to the years 1 to 9999.
 pub fn rfc3339(at: UnixMillis) -> String {
     let format = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");

@@ -245,6 +245,11 @@ impl<H: Handler> Agent<H> {
         self.last_seen.store(now.0, Ordering::Relaxed);
     }
 
+    /// Returns the time since the agent was last seen. A step of the wall clock does not change it.
+    pub fn idle_time(&self) -> std::time::Duration {
+        self.clock.now().since(self.last_seen())
+    }
+
     /// Like [`Self::last_heard`], on the monotonic clock of the server.
     pub fn last_seen(&self) -> Moment {
         Moment(self.last_seen.load(Ordering::Relaxed))

@@ -19,6 +19,7 @@ mod limits;
 pub(crate) mod offers;
 mod packages;
 mod persistence;
+mod polling;
 mod revisions;
 pub(crate) mod rollout_conditions;
 pub(crate) mod rollout_gates;

@@ -8,7 +8,7 @@ use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
-use server_base::clock::from_system_time;
+use server_base::clock;
 
 use crate::opamp::{Endpoint, transport_of};
 use crate::peers::{Uid, route, wrap};
@@ -39,7 +39,7 @@ pub(crate) fn local(server: &Server<Endpoint>, uid: InstanceUid) -> Option<Sessi
         transport: transport_of(agent.transport()),
         address: agent.principal().address,
         since: data.since(),
-        last_seen: from_system_time(agent.last_heard()),
+        last_seen: clock::ago(agent.idle_time(), agent.last_heard()),
         silent: data.is_silent(),
         sequence_num: agent.read(|session| session.sequence_num()),
         placement,

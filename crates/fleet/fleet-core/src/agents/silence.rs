@@ -62,7 +62,7 @@ fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMi
     if state.session() == 0 {
         return;
     }
-    let last_seen = clock::from_system_time(agent.last_heard());
+
     let poll_interval = {
         let mut gap = state.poll_gap();
         let before = gap.rounded();
@@ -81,7 +81,7 @@ fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMi
         .heartbeat_interval(agent)
         .map(|interval| interval.max(MIN_HEARTBEAT_INTERVAL));
     let liveness = Liveness { transport: transport_of(agent.transport()), heartbeat_interval, poll_interval };
-    let silent = liveness.is_silent(now.since(last_seen));
+    let silent = liveness.is_silent(agent.idle_time());
     if state.set_silent(silent) {
         changes.mark(agent.instance_uid());
         server

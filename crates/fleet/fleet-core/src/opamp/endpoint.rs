@@ -228,7 +228,7 @@ impl Handler for Endpoint {
         }
         let is_orderly = matches!(why, Disconnect::Goodbye | Disconnect::Renamed(_));
         let now = clock::now();
-        let last_seen = clock::from_system_time(agent.last_heard());
+        let last_seen = clock::ago(agent.idle_time(), agent.last_heard());
         let new_write = || self.empty_write(agent, agent.data().session(), last_seen);
         self.write_queue.push(agent, new_write, |write| {
             write.last_seen = last_seen;
@@ -263,7 +263,7 @@ impl Endpoint {
 
     /// Records a change in an agent's connection state.
     pub(crate) fn mark(&self, agent: &Arc<LiveAgent>, mark: PresenceChange) {
-        let last_seen = clock::from_system_time(agent.last_heard());
+        let last_seen = clock::ago(agent.idle_time(), agent.last_heard());
         let new_write = || self.empty_write(agent, agent.data().session(), last_seen);
         self.write_queue.push(agent, new_write, |write| {
             write.last_seen = last_seen;

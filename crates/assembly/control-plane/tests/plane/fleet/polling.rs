@@ -1,0 +1,42 @@
+//! The presence of agents that poll over HTTP.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use server_base::clock;
+use server_base::simulation::Simulation;
+use testkit::raw::Connection;
+
+use super::first_admin;
+use crate::fixture::{TestServer, full_report, heartbeat, simulate, uid};
+
+#[tokio::test]
+async fn a_polling_agent_stays_connected_when_the_wall_clock_steps() {
+    simulate();
+    if Simulation::current().is_none() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let poll = async |message| {
+        Connection::to(server.opamp)
+            .await
+            .exchange(&[("authorization", &server.bearer())], &message)
+            .await
+            .message();
+    };
+    let path = format!("/agents/{}", uid(1));
+    poll(full_report(1)).await;
+    for (minutes, sequence_num) in [10, -30].into_iter().zip(1..) {
+        Simulation::install(clock::now_utc() + time::Duration::minutes(minutes), 1 + sequence_num);
+        poll(heartbeat(1, sequence_num)).await;
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        let agent = first_admin(&server).await.call_ok("GET", &path, Value::Null).await;
+        assert_eq!(agent["state"], "connected", "{minutes}");
+        let age = clock::now().since(clock::parse(agent["last_seen"].as_str().unwrap()).unwrap());
+        assert!((20..30).contains(&age.as_secs()), "{age:?}");
+    }
+    tokio::time::sleep(Duration::from_mins(3)).await;
+    assert_ne!(first_admin(&server).await.call_ok("GET", &path, Value::Null).await["state"], "connected");
+    server.stop().await;
+}
