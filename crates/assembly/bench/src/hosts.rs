@@ -44,7 +44,7 @@ const MAX_PROJECTS: i64 = 4_000;
 const MAX_MESH_HOSTS: usize = 2_000;
 const COMPOSE: &str = "services: {web: {image: 'bench/web:1', environment: {A: b}}}\n";
 
-/// Upper limits, explained in docs/guide/benchmarks.md.
+/// Upper limits, explained in docs/reference/benchmarks.md.
 mod most {
     /// Bytes per connected host.
     pub(super) const BYTES: f64 = 32.0 * 1024.0;

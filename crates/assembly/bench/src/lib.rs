@@ -1,5 +1,5 @@
 //! `muster bench`: generates the load of many agents on an OpAMP server and measures the server's resource usage.
-//! `compare` benchmarks Muster against a small opamp-go server. docs/guide/benchmarks.md explains the metrics.
+//! `compare` benchmarks Muster against a small opamp-go server. docs/reference/benchmarks.md explains the metrics.
 //!
 //! Start with `measure` (metrics), `load` (agent workloads), `agent` and `message`, then `compare` and `table`. The
 //! host benchmarks are `hosts` (simulated hosts on one server) and `engine` (one agent on a real container engine).

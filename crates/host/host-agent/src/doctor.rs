@@ -27,8 +27,8 @@ struct Facts {
     range: Subnet,
     /// The machine's own subnets and routes.
     used_subnets: Vec<UsedSubnet>,
-    /// A hint that names the firewall blocking the ingress ports, with the fix.
-    firewall: Option<String>,
+    /// A hint that names the firewall blocking the ingress ports, with the fix; or why it could not be checked.
+    firewall: Result<Option<String>, String>,
     /// TCP ports on which other programs listen.
     used_ports: Vec<u16>,
     disks: Vec<Disk>,

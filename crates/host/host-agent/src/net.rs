@@ -1,5 +1,6 @@
 //! Host networking: the firewall table, and netd, which serves DNS and ports in a separate process.
 
+mod forwarding;
 pub(crate) mod mesh;
 mod ports;
 
@@ -19,7 +20,7 @@ use host_proto::report::{ItemResult, ItemState};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use reconcile::firewall::{self, PortState, Subnet};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::hostlog::{HostLog, LogSubject};
@@ -38,6 +39,9 @@ const TABLE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct Net {
     nft: Nft,
     iptables: Iptables,
+    has_peers: watch::Sender<bool>,
+    /// Why the traffic of containers does not cross the mesh.
+    forwarding_problem: watch::Sender<Option<String>>,
     facts: PortState,
     /// Addresses of running containers; `None` until the engine has responded.
     running: Option<BTreeSet<Ipv4Addr>>,
@@ -67,6 +71,8 @@ impl Net {
         Self {
             nft: Nft::new(Program::new(options.nft.clone())),
             iptables: Iptables::default(),
+            has_peers: watch::Sender::default(),
+            forwarding_problem: watch::Sender::default(),
             facts: PortState::default(),
             running: None,
             has_networks: false,
@@ -84,8 +90,14 @@ impl Net {
         }
     }
 
-    /// Triggers a reconciliation as soon as netd exits or the table disappears.
+    /// Triggers a reconciliation as soon as netd exits, the table disappears or another firewall blocks the mesh.
     pub(crate) fn watch(&self, hints: mpsc::Sender<Hint>) {
+        tokio::spawn(forwarding::run(
+            self.nft.program().clone(),
+            self.has_peers.subscribe(),
+            self.forwarding_problem.clone(),
+            hints.clone(),
+        ));
         let table_hints = hints.clone();
         tokio::spawn(async move {
             let mut existed = false;
@@ -113,6 +125,8 @@ impl Net {
     /// Installs the table for `state`, or a deny-all table without one. Returns a result for each item that was
     /// omitted.
     pub(crate) async fn firewall(&mut self, state: Option<&DesiredState>) -> Result<Vec<ItemResult>, String> {
+        let mesh = state.and_then(|it| it.mesh.as_ref());
+        self.has_peers.send_replace(mesh.is_some_and(|it| !it.addresses.is_empty()));
         // A restarted agent must keep the rules of the ports that netd holds.
         if self.applied_config.is_none()
             && let Ok(status) = self.client.status().await
@@ -211,6 +225,9 @@ impl Net {
         let mut failures: Vec<ItemResult> = items.iter().filter_map(failure).chain(address_error).collect();
         self.last_error = self.firewall(Some(state)).await.err();
         failures.extend(self.check_docker_rules(state).await);
+        let problem = self.forwarding_problem.borrow().clone().filter(|_| *self.has_peers.borrow());
+        failures
+            .extend(problem.map(|it| failed(Section::Peers, host_proto::mesh::FORWARDING, "the mesh", &it)));
         failures
     }
 

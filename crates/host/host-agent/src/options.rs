@@ -123,6 +123,11 @@ impl Options {
         self.data_dir.join("images.json")
     }
 
+    /// The directory with what the agent remembers about containers and volumes.
+    pub fn markers(&self) -> PathBuf {
+        self.data_dir.join("markers")
+    }
+
     /// The directory with the logs of removed containers.
     pub fn log_archive(&self) -> PathBuf {
         self.data_dir.join("logs")

@@ -13,8 +13,10 @@ mod foreign;
 mod inspect;
 pub mod job;
 pub mod labels;
+mod lifecycle;
 mod list;
 pub mod logs;
+mod markers;
 mod network;
 mod observe;
 mod origin;
@@ -33,6 +35,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bollard::Docker;
 pub use connect::{ApiVersion, EngineInfo};
 use host_proto::id::HostId;
+pub use markers::Markers;
 pub use observe::{ObserveRequest, Observer};
 pub use pull::BuiltInRegistry;
 use reconcile::{Container, ContainerState};
@@ -81,6 +84,7 @@ pub struct Engine {
     options: EngineOptions,
     registry: Option<std::sync::Arc<dyn BuiltInRegistry>>,
     log_archive: Option<logs::LogArchive>,
+    markers: Markers,
     images: Mutex<BTreeMap<String, LocalImage>>,
     /// Ids or names of containers that were started but not yet observed as running or exited.
     started: Mutex<BTreeSet<String>>,
@@ -97,6 +101,11 @@ pub struct Engine {
 }
 
 impl Engine {
+    #[must_use]
+    pub fn with_markers(self, markers: Markers) -> Self {
+        Self { markers, ..self }
+    }
+
     /// Returns the negotiated API version.
     pub const fn api(&self) -> ApiVersion {
         self.api

@@ -68,6 +68,10 @@ impl Nft {
         Self { program, applied: None, docker: docker::Cache::default() }
     }
 
+    pub const fn program(&self) -> &Program {
+        &self.program
+    }
+
     /// Applies the table unless it is up to date. Costs one netlink query if no rules changed, one listing if any did,
     /// and two nft processes if the table must be written.
     ///

@@ -204,6 +204,9 @@ pub struct Volume {
     /// How the volume is created. If absent, the agent creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<VolumeOrigin>,
+    /// If set, a volume that has held data and is gone is not created again until this number changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incarnation: Option<u32>,
     /// Uploaded files that the agent syncs into the volume. If two overlap, the later one wins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uploads: Vec<Upload>,

@@ -9,6 +9,10 @@ use crate::id::{HostId, NetworkId};
 
 /// The name of the interface. It has the prefix of our bridges, so a firewall without mesh rules keeps it closed.
 pub const INTERFACE: &str = "mst-mesh";
+/// The ID of the failed item with which a host reports that another firewall drops the mesh's traffic.
+pub const FORWARDING: &str = "mesh_forwarding";
+/// The feature of an agent whose ingress answers peers at its mesh address, on the HTTP port.
+pub const MESH_INGRESS: &str = "mesh_ingress";
 /// The UDP port that every host listens on. WireGuard's usual 51820 is left to the host's own VPN.
 pub const PORT: u16 = 5050;
 /// The smallest tunnel MTU.

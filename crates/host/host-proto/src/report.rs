@@ -1,6 +1,6 @@
 //! A host's reports on its replicas and on each item of a desired state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -28,8 +28,12 @@ pub struct ReplicaReport {
     pub started_at: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i64>,
+    /// Whether an OOM kill caused its last exit.
     #[serde(default)]
     pub oom_killed: bool,
+    /// When the kernel killed any of its processes for lack of memory: up to ten times, RFC 3339 in UTC, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub oom_kills: Vec<String>,
     /// Number of restarts by the engine.
     #[serde(default)]
     pub restarts: u64,
@@ -64,6 +68,13 @@ pub struct ReplicaReport {
     pub warning: Option<String>,
 }
 
+/// Sorts the times of OOM kills, and keeps the latest ten.
+pub fn latest_oom_kills(times: impl IntoIterator<Item = String>) -> Vec<String> {
+    let times = BTreeSet::from_iter(times);
+    let surplus = times.len().saturating_sub(10);
+    times.into_iter().skip(surplus).collect()
+}
+
 /// The exact image behind a tag (R44).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -90,6 +101,7 @@ impl ReplicaReport {
             started_at: None,
             exit_code: None,
             oom_killed: false,
+            oom_kills: Vec::new(),
             restarts: 0,
             ip: None,
             other_ips: Vec::new(),

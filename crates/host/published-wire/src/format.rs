@@ -112,7 +112,7 @@ types! {
     Status = "replica_status" {
         replica_id: String, deployment_id: String, container_id: String, state: String, oom_killed: bool,
         restarts: u64, at: i64;
-        exit_code: i64, diagnosis: String, loopback_only: Vec<u16>, image: String, started_at: i64
+        exit_code: Option<i64>, diagnosis: String, loopback_only: Vec<u16>, image: String, started_at: i64
     }
     Maintenance = "maintenance" { on: bool, order: Strings }
     CertStatus = "cert_status" { domains: BTreeMap<String, DomainStatus> }

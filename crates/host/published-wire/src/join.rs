@@ -41,9 +41,9 @@ pub fn write_response(it: &JoinResponse, epoch: &str, networks: &str) -> String 
     json!(format::JoinResponse { host_id, host_token, roles, mesh, registry_address, epoch }).to_string()
 }
 
-/// The format names no roles.
+/// Every host can run apps, builds and databases.
 pub(crate) fn roles(is_ingress: bool) -> Vec<String> {
-    ["worker", "builder"].into_iter().chain(is_ingress.then_some("ingress")).map(str::to_owned).collect()
+    ["app", "build", "data"].into_iter().chain(is_ingress.then_some("ingress")).map(str::to_owned).collect()
 }
 
 /// Hosts have no range of their own here, and the index only follows the address.

@@ -10,6 +10,7 @@ mod format;
 mod ids;
 pub mod join;
 pub mod limits;
+mod log_filter;
 mod metrics;
 mod mirror;
 pub mod server;

@@ -88,7 +88,8 @@ checks! {
         trusted_interface "a trusted interface";
     pub(crate) peer(Peer) [host_id public_key allowed_ips endpoints keepalive_s] via_host_id "a relay",
         psk "a pre-shared key";
-    pub(crate) volume(Volume) [id name state delete_confirmation owner_service_id] options "volumes (driver_opts)",
+    pub(crate) volume(Volume) [id name state delete_confirmation owner_service_id incarnation]
+        options "volumes (driver_opts)",
         driver "volumes (driver)" if driver != "local", uploads "volumes (a relative path)",
         origin "volumes (external)" if *origin == Some(VolumeOrigin::External);
     pub(crate) file(File) [id sha256 mode secret] inline_b64 "a file without content" if inline_b64.is_none(),

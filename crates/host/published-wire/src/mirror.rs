@@ -103,7 +103,7 @@ mirror! {
         "replica_id": "rep_0", "service_id": "svc_0", "release_id": "rel_0", "spec_hash": "", "state": "unknown"
     } {
         replica_id = replica_id: id(), deployment_id = release_id: id(), container_id = container_id: optional(),
-        exit_code = exit_code: optional(), oom_killed = oom_killed: same(), restarts = restarts: same(),
+        exit_code = exit_code: same(), oom_killed = oom_killed: same(), restarts = restarts: same(),
         diagnosis = last_error: optional(), state = state: names(&[
             ("starting", Starting), ("pulling", Creating), ("running", Running), ("healthy", Running),
             ("running", Removing), ("running", Stuck), ("unhealthy", Unhealthy), ("exited", Exited),
@@ -126,16 +126,18 @@ mirror! {
             ("never", No),
         ]),
         desired = desired: names(&[("stopped", Run::Stopped), ("running", Run::Running), ("", Run::Running)]),
-        health.interval_sec = health.interval_ms: SECONDS, health.timeout_sec = health.timeout_ms: SECONDS,
-        health.grace_sec = health.start_period_ms: SECONDS;
+        health.interval_sec = health.interval_ms: SECONDS, health.timeout_sec = health.timeout_ms: SECONDS;
         write_health, read_health
     }
 }
 
+const DEFAULT_GRACE_S: u64 = 5;
 /// Go's names, and ours.
 const ARCHITECTURES: [(&str, &str); 2] = [("amd64", "x86_64"), ("arm64", "aarch64")];
 
 fn write_state(ours: &ReplicaReport, it: &mut format::Status) {
+    // Our report hides the 0 of a container that was stopped.
+    it.exit_code = ours.exit_code.or((ours.state == Exited).then_some(0));
     let name = match (ours.state, ours.exit_code) {
         (Held, _) if ours.container_id.is_none() => "pulling",
         (Creating, _) if ours.container_id.is_some() => "starting",
@@ -147,9 +149,10 @@ fn write_state(ours: &ReplicaReport, it: &mut format::Status) {
     name.clone_into(&mut it.state);
 }
 
-/// An exit code of 0 is left out. A server also exits with 0 when it is stopped, which must not count as completion.
+/// Some agents leave out an exit code of 0. A server also exits with 0 when it is stopped, which is no completion.
 fn read_state(it: &format::Status, ours: &mut ReplicaReport) {
-    match (it.state.as_str(), it.exit_code, it.restarts) {
+    ours.exit_code = it.exit_code.and_then(set);
+    match (it.state.as_str(), it.exit_code.unwrap_or(0), it.restarts) {
         ("starting", ..) => ours.health = HealthState::Starting,
         ("healthy", ..) => ours.health = HealthState::Healthy,
         ("unhealthy", ..) => ours.health = HealthState::Unhealthy,
@@ -164,7 +167,10 @@ fn read_state(it: &format::Status, ours: &mut ReplicaReport) {
 fn write_health(spec: &ReplicaSpec, it: &mut format::Replica) {
     let (ours, health) = (&spec.health, &mut it.health);
     let period = health.interval_sec.saturating_add(health.timeout_sec);
-    health.deadline_sec = period.saturating_mul(ours.retries.into()).saturating_add(health.grace_sec);
+    health.deadline_sec =
+        period.saturating_mul(ours.retries.into()).saturating_add(ours.start_period_ms.div_ceil(1000));
+    // A replica of ours is ready at its first passed check, but 0 would mean the default.
+    health.grace_sec = 1;
     health.host = ours.headers.get("Host").map(|it| it.expose().to_owned()).unwrap_or_default();
     match &ours.check {
         HealthCheck::Http { path, port, .. } => (health.path, it.port) = (path.clone(), *port),
@@ -190,7 +196,10 @@ fn read_health(it: &format::Replica, spec: &mut ReplicaSpec) {
     [ours.interval_ms, ours.timeout_ms] =
         [ours.interval_ms, ours.timeout_ms].map(|it| set(it).unwrap_or(5000));
     // No failure counts before the deadline.
-    ours.start_period_ms = ours.start_period_ms.max(health.deadline_sec.saturating_mul(1000));
+    ours.start_period_ms = health.deadline_sec.saturating_mul(1000);
+    // A replica that is not healthy yet is checked every second, so this waits after its first passed check.
+    let grace = set(health.grace_sec).unwrap_or(DEFAULT_GRACE_S);
+    ours.success_threshold = u32::try_from(grace).unwrap_or(u32::MAX).saturating_add(1);
     ours.headers.extend(set(&*health.host).map(|host| ("Host".to_owned(), Secret::new(host))));
 }
 

@@ -42,6 +42,8 @@ pub struct Actual {
     /// CIDR blocks in use outside managed networks. Only reported, never acted on.
     pub used_subnets: Observed<Vec<UsedSubnet>>,
     pub volumes: Observed<EngineObjects>,
+    /// The volumes of the desired state that have held data on this host, even if they no longer exist.
+    pub written_volumes: BTreeSet<VolumeId>,
     /// Required images that are present, by `images::pull_name`.
     pub images: BTreeSet<String>,
     /// Files in the agent's directories.
@@ -60,6 +62,7 @@ impl Actual {
             networks: Observed::Unknown(reason.to_owned()),
             used_subnets: Observed::Unknown(reason.to_owned()),
             volumes: Observed::Unknown(reason.to_owned()),
+            written_volumes: BTreeSet::new(),
             images: BTreeSet::new(),
             synced: BTreeMap::new(),
             files: Observed::Unknown(reason.to_owned()),
@@ -75,6 +78,7 @@ impl Actual {
             networks: Observed::Known(EngineObjects::default()),
             used_subnets: Observed::Known(Vec::new()),
             volumes: Observed::Known(EngineObjects::default()),
+            written_volumes: BTreeSet::new(),
             images: BTreeSet::new(),
             synced: BTreeMap::new(),
             files: Observed::Known(BTreeMap::new()),
@@ -215,9 +219,12 @@ pub struct Details {
     pub started_at: Option<String>,
     /// Last exit code.
     pub exit_code: Option<i64>,
-    /// Whether it exited with 0 by itself. Determined only for the restart policy `UnlessCompleted`.
+    /// Whether it exited with 0 by itself. Not determined for a container that always restarts.
     pub completed: bool,
+    /// Whether an OOM kill caused its last exit.
     pub oom_killed: bool,
+    /// When the kernel killed any of its processes for lack of memory, RFC 3339.
+    pub oom_kills: Vec<String>,
     /// The engine's error message.
     pub error: Option<String>,
     /// Number of restarts by the engine.

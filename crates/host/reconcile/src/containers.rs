@@ -112,23 +112,30 @@ fn ensure_running(
     match container.state {
         ContainerState::Running => attach(planner, spec, container),
         ContainerState::Created => start(planner, spec, container, grouped),
-        ContainerState::Exited => match spec.restart.policy {
-            RestartPolicy::UnlessStopped | RestartPolicy::Unknown => start(planner, spec, container, grouped),
-            RestartPolicy::UnlessCompleted => {
-                // Without details, exit code 0 may be a completion.
-                if container.details.as_ref().map_or(container.exit_code != Some(0), |it| !it.completed) {
-                    start(planner, spec, container, grouped);
-                }
-            }
-            // Exiting is expected: a finished job is reported and never rerun (R40).
-            RestartPolicy::OnFailure | RestartPolicy::No => {}
-        },
+        ContainerState::Exited if has_ended(spec, container) => {}
+        ContainerState::Exited => start(planner, spec, container, grouped),
         ContainerState::Dead => create::create(planner, spec, grouped, Some(container)),
         // The engine is working on it, a user paused it, or the state is unknown: leave it unchanged.
         ContainerState::Restarting
         | ContainerState::Removing
         | ContainerState::Paused
         | ContainerState::Unknown => {}
+    }
+}
+
+/// Whether an exited container stays down. A finished job is reported and never rerun (R40), but one that was stopped
+/// has not finished.
+fn has_ended(spec: &ReplicaSpec, container: &Container) -> bool {
+    match (spec.restart.policy, &container.details) {
+        (RestartPolicy::UnlessStopped | RestartPolicy::Unknown, _) => false,
+        (RestartPolicy::No, _) | (RestartPolicy::OnFailure, None) => true,
+        // Without details, exit code 0 may be a completion.
+        (RestartPolicy::UnlessCompleted, None) => container.exit_code == Some(0),
+        (RestartPolicy::UnlessCompleted, Some(details)) => details.completed,
+        (RestartPolicy::OnFailure, Some(details)) if details.exit_code == Some(0) => details.completed,
+        (RestartPolicy::OnFailure, Some(details)) => {
+            spec.restart.max_retries.is_some_and(|limit| details.restarts >= u64::from(limit))
+        }
     }
 }
 

@@ -19,6 +19,10 @@ pub use ruleset::{BRIDGE_PREFIX, Ruleset, TABLE};
 use ruleset::{Chains, Zone};
 pub use services::service_addresses;
 
+/// The chain that counts the new connections from and to the mesh that our rules allow.
+pub const MESH_ALLOWED: &str = "mesh_allowed";
+/// The chain that counts those of them that every other firewall allows too.
+pub const MESH_FORWARDED: &str = "mesh_forwarded";
 /// A compiled table, and the parts of the state that it omits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Compiled {

@@ -124,7 +124,7 @@ fn container_report(
     let details = container.details.clone().unwrap_or_default();
     let is_running = container.state == ContainerState::Running;
     // A server process also exits with 0 when it is stopped, which the control plane would mistake for completion.
-    let hides_success = spec.is_some_and(|it| it.restart.policy == RestartPolicy::UnlessCompleted)
+    let hides_success = spec.is_some_and(|it| it.restart.policy != RestartPolicy::UnlessStopped)
         && state == ReplicaState::Exited
         && !details.completed;
     let ip = primary_address(container, spec);
@@ -139,6 +139,7 @@ fn container_report(
         started_at: details.started_at,
         exit_code: details.exit_code.or(container.exit_code).filter(|code| *code != 0 || !hides_success),
         oom_killed: details.oom_killed,
+        oom_kills: details.oom_kills,
         restarts: details.restarts,
         ip,
         other_ips: other_addresses(container, spec, ip),
@@ -239,7 +240,14 @@ fn last_error(context: &ReportContext<'_>, item: &Item, spec: Option<&ReplicaSpe
 /// Returns the last error of a network, volume or file that the replica depends on.
 fn dependency_error(context: &ReportContext<'_>, spec: &ReplicaSpec) -> Option<String> {
     dependencies(spec).into_iter().find_map(|item| {
-        let attempts = context.retries.attempts(&item)?;
+        let error = match (&item, find_hold(context, &item)) {
+            (Item::Volume(id), Some(HoldReason::Refused(reason)))
+                if context.actual.written_volumes.contains(id) =>
+            {
+                reason
+            }
+            _ => &context.retries.attempts(&item)?.error,
+        };
         let desired = context.desired?;
         let name = match &item {
             Item::Network(id) => desired.networks.iter().find(|it| it.id == *id).map(|it| &it.name),
@@ -252,7 +260,7 @@ fn dependency_error(context: &ReportContext<'_>, spec: &ReplicaSpec) -> Option<S
             Section::Volumes => "volume",
             _ => "file",
         };
-        Some(format!("{kind}{name}: {}", attempts.error))
+        Some(format!("{kind}{name}: {error}"))
     })
 }
 

@@ -1,16 +1,34 @@
-//! Plans volumes: created if missing, kept when the state stops listing them, and deleted only on request with the
-//! matching confirmation (R43).
+//! Plans volumes: created if missing and new, kept when the state stops listing them, and deleted only on request with
+//! the matching confirmation (R43).
+
+use std::collections::BTreeSet;
 
 use host_proto::DesiredState;
 use host_proto::desired::{MountSource, ReplicaSpec, Volume, VolumeOrigin, VolumeState, is_sha256};
 use host_proto::message::OrphanedVolume;
 
 use crate::action::Action;
-use crate::actual::{Actual, Observed};
+use crate::actual::{Actual, Container, ContainerState, Observed};
 use crate::item::{Item, Phase};
 use crate::networks::{NameState, name_state, removal_steps};
 use crate::plan::{HoldReason, Planner, Step};
 use crate::uploads;
+
+const LOST: &str = "it held data and was removed outside Muster; restore it with muster volumes restore, or \
+    deploy again and confirm an empty one";
+
+/// The volumes that must not be recreated, because a container that has run can write to them.
+pub fn being_written<'a>(desired: &'a DesiredState, containers: &[Container]) -> Vec<&'a Volume> {
+    let started = containers.iter().filter(|it| it.state != ContainerState::Created);
+    let started: BTreeSet<_> = started.map(|it| (&it.replica_id, &it.spec_hash)).collect();
+    let specs = desired.replicas.iter().filter(|it| started.contains(&(&it.replica_id, &it.spec_hash)));
+    let writable = specs.flat_map(|it| &it.mounts).filter(|it| !it.read_only);
+    let volumes = writable.filter_map(|mount| match &mount.source {
+        MountSource::Volume { volume_id } => desired.volume(volume_id),
+        _ => None,
+    });
+    volumes.filter(|it| it.incarnation.is_some()).collect()
+}
 
 /// Plans the creation of missing volumes.
 pub(crate) fn create(planner: &mut Planner<'_>) {
@@ -43,6 +61,9 @@ pub(crate) fn create(planner: &mut Planner<'_>) {
                 }
             }
             NameState::Held(reason) => planner.hold(item, title, reason),
+            NameState::Free if planner.actual.written_volumes.contains(&volume.id) => {
+                planner.hold(item, title, HoldReason::Refused(LOST.to_owned()));
+            }
             NameState::Free => match orphaned_predecessor(planner, volume) {
                 Some(other) => {
                     let reason = format!(

@@ -63,6 +63,8 @@ fn host_health(
             status.problems.extend(unrouted.map(|it| {
                 format!("no subnet is left to route network {}; enlarge --network-range", it.name)
             }));
+            let blocked = live.items.iter().filter(|it| it.id == host_proto::mesh::FORWARDING);
+            status.problems.extend(blocked.filter_map(|it| it.error.clone()));
             summary(&host.id, &status, members)
         };
     status.problems.extend(clones::problem(services, &host.id));

@@ -247,6 +247,7 @@ fn volume(project: &ProjectSnapshot, placement: &VolumePlacement) -> Volume {
         state: VolumeState::Present,
         delete_confirmation: None,
         owner_service_id: None,
+        incarnation: placement.spec.is_local().then_some(placement.spec.incarnation),
     }
 }
 

@@ -98,6 +98,14 @@ fn awaiting_report(volume: &str, view: &HostView) -> Option<VolumeBlocked> {
         return None;
     }
     let name = &view.host.name;
+    if view.host.facts.published_format {
+        let reason = format!(
+            "{name} may have data in an unknown volume {volume}, because the server's data is older than its state, \
+             and its wire format cannot list volumes; check docker volume ls there, then run muster hosts set \
+             {name} --adopting=false"
+        );
+        return Some(VolumeBlocked { reason, transient: false });
+    }
     let (state, transient) = match view.presence {
         Presence::Offline => ("is offline", false),
         Presence::Awaited => ("has not connected yet", true),

@@ -85,8 +85,17 @@ fn port(Port { host: _, container: _, protocol, host_ip }: &Port) -> Option<&'st
 }
 
 fn volume(spec: &VolumeSpec) -> Option<&'static str> {
-    let VolumeSpec { name: _, claims: _, targets: _, isolated: _, moving: _, options, driver, engine_name } =
-        spec;
+    let VolumeSpec {
+        name: _,
+        claims: _,
+        targets: _,
+        isolated: _,
+        moving: _,
+        incarnation: _,
+        options,
+        driver,
+        engine_name,
+    } = spec;
     first([
         ("volumes (driver_opts)", !options.is_empty()),
         ("volumes (driver)", driver.as_ref().is_some_and(|it| it != "local")),

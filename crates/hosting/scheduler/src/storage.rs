@@ -14,7 +14,7 @@ mod writers;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use conditions::{BackupRun, ScheduledBackups, VolumeHost, conditions};
-pub use database::Database;
+pub use database::{Database, is_database};
 pub use declared::{Declared, data_volumes, database_in, declared, review_declarations};
 pub use effects::{Effects, effects};
 use host_proto::desired::{VolumeKind, VolumeOrigin};

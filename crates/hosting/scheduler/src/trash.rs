@@ -91,5 +91,6 @@ fn volume(trashed: TrashedVolume<'_>) -> Volume {
         state: VolumeState::Present,
         delete_confirmation: None,
         owner_service_id: None,
+        incarnation: None,
     }
 }

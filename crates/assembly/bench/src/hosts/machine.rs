@@ -122,6 +122,7 @@ pub(super) fn running(spec: &ReplicaSpec) -> ReplicaReport {
         started_at: Some(NOW.to_owned()),
         exit_code: None,
         oom_killed: false,
+        oom_kills: Vec::new(),
         restarts: 0,
         ip: spec.networks.first().map(|network| network.ip.into()),
         other_ips: Vec::new(),

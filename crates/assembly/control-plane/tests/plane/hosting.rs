@@ -10,6 +10,7 @@ mod cost;
 mod declared_backups;
 pub(crate) mod deployment_watch;
 mod domains;
+mod exposure;
 mod guard;
 mod host_history;
 mod host_limits;

@@ -50,8 +50,9 @@ pub(super) fn all(facts: &Facts) -> Vec<Check> {
         false => failed("nft is not in PATH, so no container is started", "install the nftables package"),
     };
     let firewall = match &facts.firewall {
-        Some(hint) => warning(format!("domains will not work here: {hint}"), ""),
-        None => Ok("neither ufw nor firewalld blocks ports 80 and 443".to_owned()),
+        Err(cause) => warning(format!("could not check: {cause}"), "run the doctor again as root"),
+        Ok(Some(hint)) => warning(format!("domains will not work here: {hint}"), ""),
+        Ok(None) => Ok("neither ufw nor firewalld blocks ports 80 and 443".to_owned()),
     };
     all.extend([
         ("nftables", nft),

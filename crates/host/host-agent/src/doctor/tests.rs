@@ -19,7 +19,7 @@ fn machine(changes: Value) -> Facts {
         mounted_dirs: [Options::default().files(), Options::default().secrets()],
         range: "10.208.0.0/12".parse().unwrap(),
         used_subnets: vec![block("10.128.0.2/32"), block("10.224.0.0/12")],
-        firewall: None,
+        firewall: Ok(None),
         used_ports: vec![22, 8080],
         disks: vec![disk("/", 40 << 30)],
     }
@@ -91,9 +91,14 @@ fn reports_used_ports_firewall_low_disk_and_missing_nft() {
     let usual = || machine(json!({}));
     assert_reported(&Facts { used_ports: vec![22, 443], ..usual() }, "warning ports:", "port 443,");
     assert_reported(
-        &Facts { firewall: Some("ufw allow".to_owned()), ..usual() },
+        &Facts { firewall: Ok(Some("ufw allow".to_owned())), ..usual() },
         "warning firewall:",
         "ufw allow",
+    );
+    assert_reported(
+        &Facts { firewall: Err("timed out".to_owned()), ..usual() },
+        "warning firewall:",
+        "could not check: timed out",
     );
     let disks = vec![disk("/", 40 << 30), disk("/var/lib/containerd", 300 << 20)];
     assert_reported(&Facts { disks, ..usual() }, "warning disk: 300 MiB of /var/lib/containerd", "enlarge");

@@ -1,18 +1,21 @@
 //! Detects a ufw or firewalld configuration that blocks the ingress ports. The host's own checks cannot, because they
 //! use loopback. Only the summaries are read, so the result is a hint and never stops an order.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use host_proto::message::{CertFailed, CertFailure, CertIssued};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The exit code of `firewall-cmd` while firewalld is stopped.
+const NOT_RUNNING: i32 = 252;
 
 /// Logs a firewall that blocks the HTTP or HTTPS port, and adds it to the reason of a failed order.
 pub(super) async fn explain(
     mut result: Result<CertIssued, CertFailed>,
     ports: [u16; 2],
 ) -> Result<CertIssued, CertFailed> {
-    if let Some(hint) = find(ports).await {
+    if let Ok(Some(hint)) = find(ports).await {
         tracing::warn!("{hint}");
         if let Err(failure) = &mut result
             && failure.code != CertFailure::RateLimited
@@ -24,18 +27,33 @@ pub(super) async fn explain(
 }
 
 /// Returns a hint that names the firewall blocking one of these ports and the command that opens it.
-pub(crate) async fn find(ports: [u16; 2]) -> Option<String> {
+/// Fails if a firewall could not be checked.
+pub(crate) async fn find(ports: [u16; 2]) -> Result<Option<String>, String> {
     let (ufw, firewalld) =
         tokio::join!(output("ufw", &["status", "verbose"]), output("firewall-cmd", &["--list-all"]));
-    hint(&ufw, &firewalld, ports)
+    match hint(ufw.as_deref().unwrap_or_default(), firewalld.as_deref().unwrap_or_default(), ports) {
+        None => ufw.and(firewalld).map(|_| None),
+        found => Ok(found),
+    }
 }
 
-/// Empty if the program is missing or fails.
-async fn output(program: &str, args: &[&str]) -> String {
+/// Runs a firewall's command. The output is empty if that firewall is not installed or not running.
+pub(crate) async fn output(program: &str, args: &[&str]) -> Result<String, String> {
     let output =
         tokio::process::Command::new(program).args(args).env("LC_ALL", "C").kill_on_drop(true).output();
-    let output = tokio::time::timeout(TIMEOUT, output).await.ok().and_then(Result::ok);
-    output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default()
+    let cause = match tokio::time::timeout(TIMEOUT, output).await {
+        Ok(Ok(done)) if done.status.success() => {
+            return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
+        }
+        Ok(Ok(done)) if done.status.code() == Some(NOT_RUNNING) => return Ok(String::new()),
+        Ok(Err(error)) if error.kind() == ErrorKind::NotFound => return Ok(String::new()),
+        Ok(Ok(done)) => {
+            format!("failed ({}): {:.200}", done.status, String::from_utf8_lossy(&done.stderr).trim())
+        }
+        Ok(Err(error)) => format!("cannot be run: {error}"),
+        Err(_) => format!("timed out after {} s", TIMEOUT.as_secs()),
+    };
+    Err(format!("`{program} {}` {cause}", args.join(" ")))
 }
 
 fn hint(ufw: &str, firewalld: &str, ports: [u16; 2]) -> Option<String> {
@@ -89,6 +107,17 @@ mod tests {
 
     const UFW: &str = "Status: active\nDefault: deny (incoming), allow (outgoing), deny (routed)\n\n\
         To                         Action      From\n22/tcp                     LIMIT IN    Anywhere\n";
+
+    #[tokio::test]
+    async fn a_command_that_fails_or_hangs_is_no_evidence() {
+        assert_eq!(output("no-such-firewall", &[]).await.unwrap(), "");
+        assert_eq!(output("sh", &["-c", "exit 252"]).await.unwrap(), "");
+        assert!(
+            output("sh", &["-c", "echo needs root >&2; exit 1"]).await.unwrap_err().ends_with("needs root")
+        );
+        tokio::time::pause();
+        assert!(output("sleep", &["600"]).await.unwrap_err().contains("timed out"));
+    }
 
     #[test]
     fn ufw_hint_lists_the_blocked_ports() {

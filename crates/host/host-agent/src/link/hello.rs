@@ -64,6 +64,7 @@ impl Machine {
                 host_proto::delta::FEATURE,
                 host_proto::task::EXEC_JOBS,
                 host_proto::message::LOG_ARCHIVE,
+                host_proto::mesh::MESH_INGRESS,
                 host_proto::task::backup::XATTRS,
                 host_proto::task::sync::FEATURE,
             ]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use host_drivers::docker::events::{self, Hint};
 use host_drivers::docker::logs::LogArchive;
-use host_drivers::docker::{Engine, EngineInfo, EngineOptions, FileDirs, ObserveRequest, Observer};
+use host_drivers::docker::{Engine, EngineInfo, EngineOptions, FileDirs, Markers, ObserveRequest, Observer};
 use host_drivers::drivers::Drivers;
 use host_drivers::files::Files;
 use host_drivers::uploads::Uploads;
@@ -26,6 +26,7 @@ pub(crate) struct Engines {
     uploads: Uploads,
     registry: Arc<ServerRegistry>,
     log_archive: LogArchive,
+    markers: Markers,
     hints: Option<mpsc::Sender<Hint>>,
     connection: Option<EngineConnection>,
     /// For tasks that read logs.
@@ -63,6 +64,7 @@ impl Engines {
             uploads,
             registry: Arc::new(ServerRegistry(options.identity.clone())),
             log_archive: LogArchive::new(options.log_archive()),
+            markers: Markers::open(options.markers()),
             hints: None,
             connection: None,
             shared,
@@ -108,7 +110,7 @@ impl Engines {
             return Ok(());
         }
         let engine = Engine::connect(self.options.clone()).await?.with_registry(self.registry.clone());
-        let engine = engine.with_log_archive(self.log_archive.clone());
+        let engine = engine.with_log_archive(self.log_archive.clone()).with_markers(self.markers.clone());
         self.info = Some(engine.info().await?);
         let engine = Arc::new(engine);
         if let Some(connection) = &mut self.connection {

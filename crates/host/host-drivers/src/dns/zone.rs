@@ -22,6 +22,8 @@ pub struct Zone {
     networks: Vec<Network>,
     members: HashMap<IpAddr, Vec<NetworkId>>,
     own_resolvers: HashSet<Ipv4Addr>,
+    /// The project of each client. Its own services win over those of the same name on a shared network.
+    owners: HashMap<IpAddr, ProjectId>,
     projects: HashMap<ProjectId, Project>,
     /// The stable address of each replica address.
     stable: HashMap<IpAddr, ServiceAddress>,
@@ -82,6 +84,7 @@ impl Zone {
             networks: config.networks.clone(),
             members: members.collect(),
             own_resolvers: config.own_resolvers.iter().copied().collect(),
+            owners: config.owners.iter().map(|(ip, project)| (IpAddr::V4(*ip), project.clone())).collect(),
             projects,
             stable: addresses
                 .flat_map(|it| it.replicas.iter().map(|ip| ((*ip).into(), it.clone())))
@@ -150,6 +153,10 @@ impl ClientView<'_> {
         let domain = self.zone.domain.as_str();
         if name == domain {
             return Lookup::NoData;
+        }
+        let own = self.zone.projects.iter().filter(|(id, _)| Some(*id) == self.zone.owners.get(&self.client));
+        if let found @ Lookup::Addresses(_) = self.lookup(own, name, kind) {
+            return found;
         }
         // Any name on one of the client's networks, including those of another project that shares the network.
         let found = self.lookup(self.zone.projects.iter(), name, kind);

@@ -16,6 +16,7 @@ use reconcile::images::pull_name;
 use reconcile::{Action, StepError};
 
 use super::errors::{classify, refused, status_of, with_timeout};
+use super::markers::Marker;
 use super::spec::{self, Request};
 use super::{Engine, labels, network};
 
@@ -183,7 +184,9 @@ impl Engine {
         let already_removed = |error: &Error| {
             status_of(error) == Some(404) || error.to_string().contains("is already in progress")
         };
-        ignore_errors(SLOW_TIMEOUT, "remove", call, already_removed).await
+        ignore_errors(SLOW_TIMEOUT, "remove", call, already_removed).await?;
+        self.markers.set(Marker::Unfinished(container), false);
+        Ok(())
     }
 }
 

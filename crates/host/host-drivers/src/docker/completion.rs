@@ -1,45 +1,65 @@
-//! Implements the restart policy `UnlessCompleted`. A stopped server often exits with 0, like a finished job, so the
-//! engine's event log is used to distinguish them. That log is short and is lost when the engine restarts, so the
-//! result is stored in the container's restart policy: `on-failure` while it runs, and `no` once it has completed.
-//! Without evidence, a container counts as not completed: rerunning a job matches `docker compose up`, while leaving a
-//! server down is an outage.
+//! Tells a finished job from a stopped server, which often exits with 0 too. The evidence is short-lived, so the result
+//! is stored. `UnlessCompleted`, which the engine lacks, stores it in the container's restart policy: `on-failure` while
+//! it runs, and `no` once it has completed. The engine's own policies must stay as they are, and use a marker.
+//! Without evidence, a container that has run counts as not completed: rerunning a job matches `docker compose up`,
+//! while leaving a server down is an outage.
 
-use std::collections::HashMap;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bollard::models::{
-    ContainerInspectResponse, ContainerStateStatusEnum as Status, ContainerUpdateBody, EventMessage,
+    ContainerInspectResponse, ContainerState, ContainerStateStatusEnum as Status, ContainerUpdateBody,
     RestartPolicy, RestartPolicyNameEnum as Policy,
 };
-use bollard::query_parameters::EventsOptions;
-use futures_util::TryStreamExt as _;
 use reconcile::StepError;
 
 use super::errors::with_timeout;
+use super::markers::Marker;
 use super::{Engine, labels};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Engine {
-    /// Whether a container has completed. Updates its restart policy to match.
+    /// Whether a container has completed. Stores the answer.
     pub(super) async fn track_completion(
         &self,
         id: &str,
         found: &ContainerInspectResponse,
     ) -> Result<bool, StepError> {
         let container_labels = found.config.as_ref().and_then(|it| it.labels.as_ref());
-        let state = found
-            .state
-            .as_ref()
-            .filter(|_| container_labels.is_some_and(|it| it.contains_key(labels::UNLESS_COMPLETED)));
-        let Some(state) = state else { return Ok(false) };
+        let Some(state) = &found.state else { return Ok(false) };
         let policy = found.host_config.as_ref().and_then(|it| it.restart_policy.as_ref()?.name);
+        if container_labels.is_some_and(|it| it.contains_key(labels::UNLESS_COMPLETED)) {
+            self.track_in_policy(id, state, policy).await
+        } else if matches!(policy, Some(Policy::NO | Policy::ON_FAILURE)) {
+            self.track_in_marker(id, state).await
+        } else {
+            Ok(false)
+        }
+    }
+
+    async fn track_in_marker(&self, id: &str, state: &ContainerState) -> Result<bool, StepError> {
+        let marker = Marker::Unfinished(id);
+        let completed = match (state.status, state.exit_code) {
+            (Some(Status::EXITED), Some(0)) => {
+                self.lifecycle(id).await?.exited_by_itself().unwrap_or_else(|| !self.markers.has(marker))
+            }
+            (Some(Status::RUNNING | Status::RESTARTING), _) => false,
+            _ => return Ok(false),
+        };
+        self.markers.set(marker, !completed);
+        Ok(completed)
+    }
+
+    async fn track_in_policy(
+        &self,
+        id: &str,
+        state: &ContainerState,
+        policy: Option<Policy>,
+    ) -> Result<bool, StepError> {
         let desired_policy = match (state.status, state.exit_code) {
             (Some(Status::EXITED), Some(0)) => {
-                let actions =
-                    |events: Vec<EventMessage>| Vec::from_iter(events.into_iter().filter_map(|it| it.action));
                 let completed =
-                    policy == Some(Policy::NO) || exited_by_itself(&actions(self.lifecycle(id).await?));
+                    policy == Some(Policy::NO) || self.lifecycle(id).await?.exited_by_itself() == Some(true);
                 if completed { Policy::NO } else { Policy::ON_FAILURE }
             }
             // It was stopped on purpose. With `on-failure`, the engine would start it at the next boot.
@@ -56,50 +76,5 @@ impl Engine {
             with_timeout(TIMEOUT, "set restart policy", call).await?;
         }
         Ok(desired_policy == Policy::NO)
-    }
-
-    /// Returns the code of a container's last exit. The engine clears it when it restarts the container.
-    pub(super) async fn last_exit_code(&self, id: &str) -> Option<i64> {
-        let events = self.lifecycle(id).await.ok()?;
-        events.into_iter().rev().find_map(|it| it.actor?.attributes?.get("exitCode")?.parse().ok())
-    }
-
-    /// Returns the container's start, kill, stop and die events that are still in the engine's event log, oldest first.
-    async fn lifecycle(&self, id: &str) -> Result<Vec<EventMessage>, StepError> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let actions = ["start", "kill", "stop", "die"].map(str::to_owned).to_vec();
-        let options = EventsOptions {
-            since: Some("1".to_owned()),
-            until: Some(format!("{}.{:09}", now.as_secs(), now.subsec_nanos())),
-            filters: Some(HashMap::from([
-                ("container".to_owned(), vec![id.to_owned()]),
-                ("event".to_owned(), actions),
-            ])),
-        };
-        with_timeout(TIMEOUT, "list events", self.docker.events(Some(options)).try_collect()).await
-    }
-}
-
-/// Whether the only event since the last start is `die`.
-fn exited_by_itself(actions: &[String]) -> bool {
-    actions.iter().rev().take_while(|it| *it != "start").eq(["die"])
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn only_an_exit_that_no_signal_caused_is_a_completion() {
-        for (log, expected) in [
-            ("start die", true),
-            ("die", true),
-            ("start kill die stop start die", true),
-            ("start kill die", false),
-            ("die stop", false),
-            ("start die start", false),
-            ("", false),
-        ] {
-            let actions: Vec<_> = log.split_whitespace().map(str::to_owned).collect();
-            assert_eq!(super::exited_by_itself(&actions), expected, "{log}");
-        }
     }
 }

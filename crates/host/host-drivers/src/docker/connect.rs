@@ -138,6 +138,7 @@ impl Engine {
             options,
             registry: None,
             log_archive: None,
+            markers: super::Markers::default(),
             images: Mutex::default(),
             started: Mutex::default(),
             stopped_for_backup: Mutex::default(),

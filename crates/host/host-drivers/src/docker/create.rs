@@ -9,6 +9,7 @@ use host_proto::desired::{MountSource, ReplicaSpec, Volume, is_sha256};
 use reconcile::StepError;
 
 use super::errors::{refused, with_timeout};
+use super::markers::Marker;
 use super::{ApiVersion, Engine, spec};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -65,6 +66,9 @@ impl Engine {
             let Some(volume) = desired.volume(volume_id) else { continue };
             if volume.origin.is_some() {
                 self.check_existing(volume, spec).await?;
+            } else if self.markers.has(Marker::Written(volume)) {
+                // The engine would create one that was removed since the volumes were listed.
+                with_timeout(TIMEOUT, "inspect volume", self.docker.inspect_volume(&volume.name)).await?;
             }
             if let Some(subpath) =
                 mount.options.subpath.as_ref().filter(|_| self.api < ApiVersion::VOLUME_SUBPATH)

@@ -163,6 +163,8 @@ fn filters() -> HashMap<String, Vec<String>> {
                 "stop",
                 "destroy",
                 "remove",
+                // Docker 20.10 sends no `destroy` for a pruned volume.
+                "prune",
                 "pause",
                 "unpause",
                 "rename",

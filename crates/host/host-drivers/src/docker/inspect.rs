@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum, HealthStatusEnum};
 use bollard::query_parameters::InspectContainerOptions;
-use host_proto::report::HealthState;
+use host_proto::report::{HealthState, latest_oom_kills};
 use reconcile::{Container, ContainerState, Details, StepError};
 
 use super::Engine;
 use super::errors::with_timeout;
+use super::lifecycle::{Exit, Lifecycle};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of log lines reported for a failed container.
@@ -19,10 +20,11 @@ const MAX_LINE_CHARS: usize = 500;
 
 impl Engine {
     /// Inspects a container. Returns its details, its health if it is running, and its image reference. Reads its last
-    /// log lines if it failed.
+    /// log lines if it failed. `before` is its previous inspection.
     pub(crate) async fn details(
         &self,
         container: &Container,
+        before: Option<&Details>,
     ) -> Result<(Details, Option<HealthState>, String), StepError> {
         let call = self.docker.inspect_container(&container.id, None::<InspectContainerOptions>);
         let found = with_timeout(TIMEOUT, "inspect", call).await?;
@@ -30,7 +32,12 @@ impl Engine {
         let reference = found.config.as_ref().and_then(|it| it.image.clone()).unwrap_or_default();
         let completed = self.track_completion(&container.id, &found).await?;
         let warning = self.warnings().get(&container.id).cloned();
+        let is_limited = found.host_config.as_ref().is_some_and(|it| it.memory > Some(0));
         let mut details = Details { completed, warning, ..details(found) };
+        if is_limited || details.oom_killed || details.restarts > 0 {
+            let lifecycle = self.lifecycle(&container.id).await.unwrap_or_default();
+            add_history(&mut details, &lifecycle, before);
+        }
         if failed(container, &details) {
             let lines = self.last_lines(&container.id, LAST_LINES).await.unwrap_or_default();
             details.last_log_lines =
@@ -38,6 +45,18 @@ impl Engine {
         }
         Ok((details, live_health, reference))
     }
+}
+
+/// Adds what the engine clears when it restarts a container: its last exit, which tells a crash from a planned exit, and
+/// its OOM kills.
+fn add_history(details: &mut Details, lifecycle: &Lifecycle, before: Option<&Details>) {
+    let earlier_kills = before.into_iter().flat_map(|it| it.oom_kills.clone());
+    details.oom_kills = latest_oom_kills(earlier_kills.chain(lifecycle.oom_kills()));
+    let remembered = before.map(|it| Exit { code: it.exit_code, is_out_of_memory: it.oom_killed });
+    let has_exited = details.restarts > 0 || details.exit_code.is_some();
+    let exit = lifecycle.last_exit().or(remembered).filter(|_| has_exited);
+    details.exit_code = details.exit_code.or(exit.and_then(|it| it.code));
+    details.oom_killed = exit.is_some_and(|it| it.is_out_of_memory);
 }
 
 /// Returns the health of a running container.
@@ -80,6 +99,7 @@ fn details(found: ContainerInspectResponse) -> Details {
         exit_code: state.exit_code.filter(|_| !running),
         completed: false,
         oom_killed: state.oom_killed.unwrap_or_default(),
+        oom_kills: Vec::new(),
         error: state.error.filter(|error| !error.is_empty()).or(check),
         restarts: found.restart_count.and_then(|count| u64::try_from(count).ok()).unwrap_or_default(),
         pid: state.pid.and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid != 0),

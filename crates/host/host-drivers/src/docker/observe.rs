@@ -125,6 +125,7 @@ impl Observer {
             Err(error) => (Observed::Unknown(error.text.clone()), Observed::Unknown(error.text)),
         };
         Actual {
+            written_volumes: desired.map(|it| engine.written_volumes(it, &containers)).unwrap_or_default(),
             networks,
             used_subnets,
             volumes: to_observed(volumes.map(|(listed, _)| listed)),
@@ -161,11 +162,10 @@ impl Observer {
                     continue;
                 }
             }
+            let before = self.inspections.get(&container.id).map(|(_, before)| before);
             // If it was removed meanwhile or the engine is slow, the list is enough.
-            if let Ok((mut details, live_health, reference)) = self.engine.details(container).await {
-                let resolved =
-                    self.inspections.get(&container.id).and_then(|(_, before)| before.resolved_image.clone());
-                details.resolved_image = match resolved {
+            if let Ok((mut details, live_health, reference)) = self.engine.details(container, before).await {
+                details.resolved_image = match before.and_then(|it| it.resolved_image.clone()) {
                     Some(resolved) => Some(resolved),
                     None => self.engine.resolve_image(&container.image, &reference).await,
                 };
@@ -177,14 +177,6 @@ impl Observer {
                     Some(_) => {}
                     // It exited before any list showed it running.
                     None => self.engine.forget_start(container),
-                }
-                if details.restarts > 0 && details.exit_code.is_none() {
-                    // It is running again, but its last exit code tells a crash from a planned exit.
-                    let before = self.inspections.get(&container.id).map(|(_, before)| before);
-                    if before.is_none_or(|it| it.restarts != details.restarts) {
-                        details.exit_code = self.engine.last_exit_code(&container.id).await;
-                    }
-                    details.exit_code = details.exit_code.or(before.and_then(|it| it.exit_code));
                 }
                 container.details = Some(details.clone());
                 self.inspections.insert(container.id.clone(), (key, details));

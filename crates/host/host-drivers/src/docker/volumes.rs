@@ -1,15 +1,18 @@
-//! Engine operations for backups: a volume's directory, and stopping its containers.
+//! Engine operations on volumes: which ones have held data, their directories, and stopping their containers for backups.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bollard::models::ContainerSummary;
 use bollard::query_parameters::{ListContainersOptions, StartContainerOptions, StopContainerOptions};
+use host_proto::desired::{DesiredState, VolumeState};
+use host_proto::id::VolumeId;
 use reconcile::{Container, ContainerState, StepError};
 
 use super::errors::{retryable, with_timeout};
+use super::markers::Marker;
 use super::{Engine, labels};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -53,6 +56,22 @@ fn name_of(container: &ContainerSummary) -> &str {
 }
 
 impl Engine {
+    /// Records the volumes that these containers write to. Returns all those that were ever recorded.
+    pub(super) fn written_volumes(
+        &self,
+        desired: &DesiredState,
+        containers: &[Container],
+    ) -> BTreeSet<VolumeId> {
+        for volume in reconcile::volumes::being_written(desired, containers) {
+            self.markers.set(Marker::Written(volume), true);
+        }
+        for volume in desired.volumes.iter().filter(|it| it.state == VolumeState::Delete) {
+            self.markers.set(Marker::Written(volume), false);
+        }
+        let protected = desired.volumes.iter().filter(|it| it.incarnation.is_some());
+        protected.filter(|it| self.markers.has(Marker::Written(it))).map(|it| it.id.clone()).collect()
+    }
+
     /// The directory of a volume, and whether this agent created the volume.
     pub async fn volume_directory(&self, name: &str) -> Result<(PathBuf, bool), StepError> {
         let volume = with_timeout(TIMEOUT, "inspect volume", self.docker.inspect_volume(name)).await?;

@@ -30,6 +30,9 @@ pub struct Config {
     /// Containers with DNS servers of their own. They get REFUSED for external names, so the engine asks those next.
     #[serde(default)]
     pub own_resolvers: BTreeSet<Ipv4Addr>,
+    /// The project of the replica that has each address.
+    #[serde(default)]
+    pub owners: BTreeMap<Ipv4Addr, ProjectId>,
     /// The tunnels to other hosts.
     #[serde(default)]
     pub mesh: Option<crate::mesh::Config>,
@@ -59,6 +62,25 @@ pub struct Network {
     pub names: bool,
 }
 
+/// A replica has only the name of its project. Its ID is in the project's networks or, if it only joins those of
+/// others, in the records of its replicas.
+fn owners(state: &DesiredState) -> BTreeMap<Ipv4Addr, ProjectId> {
+    let addresses =
+        state.replicas.iter().flat_map(|spec| spec.networks.iter().map(|it| (it.ip, &spec.project)));
+    let names: BTreeMap<_, _> = addresses.collect();
+    let mut ids: BTreeMap<_, _> = state.networks.iter().map(|it| (&it.project, &it.project_id)).collect();
+    for record in &state.dns.records {
+        for value in &record.values {
+            if let std::net::IpAddr::V4(ip) = value.ip
+                && let Some(name) = names.get(&ip)
+            {
+                ids.entry(name).or_insert(&record.project_id);
+            }
+        }
+    }
+    names.into_iter().filter_map(|(ip, name)| Some((ip, (*ids.get(name)?).clone()))).collect()
+}
+
 impl Config {
     /// A configuration that serves nothing.
     pub fn empty(range: Subnet) -> Self {
@@ -67,6 +89,7 @@ impl Config {
             networks: Vec::new(),
             members: BTreeMap::new(),
             own_resolvers: BTreeSet::new(),
+            owners: BTreeMap::new(),
             mesh: None,
             dns: Dns::default(),
             dns_port: DNS_PORT,
@@ -105,6 +128,7 @@ impl Config {
             networks: networks.collect(),
             members,
             own_resolvers: with_dns.flat_map(|it| &it.networks).map(|it| it.ip).collect(),
+            owners: owners(state),
             mesh: crate::mesh::Config::from_state(state),
             dns: Dns { service_addresses: service_addresses(state).cloned().collect(), ..state.dns.clone() },
             dns_port: DNS_PORT,
@@ -122,6 +146,7 @@ impl Config {
         let departing: Vec<_> = before.networks.iter().filter(is_retained).cloned().collect();
         self.networks.extend(departing);
         self.own_resolvers.extend(before.own_resolvers.iter().filter(|it| !self.members.contains_key(it)));
+        self.owners = before.owners.clone().into_iter().chain(self.owners).collect();
         for (ip, networks) in &before.members {
             self.members.entry(*ip).or_insert_with(|| networks.clone());
         }

@@ -67,7 +67,7 @@ impl Program {
     }
 
     /// Lists a table without counters and handles. Returns `None` if it does not exist.
-    pub(super) async fn list(&self, table: &str) -> Result<Option<String>, NftError> {
+    pub async fn list(&self, table: &str) -> Result<Option<String>, NftError> {
         let mut arguments = vec!["-n", "-s", "list", "table"];
         arguments.extend(table.split(' '));
         let output = self.run(&arguments, "").await?;
@@ -76,6 +76,18 @@ impl Program {
         }
         let error = exit_error(&output);
         if error.to_string().contains("No such file or directory") { Ok(None) } else { Err(error) }
+    }
+
+    /// Returns the packet counts of the rules in these chains of our table.
+    pub async fn counters<const N: usize>(&self, chains: [&str; N]) -> Result<[Vec<u64>; N], NftError> {
+        let mut counts = [const { Vec::new() }; N];
+        for (chain, counts) in chains.iter().zip(&mut counts) {
+            let listing =
+                self.output(&[&format!("list chain {} {chain}", reconcile::firewall::TABLE)], "").await?;
+            let counters = listing.split("counter packets ").skip(1);
+            counts.extend(counters.filter_map(|it| it.split(' ').next()?.parse::<u64>().ok()));
+        }
+        Ok(counts)
     }
 
     /// Returns the output of a list command as JSON.

@@ -93,6 +93,7 @@ impl Trim for ReplicaReport {
             started_at,
             exit_code: _,
             oom_killed: _,
+            oom_kills,
             restarts: _,
             ip: _,
             other_ips,
@@ -119,6 +120,8 @@ impl Trim for ReplicaReport {
         sanitize_optional(last_error, MAX_TEXT_CHARS);
         sanitize_optional(held_reason, MAX_TEXT_CHARS);
         truncate_list(other_ips, MAX_FACT_ITEMS);
+        oom_kills.iter_mut().for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
+        *oom_kills = crate::report::latest_oom_kills(std::mem::take(oom_kills));
         truncate_list(last_log_lines, MAX_LAST_LINES);
         last_log_lines.iter_mut().for_each(|text| sanitize_line(text, MAX_TEXT_CHARS));
     }

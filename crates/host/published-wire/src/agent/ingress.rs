@@ -14,9 +14,16 @@ use crate::channel::{Channel, parse};
 use crate::format::{self, CertStatus, DomainStatus, set, timestamp};
 use crate::{Result, ids};
 
-const DEFAULT_CA: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// The pause after a first order, whose challenge may have reached another host too early, and after later ones.
 const RETRY_MS: [u64; 2] = [60_000, 20 * 60_000];
+
+fn directory_url(ca: &str) -> &str {
+    match ca {
+        "" | "production" => "https://acme-v02.api.letsencrypt.org/directory",
+        "staging" => "https://acme-staging-v02.api.letsencrypt.org/directory",
+        url => url,
+    }
+}
 
 fn certificate(it: &format::Certificate) -> Result<Certificate> {
     let (id, names) =
@@ -47,7 +54,7 @@ impl Fresh {
         let mut ingress: Ingress = parse(json!({
             "http_port": 80, "https_port": 443, "trusted_proxies": published.trusted_proxies,
             "acme": published.acme_primary.then(|| json!({
-                "directory_url": set(&*published.acme_ca).unwrap_or(DEFAULT_CA), "email": published.acme_email,
+                "directory_url": directory_url(&published.acme_ca), "email": published.acme_email,
             })),
         }))?;
         self.errors

@@ -1,4 +1,4 @@
-//! Published log requests as ours. A filter is text that a line must contain.
+//! Published log requests as ours. Ours have no filter expressions, so lines are filtered here, a page at a time.
 
 use std::collections::BTreeMap;
 
@@ -7,26 +7,41 @@ use host_proto::ToAgent;
 use host_proto::id::{QueryId, ReplicaId, ServiceId, SubscriptionId};
 use host_proto::limits::{MAX_LOG_QUERY_LINES, MAX_LOG_TAIL_LINES, MAX_MESSAGE};
 use host_proto::message::{
-    HostLogLevel, HostLogLine, LogLine, LogLines, LogStream, LogsAck, LogsResult, LogsUnsubscribe,
+    HostLogLevel, HostLogLine, LogLine, LogLines, LogStream, LogsAck, LogsQuery, LogsResult, LogsUnsubscribe,
 };
 use serde_json::{Value, json};
 
 use super::AgentEdge;
 use crate::channel::{Envelope, parse};
 use crate::format::{self, Record, micros, set, timestamp};
+use crate::log_filter::Filter;
 use crate::{Result, ids};
 
 /// Maximum number of queries in progress and subscriptions.
 const MAX_REQUESTS: usize = 256;
+/// How many pages of lines a filtered query reads at most.
+const MAX_PAGES: u32 = 40;
 const STREAMS: [(&str, LogStream); 2] = [("stdout", LogStream::Out), ("stderr", LogStream::Err)];
 
 #[derive(Debug, Default)]
 pub(super) struct Logs {
     count: u64,
-    /// The server's request, its limit, and the lines so far.
-    queries: BTreeMap<QueryId, (String, usize, Vec<Record>)>,
+    queries: BTreeMap<QueryId, Query>,
     /// One for each service of a published subscription, with its `subId`, its request and its `deploymentId`.
-    subscriptions: BTreeMap<SubscriptionId, [String; 3]>,
+    subscriptions: BTreeMap<SubscriptionId, ([String; 3], Filter)>,
+}
+
+#[derive(Debug)]
+struct Query {
+    request: String,
+    limit: usize,
+    filter: Filter,
+    /// Our query for the current page. Pages go back in time.
+    local: LogsQuery,
+    page: Vec<LogLine>,
+    pages_left: u32,
+    /// The matching lines of the pages before.
+    found: Vec<Record>,
 }
 
 impl Logs {
@@ -42,7 +57,7 @@ impl Logs {
         self.count += 1;
         Ok(json!({
             "query_id": format!("qry_{}", self.count), "subscription_id": format!("sub_{}", self.count),
-            "since_us": set(micros(query.since)), "until_us": set(micros(query.until)), "contains": set(&*query.filter),
+            "since_us": set(micros(query.since)), "until_us": set(micros(query.until)),
             "limit": set(query.limit).unwrap_or(500).min(MAX_LOG_QUERY_LINES), "tail": query.limit.min(MAX_LOG_TAIL_LINES),
             "streams": streams, "replica_ids": [],
         }))
@@ -67,30 +82,57 @@ impl AgentEdge {
     }
 
     pub(super) fn query_logs(&mut self, request: &str, query: &format::LogsQuery) -> Result {
-        let mut local: host_proto::message::LogsQuery = parse(self.logs.request(query)?)?;
+        let mut local: LogsQuery = parse(self.logs.request(query)?)?;
         for it in self.reports.values().filter(|it| it.container_id.is_some()) {
             let is_selected = query.service_ids.contains(&ids::published(&it.service_id))
                 && set(&*query.deployment_id).is_none_or(|id| id == ids::published(&it.release_id));
             local.replica_ids.extend(is_selected.then(|| it.replica_id.clone()));
         }
-        self.logs.queries.insert(local.query_id.clone(), (request.into(), local.limit as usize, vec![]));
-        self.channel.notify(ToAgent::LogsQuery(local));
+        let limit = local.limit as usize;
+        if !query.filter.is_empty() {
+            local.limit = MAX_LOG_QUERY_LINES;
+        }
+        self.read_page(Query {
+            request: request.to_owned(),
+            limit,
+            filter: Filter::parse(&query.filter),
+            local,
+            page: Vec::new(),
+            pages_left: MAX_PAGES,
+            found: Vec::new(),
+        });
         Ok(())
     }
 
+    fn read_page(&mut self, mut query: Query) {
+        query.pages_left -= 1;
+        self.channel.notify(ToAgent::LogsQuery(query.local.clone()));
+        self.logs.queries.insert(query.local.query_id.clone(), query);
+    }
+
     pub(super) fn logs_result(&mut self, result: LogsResult) {
-        let Some((request, limit, mut lines)) = self.logs.queries.remove(&result.query_id) else { return };
-        lines.extend(result.lines.into_iter().map(|it| self.line(it)));
+        let Some(mut query) = self.logs.queries.remove(&result.query_id) else { return };
+        query.page.extend(result.lines);
         if !result.eof {
-            return self.logs.queries.extend([(result.query_id, (request, limit, lines))]);
+            return self.logs.queries.extend([(result.query_id, query)]);
         }
+        let has_more = query.page.len() >= query.local.limit as usize;
+        query.local.until_us = query.page.first().map(|it| it.ts_us.saturating_sub(1));
+        let records = query.page.drain(..).map(|it| self.line(it));
+        query.found.splice(0..0, records.filter(|it| query.filter.matches(it)));
+        if has_more && query.found.len() < query.limit && query.pages_left > 0 {
+            return self.read_page(query);
+        }
+        let Query { request, limit, found: mut lines, .. } = query;
+        lines.drain(..lines.len().saturating_sub(limit));
         // The result is one message, so the oldest lines may not fit.
         let mut size = 0;
         let cut = lines.iter().rposition(|it| {
             size += json!(it).to_string().len();
             size > MAX_MESSAGE / 2
         });
-        let truncated = cut.is_some() || lines.len() >= limit || result.truncated_reason.is_some();
+        let truncated =
+            cut.is_some() || has_more || lines.len() >= limit || result.truncated_reason.is_some();
         let lines = lines.split_off(cut.unwrap_or(0));
         self.channel.reply(&request, &format::LogsResult { lines, truncated });
     }
@@ -100,23 +142,32 @@ impl AgentEdge {
             let mut local: host_proto::message::LogsSubscribe = parse(self.logs.request(&it.query)?)?;
             local.service_id = Some(ids::local::<ServiceId>("serviceIds", service)?);
             let entry = [&*it.sub_id, request, &it.query.deployment_id].map(str::to_owned);
-            self.logs.subscriptions.insert(local.subscription_id.clone(), entry);
+            self.logs
+                .subscriptions
+                .insert(local.subscription_id.clone(), (entry, Filter::parse(&it.query.filter)));
             self.channel.notify(ToAgent::LogsSubscribe(local));
         }
         Ok(())
     }
 
     pub(super) fn unsubscribe(&mut self, end: &format::LogsUnsubscribe, message: &Envelope) {
-        let is_meant =
-            |_: &_, it: &mut [String; 3]| super::tasks::names(&end.sub_id, message, [&it[0], &it[1]]);
+        let is_meant = |_: &_, (it, _): &mut ([String; 3], Filter)| {
+            super::tasks::names(&end.sub_id, message, [&it[0], &it[1]])
+        };
         for (subscription_id, _) in self.logs.subscriptions.extract_if(.., is_meant) {
             self.channel.notify(ToAgent::LogsUnsubscribe(LogsUnsubscribe { subscription_id }));
         }
     }
 
     pub(super) fn log_lines(&mut self, LogLines { subscription_id, seq, lines, dropped }: LogLines) {
-        let Some([sub_id, request, dep]) = self.logs.subscriptions.get(&subscription_id) else { return };
-        let lines = lines.into_iter().map(|it| self.line(it)).filter(|it| dep.is_empty() || it.dep == *dep);
+        let Some(([sub_id, request, dep], filter)) = self.logs.subscriptions.get(&subscription_id) else {
+            return;
+        };
+        let lines = lines
+            .into_iter()
+            .map(|it| self.line(it))
+            .filter(|it| dep.is_empty() || it.dep == *dep)
+            .filter(|it| filter.matches(it));
         let batch = format::LogLines { sub_id: sub_id.clone(), lines: lines.collect(), dropped };
         self.channel.reply(request, &batch);
         self.channel.notify(ToAgent::LogsAck(LogsAck { subscription_id, seq }));

@@ -1,4 +1,4 @@
-//! Logs and events. The format selects logs by service and defines no filter syntax, so lines are also filtered here.
+//! Logs and events. The format selects logs by service and ignores case, so lines are also filtered here.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -68,7 +68,7 @@ impl ServerEdge {
     pub(super) fn query_logs(&mut self, request: LogsQuery) {
         // The host's limit also counts lines that are left out here.
         let mut query = self.query(&request.replica_ids, [request.since_us, request.until_us], u32::MAX);
-        query.filter = request.contains.clone().unwrap_or_default();
+        query.filter = crate::log_filter::for_text(request.contains.as_deref().unwrap_or_default());
         self.channel.request(request.query_id.as_str(), &query);
         self.known.logs.queries.push_front(request);
         self.known.logs.queries.truncate(MAX_QUERIES);

@@ -123,9 +123,10 @@ impl ServerEdge {
         {
             let it = entries.entry((&value.network_id, &record.name)).or_default();
             let owner = state.networks.iter().find(|it| it.project_id == record.project_id);
-            (it.environment_id, it.name) = (value.network_id.to_string(), record.name.clone());
-            it.aliases =
-                Vec::from_iter(owner.map(|own| format!("{}.{}.{}", it.name, own.project, state.dns.domain)));
+            let qualified = owner.map(|own| format!("{}.{}.{}", record.name, own.project, state.dns.domain));
+            it.environment_id = value.network_id.to_string();
+            it.name = format!("{}.internal", record.name);
+            it.aliases = [record.name.clone()].into_iter().chain(qualified).collect();
             it.ips.push(value.ip.to_string());
         }
         entries.into_values().collect()
@@ -149,7 +150,11 @@ impl ServerEdge {
         sent.admit(Section::Routes, "ingress", "the ingress", limits::ingress(ours))?;
         let (acme, mut it) = (ours.acme.clone().unwrap_or_default(), format::Ingress::default());
         (it.acme_primary, it.acme_email, it.acme_ca) = (ours.acme.is_some(), acme.email, acme.directory_url);
-        it.acme_primary_addr = self.settings.acme_primary.map(|it| it.to_string()).unwrap_or_default();
+        it.acme_primary_addr = self
+            .settings
+            .acme_primary
+            .map(|ip| std::net::SocketAddr::new(ip, 80).to_string())
+            .unwrap_or_default();
         (it.trusted_proxies, it.stream_close_delay_sec) = (ours.trusted_proxies.clone(), 300);
         let mut names = BTreeMap::<_, Vec<_>>::new();
         ours.routes.iter().for_each(|route| names.entry(&route.domain.name).or_default().push(route));

@@ -246,3 +246,45 @@ fn a_replicas_hash_depends_only_on_what_the_server_sent() {
         );
     }
 }
+
+#[test]
+fn the_agent_reads_and_writes_values_as_they_are_published() {
+    let mut host = Host::new(None);
+    let replicas =
+        json!([{ "id": "rep_1", "port": 80 }, { "id": "rep_2", "port": 80, "health": { "graceSec": 30 } }]);
+    for (ca, url) in
+        [("production", "//acme-v02."), ("staging", "//acme-staging-v02."), ("https://ca.test", "//ca.test")]
+    {
+        let ingress = json!({ "acmePrimary": true, "acmeCa": ca });
+        host.receive(
+            "desired_state",
+            json!({ "epoch": "a", "generation": 1, "replicas": replicas, "ingress": ingress }),
+        );
+        assert!(host.state.ingress.clone().unwrap().acme.unwrap().directory_url.contains(url), "{ca}");
+    }
+    let waits = host.state.replicas.iter().map(|it| (it.health.start_period_ms, it.health.success_threshold));
+    assert_eq!(waits.collect::<Vec<_>>(), [(0, 6), (0, 31)]);
+    assert_eq!(host.report("rep_1", "running")[0]["d"].get("exitCode"), None);
+    assert_eq!(host.report("rep_1", "exited")[0]["d"]["exitCode"], 0);
+}
+
+#[test]
+fn a_filtered_query_reads_back_until_it_has_its_lines() {
+    let mut host = Host::new(None);
+    host.receive("logs_query", json!({ "serviceIds": ["svc_1"], "filter": "DISK -ok", "limit": 1 }));
+    let mut answer = |texts: &[&str]| {
+        let Some(ToAgent::LogsQuery(query)) = host.requests.pop() else { panic!("no query") };
+        let line = |text| json!({ "ts_us": 1000, "replica_id": "rep_1", "stream": "out", "text": text });
+        let mut sent = Vec::new();
+        for (seq, batch) in texts.chunks(100).chain([&[][..]]).enumerate() {
+            let lines: Vec<_> = batch.iter().map(line).collect();
+            let result =
+                json!({ "query_id": query.query_id, "seq": seq, "lines": lines, "eof": batch.is_empty() });
+            sent.extend(host.send(ToServer::LogsResult(from(result))));
+        }
+        (query.until_us, sent)
+    };
+    assert_eq!(answer(&vec!["disk ok"; 5000]), (None, Vec::new()));
+    let (until_us, sent) = answer(&["disk slow", "disk full", "disk ok"]);
+    assert_eq!((until_us, &sent[0]["d"]["lines"][0]["msg"]), (Some(999), &json!("disk full")));
+}

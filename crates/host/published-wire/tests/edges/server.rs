@@ -140,3 +140,24 @@ fn req_4_a_flood_blocks_the_socket_until_it_is_read_and_a_stalled_reader_loses_i
         assert_eq!((edge.channel().is_blocked(), is_closed), (false, !is_read));
     }
 }
+
+#[test]
+fn the_server_writes_values_as_they_are_published() {
+    let mut edge = connected(&Mux::new(Side::Server), &Value::Null);
+    edge.settings.acme_primary = Some([10, 9, 0, 1].into());
+    let mut state: host_proto::DesiredState = from(state(json!({})));
+    state.replicas[0].health.start_period_ms = 600_000;
+    state.ingress = Some(from(json!({ "http_port": 80, "https_port": 443 })));
+    let values = json!([{ "ip": "10.208.0.2", "network_id": "net_1" }]);
+    state
+        .dns
+        .records
+        .push(from(json!({ "project_id": "prj_1", "name": "web", "type": "A", "values": values })));
+    let sent = publish(&mut edge, ToAgent::DesiredState(state.into()));
+    assert_eq!(sent["host"]["roles"], json!(["app", "build", "data", "ingress"]));
+    assert_eq!(sent["ingress"]["acmePrimaryAddr"], "10.9.0.1:80");
+    assert_eq!(sent["dns"][0]["name"], "web.internal");
+    assert_eq!(sent["dns"][0]["aliases"], json!(["web", "web.shop.internal"]));
+    let health = &sent["replicas"][0]["health"];
+    assert_eq!(json!([health["graceSec"], health["deadlineSec"]]), json!([1, 780]));
+}

@@ -58,12 +58,23 @@ pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<(&'static str,
         let locals = mesh.aliases.iter().map(|(local, alias)| (*alias, *local)).collect();
         dnat.push(format!("iifname \"{INTERFACE}\" dnat ip to ip daddr map {}", map(&locals)));
     }
+    let mut local = vec![format!("ip saddr {hosts} icmp type echo-request accept")];
+    // Hosts of the published format relay ACME challenges this way.
+    local
+        .extend(state.ingress.iter().map(|it| format!("ip saddr {hosts} tcp dport {} accept", it.http_port)));
     let clamp =
         |side| format!("{side} \"{INTERFACE}\" tcp flags & syn == syn tcp option maxseg size set rt mtu");
+    // Other firewalls' forward chains run between these two, so the counters differ by what those drop.
+    let counters = |priority| {
+        let count = |side| format!("{side} \"{INTERFACE}\" ct state new counter");
+        vec![hook("filter", "forward", priority), count("iifname"), count("oifname")]
+    };
     vec![
+        (super::MESH_ALLOWED, counters(-1)),
+        (super::MESH_FORWARDED, counters(10_000)),
         ("to_mesh", outbound),
         ("from_mesh", inbound),
-        ("host_mesh", vec![format!("ip saddr {hosts} icmp type echo-request accept")]),
+        ("host_mesh", local),
         ("mesh_dnat", dnat),
         ("mesh_snat", snat),
         ("mesh_mss", vec![hook("filter", "forward", -6), clamp("iifname"), clamp("oifname")]),

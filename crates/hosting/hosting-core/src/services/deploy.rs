@@ -13,6 +13,7 @@ mod data_steps;
 mod deletions;
 mod domains;
 mod error;
+mod exposure;
 mod host_access;
 mod keep;
 mod lifecycle;

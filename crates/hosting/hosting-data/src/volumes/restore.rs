@@ -206,7 +206,7 @@ async fn items(
     if !(1..=MAX_BACKUPS).contains(&request.backups.len()) {
         return Err(invalid("backups", format!("name 1 to {MAX_BACKUPS} backups")));
     }
-    request.restore_command.iter().try_for_each(|it| super::backup::check_command("restore_command", it))?;
+
     let project = super::routes::find::<BackupRecord>(context, "backup", &request.backups[0]).await?.project;
     let snapshot = super::project(context, request.project.as_ref().unwrap_or(&project)).await?;
     let mut items = Vec::<RestoreVolume>::new();

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
-use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
+use host_proto::report::{HealthState, ReplicaReport, ReplicaState, latest_oom_kills};
 use model::time::UnixMillis;
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,12 @@ pub struct ReplicaHistory {
     restarted_at: Vec<UnixMillis>,
     /// The first restart of the latest crash loop.
     loop_began_at: Option<UnixMillis>,
+    /// The latest OOM kills, by the host's clock. The host forgets them when its engine restarts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub oom_kills: Vec<String>,
+    /// When the last of them was reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oom_reported_at: Option<UnixMillis>,
 }
 
 impl ReplicaHistory {
@@ -68,6 +74,11 @@ impl ReplicaHistory {
             self.restarted_at.extend((0..restarts).take(CRASH_LOOP_RESTARTS).map(|_| now));
             self.restarted_at.drain(..self.restarted_at.len().saturating_sub(CRASH_LOOP_RESTARTS));
             self.loop_began_at = began_at.or(self.restarted_at.first().copied());
+        }
+        let oom_kills = latest_oom_kills(self.oom_kills.iter().chain(&report.oom_kills).cloned());
+        if oom_kills != self.oom_kills {
+            self.oom_kills = oom_kills;
+            self.oom_reported_at = Some(now);
         }
         self.state_since = self.state_since.filter(|_| is_same_run).or(Some(now));
         self.down_since = self.down_since.or(Some(now)).filter(|_| !is_ready(report));

@@ -110,6 +110,9 @@ pub struct VolumeSpec {
     /// Set only in a placement on a host: a move copies from or to this volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Moving>,
+    /// Set only in a placement on a host: how often a person has agreed to start empty after the volume was lost.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub incarnation: u32,
 }
 
 /// What a move holds. The scheduler leaves these services alone until it ends.
@@ -124,6 +127,11 @@ pub struct Moving {
 }
 
 impl VolumeSpec {
+    /// Whether removing the Docker volume deletes its data.
+    pub fn is_local(&self) -> bool {
+        self.driver.is_none() && self.options.is_empty()
+    }
+
     /// Classifies the volume by its options. A host path must be allowed by its host.
     pub fn kind(&self) -> VolumeKind<'_> {
         volume_kind(&self.options)

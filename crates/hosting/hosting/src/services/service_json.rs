@@ -140,6 +140,7 @@ fn replica(snapshot: &ProjectSnapshot, service: &Service, replica: &Replica, hos
     let reported = report.and_then(|it| {
         it.last_error.clone().or_else(|| it.held_reason.clone()).or_else(|| it.warning.clone())
     });
+    let reported = reported.or_else(|| scheduler::conditions::replica::oom_kills(snapshot, replica));
     ReplicaJson {
         id: replica.id.to_string(),
         name: scheduler::desired::container_name(

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use host_proto::desired::Section;
+use host_proto::mesh;
 use host_proto::message::OrphanedVolume;
 use host_proto::report::{ItemResult, ItemState};
 use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Replica};
@@ -218,6 +219,13 @@ impl HostFacts<'_> {
         if self.is_stalled {
             let line = "connected, but reconciliation is stalled; check the agent log".to_owned();
             add("stalled", "has stopped reconciling", vec![line], format!("muster hosts log {name}"));
+        }
+        if self.items.iter().any(|it| it.id == mesh::FORWARDING) {
+            let summary = format!(
+                "has a firewall in the way of the mesh; let it forward from and to {}",
+                mesh::INTERFACE
+            );
+            add("mesh_blocked", &summary, Vec::new(), self.show());
         }
         if self.own_items().any(|it| it.state != ItemState::Held) {
             add("apply_failed", "cannot apply part of its desired state", Vec::new(), self.show());

@@ -103,6 +103,19 @@ pub fn is_working(snapshot: &ProjectSnapshot, replica: &Replica, hosts: &Hosts, 
         && matches!(status(snapshot, replica, hosts, now), Healthy | Running | Completed)
 }
 
+/// Describes a replica's OOM kills, with their times and its limit.
+pub fn oom_kills(snapshot: &ProjectSnapshot, replica: &Replica) -> Option<String> {
+    let times = Some(&replica.history.oom_kills).filter(|it| !it.is_empty())?.join(", ");
+    let cause = match snapshot.release_of(replica)?.spec.container.resources.memory_bytes {
+        Some(bytes) => format!("its limit is {} MiB", bytes >> 20),
+        None => "it has no limit, so its host was full".to_owned(),
+    };
+    Some(format!(
+        "replica {} ran out of memory ({cause}); the kernel killed a process at {times}",
+        replica.number
+    ))
+}
+
 /// Why a replica does not work.
 #[derive(Debug, Clone)]
 pub(super) struct Outage {
@@ -264,7 +277,9 @@ impl DownReplica<'_> {
             Failed => Outage::fault("cannot_start", "a replica cannot be started", show),
             _ => Outage::fault("not_ready", "a replica is not ready", show),
         };
-        Outage { detail: report.last_error.clone().or_else(|| report.held_reason.clone()), ..outage }
+        let kills = oom_kills(self.snapshot, self.replica).filter(|_| report.oom_killed);
+        let detail = kills.or_else(|| report.last_error.clone()).or_else(|| report.held_reason.clone());
+        Outage { detail, ..outage }
     }
 }
 

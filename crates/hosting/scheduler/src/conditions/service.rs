@@ -1,6 +1,7 @@
 //! The conditions of a service, and its displayed state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use hosting_model::hosting::{
     Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica, Service, Task,
@@ -14,6 +15,9 @@ use model::condition::Condition;
 use super::replica::{self, DownReplica, Hosts, Outage, SERVER_STARTING, is_within};
 use super::{FAILURE_RETENTION, masked_by};
 use crate::canary::Canary;
+
+/// How long an OOM kill keeps a working service from being `Ready`.
+const OOM_RETENTION: Duration = Duration::from_hours(1);
 
 /// What the server knows about a project's services.
 #[derive(Debug, Clone, Copy)]
@@ -112,7 +116,7 @@ impl ServiceFacts<'_> {
         }
         let (working, outages) = self.outages(service, subject);
         if working >= desired.count {
-            return vec![Condition::met(down), Condition::met(degraded)];
+            return vec![Condition::met(down), self.within_memory(service, subject)];
         }
         let partial = format!("has {working} of {} replicas working", desired.count);
         // A replica's own failure comes first, because a host's alert would inhibit the message about it.
@@ -139,6 +143,21 @@ impl ServiceFacts<'_> {
         // A degraded service that goes down has not recovered.
         let masked = masked_by(&unavailable, degraded, subject);
         vec![unavailable, masked]
+    }
+
+    /// `Ready`, for a service whose replicas all run. One that lost a process, or came back at once, would look well.
+    fn within_memory(&self, service: &Service, subject: &str) -> Condition {
+        let rule = Rule::ServiceDegraded;
+        let is_recent = |at| is_within(at, OOM_RETENTION, self.now);
+        let replicas = self.snapshot.replicas_of(&service.id).filter(|it| it.is_active());
+        let latest = replicas
+            .filter(|it| it.history.oom_reported_at.is_some_and(is_recent))
+            .max_by_key(|it| it.history.oom_reported_at);
+        match latest.and_then(|it| replica::oom_kills(self.snapshot, it)) {
+            None => Condition::met(rule),
+            Some(kills) => Condition::unmet(rule, "out_of_memory", format!("In service {subject}, {kills}."))
+                .next_step(format!("muster logs {subject}")),
+        }
     }
 
     /// Returns how many replica numbers have a working replica, and why each of the others has none.

@@ -10,6 +10,8 @@ use hosting_model::service::MountSource;
 use crate::data_steps::is_isolated;
 use crate::hash::spec_hash;
 
+/// Not `localhost`: the MariaDB image drops the account `root@HOSTNAME` when it initialises a database.
+const HOSTNAME: &str = "isolated";
 /// Where databases put their Unix sockets.
 const SOCKET_DIRECTORIES: [&str; 3] = ["/run", "/tmp", "/var/run"];
 
@@ -28,7 +30,7 @@ pub(super) fn apply(project: &ProjectSnapshot, replica: &Replica, spec: &mut wir
     spec.engine.host_config.insert("NetworkMode".to_owned(), "none".into());
     spec.spec_hash = spec_hash(&format!("{}\0isolated", spec.spec_hash), []);
     // Health checks and restore commands may use the service's names.
-    let hostname = spec.hostname.get_or_insert_with(|| "localhost".to_owned()).clone();
+    let hostname = spec.hostname.get_or_insert_with(|| HOSTNAME.to_owned()).clone();
     let attachments = project.release_of(replica).into_iter().flat_map(|it| &it.spec.container.networks);
     let names = attachments.flat_map(|it| it.aliases.clone()).chain([spec.service.clone(), hostname]);
     spec.extra_hosts = names.map(|it| format!("{it}:127.0.0.1")).collect();

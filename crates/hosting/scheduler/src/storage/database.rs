@@ -30,6 +30,11 @@ pub(super) fn holds_database(image: &str, target: &str) -> bool {
     (is_server || is_directory) && !is_other(name) && !is_other(target)
 }
 
+/// Whether a container runs a database server of any kind.
+pub fn is_database(container: &ContainerSpec) -> bool {
+    Database::of(container).is_some() || holds_database(&container.image.to_string(), "/")
+}
+
 /// Whether an image or a directory is for something other than a database's files.
 pub(super) fn is_other(name: &str) -> bool {
     let mut words = name.split(|it: char| !it.is_ascii_alphanumeric());

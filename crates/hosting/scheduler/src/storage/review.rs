@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use host_proto::desired::VolumeOrigin;
 use host_proto::inventory::{Storage, same_image};
+use host_proto::report::ReplicaState;
 use hosting_model::hosting::{Adoption, Effect, Phase, ProjectSnapshot, Release, Service, VolumePlacement};
 use hosting_model::service::{Mount, MountSource, Scale, VolumeSpec, bind};
 
@@ -40,6 +41,8 @@ pub struct Findings {
     pub refusals: Vec<String>,
     /// The effects that starting the deployment confirms.
     pub effects: Vec<Effect>,
+    /// Lost volumes in their next incarnation, which lets their hosts create them empty.
+    pub recreated: Vec<VolumePlacement>,
 }
 
 struct Review<'a> {
@@ -66,6 +69,7 @@ pub fn review(
     for change in proposed {
         let Some(release) = change.release else { continue };
         review.empty_volumes(change, release);
+        review.lost_volumes(change, release);
         review.returning_volumes(change.service, release);
         review.kept_volumes(change.service, release);
         review.outdated_volumes(change.service, release);
@@ -167,6 +171,32 @@ impl<'a> Review<'a> {
         }
         lines.dedup();
         self.findings.destructive.append(&mut lines);
+    }
+
+    /// A host creates a lost volume again only after a plan has named it.
+    fn lost_volumes(&mut self, change: &Proposed<'_>, release: &Release) {
+        if change.hosts.is_empty() && release.spec.jobs.is_empty() {
+            return;
+        }
+        for volume in self.snapshot.volumes.iter().filter(|it| !it.pending_deletion) {
+            let name = &volume.spec.name;
+            let host = self.hosts.iter().find(|view| self.is_deleted(volume, view));
+            let Some(view) = host.filter(|_| mounts_of(release, name).next().is_some()) else { continue };
+            let is_described = change.hosts.iter().any(|it| it.host.id == view.host.id)
+                && mounts_of(release, name).any(|it| !it.read_only);
+            if !is_described {
+                if !volume.spec.is_local() || bind::is_bind_volume(name) {
+                    continue;
+                }
+                self.findings.destructive.push(format!(
+                    "{} (`{name}`) starts on a new, empty volume; its volume no longer exists on {}",
+                    change.service.name, view.host.name
+                ));
+            }
+            let mut next = volume.clone();
+            next.spec.incarnation += 1;
+            self.findings.recreated.push(next);
+        }
     }
 
     /// The replicas of a deployment that this one supersedes may have written to volumes that no current release has.
@@ -332,11 +362,15 @@ impl<'a> Review<'a> {
         (*origin != VolumeOrigin::External).then_some(detail)
     }
 
-    /// Whether an unused volume was removed from the host, as by `docker volume prune`.
+    /// Whether a volume was removed from the host, as by `docker volume prune`.
     fn is_deleted(&self, placement: &VolumePlacement, view: &HostView) -> bool {
         let (snapshot, name) = (self.snapshot, engine_volume_name(self.snapshot, placement));
         // A replica that is being removed may have lost its container, and then protects no volume.
-        let users = snapshot.containers().filter(|it| it.phase != Phase::Removing);
+        // One that has not failed may be about to get its volume.
+        let users = snapshot
+            .containers()
+            .filter(|it| it.host_id == placement.host_id && it.phase != Phase::Removing)
+            .filter(|it| it.has_container() || it.state() != ReplicaState::Failed);
         let mut releases = users.filter_map(|it| snapshot.release_of(it));
         placement.host_id == view.host.id
             && !releases.any(|it| it.spec.volumes().contains(placement.spec.name.as_str()))

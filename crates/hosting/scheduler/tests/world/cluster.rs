@@ -1,7 +1,7 @@
 //! Several hosts on a virtual clock: the real failover monitor, scheduler and reconciler over in-memory engines.
 //! Safety is asserted after every pass of every host.
 
-#[path = "../../../../host/reconcile/tests/world/mod.rs"]
+#[path = "../../../../host/reconcile/tests/planner/world/mod.rs"]
 pub(super) mod agent;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -272,6 +272,9 @@ impl Agent {
             if environment.is_engine_up { engine.actual.clone() } else { Actual::unknown(ENGINE_ERROR) };
         self.crashes.observe(now, &actual);
         let target = self.target(&mut actual);
+        if let Some((state, _)) = &target {
+            actual.written_volumes = environment.disk.engine.written_volumes(state);
+        }
         let plan = target
             .as_ref()
             .map(|(state, allowed)| reconcile::plan(state, &actual, allowed, &self.retries, now));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use host_proto::DesiredState;
 use host_proto::desired::{DesiredRun, HealthCheck, ReplicaSpec, RestartPolicy};
+use host_proto::id::VolumeId;
 use host_proto::inventory::{ComposeService, ForeignContainer, StorageMount};
 use host_proto::report::HealthState;
 use host_proto::task::backup::BackupLocation;
@@ -149,7 +150,9 @@ impl Process {
         {
             let restarts = code != 0 && !self.is_job() && self.spec.restart.policy != RestartPolicy::No;
             container.state = if restarts { ContainerState::Restarting } else { ContainerState::Exited };
-            container.details.get_or_insert_default().exit_code = Some(code);
+            let details = container.details.get_or_insert_default();
+            details.exit_code = Some(code);
+            details.completed = code == 0;
             let delay = if run >= STABLE_RUN { Duration::ZERO } else { self.restart_delay * 2 };
             self.restart_delay = delay.clamp(MIN_RESTART_DELAY, MAX_RESTART_DELAY);
             self.since = Instant::now();
@@ -181,6 +184,8 @@ pub struct Engine {
     pub(super) rows: BTreeMap<String, Rows>,
     /// The volumes that a database has written to, unlike an unfinished restore's.
     written: BTreeSet<String>,
+    /// The agent's markers of the volume incarnations that have held data.
+    markers: BTreeSet<(VolumeId, Option<u32>)>,
     /// The containers that start when the engine does.
     halted: BTreeSet<String>,
     next_id: u32,
@@ -200,6 +205,7 @@ impl Engine {
             processes: BTreeMap::new(),
             rows: BTreeMap::new(),
             written: BTreeSet::new(),
+            markers: BTreeSet::new(),
             halted: BTreeSet::new(),
             next_id: 0,
             host: host.to_owned(),
@@ -372,6 +378,13 @@ impl Engine {
     /// `docker stop` for a project's containers.
     pub fn stop_project(&mut self, project: &str) {
         self.interrupt(ContainerState::Exited, |it| it.title.split('/').next() == Some(project));
+    }
+
+    pub(super) fn written_volumes(&mut self, desired: &host_proto::DesiredState) -> BTreeSet<VolumeId> {
+        let marker = |volume: &host_proto::desired::Volume| (volume.id.clone(), volume.incarnation);
+        let in_use = reconcile::volumes::being_written(desired, self.containers());
+        self.markers.extend(in_use.into_iter().map(marker));
+        desired.volumes.iter().map(marker).filter(|it| self.markers.contains(it)).map(|it| it.0).collect()
     }
 
     /// `docker volume prune --all`, for the volumes that Muster created. Returns the removed volumes.

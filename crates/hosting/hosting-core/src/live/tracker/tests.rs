@@ -210,6 +210,7 @@ fn volume_deletion_is_confirmed_by_ack_without_item() {
         state: VolumeState::Delete,
         delete_confirmation: None,
         owner_service_id: None,
+        incarnation: None,
         origin: None,
         uploads: Default::default(),
     };

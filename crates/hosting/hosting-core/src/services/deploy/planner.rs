@@ -202,6 +202,7 @@ impl Services {
         let mut plan = self.place_plan(plan, &snapshot).await?;
         self.plan_data_steps(&mut plan, &snapshot).await?;
         self.plan_canaries(&mut plan, &snapshot).await?;
+        self.warn_about_exposure(&mut plan).await?;
         // Host-related warnings rank between the serious Compose warnings and the others.
         let (serious, others): (Vec<_>, Vec<_>) =
             validated.compose.warnings.iter().partition(|it| it.priority == compose::Priority::Serious);

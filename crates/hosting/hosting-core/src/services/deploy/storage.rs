@@ -108,6 +108,7 @@ impl Services {
         plan.warnings.append(&mut findings.warnings);
         plan.refusals.append(&mut findings.refusals);
         plan.refusals.extend(trashed);
+        plan.writes.extend(findings.recreated.into_iter().map(ProjectWrite::PutVolume));
         plan.writes.extend(findings.effects.into_iter().map(ProjectWrite::Confirm));
         Ok(())
     }

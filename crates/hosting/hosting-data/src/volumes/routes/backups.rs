@@ -159,6 +159,10 @@ pub(super) async fn restore(
     if caller.scope().is_some() {
         check_restore(&context, &caller, &request).await?;
     }
+    request
+        .restore_command
+        .iter()
+        .try_for_each(|it| volumes::backup::check_command("restore_command", it))?;
     request.dry_run |= dry_run;
     let (restore, plan) =
         volumes::restore::start(&context, request, caller.entry("restore.start", "project")).await?;

@@ -2,6 +2,7 @@
 
 use host_proto::Secret;
 use host_proto::desired::RegistryAuth;
+use host_proto::mesh::MESH_INGRESS;
 use hosting_model::hosting::{Host, TaskKind};
 use hosting_store::tasks::TaskFilter;
 use model::UnixMillis;
@@ -63,7 +64,12 @@ impl Connection {
         let snapshot = self.services.ingress.snapshot().await?;
         let primary =
             snapshot.hosts.iter().find(|it| Some(&it.id) == snapshot.primary.as_ref() && it.id != self.id);
-        let address = |it: &Host| it.facts.public_ips.iter().chain(&it.facts.private_ips).next().copied();
+        let address = |it: &Host| {
+            if it.facts.published_format || self.services.live.supports(&it.id, MESH_INGRESS) {
+                return Some(it.mesh_ip.into());
+            }
+            it.facts.public_ips.iter().chain(&it.facts.private_ips).next().copied()
+        };
         edge.settings.acme_primary = primary.and_then(address);
         Ok(())
     }

@@ -1,14 +1,11 @@
 //! Property tests of plans on random hosts and states: plans converge, never touch unmanaged objects, remove nothing
 //! without a fresh state, cover every kind of action, and converge despite intermittent failures.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod world;
-
 use std::collections::BTreeSet;
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
+use crate::world::{Simulation, file, network, replica, state, volume};
 use host_proto::DesiredState;
 use host_proto::desired::{DesiredRun, Kind, Removals, VolumeState};
 use proptest::collection::vec;
@@ -17,7 +14,6 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use reconcile::executor::container;
 use reconcile::{Action, ContainerState, FileStatus, Plan, StepErrorKind};
-use world::{Simulation, file, network, replica, state, volume};
 
 /// A random replica: its desired state and its container's state, if any.
 #[derive(Debug, Clone)]

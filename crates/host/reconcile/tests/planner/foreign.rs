@@ -1,9 +1,5 @@
 //! Other containers on a replica's volume, and the foreign containers that an adoption stops and restores.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod world;
-
 use host_proto::desired::{DesiredRun, OriginalContainer, Takeover};
 use host_proto::inventory::{ComposeService, ForeignContainer, Storage, StorageMount};
 use reconcile::takeover::inventory;

@@ -1,16 +1,12 @@
 //! Replica reports and step scheduling.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod world;
-
 use std::time::Duration;
 
+use crate::world::{Simulation, state};
 use host_proto::desired::{DesiredRun, RestartPolicy};
 use host_proto::report::{HealthState, ItemState, ReplicaReport, ReplicaState};
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::{Action, Actual, ContainerState, Details, Item, Phase, Run, StepErrorKind};
-use world::{Simulation, state};
 
 fn replica_reports(sim: &Simulation, crashes: &CrashLoopDetector) -> Vec<ReplicaReport> {
     let plan = sim.plan();
@@ -32,7 +28,7 @@ fn states(sim: &Simulation) -> Vec<ReplicaState> {
 #[test]
 fn connect_3_reports_include_missing_and_unlisted_replicas() {
     let mut sim = Simulation::settled(state(2));
-    sim.desired.replicas[0] = world::replica(3);
+    sim.desired.replicas[0] = crate::world::replica(3);
     sim.container("rep_2").health = HealthState::Healthy;
     let reported = replica_reports(&sim, &CrashLoopDetector::default());
     let summary: Vec<_> = reported.iter().map(|report| (report.replica_id.as_str(), report.state)).collect();
@@ -220,4 +216,27 @@ fn a_stopped_container_reports_the_address_that_it_will_take() {
     sim.container("rep_1").networks.values_mut().for_each(|ip| *ip = None);
     let assigned = std::net::IpAddr::V4(sim.spec(1).networks[0].ip);
     assert_eq!(replica_reports(&sim, &CrashLoopDetector::default())[0].other_ips, [assigned]);
+}
+
+#[test]
+fn a_stopped_container_has_not_completed_and_runs_again_unless_its_policy_says_no() {
+    let mut sim = Simulation::settled(state(1));
+    sim.spec(1).restart.max_retries = Some(3);
+    for (policy, code, completed, restarts, reported, is_started) in [
+        (RestartPolicy::OnFailure, 0, true, 0, Some(0), false),
+        (RestartPolicy::OnFailure, 0, false, 3, None, true),
+        (RestartPolicy::OnFailure, 143, false, 0, Some(143), true),
+        (RestartPolicy::OnFailure, 1, false, 3, Some(1), false),
+        (RestartPolicy::No, 0, true, 0, Some(0), false),
+        (RestartPolicy::No, 0, false, 0, None, false),
+    ] {
+        sim.spec(1).restart.policy = policy;
+        let container = sim.container("rep_1");
+        container.state = ContainerState::Exited;
+        container.details =
+            Some(Details { exit_code: Some(code), completed, restarts, ..Details::default() });
+        let found =
+            (replica_reports(&sim, &CrashLoopDetector::default())[0].exit_code, !sim.plan().is_idle());
+        assert_eq!(found, (reported, is_started), "{policy:?} {code} {completed}");
+    }
 }

@@ -1,15 +1,12 @@
 //! One test per planning rule, each comparing the whole printed plan.
 
-mod mesh;
-mod world;
-
 use std::time::Duration;
 
+use crate::world::{Simulation, assert_plan, file, network, replica, state, volume};
 use host_proto::desired::{DesiredRun, Kind, Pull, RestartPolicy};
 use host_proto::report::HealthState;
 use reconcile::executor::container;
 use reconcile::{Actual, ContainerState, FileStatus, HoldReason, Observed, StepErrorKind};
-use world::{Simulation, assert_plan, file, network, replica, state, volume};
 
 #[test]
 fn state_2_a_new_host_gets_networks_volumes_files_and_replicas_in_this_order() {

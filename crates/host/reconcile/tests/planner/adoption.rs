@@ -1,10 +1,7 @@
 //! Adoption after the control plane is restored from an older backup: unclaimed replicas keep running, stay reachable
 //! and keep exclusive use of their volumes until a state without `adopt` arrives.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod world;
-
+use crate::world::{Simulation, file, network, replica, volume};
 use host_proto::DesiredState;
 use host_proto::desired::{DnsRecord, FirewallRule, ReplicaSpec, Route};
 use proptest::collection::vec;
@@ -13,7 +10,6 @@ use reconcile::adoption::{Adopted, reserve_unclaimed_subnets, unclaimed, with_un
 use reconcile::executor::container;
 use reconcile::{Action, Actual, Container, ContainerState, Observed};
 use serde_json::json;
-use world::{Simulation, file, network, replica, volume};
 
 /// Returns replica `number` as the only one of its service and release, attached to `net_<network>`.
 fn sole_replica(number: u32, service: &str, release: u32, network: u32) -> ReplicaSpec {

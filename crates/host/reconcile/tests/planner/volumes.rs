@@ -1,10 +1,8 @@
 //! When volumes are created, kept, deleted and reported as orphaned.
 
-mod world;
-
+use crate::world::{Simulation, assert_plan, state, volume};
 use host_proto::desired::{DesiredRun, VolumeState};
 use reconcile::Observed;
-use world::{Simulation, assert_plan, state, volume};
 
 #[test]
 fn r43_volume_is_deleted_only_when_confirmed_and_unused() {
