@@ -2,10 +2,11 @@
 
 import gzip
 import json
+import subprocess
 
 import surface
-from muster import Muster
-from world import check, equal
+from muster import Muster, binary
+from world import BIN, check, equal
 
 
 def released_api(release=surface.RELEASES[0]):
@@ -24,6 +25,25 @@ def test_compat_the_api_serves_released_clients(world):
     current = Muster(world).api("GET", "/api/v1/openapi.json")
     for release in surface.RELEASES:
         equal(surface.api_breaks(released_api(release), current), [], f"breaking changes since {release}")
+
+
+def test_compat_released_files_of_configs_test_pass_and_fail_as_they_did(world):
+    def run(folder, *layers):
+        command = [binary(), "configs", "test", "--collector", BIN / "collector", "-f", "collector.yaml", *layers, "logs.yaml", "metrics.yaml"]
+        done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=240)
+        return done.returncode, done.stdout + done.stderr
+
+    layer = world.folder / "no-processors.yaml"
+    layer.write_text("service: {pipelines: {logs: {processors: []}}}")
+    # The first three releases did not have the command.
+    for release in surface.RELEASES[3:]:
+        folder = world.folder / release
+        folder.mkdir()
+        subprocess.run(["tar", "-xf", surface.FIXTURES / release / "state.tar.gz", "-C", folder, "--strip-components=1", "config-tests"], check=True)
+        code, said = run(folder)
+        equal(code, 0, said)
+        code, said = run(folder, "-f", layer)
+        check(code == 1 and all(it in said for it in ("debug", "user.email", "@example.com", "saved output")), said)
 
 
 def test_compat_api_comparison_tells_breaking_changes_from_additions(world):

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 
 import peers
 import projects
+import released_data
 import released_sources
 import released_stores
 import surface
@@ -19,6 +20,7 @@ from plane import AGENT, Plane
 from world import Child, World, check, wait_for
 
 HOST_FILES = ("/etc/machine-id", "/etc/5050/agent.json", "/var/lib/5050/state.cache")
+ARCHIVED = ("plane-data", "backup.tar.gz", "cli", "client", "host", "logs", "edge", "supervisor", "repository", "config-tests", "expected.json")
 # Each list, and the fields of its items that a restart must not change.
 LISTS = {
     "agents": ("instance_uid", "name"),
@@ -82,6 +84,9 @@ def write(file: pathlib.Path, text: str) -> None:
 def record(world: World, fixtures: pathlib.Path) -> None:
     ground = OneHost(world)
     plane = ground.plane
+    sample = released_data.record_sample(plane)
+    released_data.record_upload_and_log(ground)
+    dumps = released_data.record_dumps(ground)
     plane.deployed("shop", projects.shop(), projects.SHOP_FILES)
     agent = start_agent(plane)
     plane.api("POST", "/api/v1/configs", {"name": "web", "message": "first", "files": [{"name": "a.yaml", "body": "level: info\n"}]})
@@ -99,8 +104,10 @@ def record(world: World, fixtures: pathlib.Path) -> None:
     write(fixtures / "openapi.json.gz", json.dumps(plane.api("GET", "/api/v1/openapi.json")))
     expected = {
         "credentials": plane.first,
+        "dumps": dumps,
         "inventory": inventory(plane, LISTS | ROUTES),
         "revoked_token": revoked_token,
+        "sample": sample,
         "sources": sources,
         "volume_content": ground.inside("shop", "db", "cat", "/data/id"),
     }
@@ -113,7 +120,7 @@ def record(world: World, fixtures: pathlib.Path) -> None:
     for file in HOST_FILES:
         shutil.copy(ground.host.path(file), world.folder / "host" / pathlib.Path(file).name)
     with tarfile.open(fixtures / "state.tar.gz", "w:gz") as archive:
-        for name in ("plane-data", "backup.tar.gz", "cli", "client", "host", "edge", "supervisor", "repository", "expected.json"):
+        for name in ARCHIVED:
             archive.add(world.folder / name, name)
         # The migration marks the data directory, so it comes after that is archived.
         released_stores.record_postgres(plane)

@@ -69,6 +69,18 @@ def start_edge(plane: Plane, token: str, directory: str = "edge") -> Child:
 
 def start_supervisor(world: World, lab: Any, token: str, storage: str = "supervisor") -> Child:
     """Supervises a program that copies its configuration to the file `STORAGE.loaded`."""
+    agent = {
+        "mode": "generic",
+        "executable": "/bin/sh",
+        "args": ["-c", f"cp {{config_dir}}/app.conf {world.folder}/{storage}.loaded; exec sleep 3600"],
+        "remote_files": ["app.conf"],
+        "config_apply_timeout": "1s",
+        "description": {"identifying_attributes": {"service.name": storage}, "non_identifying_attributes": {"role": "app"}},
+    }
+    return supervise(world, lab, token, storage, agent=agent)
+
+
+def supervise(world: World, lab: Any, token: str, storage: str, **sections: Json) -> Child:
     settings = {
         "server": {
             "endpoint": f"wss://{wire.CLIENT}:4320/v1/opamp",
@@ -76,15 +88,8 @@ def start_supervisor(world: World, lab: Any, token: str, storage: str = "supervi
             "tls": {"ca_file": str(world.folder / "plane-data/ca.pem")},
         },
         "capabilities": {"accepts_remote_config": True},
-        "agent": {
-            "mode": "generic",
-            "executable": "/bin/sh",
-            "args": ["-c", f"cp {{config_dir}}/app.conf {world.folder}/{storage}.loaded; exec sleep 3600"],
-            "remote_files": ["app.conf"],
-            "config_apply_timeout": "1s",
-            "description": {"identifying_attributes": {"service.name": storage}, "non_identifying_attributes": {"role": "app"}},
-        },
         "storage": {"directory": str(world.folder / storage)},
+        **sections,
     }
     file = world.folder / f"{storage}.yaml"
     file.write_text(json.dumps(settings))

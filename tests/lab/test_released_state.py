@@ -9,8 +9,11 @@ import sqlite3
 import subprocess
 import time
 
+import database_images
+import databases
 import high_availability
 import projects
+import released_data
 import released_sources as sources
 import released_stores as stores
 import surface
@@ -19,12 +22,14 @@ from grounds import lab
 from muster import binary
 from plane import Plane
 from released_state import HOST_FILES, inventory, start_agent
-from world import check, equal, wait_for
+from world import FULL, check, equal, wait_for
 
 # The oldest release had no blob store, volume backups, supervisor or PostgreSQL.
 WITH_STORES = surface.RELEASES[1:]
 # The first two had no stored project sources, Git sources or variables.
 WITH_SOURCES = surface.RELEASES[2:]
+# The first three had no dump scripts, chunks, kept logs or samples.
+WITH_DATA = surface.RELEASES[3:]
 
 
 def for_releases(releases):
@@ -156,6 +161,35 @@ def check_sources(plane, expected):
     wait_for("the new commit", lambda: plane.api("GET", "/api/v1/sources/fleet")["commit"] == head, pause=0.2)
 
 
+def renew_kept_log(world, host):
+    """A log is kept for a week from its container's removal, so this dates that removal and the file to now."""
+    host.run("cp", "-r", world.folder / "logs", released_data.LOG_ARCHIVE)
+    with contextlib.closing(sqlite3.connect(world.folder / "plane-data/muster.db", isolation_level=None)) as database:
+        database.execute("UPDATE past_replica SET ended_at = ?", [int(time.time() * 1000)])
+
+
+def check_log_and_upload(plane, host):
+    equal(released_data.log(plane), released_data.LOG, "the log of a removed container")
+    plane.must("services", "scale", "book/reader=1", "--yes")
+    (reader,) = host.engine.containers(label=["muster.service_name=reader"], status=["running"])
+    check(host.run("docker", "exec", reader["Id"], "cat", "/book.txt")[1] == released_data.UPLOAD, "the upload differs")
+
+
+def check_dumps(plane, host, expected):
+    """Restores them into a new project. Only the full suite has the large images from conda-forge."""
+    chosen = {name: it for name, it in released_data.DATABASES.items() if FULL or not database_images.IMAGES[it.image].is_conda}
+    database_images.load(plane.lab, *(it.image for it in chosen.values()))
+    plane.must("deploy", "--file", plane.files("loaded", *databases.project(chosen, backup=False)), "--yes", seconds=400)
+    plane.must("volumes", "restore", *(expected["dumps"][name] for name in chosen), "--project", "loaded", "--yes", seconds=600)
+    for name, database in chosen.items():
+        equal(databases.Client(host, "loaded", name, database).count(), released_data.ROWS, f"the rows in {name}")
+
+
+def check_sample(plane, expected):
+    exported = plane.must("agents", "samples", "export", "sampled", expected["sample"])
+    equal(json.loads(exported), json.loads((plane.world.folder / "config-tests/sample.json").read_text()), "the saved sample")
+
+
 @for_releases(surface.RELEASES)
 def test_compat_released_data_directory_context_client_state_host_identity_and_cache(world, release):
     # The stored releases pin the image IDs of Docker's classic store.
@@ -164,6 +198,8 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     host = ground.host(1)
     for file in HOST_FILES:
         host.run("install", "-Dm", "600", world.folder / "host" / pathlib.Path(file).name, file)
+    if release in WITH_DATA:
+        renew_kept_log(world, host)
 
     def running():
         found = host.engine.containers(label=["muster.kind=replica"], status=["running"])
@@ -195,6 +231,10 @@ def test_compat_released_data_directory_context_client_state_host_identity_and_c
     if release in WITH_SOURCES:
         check_redeploy(plane, host)
         check_sources(plane, expected)
+    if release in WITH_DATA:
+        check_sample(plane, expected)
+        check_log_and_upload(plane, host)
+        check_dumps(plane, host, expected)
 
 
 @for_releases(WITH_STORES)
@@ -229,6 +269,8 @@ def test_compat_released_postgresql_database_and_shared_blob_store(world, releas
     check_blobs_and_secrets(plane)
     if release in WITH_SOURCES:
         check_sources(plane, expected)
+    if release in WITH_DATA:
+        check_sample(plane, expected)
 
 
 @for_releases(WITH_SOURCES)
@@ -256,3 +298,5 @@ def test_compat_released_backup_restores_with_its_key_file(world, release):
         check_blobs_and_secrets(plane)
     if release in WITH_SOURCES:
         check_sources(plane, expected)
+    if release in WITH_DATA:
+        check_sample(plane, expected)
