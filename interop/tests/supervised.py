@@ -1,36 +1,27 @@
 """`muster supervisor` on the opamp-go server, with a Collector pipeline whose deliveries can be observed."""
 
 import hashlib
-import itertools
 import json
 import os
 import pathlib
 import signal
-import socket
 import time
 from collections.abc import Callable
 
 import peers
 from client_harness import Json, b64
 from muster import binary
-from world import BIN, Child, Failed, World, check, descendants, equal, identity, wait_for
+from world import BIN, Child, World, check, descendants, equal, identity, wait_for
 
 # Keeps the Collector's own metrics off the fixed port 8888.
 NO_METRICS = "yaml:{service: {telemetry: {metrics: {level: none}}}}"
 # For both supervisors. Given a local file, the upstream one starts the Collector even without a pipeline.
 PORTABLE = {"agent": {"bootstrap_timeout": "30s", "config_files": [], "args": ["--set=service.telemetry.metrics.level=none"]}}
-FIXED_PORTS = itertools.count(20000 + os.getpid() % 100 * 100)
 
 
 def fixed_port() -> int:
     """A free port below the ephemeral range, so that no connection takes it while its listener restarts."""
-    for port in itertools.islice(FIXED_PORTS, 1000):
-        try:
-            socket.create_server(("127.0.0.1", port)).close()
-            return port
-        except OSError:
-            continue
-    raise Failed("no free port")
+    return int(peers.free_port())
 
 
 def script(path: pathlib.Path, body: str) -> str:
