@@ -30,13 +30,14 @@ class Backend(http.server.ThreadingHTTPServer):
 
     def __init__(self, world: World) -> None:
         self.is_down = False
+        self.keys = {KEY}
         self.records: set[int] = set()
         backend = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_POST(self) -> None:
                 body = gzip.decompress(self.rfile.read(int(self.headers["content-length"])))
-                status = 503 if backend.is_down or b"poison" in body else 200 if self.headers["api-key"] == KEY else 401
+                status = 503 if backend.is_down or b"poison" in body else 200 if self.headers["api-key"] in backend.keys else 401
                 if status == 200:
                     backend.records.update(int(number) for number in re.findall(rb"record-(\d+);", body))
                 self.send_response(status)

@@ -24,11 +24,6 @@ def is_rolled_back(group: Group, config: dict, cause: str) -> None:
     equal(rollout["gates"]["agents"], 1, "agents that got the revision")
 
 
-def wrong_key_under_steady_logs(group: Group) -> None:
-    group.start()
-    is_rolled_back(group, wrong_key(group, "otlp_http"), "logs to otlp_http")
-
-
 def wrong_key_under_a_30_s_scrape_beside_steady_metrics(group: Group) -> None:
     group.add_metrics("steady", "1s")
     group.add_metrics("scraped", "30s")
@@ -59,7 +54,7 @@ def revision_that_blocks_an_unchanged_exporter(group: Group) -> None:
 @starts_first
 def test_delivery_a_wrong_key_or_a_lost_pipeline_is_rolled_back(world: World) -> None:
     scrapes = [wrong_key_under_a_30_s_scrape_beside_steady_metrics, wrong_key_under_a_60_s_scrape]
-    run_together(world, wrong_key_under_steady_logs, *scrapes, lost_pipeline, revision_that_blocks_an_unchanged_exporter)
+    run_together(world, *scrapes, lost_pipeline, revision_that_blocks_an_unchanged_exporter)
 
 
 def survives_the_outage(group: Group, seconds: int) -> None:

@@ -63,8 +63,8 @@ class Operator:
         if fingerprint:
             self.env["MUSTER_FINGERPRINT"] = fingerprint
 
-    def cli(self, line: str, code: int = 0) -> str:
-        done = subprocess.run([binary(), *line.split()], cwd=self.world.folder, env=self.env, capture_output=True, text=True, timeout=400)
+    def cli(self, line: str, code: int = 0, stdin: str = "") -> str:
+        done = subprocess.run([binary(), *line.split()], cwd=self.world.folder, env=self.env, input=stdin, capture_output=True, text=True, timeout=400)
         equal(done.returncode, code, f"exit code of {line}: {done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 

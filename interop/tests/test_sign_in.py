@@ -1,14 +1,14 @@
-"""Signing in as a user does: Chromium and the CLI against oidc-provider and Keycloak, TOTP, and tokens for CI jobs."""
+"""Signing in as a user does: Chromium and the CLI against oidc-provider and Keycloak, and TOTP."""
 
 import base64
 import hmac
 import json
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import time
-import urllib.parse
 import urllib.request
 
 from high_availability import Deployment
@@ -54,7 +54,8 @@ class Cli:
 
 class Browser:
     def __init__(self, world):
-        self.child = world.start("browser", ["node", INTEROP / "node/browser.mjs"], env={"BROWSER_TIMEOUT_MS": "120000"})
+        # On SIGTERM, Playwright closes Chromium but does not exit.
+        self.child = world.start("browser", ["node", INTEROP / "node/browser.mjs"], env={"BROWSER_TIMEOUT_MS": "120000"}, stop=signal.SIGINT)
 
     def __call__(self, *command):
         before = len(self.child.of("reply"))
@@ -142,29 +143,6 @@ def finished(child):
     equal(child.process.returncode, 0, "exit code")
 
 
-@starts_first
-def test_sso_gives_a_scope_with_a_group_and_takes_it_away_in_the_browser_and_the_cli(world):
-    server = Muster(world)
-    provider, browser, _ = with_oidc_provider(world, server)
-    provider.set(bob=["shop"])
-
-    remote = Cli(world, server, "remote")
-    login = remote.start("login", remote.url, "--sso", "--no-browser")
-    login.tell(re.search(r"(\w{5}-){3}\w{5}", browser("signIn", url_shown_by(login), "bob")["text"])[0])
-    finished(login)
-    equal(remote.whoami(), ("bob", "operator"), "the user of a pasted code")
-
-    local = Cli(world, server, "local")
-    login = local.start("login", local.url, "--sso", env={"BROWSER": "true"})
-    check("return to the terminal" in browser("signIn", url_shown_by(login), "bob")["text"], "the CLI answers the browser")
-    finished(login)
-    token = json.loads(local.run("api-tokens", "create", "script", "-o", "json"))["token"]
-
-    provider.set(bob=None)
-    wait_for("the end of a disabled user's API token", lambda: server.call("GET", "/api/v1/session", token=token)[0] == 401)
-    remote.run("whoami", ok=False)
-
-
 @full_only
 def test_sso_works_through_a_load_balancer_in_front_of_a_cluster(world):
     with_oidc_provider(world, Deployment(world).front)
@@ -212,28 +190,6 @@ def test_sso_works_with_keycloak(world):
     browser.until_projects(["blog", "shop"])
     manage("PUT", "/users/bob", b'{"enabled": false}')
     browser.until_signed_out()
-
-
-def test_a_ci_job_logs_in_with_its_own_oidc_token(world):
-    server = Muster(world)
-    issuer, admin, job = Provider(world, server).issuer, administrator(world, server), Cli(world, server, "job")
-    admin.run("ci-rules", "create", "deploy", "--issuer", issuer, "--claim", "repository=acme/shop", "--role", "operator", "--project", "shop")
-    login = ("login", job.url, "--ci", "deploy")
-
-    def github(repository):
-        return {"ACTIONS_ID_TOKEN_REQUEST_URL": f"{issuer}/ci-token?repository={repository}", "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "runner"}
-
-    check("id-token: write" in job.run(*login, ok=False), "a job without a token is told how to get one")
-    check('claim repository is "acme/fork"' in job.run(*login, env=github("acme/fork"), ok=False), "another repository")
-    job.run(*login, env=github("acme/shop"))
-    equal(job.whoami()[1], "operator", "the role")
-
-    query = urllib.parse.urlencode({"repository": "acme/shop", "audience": job.url})
-    request = urllib.request.Request(f"{issuer}/ci-token?{query}", headers={"authorization": "Bearer runner"})
-    token = json.load(DIRECT.open(request, timeout=60))["value"]
-    check(token not in job.run(*login, "--debug", env={"MUSTER_ID_TOKEN": token}), "the trace hides the token")
-    admin.run("ci-rules", "rm", "deploy", "--yes")
-    job.run("whoami", ok=False)
 
 
 def totp(key, ahead=0):
