@@ -37,6 +37,14 @@ def a_killed_child_process_is_reported_with_its_time_and_the_limit(ground):
     wait_for("the kill on the service", lambda: kills(ground), 120, 0.3)
 
 
+def a_plan_names_a_database_file_in_the_container_and_logs_have_every_line(ground):
+    ground.inside("shop", "hungry", "sh", "-c", "dd if=/dev/zero of=/app.sqlite bs=4096 count=2; seq 2000 >/proc/1/fd/1")
+    lines = [str(number) for number in range(1, 2001)]
+    for flags, expected in ((("--since", "1h"), lines), (("-n", "5000"), lines), (("-n", "700"), lines[-700:])):
+        wait_for(f"the lines of {flags}", lambda flags=flags, expected=expected: re.findall(r"\d+$", ground.plane.must("logs", "shop/hungry", *flags), re.M) == expected, 120, 1)
+    wait_for("the file in the plan", lambda: "/app.sqlite is in no volume" in str(ground.plane.api("POST", "/api/v1/services/shop/hungry/restart/plan", {})), 180, 1)
+
+
 def a_restart_of_docker_finishes_nothing_and_repeats_no_job(ground):
     host, before = ground.hosts[0], kills(ground)
     (job,) = host.engine.containers(label=["muster.service_name=job"])
@@ -116,6 +124,7 @@ def test_journey_of_a_machine_that_is_changed_by_hand(world):
         deploy,
         a_killed_child_process_is_reported_with_its_time_and_the_limit,
         a_restart_of_docker_finishes_nothing_and_repeats_no_job,
+        a_plan_names_a_database_file_in_the_container_and_logs_have_every_line,
         a_pruned_volume_returns_empty_only_after_a_plan_named_it,
         a_project_reaches_its_own_service_on_a_shared_network,
         a_firewall_that_drops_forwarded_packets_is_a_condition,

@@ -75,8 +75,16 @@ const RESTRICTED_PATHS: &[RestrictedPath] = &[
 
 /// The server must be able to run on a simulated clock with seeded randomness.
 fn may_bypass_the_simulation(file: &SourceFile) -> bool {
-    const SERVER: [&str; 7] =
-        ["server-base", "fleet-core", "fleet", "hosting-core", "hosting", "hosting-data", "control-plane"];
+    const SERVER: [&str; 8] = [
+        "server-base",
+        "fleet-plan",
+        "fleet-core",
+        "fleet",
+        "hosting-core",
+        "hosting",
+        "hosting-data",
+        "control-plane",
+    ];
     // The clock and randomness sources themselves, a thread's CPU time, and a test of file times.
     const EXEMPT: [&str; 4] = ["/clock.rs", "/random.rs", "/coalescing.rs", "/blobs/backend.rs"];
     is_test(file)

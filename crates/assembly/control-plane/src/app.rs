@@ -461,7 +461,9 @@ fn start_leader(context: &Context) -> Router {
     crate::holds::start(context);
     crate::status::start(context);
     let router = router(context.clone());
-    context.sources.start(router.clone());
+    if let Some(hosting) = &context.hosting {
+        context.sources.start(router.clone(), hosting.context(context.base.clone()));
+    }
     router
 }
 

@@ -1,5 +1,5 @@
 //! Git as a source of projects and configurations. On the leader, `follow` runs one task per source: `git` fetches a
-//! commit, and `project` or `configs` applies it by calling the API in process, as an operator with the source's scope.
+//! commit, and `project` or `configs` applies it in process, as an operator with the source's scope.
 //! A sync therefore passes the same checks, and leaves the same audit entries, as a manual deployment or rollout.
 
 mod calls;
@@ -12,6 +12,7 @@ mod hook;
 mod manifest;
 mod project;
 mod routes;
+mod running;
 mod scope;
 mod services;
 mod settings;
@@ -26,6 +27,7 @@ use axum::Router;
 pub(crate) use holds::{decide, list};
 use hosting_api::services::apps::App;
 use hosting_api::services::git::SourceSettings;
+use hosting_model::hosting::Risk;
 use hosting_model::states::SourceState;
 use hosting_store::git_sources::GitSourceRow;
 use model::UnixMillis;
@@ -84,7 +86,7 @@ struct SyncActivity {
 struct SyncRequest {
     commit: String,
     /// The effects that the user has approved.
-    approved: Vec<String>,
+    approved: Vec<Risk>,
     /// Whether the commit had been applied when the user asked.
     is_repeated: bool,
 }
@@ -95,10 +97,14 @@ struct SyncRequest {
 struct Status {
     /// `None` before the first commit.
     state: Option<SourceState>,
+    /// The branch that the commit is from.
+    branch: Option<String>,
     commit: Option<String>,
     subject: Option<String>,
     synced_commit: Option<String>,
     reasons: Vec<String>,
+    /// What a waiting commit needs approval for.
+    risks: Vec<Risk>,
     warnings: Vec<String>,
     /// Whether the failure is transient, so that it is retried without a new commit.
     retry: bool,
@@ -147,6 +153,7 @@ struct StoredSource {
     app: App,
     status: Status,
     owner: Option<owners::Owner>,
+    running: running::Running,
 }
 
 impl Deref for Sources {
@@ -175,15 +182,16 @@ impl Sources {
         Self { store: base.store.clone().into(), base, shared: Arc::new(shared) }
     }
 
-    /// Starts the leader's tasks. `api` handles their in-process API calls.
-    pub(crate) fn start(&self, api: Router) {
+    /// Starts the leader's tasks. `router` handles their in-process API calls.
+    pub(crate) fn start(&self, router: Router, hosting: hosting::Context) {
+        let api = calls::Server { router, hosting };
         self.supervise("Git sources", &(self.clone(), api), |(sources, api)| sources.follow_all(api));
         let this = self.clone();
         server_base::status::watch(self, &[conditions::RULE], move || conditions::subjects(this.clone()));
     }
 
     /// Keeps one task running for the current version of each source.
-    async fn follow_all(self, api: Router) {
+    async fn follow_all(self, api: calls::Server) {
         // A server that was killed leaves its checkouts behind.
         let _ = tokio::fs::remove_dir_all(&self.shared.directory).await;
         let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<_, AbortHandle>::new());
@@ -220,12 +228,28 @@ impl Sources {
             return Ok(Vec::new());
         }
         let mut owners = self.store.owners(owners::Kind::SOURCE).await?;
-        rows.into_iter().map(|row| StoredSource::parse(owners.remove(&row.name), row)).collect()
+        let mut all = Vec::new();
+        for row in rows {
+            all.push(self.load(owners.remove(&row.name), row).await?);
+        }
+        Ok(all)
+    }
+
+    async fn load(
+        &self,
+        owner: Option<owners::Owner>,
+        row: GitSourceRow,
+    ) -> Result<StoredSource, StoreError> {
+        let mut source = StoredSource::parse(owner, row)?;
+        if let Some(project) = &source.settings.project {
+            source.running = self.running(project, &source.status).await?;
+        }
+        Ok(source)
     }
 
     async fn find(&self, name: &str) -> Result<Option<StoredSource>, StoreError> {
         let Some(row) = self.store.git_sources(Some(name.to_owned())).await?.pop() else { return Ok(None) };
-        StoredSource::parse(self.store.owner(owners::Kind::SOURCE, name.to_owned()).await?, row).map(Some)
+        self.load(self.store.owner(owners::Kind::SOURCE, name.to_owned()).await?, row).await.map(Some)
     }
 
     fn sync_control(&self, source: &StoredSource) -> Arc<SyncControl> {
@@ -253,11 +277,18 @@ impl StoredSource {
             status: serde_json::from_str(&row.status).map_err(corrupt)?,
             row,
             owner,
+            running: running::Running::default(),
         })
     }
 
     fn state(&self) -> SourceState {
-        if self.suspension().is_some() { SourceState::Failed } else { self.status.state() }
+        match self.status.state() {
+            _ if self.suspension().is_some() => SourceState::Failed,
+            SourceState::Synced if !self.running.differences(&self.row.name).is_empty() => {
+                SourceState::Superseded
+            }
+            state => state,
+        }
     }
 
     /// Why it may not act.
@@ -290,14 +321,16 @@ enum SyncError {
     /// A failure of the network, the hosts or the server. The next poll retries.
     Temporary(String),
     /// A user must approve these effects.
-    NeedsApproval(Vec<String>),
+    NeedsApproval(Vec<Risk>),
 }
 
 impl SyncError {
     fn into_text(self) -> String {
         match self {
             Self::Permanent(text) | Self::Temporary(text) => text,
-            Self::NeedsApproval(effects) => effects.join("; "),
+            Self::NeedsApproval(effects) => {
+                effects.iter().map(Risk::to_string).collect::<Vec<_>>().join("; ")
+            }
         }
     }
 }
@@ -312,13 +345,13 @@ struct Attempt<'a> {
     /// For deployments and revisions: the commit and its subject.
     message: String,
     /// The effects that a user has approved for this commit.
-    approved: Vec<String>,
+    approved: Vec<Risk>,
     status: &'a mut Status,
 }
 
 impl Attempt<'_> {
-    fn require_approval(&self, reasons: Vec<String>) -> Result<(), SyncError> {
-        match reasons.iter().all(|it| self.approved.contains(it)) {
+    fn require_approval(&self, reasons: Vec<Risk>) -> Result<(), SyncError> {
+        match reasons.iter().all(|it| it.is_among(&self.approved)) {
             true => Ok(()),
             false => Err(SyncError::NeedsApproval(reasons)),
         }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use testkit::Operator;
 
 use crate::run::trace;
+use crate::scramble;
 use crate::violation::{Invariant, Violations};
 
 /// Team `a` owns the projects and configurations named `a-*`, and the hosts and agents labelled `team=a`.
@@ -92,8 +93,9 @@ impl Api {
         user: &'static str,
         method: &str,
         path: &str,
-        body: Value,
+        mut body: Value,
     ) -> (u16, Value) {
+        scramble::quote_effects(&mut body);
         let send = async || {
             let mut session = self.session(user).await;
             if path == "/agents/validate-config" {
@@ -113,6 +115,7 @@ impl Api {
             let (status, _, json) = session.call_with_etag(method, path, Some(&etag), body.clone()).await;
             response = (status, json);
         }
+        scramble::read_response(&mut response.1);
         let (status, json) = &response;
         if method != "GET" {
             trace(format_args!(

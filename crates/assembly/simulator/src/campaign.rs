@@ -30,8 +30,22 @@ pub struct Summary {
 
 /// Plays a script with `binary`, the simulator's executable.
 pub fn play_in_process(binary: &Path, script: &Script) -> Outcome {
-    let mut child =
-        Command::new(binary).arg("worker").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    run_worker(binary, &[], script)
+}
+
+/// Like [`play_in_process`], with the sentences of plans and holds scrambled.
+pub fn play_scrambled(binary: &Path, script: &Script) -> Outcome {
+    run_worker(binary, &["--scramble"], script)
+}
+
+fn run_worker(binary: &Path, flags: &[&str], script: &Script) -> Outcome {
+    let mut child = Command::new(binary)
+        .arg("worker")
+        .args(flags)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
     child.stdin.take().unwrap().write_all(script.to_string().as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {

@@ -15,6 +15,7 @@ pub mod operation;
 pub mod replay;
 pub mod routes;
 pub mod run;
+pub mod scramble;
 pub mod script;
 mod server;
 pub mod shrink;

@@ -45,7 +45,12 @@ enum Command {
         mutate: Vec<String>,
     },
     /// Play one seed or script file, with a trace
-    Play { input: String },
+    Play {
+        input: String,
+        /// Hide the sentences of plans and holds from the server
+        #[arg(long)]
+        scramble: bool,
+    },
     /// Reduce a failing seed or script file, and print the script
     Shrink { input: String },
     /// Print a seed's script
@@ -54,7 +59,10 @@ enum Command {
     Export { seed: u64 },
     /// Play the script on standard input, and print the outcome as JSON
     #[command(hide = true)]
-    Worker,
+    Worker {
+        #[arg(long)]
+        scramble: bool,
+    },
 }
 
 fn read(input: &str) -> Result<Script, Box<dyn Error>> {
@@ -97,7 +105,10 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
             print!("{summary}");
             !summary.failures.is_empty()
         }
-        Command::Play { input } => {
+        Command::Play { input, scramble } => {
+            if scramble {
+                simulator::scramble::begin();
+            }
             let outcome = play(&read(&input)?, true);
             println!("{:#?}", outcome.violation);
             outcome.violation.is_some()
@@ -119,7 +130,10 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
             println!("{}", simulator::replay::export(seed));
             false
         }
-        Command::Worker => {
+        Command::Worker { scramble } => {
+            if scramble {
+                simulator::scramble::begin();
+            }
             let script = std::io::read_to_string(std::io::stdin())?.parse()?;
             println!("{}", serde_json::to_string(&play(&script, false))?);
             false

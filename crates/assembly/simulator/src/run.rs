@@ -13,6 +13,7 @@ use server_base::simulation::Simulation;
 use tokio::time::Instant;
 
 use crate::api::describe;
+use crate::scramble;
 use crate::script::Script;
 use crate::violation::{Invariant, Violation, Violations};
 use crate::world::World;
@@ -42,13 +43,15 @@ pub struct Outcome {
     pub routes: BTreeSet<String>,
     /// A hash of every traced event and its time. Two runs of one script have the same.
     pub digest: u64,
+    /// The number of scrambled texts that the server showed.
+    pub scrambled: usize,
 }
 
 /// Adds a line to the trace.
 #[expect(clippy::print_stderr, reason = "the trace is for a person")]
 pub(crate) fn trace(line: std::fmt::Arguments<'_>) {
     let Some((since, is_printed)) = TRACE.get() else { return };
-    let line = format!("{:9.3} {line}", since.elapsed().as_secs_f64());
+    let line = scramble::readable(&format!("{:9.3} {line}", since.elapsed().as_secs_f64()));
     let hash =
         BuildHasherDefault::<DefaultHasher>::default().hash_one((DIGEST.load(Ordering::Relaxed), &line));
     DIGEST.store(hash, Ordering::Relaxed);
@@ -71,7 +74,12 @@ pub(crate) fn trace_shown(subject: std::fmt::Arguments<'_>, object: &Value) {
 pub fn play(script: &Script, is_traced: bool) -> Outcome {
     let (violations, mut outcome) = (Violations::default(), Outcome::default());
     simulate(script.seed, is_traced, &violations, play_steps(script, &violations, &mut outcome));
-    Outcome { violation: violations.first(), digest: DIGEST.load(Ordering::Relaxed), ..outcome }
+    Outcome {
+        violation: violations.first(),
+        digest: DIGEST.load(Ordering::Relaxed),
+        scrambled: scramble::count(),
+        ..outcome
+    }
 }
 
 /// Runs `play` on a paused clock, with the seed's randomness.

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use simulator::campaign::{play_all, play_in_process};
+use simulator::campaign::{play_all, play_in_process, play_scrambled};
 use simulator::operation;
 use simulator::routes::{EXEMPT, WRITE_ROUTES};
+use simulator::run::Outcome;
 use simulator::script::Script;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_simulator");
@@ -54,6 +55,24 @@ fn a_seed_reproduces_its_run() {
     script.steps.truncate(12);
     let [first, second] = [(); 2].map(|()| play_in_process(Path::new(BINARY), &script));
     assert_eq!(first, second);
+}
+
+#[test]
+fn scrambled_sentences_change_no_decision() {
+    for text in [
+        include_str!("../scripts/undo-and-major-upgrade.sim"),
+        include_str!("../scripts/held-stage-overtaken.sim"),
+        include_str!("../scripts/approved-commits.sim"),
+    ] {
+        let script = text.parse().unwrap();
+        let scrambled = play_scrambled(Path::new(BINARY), &script);
+        assert!(scrambled.scrambled > 0, "no sentence was scrambled in {text}");
+        assert_eq!(
+            Outcome { scrambled: 0, ..scrambled },
+            play_in_process(Path::new(BINARY), &script),
+            "{text}"
+        );
+    }
 }
 
 #[test]

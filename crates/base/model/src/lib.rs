@@ -22,6 +22,7 @@ pub mod stages;
 pub mod text;
 pub mod time;
 pub mod user;
+pub mod wording;
 
 pub use api_token::{ApiToken, ApiTokenId, ApiTokenText};
 pub use attribute::{Attribute, AttributeValue, Attributes};

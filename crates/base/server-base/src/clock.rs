@@ -77,6 +77,12 @@ pub fn parse(text: &str) -> Option<UnixMillis> {
     OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339).ok().map(millis)
 }
 
+/// Parses an RFC 3339 timestamp to Unix microseconds.
+pub fn parse_micros(text: &str) -> Option<u64> {
+    let at = OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339).ok()?;
+    u64::try_from(at.unix_timestamp_nanos() / 1000).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

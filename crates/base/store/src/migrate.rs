@@ -62,6 +62,7 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0048_chunks.sql"),
     include_str!("../migrations/0049_project_domains.sql"),
     include_str!("../migrations/0050_hosting_changes.sql"),
+    include_str!("../migrations/0051_aborted_deployments.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.

@@ -100,6 +100,11 @@ fn dropped<'a>(before: &'a Components, after: &'a Components) -> impl Iterator<I
 }
 
 impl Effect {
+    /// Identifies it, whatever its wording.
+    pub fn id(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
     pub const fn kind(&self) -> EffectKind {
         match self {
             Self::InvalidMerge(_) => EffectKind::InvalidMerge,
@@ -158,17 +163,17 @@ impl fmt::Display for Requirement {
 /// One line of a plan. It names components, and quotes no settings.
 impl fmt::Display for Effect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::InvalidMerge(requirement) => write!(f, "invalid merge: {requirement}"),
-            Self::Undefined(requirement) => write!(f, "{requirement}, unless local files provide that"),
-            Self::LostPipeline(name) => write!(f, "the pipeline {name} stops"),
-            Self::LostExporter { pipeline, id } => write!(f, "the pipeline {pipeline} stops sending to {id}"),
+        f.write_str(&model::wording::sentence(match self {
+            Self::InvalidMerge(requirement) => format!("invalid merge: {requirement}"),
+            Self::Undefined(requirement) => format!("{requirement}, unless local files provide that"),
+            Self::LostPipeline(name) => format!("the pipeline {name} stops"),
+            Self::LostExporter { pipeline, id } => format!("the pipeline {pipeline} stops sending to {id}"),
             Self::LostReceiver { pipeline, id } => {
-                write!(f, "the pipeline {pipeline} stops receiving from {id}")
+                format!("the pipeline {pipeline} stops receiving from {id}")
             }
-            Self::LostLayer(name) => write!(f, "the layer {name} is removed"),
-            Self::LostQueue(exporter) => write!(f, "a restart loses the data queued for {exporter}"),
-        }
+            Self::LostLayer(name) => format!("the layer {name} is removed"),
+            Self::LostQueue(exporter) => format!("a restart loses the data queued for {exporter}"),
+        }))
     }
 }
 

@@ -18,6 +18,9 @@ pub struct NewAgentRestart {
     pub selector: Option<String>,
     /// Time allowed for agents to reconnect: 1 to 3600 seconds. Default: 120.
     pub timeout_seconds: Option<u64>,
+    /// Restart even if that loses data queued for a failing exporter. Otherwise such a request fails with 409.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lose_queues: bool,
 }
 
 /// A restart of one or more agents.

@@ -44,6 +44,9 @@ pub struct PlannedEffect {
     /// Such as `lost pipeline`.
     #[schema(value_type = states::EffectKind)]
     pub kind: String,
+    /// Identifies the effect in every plan that has it. Opaque.
+    #[serde(default)]
+    pub id: String,
     /// One line, such as `the pipeline logs stops`. A hold uses the same words.
     pub detail: String,
     /// Number of agents; 0 if it would affect only agents that arrive during the rollout.

@@ -7,6 +7,7 @@ use fleet_model::assignment::recovery::{Answer, Recovery};
 use fleet_model::assignment::rollout::batch_size;
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind, SlotContent, Strategy};
 use fleet_model::{Assignment, AssignmentState, ConfigState, Grant, Slot};
+use fleet_plan::Plan;
 use fleet_store::{AssignmentChange, LabelReport, LabelTarget, Override};
 use model::{AssignmentId, ConfigId, LabelChange, Labels, RevisionId, Selector};
 use opamp_proto::InstanceUid;
@@ -22,7 +23,6 @@ use crate::configs::live::live_agents;
 use crate::configs::offers::retry_package;
 use crate::opamp::Endpoint;
 use crate::peers::{Notice, Uid, route, wrap};
-use crate::plan::Plan;
 
 /// Parameters of a new rollout.
 #[derive(Debug, Clone)]

@@ -50,7 +50,7 @@ use store::StoreError;
 use tokio::sync::Notify;
 
 use crate::peers::{Notice, Peers};
-pub(crate) use crate::plan::{Plan, to_config_files};
+pub(crate) use fleet_plan::{Plan, to_config_files};
 
 /// Snapshot of an agent's state at the time of a change. The agent may disconnect before it is processed.
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]

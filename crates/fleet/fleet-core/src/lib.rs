@@ -1,4 +1,4 @@
-//! The logic of fleet management; `fleet` adds the routes. `plan` holds the desired state, `configs` delivers it,
+//! The logic of fleet management; `fleet` adds the routes. `fleet-plan` holds the desired state, `configs` delivers it,
 //! `assignments` changes it, `preview` shows a change's effect, and `rollouts` releases it in stages. `opamp` is the
 //! protocol handler, and `runtime` assembles the features.
 
@@ -13,7 +13,6 @@ pub mod metrics;
 pub mod opamp;
 mod package_download;
 pub mod peers;
-pub mod plan;
 pub mod preview;
 pub mod restarts;
 pub mod revocation;

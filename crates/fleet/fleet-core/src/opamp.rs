@@ -13,5 +13,5 @@ pub(crate) use capture::MessageCaptures;
 pub use capture::{CaptureSnapshot, CapturedMessage};
 pub use endpoint::Endpoint;
 pub(crate) use endpoint::{AgentQuota, LiveAgent, transport_of};
-pub(crate) use origin::{OfferedCredential, RequestOrigin};
+pub(crate) use origin::RequestOrigin;
 pub(crate) use write_behind::{WriteBehind, end_session};

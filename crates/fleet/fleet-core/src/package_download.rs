@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
+use fleet_plan::catalogue::{DOWNLOADS, is_authentic};
 use http::request::Parts;
 use http::{Method, StatusCode, header};
 use http_body_util::BodyExt;
@@ -17,7 +18,6 @@ use tokio::time::Instant;
 
 use crate::configs::{Configs, Plan};
 use crate::opamp::Endpoint;
-use crate::plan::catalogue::{DOWNLOADS, is_authentic};
 use crate::runtime::OPAMP_PATH;
 
 /// How long a download waits for this server to load an assignment that another server has already offered.

@@ -9,12 +9,12 @@ use std::collections::{HashMap, HashSet};
 
 use fleet_model::assignment::{ApprovalState, DEFAULT_BATCH_PERCENT, Strategy};
 use fleet_model::{Assignment, AssignmentState, Slot};
+use fleet_plan::Plan;
 use fleet_store::{MatchCounts, Preview, PreviewQuery};
 use model::{AssignmentId, ConfigId, RevisionId, Selector, UnixMillis};
 use store::StoreError;
 
 use crate::configs::Configs;
-use crate::plan::Plan;
 
 /// An existing or proposed assignment.
 #[derive(Debug, Clone, Copy)]

@@ -26,6 +26,7 @@ use fleet_model::assignment::recovery::Recovery;
 use fleet_model::assignment::rollout::Coverage;
 use fleet_model::assignment::{ApplyStatus, ApprovalState, FaultKind, Rollout, Step};
 use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Slot};
+use fleet_plan::Plan;
 use fleet_store::assignments::RolloutSample;
 use fleet_store::{AssignmentChange, Store};
 use model::{AssignmentId, RevisionId, UnixMillis};
@@ -42,7 +43,6 @@ use crate::configs::live::late_joiner_grant;
 use crate::configs::{AgentUpdate, AgentUpdates, Configs};
 use crate::opamp::Endpoint;
 use crate::peers::Notice;
-use crate::plan::Plan;
 
 /// Debounce interval for agent changes.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(200);

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fleet_core::configs::ledger::{HELD, SEPARATOR};
+use agent_config::effects::Effect;
+use fleet_core::configs::ledger::HELD;
 use model::Labels;
 use model::alert::Owner;
 use model::hold::{Decision, Hold, HoldKind};
@@ -19,9 +20,9 @@ use crate::recovery;
 const MAX_NAMED: usize = 3;
 const UNDO: &str = "To keep what they run instead, undo the change.";
 
-/// Agents that are held for the same reason and belong to the same scopes.
+/// Agents that are held for the same effects and belong to the same scopes.
 struct Group {
-    reason: String,
+    effects: Vec<Effect>,
     agents: Vec<InstanceUid>,
     /// The labels that all of them have.
     labels: Labels,
@@ -37,11 +38,15 @@ async fn groups(context: &Context) -> Result<BTreeMap<String, Group>, ApiError> 
     let sets: BTreeSet<_> = scopes.iter().flat_map(|scope| &scope.agents).collect();
     let mut groups = BTreeMap::new();
     for (uid, labels) in context.store.labels_of(reasons.keys().copied().collect()).await? {
-        let reason = reasons.get(&uid).and_then(|it| it.strip_prefix(HELD)).unwrap_or_default();
+        let effects = context.configs.held_for(uid);
+        if effects.is_empty() {
+            continue;
+        }
+        let ids: String = effects.iter().map(Effect::id).collect();
         let owners: Vec<_> =
             sets.iter().filter(|set| set.matches(&labels)).map(ToString::to_string).collect();
-        let subject = hex::encode(&sha256(format!("{reason}\n{}", owners.join("\n")).as_bytes())[..6]);
-        let new = || Group { reason: reason.to_owned(), agents: Vec::new(), labels: labels.clone() };
+        let subject = hex::encode(&sha256(format!("{ids}\n{}", owners.join("\n")).as_bytes())[..6]);
+        let new = || Group { effects, agents: Vec::new(), labels: labels.clone() };
         let group = groups.entry(subject).or_insert_with(new);
         group.labels.retain(|key, value| labels.get(key) == Some(value));
         group.agents.push(uid);
@@ -52,7 +57,7 @@ async fn groups(context: &Context) -> Result<BTreeMap<String, Group>, ApiError> 
 /// Lists the offers that wait for a person.
 pub async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
     let mut holds = recovery::list(context).await?;
-    for (subject, Group { reason, agents, labels }) in groups(context).await? {
+    for (subject, Group { effects, agents, labels }) in groups(context).await? {
         let names = context.store.agent_names(agents.iter().take(MAX_NAMED).copied().collect()).await?;
         let names = names.into_values().map(|it| if it.host.is_empty() { it.name } else { it.host });
         let names =
@@ -64,7 +69,7 @@ pub async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
             subject,
             owner: Owner::Agents(labels),
             summary: format!("A configuration change is held for {count}: {names}{more}."),
-            effects: reason.split(SEPARATOR).map(str::to_owned).collect(),
+            effects: effects.iter().map(Effect::to_string).collect(),
             since: None,
             on_release: format!(
                 "The agents get the change, with these effects. A hold for a queue also ends when it drains. {UNDO}"
@@ -91,7 +96,7 @@ pub async fn decide(
     let group = groups(context).await?.remove(&hold.subject);
     let group = group.filter(|group| caller.can_access_agent(&group.labels));
     let group = group.ok_or_else(|| ApiError::not_found("the hold has ended; see `muster holds`"))?;
-    match context.configs.release_held(&context.server, group.agents, &hold.effects).await? {
+    match context.configs.release_held(&context.server, group.agents, &group.effects).await? {
         true => Ok(()),
         false => Err(ApiError::conflict(
             "an invalid merge would stop these Collectors; roll out a revision that provides what is missing or no \

@@ -2,8 +2,8 @@
 
 pub(crate) mod routes;
 
-use fleet_core::plan::catalogue::{ANY_PLATFORM, Catalogue};
 use fleet_model::assignment::slot::PACKAGE_PREFIX;
+use fleet_plan::catalogue::{ANY_PLATFORM, Catalogue};
 use fleet_store::PackageFile;
 use serde_json::json;
 use server_base::blobs::files::Upload;

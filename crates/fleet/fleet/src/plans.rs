@@ -10,11 +10,11 @@ use agent_config::effects::{Backlog, Effect, effects, lost_queues};
 use agent_config::outline::Outline;
 pub(crate) use data::Replays;
 use fleet_api::impact::{Impact, ImpactItem, ImpactList, LayerConflict, PlannedEffect};
-use fleet_core::plan::Plan;
 use fleet_core::preview::change::{Change, Subject, Survey};
 use fleet_core::preview::view::View;
 use fleet_model::assignment::strategy::VolumeDrop;
 use fleet_model::states::EffectKind;
+use fleet_plan::Plan;
 use fleet_store::agents::affected::Affected;
 use fleet_store::outlines::Confirmed;
 use model::{AssignmentId, RevisionId, Role};
@@ -342,5 +342,5 @@ fn line(effect: &Effect, waits: bool) -> PlannedEffect {
         }
         _ => (effect.kind(), effect.to_string()),
     };
-    PlannedEffect { kind: kind.into(), detail, agents: 0, examples: Vec::new() }
+    PlannedEffect { kind: kind.into(), id: effect.id(), detail, agents: 0, examples: Vec::new() }
 }

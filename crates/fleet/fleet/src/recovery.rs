@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
+use agent_config::effects::Effect;
 use agent_config::restore::with_secret_references;
-use fleet_core::plan::Plan;
 use fleet_model::Assignment;
 use fleet_model::assignment::recovery::Answer;
+use fleet_plan::Plan;
 use fleet_store::Override;
 use model::AssignmentId;
 use model::alert::Owner;
@@ -20,8 +21,6 @@ use crate::configs::import_files;
 use crate::context::Context;
 
 const PREFIX: &str = "restored-";
-/// Ends each effect that comes from the agents' effective configurations.
-const UNLESS_LOCAL: &str = ", unless it comes from local files";
 /// Maximum number of configurations that one discard imports. With variables, every agent can run another one.
 const MAX_IMPORTS: usize = 5;
 /// Maximum number of configurations that are searched for what a release would stop.
@@ -36,20 +35,25 @@ pub(crate) async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
     }
     let mut holds = Vec::new();
     for (id, agents) in context.store.kept_counts().await? {
-        let (mut hold, is_config) = match id.map(|id| plan.assignment(id)) {
-            None => (pins_hold(agents), true),
-            Some(Some(one)) if recovery.needs_answer(one) => {
-                (assignment_hold(&plan, one, agents), one.slot.is_config())
-            }
+        let mut hold = match id.map(|id| plan.assignment(id)) {
+            None => pins_hold(agents),
+            Some(Some(one)) if recovery.needs_answer(one) => assignment_hold(&plan, one, agents),
             Some(_) => continue,
         };
-        if is_config {
-            let losses = context.configs.reported_losses(samples(context, id, MAX_COMPARED).await?).await?;
-            hold.effects.extend(losses.into_iter().map(|loss| loss + UNLESS_LOCAL));
-        }
+        let losses = losses(context, id).await?;
+        hold.effects.extend(losses.iter().map(|loss| format!("{loss}, unless it comes from local files")));
         holds.push(Hold { since: recovery.lost_at, ..hold });
     }
     Ok(holds)
+}
+
+/// What a hold's agents would lose, judged by their effective configurations.
+async fn losses(context: &Context, id: Option<AssignmentId>) -> Result<Vec<Effect>, ApiError> {
+    let plan = context.configs.plan();
+    if id.and_then(|id| plan.assignment(id)).is_some_and(|assignment| !assignment.slot.is_config()) {
+        return Ok(Vec::new());
+    }
+    Ok(context.configs.reported_losses(samples(context, id, MAX_COMPARED).await?).await?)
 }
 
 /// One of a hold's agents for each configuration that they run.
@@ -125,8 +129,7 @@ pub(crate) async fn decide(
     decision: Decision,
 ) -> Result<(), ApiError> {
     let id = hold.subject.trim_start_matches(PREFIX).parse().map(AssignmentId).ok();
-    let losses = hold.effects.iter().filter_map(|effect| effect.strip_suffix(UNLESS_LOCAL));
-    let losses: Vec<_> = losses.map(str::to_owned).collect();
+    let losses = losses(context, id).await?;
     if matches!(decision, Decision::Discard) || losses.is_empty() {
         return answer(context, caller, id, decision).await;
     }

@@ -9,6 +9,7 @@ use fleet_api::commands::{AgentRestart, NewAgentRestart, RestartedAgent};
 use fleet_model::restart::REQUESTED;
 use fleet_store::RestartRow;
 use model::Role;
+use opamp_proto::InstanceUid;
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -50,8 +51,21 @@ async fn create(
         let detail = format!("{} agents match; at most {MAX_AGENTS} can be restarted at once", uids.len());
         return Err(ApiError::parameter("selector", detail));
     }
+    if !new.lose_queues {
+        require_no_loss(&context, &uids).await?;
+    }
     let id = fleet_core::restarts::begin(&context.server, uids, Duration::from_secs(seconds), entry).await?;
     Ok((StatusCode::CREATED, show(State(context), caller, PathParam(id.to_string())).await?))
+}
+
+async fn require_no_loss(context: &Context, uids: &[InstanceUid]) -> Result<(), ApiError> {
+    let losses = context.configs.restart_losses(uids).await;
+    let Some((uid, effects)) = losses.first() else { return Ok(()) };
+    let effects = Vec::from_iter(effects.iter().map(ToString::to_string)).join(", ");
+    let others = if losses.len() > 1 { format!(" and {} more", losses.len() - 1) } else { String::new() };
+    Err(ApiError::conflict(format!(
+        "on agent {uid}{others}, {effects}; wait until it is sent, or use `muster agents restart --lose-queues`"
+    )))
 }
 
 /// Shows the outcome of a restart. The last 100 are kept.

@@ -13,6 +13,7 @@ mod foreign;
 mod inspect;
 pub mod job;
 pub mod labels;
+mod layer;
 mod lifecycle;
 mod list;
 pub mod logs;

@@ -63,6 +63,9 @@ pub struct ReplicaReport {
     /// Engine names of its anonymous volumes, by mount point.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub anonymous_volumes: BTreeMap<String, String>,
+    /// Paths of database files in the container's own layer, which is deleted with it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub layer_databases: Vec<String>,
     /// A problem that does not stop it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
@@ -102,6 +105,7 @@ impl ReplicaReport {
             exit_code: None,
             oom_killed: false,
             oom_kills: Vec::new(),
+            layer_databases: Vec::new(),
             restarts: 0,
             ip: None,
             other_ips: Vec::new(),

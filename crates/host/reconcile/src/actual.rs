@@ -235,6 +235,8 @@ pub struct Details {
     pub last_log_lines: Vec<String>,
     /// What its image reference resolved to.
     pub resolved_image: Option<ResolvedImage>,
+    /// Paths of database files outside its volumes.
+    pub layer_databases: Vec<String>,
     /// A warning from the engine at creation, such as a discarded limit.
     pub warning: Option<String>,
 }

@@ -75,8 +75,7 @@ pub enum HoldReason {
     Needs {
         /// Display name of the dependency.
         title: String,
-        /// Why it is unavailable.
-        reason: String,
+        reason: Box<Self>,
     },
     /// It failed and is backing off.
     Retry {
@@ -129,7 +128,7 @@ pub(crate) struct Planner<'a> {
     pub(crate) plan: Plan,
     /// Desired items that are missing, each with its display name and why it is held back (`None` if this plan creates
     /// it).
-    missing: BTreeMap<Item, (String, Option<String>)>,
+    missing: BTreeMap<Item, (String, Option<HoldReason>)>,
 }
 
 impl Planner<'_> {
@@ -158,11 +157,7 @@ impl Planner<'_> {
 
     /// Records that an item is held back.
     pub(crate) fn hold(&mut self, item: Item, title: String, hold_reason: HoldReason) {
-        let reason = match &hold_reason {
-            HoldReason::Retry { error, .. } => error.clone(),
-            other => other.to_string(),
-        };
-        self.missing.insert(item.clone(), (title.clone(), Some(reason)));
+        self.missing.insert(item.clone(), (title.clone(), Some(hold_reason.clone())));
         self.plan.held.push(Held { item, title, reason: hold_reason });
     }
 
@@ -179,7 +174,7 @@ impl Planner<'_> {
                 None => {}
                 Some((_, None)) => needs.push(item),
                 Some((title, Some(reason))) => {
-                    return Err(HoldReason::Needs { title: title.clone(), reason: reason.clone() });
+                    return Err(HoldReason::Needs { title: title.clone(), reason: Box::new(reason.clone()) });
                 }
             }
         }

@@ -140,6 +140,7 @@ fn container_report(
         exit_code: details.exit_code.or(container.exit_code).filter(|code| *code != 0 || !hides_success),
         oom_killed: details.oom_killed,
         oom_kills: details.oom_kills,
+        layer_databases: details.layer_databases,
         restarts: details.restarts,
         ip,
         other_ips: other_addresses(container, spec, ip),
@@ -279,7 +280,7 @@ fn held_message(context: &ReportContext<'_>, item: &Item) -> Option<String> {
 fn is_blocked(context: &ReportContext<'_>, item: &Item) -> bool {
     match find_hold(context, item) {
         None | Some(HoldReason::Busy) => false,
-        Some(HoldReason::Needs { reason, .. }) => *reason != HoldReason::Busy.to_string(),
+        Some(HoldReason::Needs { reason, .. }) => **reason != HoldReason::Busy,
         Some(_) => true,
     }
 }

@@ -57,6 +57,26 @@ struct Lines {
     environment: Vec<String>,
     depends_on: Vec<String>,
     extension: Vec<String>,
+    /// The names of the volumes that it mounts.
+    volumes: Vec<String>,
+}
+
+impl Lines {
+    /// Gives each `VOLUME` a name, after its path.
+    fn name_volumes(&mut self, dockerfile: &Dockerfile) {
+        let mut mounts = Vec::new();
+        for path in &dockerfile.volumes {
+            let words = path.split(|it: char| !it.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
+            let mut name =
+                format!("{:.60}", [SERVICE].into_iter().chain(words).collect::<Vec<_>>().join("-"));
+            if self.volumes.contains(&name) {
+                name = format!("{name}_{}", self.volumes.len());
+            }
+            mounts.push(format!("{name}:{path}"));
+            self.volumes.push(name);
+        }
+        self.keys.extend((!mounts.is_empty()).then(|| format!("volumes: {}", quote(&json!(mounts)))));
+    }
 }
 
 impl Settings {
@@ -92,11 +112,15 @@ impl Settings {
     /// A whole project in one file.
     pub fn project_file(&self, workload: &Workload) -> Generated {
         let (mut lines, warnings) = self.workload_lines(workload);
+        if let Workload::Build(dockerfile) = workload {
+            lines.name_volumes(dockerfile);
+        }
         lines.extension.extend(self.domain.iter().map(|it| format!("domains: {}", quote(&json!(it)))));
         Generated { text: self.write(self.service_name(), lines, &self.databases, &[]), warnings }
     }
 
-    /// The service alone, to be followed by [`Self::override_file`].
+    /// The service alone, to be followed by [`Self::override_file`]. It is generated for every deployment, so its volumes
+    /// stay anonymous: naming them would take a running app off its data.
     pub fn service_file(&self, workload: &Workload) -> Generated {
         let (lines, warnings) = self.workload_lines(workload);
         Generated { text: self.write(self.service_name(), lines, &[], &[]), warnings }
@@ -223,7 +247,7 @@ impl Settings {
         let mut text =
             format!("services:\n  {}:\n", if is_plain { service.to_owned() } else { quote(&json!(service)) });
         text.extend(lines.keys.iter().map(|it| format!("    {it}\n")));
-        let Lines { environment, depends_on, extension, .. } = lines;
+        let Lines { environment, depends_on, extension, mut volumes, .. } = lines;
         for (key, entries) in
             [("environment", environment), ("depends_on", depends_on), ("x-muster", extension)]
         {
@@ -232,9 +256,12 @@ impl Settings {
             );
         }
         text.extend(databases.iter().map(|it| self.database_service(*it, networks)));
-        if !databases.is_empty() {
+        volumes.extend(databases.iter().map(|it| format!("{}-data", it.name())));
+        if !volumes.is_empty() {
             text.push_str("\nvolumes:\n");
-            text.extend(databases.iter().map(|it| format!("  {}-data:\n", it.name())));
+            text.extend(volumes.iter().map(|it| format!("  {it}:\n")));
+        }
+        if !databases.is_empty() {
             text.push_str("\nsecrets:\n");
             let secret = |it: &Database| {
                 format!("  {}-password: {{environment: {}}}\n", it.name(), it.password_variable())

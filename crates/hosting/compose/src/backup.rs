@@ -22,7 +22,14 @@ const KEYS: [&str; 8] = [
 ];
 
 pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<BackupPolicy> {
-    let cursor = option(&service.get("x-muster")?, "backup")?;
+    let extension = service.get("x-muster")?;
+    let Some(cursor) = option(&extension, "backup") else {
+        problems.warn_serious(
+            &extension.get("backup")?,
+            "empty, so nothing is backed up; write daily, or false to say so",
+        );
+        return None;
+    };
     let mut spec = BackupSpec { cron: expand_schedule("daily", BACKUP_HOUR), ..BackupSpec::default() };
     if cursor.is_map() {
         options(&cursor, &mut spec, problems);

@@ -1,5 +1,5 @@
-//! Reads from a Dockerfile what a generated Compose file needs: the port that its last stage serves, and whether it has
-//! a health check. Base images are not read, and invalid instructions are left to the builder to report.
+//! Reads from a Dockerfile what a generated Compose file needs: the port that its last stage serves, its volumes, and
+//! whether it has a health check. Base images are not read, and invalid instructions are left to the builder to report.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,15 +12,21 @@ const MAX_ENTRIES: usize = 256;
 const MAX_VALUE_BYTES: usize = 1024;
 /// Among several ports, these are preferred, in this order.
 const HTTP_PORTS: [u16; 7] = [80, 8080, 3000, 8000, 5000, 4000, 8888];
-/// SSH, TLS, databases and debuggers, which must not be published by accident.
-const OTHER_PORTS: [u16; 14] =
-    [22, 443, 2019, 2345, 3306, 5005, 5432, 5678, 5858, 6379, 8443, 9229, 11211, 27017];
+/// SSH, mail, DNS, TLS, databases, brokers and debuggers, which must not be published by accident.
+const OTHER_PORTS: &[u16] = &[
+    21, 22, 25, 53, 110, 143, 389, 443, 465, 587, 636, 993, 995, 1025, 1110, 1883, 2019, 2222, 2345, 2525,
+    3306, 4222, 5005, 5432, 5672, 5678, 5858, 6379, 6881, 8443, 8883, 9092, 9229, 9443, 11211, 27017, 50051,
+];
 
 /// What a Dockerfile says about its image.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Dockerfile {
     /// The TCP port that most likely serves HTTP.
     pub port: Option<u16>,
+    /// Every TCP port that it exposes.
+    pub exposed: BTreeSet<u16>,
+    /// The mount points of its `VOLUME` instructions.
+    pub volumes: BTreeSet<String>,
     /// Whether it has a `HEALTHCHECK`, which may be `NONE`.
     pub has_health_check: bool,
 }
@@ -30,6 +36,7 @@ struct Stage {
     image: String,
     args: BTreeMap<String, String>,
     env: BTreeMap<String, String>,
+    volumes: BTreeSet<String>,
     ports: Vec<u16>,
     has_health_check: bool,
 }
@@ -55,11 +62,17 @@ impl Dockerfile {
                 "ARG" => stage.declare_args(rest, global_args.as_ref()),
                 "ENV" => stage.set_env(rest),
                 "EXPOSE" => stage.expose(rest),
+                "VOLUME" => stage.declare_volumes(rest),
                 "HEALTHCHECK" => stage.has_health_check = true,
                 _ => {}
             }
         }
-        Self { port: stage.port(), has_health_check: stage.has_health_check }
+        Self {
+            port: stage.port(),
+            exposed: stage.ports.into_iter().collect(),
+            volumes: stage.volumes,
+            has_health_check: stage.has_health_check,
+        }
     }
 }
 
@@ -88,6 +101,22 @@ impl Stage {
                 }
             }
         }
+    }
+
+    fn declare_volumes(&mut self, text: &str) {
+        let paths = match serde_json::from_str::<Vec<String>>(text) {
+            Ok(paths) => paths
+                .iter()
+                .take(MAX_ENTRIES)
+                .map(|it| expand(it, &Fallback(&self.env, &self.args)))
+                .collect(),
+            Err(_) => self.words(text),
+        };
+        let valid = paths
+            .iter()
+            .map(|it| it.trim_end_matches('/'))
+            .filter(|it| it.starts_with('/') && !it.contains(':'));
+        self.volumes.extend(valid.take(MAX_ENTRIES.saturating_sub(self.volumes.len())).map(str::to_owned));
     }
 
     fn expose(&mut self, text: &str) {

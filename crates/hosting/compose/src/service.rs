@@ -270,6 +270,13 @@ pub(super) fn unsupported(
         Some(KeyPolicy::Warn(_) | KeyPolicy::Reject(_)) if cursor.is_off() => {}
         Some(KeyPolicy::Warn(text)) => problems.warn(cursor, text),
         Some(KeyPolicy::Reject(text)) => problems.error(cursor, text),
+        None if key.starts_with("x-muster.") => problems.warn_serious(
+            cursor,
+            "ignored; a dot does not nest keys, so write x-muster: and the rest indented below it",
+        ),
+        None if key != "x-muster" && key.eq_ignore_ascii_case("x-muster") => {
+            problems.warn_serious(cursor, "ignored; did you mean x-muster?")
+        }
         None if key.starts_with("x-") && key != "x-muster" => {}
         None if problems.is_full() => problems.error(cursor, "unknown key"),
         None => {

@@ -9,6 +9,7 @@ pub mod telemetry;
 
 use std::collections::BTreeMap;
 
+use hosting_model::hosting::Risk;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -78,6 +79,9 @@ pub struct Deploy {
     /// Start from the stored source. Variables and the contents of files in this request override stored ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redeploy: Option<crate::services::source::Redeploy>,
+    /// Set by a Git source, in the server.
+    #[serde(skip)]
+    pub push: Option<source::Push>,
 }
 
 impl std::fmt::Debug for Deploy {
@@ -98,6 +102,9 @@ pub struct Plan {
     #[serde(default)]
     #[schema(required)]
     pub destructive: Vec<String>,
+    /// The same with their kinds, for programs.
+    #[serde(default)]
+    pub risks: Vec<PlannedRisk>,
     /// Each service, by name.
     pub services: Vec<PlannedService>,
     /// Warnings, with the file position if available.
@@ -108,11 +115,29 @@ pub struct Plan {
     pub text: Vec<String>,
 }
 
+/// What a change puts at risk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PlannedRisk {
+    /// Such as `empty_volume`.
+    #[schema(value_type = states::RiskKind)]
+    pub kind: String,
+    /// The names of what it concerns, such as a service and its volume.
+    pub subject: Vec<String>,
+    /// Its line in the plan, whose wording can change.
+    pub text: String,
+}
+
 impl Plan {
     /// Creates a plan whose text has the destructive effects first, each marked with `!`.
-    pub fn new(summary: String, destructive: Vec<String>, lines: impl IntoIterator<Item = String>) -> Self {
+    pub fn new(summary: String, risks: Vec<Risk>, lines: impl IntoIterator<Item = String>) -> Self {
+        let destructive: Vec<_> = risks.iter().map(Risk::to_string).collect();
+        let risks = risks.into_iter().map(|it| PlannedRisk {
+            kind: it.kind.as_str().to_owned(),
+            subject: it.subject,
+            text: it.text,
+        });
         let text = destructive.iter().map(|it| format!("! {it}")).chain(lines).collect();
-        Self { summary, destructive, text, ..Self::default() }
+        Self { summary, destructive, risks: risks.collect(), text, ..Self::default() }
     }
 }
 
@@ -152,6 +177,9 @@ pub struct Deployment {
     /// Why it failed or was rolled back.
     #[schema(required)]
     pub reason: Option<String>,
+    /// Whether an operator asked for the rollback.
+    #[serde(default)]
+    pub aborted: bool,
     /// The services in the deployment.
     pub services: Vec<DeployedService>,
     /// Who started it.
@@ -245,6 +273,9 @@ pub struct Project {
     /// The deployment in progress.
     #[schema(required)]
     pub deployment: Option<Deployment>,
+    /// What it was deployed from, and where it differs. Lists leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<source::ProjectOrigin>,
     /// Volumes with the hosts that they are on.
     pub volumes: Vec<Volume>,
     /// RFC 3339.

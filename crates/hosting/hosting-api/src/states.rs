@@ -6,6 +6,8 @@ publish! {
     CanaryState = hosting_model::service::canary::StageState::ALL,
     ImageUpdateAction = hosting_model::service::image_update::Action::ALL,
     ImageUpdateState = hosting_model::service::image_update::State::ALL,
+    RiskKind = hosting_model::hosting::RiskKind::ALL,
+    OverrideKind = hosting_model::states::OverrideKind::ALL,
     BackupState = hosting_model::states::BackupState::ALL,
     CatchUp = hosting_model::states::CatchUp::ALL,
     CertificateSource = hosting_model::states::CertificateSource::ALL,

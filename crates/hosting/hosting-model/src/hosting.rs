@@ -13,6 +13,7 @@ mod project;
 mod project_snapshot;
 mod registry_grant;
 mod replica;
+mod risk;
 mod task;
 
 pub use adoption::Adoption;
@@ -30,4 +31,5 @@ pub use project::{
 pub use project_snapshot::{DesiredReplicas, ProjectSnapshot};
 pub use registry_grant::RegistryGrant;
 pub use replica::{Address, Phase, Replica, ReplicaHistory};
+pub use risk::{Risk, RiskKind};
 pub use task::{JobContainer, Task, TaskDetails, TaskKind};

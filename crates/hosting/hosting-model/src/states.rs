@@ -2,6 +2,17 @@
 
 use host_proto::message;
 
+stored_states! {
+    /// How an operator has made a service differ from its project's files or repository.
+    pub enum OverrideKind {
+        RolledBack = "rolled back",
+        Stopped = "stopped",
+        Scaled = "scaled",
+        Edited = "edited",
+        Removed = "removed",
+    }
+}
+
 states! {
     /// Whether a host is connected.
     pub enum HostState {

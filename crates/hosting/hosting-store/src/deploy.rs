@@ -63,7 +63,7 @@ impl Store {
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let changed = db.conn.execute(
-                "UPDATE deployment SET state = ?2, reason = ?3 WHERE id = ?1 AND state = 'running'",
+                "UPDATE deployment SET state = ?2, reason = ?3, aborted = 1 WHERE id = ?1 AND state = 'running'",
                 (id.0, DeploymentState::RollingBack.as_str(), &reason),
             )?;
             if changed > 0 {
@@ -167,6 +167,7 @@ fn begin(
         message: new.message.clone(),
         created_at: new.created_at,
         finished_at: None,
+        aborted: false,
         watch: Default::default(),
         data: new.data.clone(),
     })

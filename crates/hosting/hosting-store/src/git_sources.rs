@@ -26,6 +26,14 @@ pub struct GitSourceRow {
 }
 
 impl Store {
+    /// The name of the source that deploys a project.
+    pub async fn git_source_of(&self, project: &str) -> Result<Option<String>, StoreError> {
+        let deploys = |row: &GitSourceRow| {
+            serde_json::from_str::<serde_json::Value>(&row.settings).is_ok_and(|it| it["project"] == project)
+        };
+        Ok(self.git_sources(None).await?.into_iter().find(deploys).map(|it| it.name))
+    }
+
     /// The source with this name, or all sources by name.
     pub async fn git_sources(&self, name: Option<String>) -> Result<Vec<GitSourceRow>, StoreError> {
         self.read(move |reader| {

@@ -92,6 +92,14 @@ impl Store {
         .await
     }
 
+    /// The deployments that stored a source of their own.
+    pub async fn deployments_with_source(&self, project: ProjectId) -> Result<Vec<DeploymentId>, StoreError> {
+        self.read(move |reader| {
+  let sql = "SELECT deployment_id FROM project_source WHERE project_id = ?1 AND deployment_id IS NOT NULL";
+  json::rows(&mut reader.conn.prepare_cached(sql)?, [project.as_str()], |row| Ok(DeploymentId(row.get(0)?)))
+ }).await
+    }
+
     /// Makes a source that changes no service the current one. Records `entry` if variables change. Durable.
     pub async fn put_project_source(
         &self,

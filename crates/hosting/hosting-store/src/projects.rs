@@ -252,8 +252,7 @@ pub(super) fn deployment_by_id(
 
 const RELEASE: &str =
     "id, service_id, number, spec, files, container_hash, author, message, created_at, key_id, ciphertext";
-const DEPLOYMENT: &str =
-    "id, project_id, state, reason, created_by, message, created_at, finished_at, watch_until, excused, data";
+const DEPLOYMENT: &str = "id, project_id, state, reason, created_by, message, created_at, finished_at, watch_until, excused, data, aborted";
 const REPLICA: &str =
     "id, service_id, release_id, host_id, number, phase, phase_since, addresses, created_at, report,
     reported_since, history";
@@ -479,6 +478,7 @@ fn deployment(row: &Row<'_>) -> Result<Deployment, StoreError> {
         message: row.get(5)?,
         created_at: millis(row, 6)?,
         finished_at: optional_millis(row, 7)?,
+        aborted: row.get::<_, i64>(11)? != 0,
         watch: Watch {
             until: optional_millis(row, 8)?,
             excused: json::read_optional(row, 9, "deployment watch")?.unwrap_or_default(),

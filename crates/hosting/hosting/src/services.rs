@@ -10,6 +10,7 @@ mod projects;
 mod registry_grants;
 pub mod service_json;
 mod service_logs;
+mod unattended;
 
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;

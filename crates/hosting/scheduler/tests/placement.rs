@@ -338,7 +338,7 @@ fn r26_volume_is_not_created_while_leftover_data_is_ambiguous() {
     // An adopting host has not reported its volumes.
     let silent = |presence| HostView { presence, ..adopting(host(2, None)) };
     let mut published = silent(Presence::Online);
-    published.host.facts.published_format = true;
+    std::sync::Arc::make_mut(&mut published.host.facts).published_format = true;
     let (reason, transient) = refused(vec![published]);
     assert!(reason.contains("docker volume ls") && !reason.contains("wait") && !transient, "{reason}");
     for (presence, message, expect_transient) in [

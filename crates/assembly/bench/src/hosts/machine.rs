@@ -123,6 +123,7 @@ pub(super) fn running(spec: &ReplicaSpec) -> ReplicaReport {
         exit_code: None,
         oom_killed: false,
         oom_kills: Vec::new(),
+        layer_databases: Vec::new(),
         restarts: 0,
         ip: spec.networks.first().map(|network| network.ip.into()),
         other_ips: Vec::new(),

@@ -3,6 +3,7 @@
 use api_base::Problem;
 use axum::Router;
 use axum::body::Body;
+use hosting_model::hosting::{Risk, RiskKind};
 use http::{Method, Request, StatusCode, header};
 use model::Scope;
 use serde::Serialize;
@@ -14,20 +15,33 @@ use tower::ServiceExt as _;
 use super::SyncError;
 
 #[derive(Clone)]
+pub(super) struct Server {
+    pub(super) router: Router,
+    pub(super) hosting: hosting::Context,
+}
+
+#[derive(Clone)]
 pub(super) struct LocalApi {
     router: Router,
+    pub(super) hosting: hosting::Context,
     pub(super) caller: Caller,
 }
 
 impl LocalApi {
     /// Calls as a source, without a scope and without approval of any effect.
-    pub(super) fn new(router: Router, source: &str) -> std::io::Result<Self> {
-        Ok(Self { router, caller: Caller::unattended(format!("source/{source}"), None, Vec::new())? })
+    pub(super) fn new(Server { router, hosting }: Server, source: &str) -> std::io::Result<Self> {
+        Ok(Self {
+            router,
+            hosting,
+            caller: Caller::unattended(format!("source/{source}"), None, Vec::new())?,
+        })
     }
 
-    pub(super) fn with_rights(&self, scope: Option<Scope>, approved: &[String]) -> Result<Self, SyncError> {
-        let caller = Caller::unattended(self.caller.name(), scope, approved.to_vec()).map_err(temporary)?;
-        Ok(Self { router: self.router.clone(), caller })
+    pub(super) fn with_rights(&self, scope: Option<Scope>, approved: &[Risk]) -> Result<Self, SyncError> {
+        let effects =
+            approved.iter().filter(|it| it.kind == RiskKind::Telemetry).map(|it| it.subject.concat());
+        let caller = Caller::unattended(self.caller.name(), scope, effects.collect()).map_err(temporary)?;
+        Ok(Self { caller, ..self.clone() })
     }
 
     /// Returns `None` on 404.

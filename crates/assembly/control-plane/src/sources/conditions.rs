@@ -39,6 +39,9 @@ pub(super) fn conditions(source: &StoredSource, is_frozen: bool) -> Vec<Conditio
         }
         SourceState::Syncing => under_way("syncing", "is reading its repository"),
         SourceState::Deploying => under_way("deploying", &format!("is deploying commit {commit}")),
+        SourceState::Superseded if source.running.is_removed => {
+            unmet("paused", "is paused, because its project was removed").expected()
+        }
         SourceState::Superseded => {
             unmet("superseded", &format!("has commit {commit}, but another change runs")).expected()
         }

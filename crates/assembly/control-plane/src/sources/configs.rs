@@ -1,7 +1,7 @@
 //! Applies the configurations and assignments that a commit's `muster.yaml` lists. Everything is validated before the first
 //! revision is saved, and previewed before the first rollout starts. Nothing is ever deleted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fleet_api::assignments::{
@@ -11,6 +11,7 @@ use fleet_api::assignments::{
 use fleet_api::configs::{Check, CheckRequest, ConfigDetail, NewFile};
 use fleet_api::impact::Impact;
 use fleet_model::AssignmentState;
+use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::states::SourceState;
 use http::Method;
 use model::condition::Health;
@@ -109,11 +110,15 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Arc<Checkout>) ->
         format!("assignment {} of {} is no longer in {MANIFEST} and was left as it is", it.id, it.config)
     });
     attempt.status.warnings = orphaned.collect();
-    let mut reasons = BTreeSet::new();
+    let mut risks = Vec::new();
     for step in steps.iter().filter(|it| it.applied_as.is_none()) {
-        reasons.extend(effects(api, step, &steps).await?);
+        for risk in effects(api, step, &steps).await? {
+            if !risk.is_among(&risks) {
+                risks.push(risk);
+            }
+        }
     }
-    attempt.require_approval(reasons.into_iter().collect())?;
+    attempt.require_approval(risks)?;
     // A layer must not reach an agent before the base that it relies on.
     steps.sort_by_key(|it| it.desired.config.starts_with("layer/"));
     let mut started = Vec::new();
@@ -208,7 +213,7 @@ fn has_ended(assignment: &Assignment) -> bool {
 }
 
 /// Describes what a step would delete, stop or newly override, when all steps of the commit are merged.
-async fn effects(api: &LocalApi, step: &Step, all: &[Step]) -> Result<Vec<String>, SyncError> {
+async fn effects(api: &LocalApi, step: &Step, all: &[Step]) -> Result<Vec<Risk>, SyncError> {
     let (desired, existing) = (&step.desired, step.existing.as_ref());
     let moves = existing.is_some_and(|it| desired.priority.is_some_and(|priority| priority != it.priority));
     if !step.needs_rollout && !moves {
@@ -246,13 +251,31 @@ async fn effects(api: &LocalApi, step: &Step, all: &[Step]) -> Result<Vec<String
     if let Some(invalid) = impact.effects.iter().find(|it| it.kind == "invalid merge") {
         return Err(SyncError::Permanent(format!("{name}: {}", invalid.detail)));
     }
-    let mut lines: Vec<_> = impact.conflicts.into_iter().map(|it| it.detail).collect();
-    lines.extend(impact.effects.into_iter().filter(|it| it.kind != "waits for queue").map(|it| it.detail));
+    let mut lines: Vec<_> = impact
+        .conflicts
+        .into_iter()
+        .map(|it| RiskKind::Telemetry.to(&[&it.detail], it.detail.clone()))
+        .collect();
+    lines.extend(
+        impact
+            .effects
+            .into_iter()
+            .filter(|it| it.kind != "waits for queue")
+            .map(|it| RiskKind::Telemetry.to(&[&it.id], it.detail)),
+    );
     for it in impact.deleted_resources.items {
-        lines.push(format!("{name} deletes the Kubernetes resource {} on {}", it.detail, it.instance_uid));
+        lines.push(RiskKind::Telemetry.to(
+            &[name, &it.detail, &it.instance_uid],
+            format!("{name} deletes the Kubernetes resource {} on {}", it.detail, it.instance_uid),
+        ));
     }
     let stopped = impact.stopped_collectors.total;
-    lines.extend((stopped > 0).then(|| format!("{name} stops {stopped} of its Collectors from collecting")));
+    lines.extend((stopped > 0).then(|| {
+        RiskKind::Telemetry.to(
+            &[name, &stopped.to_string()],
+            format!("{name} stops {stopped} of its Collectors from collecting"),
+        )
+    }));
     Ok(lines)
 }
 

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use hosting_model::states::{SourceKind, SourceState};
 use serde_json::json;
 use server_base::{clock, error_chain, lock};
 use tokio::time::Instant;
 
-use super::calls::{LocalApi, temporary};
-use super::git::{Checkout, Git};
+use super::calls::{LocalApi, Server, temporary};
+use super::git::{Checkout, Git, Tip};
 use super::services::AppliedServices;
 use super::settings::Credentials;
 use super::{
@@ -39,7 +38,7 @@ struct SourceTask {
 }
 
 /// Follows one version of a source. It starts from the stored status, also after a panic.
-pub(super) async fn run(sources: Sources, api: Router, key: (String, i64)) {
+pub(super) async fn run(sources: Sources, api: Server, key: (String, i64)) {
     let source = loop {
         match sources.find(&key.0).await {
             Ok(Some(source)) if source.key() == key => break source,
@@ -88,25 +87,40 @@ impl SourceTask {
         let mut status = self.source.status.clone();
         let connected = async {
             let git = Git::new(&self.sources.shared.directory, &settings, &credentials)?;
-            Ok::<_, String>((git.head().await?, git))
+            let tip = git.head().await?;
+            // A branch that is deleted must not hand the deployments to another one.
+            let followed = status.branch.as_ref().or(status.commit.as_ref().map(|_| &settings.branch));
+            match followed.filter(|it| tip.branch != **it && tip.branch != settings.branch) {
+                Some(branch) => {
+                    Err(format!("the repository has no branch {branch}, or it is no longer the default"))
+                }
+                None => Ok((tip, git)),
+            }
         };
-        let (head, git) = match connected.await {
+        let (tip, git) = match connected.await {
             Ok(connected) => connected,
             Err(error) => return self.save(Status { unreachable: Some(error), ..status }).await,
         };
         lock(&self.control.activity).checked_at = Some(clock::now());
         status.unreachable = None;
+        let head = tip.commit.clone();
         self.checkout.take_if(|it| it.commit != head || requested.is_some() || !status.retry);
-        let is_new = status.commit.as_ref() != Some(&head) || status.state() == SourceState::Syncing;
+        let is_new = status.commit.as_ref() != Some(&head) || status.state() == SourceState::Syncing
+// It was passed over while its project was removed.
+|| (self.source.running.has_services && status.state() == SourceState::Synced && status.synced_commit != status.commit)
+// An earlier release stored only the sentences of what it waits for.
+|| (status.state() == SourceState::Waiting && status.risks.is_empty());
         if !is_new && requested.is_none() && !status.retry {
             if status.services.is_none() && settings.project.is_some() && status.was_applied() {
-                status.services = Some(self.describe_applied(git, &head).await.unwrap_or_default());
+                status.services = Some(self.describe_applied(git, &tip).await.unwrap_or_default());
             }
             return self.save(status).await;
         }
         let undoes_overrides = requested.as_ref().is_some_and(|it| it.is_repeated && it.commit == head)
-            && matches!(status.state, Some(SourceState::Synced | SourceState::Superseded));
-        let mut status = Status { commit: Some(head.clone()), ..status.carried_over() };
+            && (self.source.running.is_removed
+                || matches!(status.state, Some(SourceState::Synced | SourceState::Superseded)));
+        let mut status =
+            Status { commit: Some(head.clone()), branch: Some(tip.branch.clone()), ..status.carried_over() };
         if undoes_overrides {
             status.services = Some(AppliedServices::default());
             status.configs = configs::AppliedConfigs::default();
@@ -115,10 +129,12 @@ impl SourceTask {
         if is_new {
             self.save(status.clone()).await;
         }
-        let applied = self.apply(git, &head, requested.as_ref(), &mut status).await;
+        let applied = self.apply(git, &tip, requested.as_ref(), &mut status).await;
         let (state, reasons) = match applied {
             Ok(()) => (SourceState::Deploying, Vec::new()),
-            Err(SyncError::NeedsApproval(reasons)) => {
+            Err(SyncError::NeedsApproval(risks)) => {
+                let reasons = risks.iter().map(ToString::to_string).collect();
+                status.risks = risks;
                 status.waiting_since = Some(clock::now());
                 (SourceState::Waiting, reasons)
             }
@@ -138,14 +154,14 @@ impl SourceTask {
     async fn apply(
         &mut self,
         git: Git<'_>,
-        head: &str,
+        tip: &Tip,
         requested: Option<&SyncRequest>,
         status: &mut Status,
     ) -> Result<(), SyncError> {
         let permit = self.sources.shared.checkouts.acquire().await.map_err(temporary)?;
         let checkout = match self.checkout.take() {
             Some(kept) => kept,
-            None => Arc::new(git.check_out(head).await?),
+            None => Arc::new(git.check_out(tip).await?),
         };
         self.checkout = Some(checkout.clone());
         status.commit = Some(checkout.commit.clone());
@@ -181,9 +197,9 @@ impl SourceTask {
     }
 
     /// Describes a commit that was deployed without a record of its services.
-    async fn describe_applied(&self, git: Git<'_>, head: &str) -> Option<AppliedServices> {
+    async fn describe_applied(&self, git: Git<'_>, tip: &Tip) -> Option<AppliedServices> {
         let _permit = self.sources.shared.checkouts.acquire().await.ok()?;
-        let checkout = git.check_out(head).await.ok().filter(|it| it.commit == head)?;
+        let checkout = git.check_out(tip).await.ok().filter(|it| it.commit == tip.commit)?;
         project::describe_applied(&self.sources, &self.api, &self.source, checkout).await.ok()
     }
 
@@ -266,12 +282,17 @@ impl SourceTask {
         let Ok((state, reasons)) = outcome else { return };
         status.state = Some(state);
         status.reasons = reasons;
-        if state == SourceState::Synced {
+        if state == SourceState::Synced && !self.is_paused(&status).await {
             status.synced_commit.clone_from(&status.commit);
         }
         self.save(status).await;
         // If the state could not be stored, it is observed again.
         self.is_settled = is_settled && self.source.status.state == Some(state);
+    }
+
+    async fn is_paused(&self, status: &Status) -> bool {
+        let Some(project) = &self.source.settings.project else { return false };
+        self.sources.running(project, status).await.is_ok_and(|it| it.is_removed)
     }
 
     /// Stores the status if it changed, with an audit entry when a commit reaches an outcome. If that fails, the step

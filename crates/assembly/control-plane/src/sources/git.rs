@@ -63,6 +63,13 @@ pub(super) struct Checkout {
 /// Kills `git` and its helper processes on drop.
 struct ProcessGroup(Option<Pid>);
 
+/// The latest commit of a branch.
+#[derive(Debug)]
+pub(super) struct Tip {
+    pub(super) commit: String,
+    pub(super) branch: String,
+}
+
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
@@ -95,22 +102,34 @@ impl<'a> Git<'a> {
         prepare().map_err(|error| format!("cannot write to {}: {error}", parent.display()))
     }
 
-    /// The commit at the tip of the branch.
-    pub(super) async fn head(&self) -> Result<String, String> {
-        let branch = format!("refs/heads/{}", self.settings.branch);
-        let listed = self.run(&["ls-remote", "--", &self.settings.url, &branch], QUERY_TIMEOUT).await;
+    /// The tip of the branch. `main` is what a source gets without a choice, so a repository without it is followed on
+    /// its default branch.
+    pub(super) async fn head(&self) -> Result<Tip, String> {
+        let wanted = self.settings.branch.as_str();
+        let reference = format!("refs/heads/{wanted}");
+        let listed = self
+            .run(&["ls-remote", "--symref", "--", &self.settings.url, &reference, "HEAD"], QUERY_TIMEOUT)
+            .await;
         let listed = listed.map_err(SyncError::into_text)?;
-        let found = listed.lines().filter_map(|line| line.split_once('\t')).find(|(_, name)| *name == branch);
-        found
-            .map(|(commit, _)| commit.to_owned())
-            .ok_or_else(|| format!("the repository has no branch {}", self.settings.branch))
+        let values =
+            |name| listed.lines().filter_map(move |line| line.strip_suffix(name)?.strip_suffix('\t'));
+        let tip = |name, branch: &str| {
+            let commit = values(name).find(|it| !it.starts_with("ref:"))?;
+            Some(Tip { commit: commit.to_owned(), branch: branch.to_owned() })
+        };
+        let default = values("HEAD")
+            .find_map(|it| it.strip_prefix("ref: refs/heads/"))
+            .filter(|it| wanted == "main" && !it.contains([':', '*']));
+        tip(reference.as_str(), wanted)
+            .or_else(|| tip("HEAD", default?))
+            .ok_or_else(|| format!("the repository has no branch {wanted}"))
     }
 
-    /// Fetches the tip of the branch. `head` is the result of `Self::head`; its length determines the hash function.
-    pub(super) async fn check_out(self, head: &str) -> Result<Checkout, SyncError> {
+    /// Fetches the tip of a branch. The length of its hash determines the hash function.
+    pub(super) async fn check_out(self, Tip { commit: head, branch }: &Tip) -> Result<Checkout, SyncError> {
         let format = if head.len() == 64 { "--object-format=sha256" } else { "--object-format=sha1" };
         self.run(&["init", "--quiet", "--bare", "--template=", format], QUERY_TIMEOUT).await?;
-        let branch = format!("refs/heads/{}", self.settings.branch);
+        let branch = format!("refs/heads/{branch}");
         let fetch = ["fetch", "--quiet", "--depth=1", "--no-tags", "--", &self.settings.url, &branch];
         let too_large = || SyncError::Permanent(format!("the commit is larger than {} MiB", MAX_BYTES >> 20));
         tokio::select! {

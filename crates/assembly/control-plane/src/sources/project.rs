@@ -7,21 +7,27 @@ use std::time::Duration;
 use api_base::blobs::BlobList;
 use bundle::{Blobs, Options, Origin};
 use hosting_api::adoption::Adoption;
-use hosting_api::services::apps::App;
-use hosting_api::services::source::ProjectVariableList;
-use hosting_api::services::{Deploy, Deployment, Plan};
+use store::StoreError;
+
+use hosting_api::services::source::{Commit, ProjectVariableList, Push};
+use hosting_api::services::{Deploy, Deployment};
 use hosting_api::tasks::{Task, TaskList};
-use hosting_model::hosting::DeploymentState;
-use hosting_model::states::{ServiceChange, SourceState};
+use hosting_core::services::deploy::{DeployError, DeploymentPlan};
+use hosting_model::hosting::{DeploymentState, Risk, RiskKind};
+use hosting_model::states::SourceState;
 use http::Method;
 
 use super::calls::{LocalApi, temporary};
 use super::git::Checkout;
-use super::services::{AppliedServices, running_releases};
+use super::services::AppliedServices;
 use super::{Attempt, Sources, StoredSource, SyncError, scope};
+
+/// How often a deployment is planned again because its project changed meanwhile.
+const MAX_ATTEMPTS: u32 = 20;
 
 /// A commit as a deploy request.
 pub(super) struct Packed {
+    commit: Commit,
     request: Deploy,
     blobs: Blobs,
     /// The relative bind mounts for which the commit has no files.
@@ -76,14 +82,7 @@ pub(super) async fn describe_applied(
     checkout: Checkout,
 ) -> Result<AppliedServices, SyncError> {
     let (project, packed) = (project_name(source), read(api, source, Arc::new(checkout)).await?);
-    let started = deployment(api, source.status.deployment.as_deref()).await?;
-    let releases = running_releases(api, project).await?;
-    AppliedServices::default().after(
-        &sources.sealer,
-        (project, &packed.effective()),
-        releases,
-        started.as_ref(),
-    )
+    AppliedServices::new(&sources.sealer, project, &packed.effective(), source.status.deployment.clone())
 }
 
 pub(super) async fn deployment(api: &LocalApi, id: Option<&str>) -> Result<Option<Deployment>, SyncError> {
@@ -101,22 +100,10 @@ pub(super) async fn prepare(
     let mut packed = read(&attempt.api, attempt.source, checkout).await?;
     packed.request.message = attempt.message.clone();
     packed.request.keep_host_access = true;
-    if !keep_overrides(attempt, &mut packed).await? {
+    if !compare(attempt, &mut packed).await? {
         return Ok(None);
     }
-    let (plan, mut reasons) = plan_with_rights(attempt, &mut packed.request).await?;
-    attempt.status.exceeds_scope = !reasons.is_empty();
-    attempt.approved.extend(requested_volumes(&attempt.source.app, &plan));
-    attempt.api = attempt.api.with_rights(attempt.api.caller.scope().cloned(), &attempt.approved)?;
-    let removed = plan.services.iter().filter(|it| it.change == ServiceChange::Removed.as_str());
-    reasons.extend(removed.map(|it| format!("{} is stopped and removed; its volumes are kept", it.name)));
-    let emptied = packed.empty_binds.iter().filter(|it| attempt.status.uploads.contains(it));
-    reasons.extend(
-        emptied.map(|it| format!("{it} is still mounted, but has no files in the repository any more")),
-    );
-    reasons.extend(plan.destructive);
-    attempt.status.warnings = [packed.warnings.clone(), plan.warnings].concat();
-    attempt.require_approval(reasons)?;
+    review(attempt, &mut packed).await?;
 
     let (api, mut blobs) = (&attempt.api, std::mem::take(&mut packed.blobs));
     for hashes in blobs.keys().cloned().collect::<Vec<_>>().chunks(500) {
@@ -129,60 +116,62 @@ pub(super) async fn prepare(
     Ok(Some(packed))
 }
 
-/// The lines of a plan that only say that a newly added database starts empty, which the admin who added it expects. A
-/// database that has run before, and any data that it could have had, still need approval.
-fn requested_volumes(app: &App, plan: &Plan) -> Vec<String> {
-    let added = plan.services.iter().filter(|it| it.change == ServiceChange::New.as_str());
-    let expected: Vec<_> = added
-        .filter(|it| app.databases.contains(&it.name))
-        .map(|it| format!("{0} (`{0}-data`) starts on a new, empty volume", it.name))
-        .collect();
-    // Every project's database has the same names, so that of another project is no likelier to be meant.
-    let is_expected = |line: &&String| {
-        let mut rests = expected.iter().filter_map(|it| line.strip_prefix(it.as_str()));
-        rests.any(|it| it.is_empty() || it.starts_with("; it does not use the one of project "))
-    };
-    plan.destructive.iter().filter(is_expected).cloned().collect()
+/// Plans the commit, and fails unless all that it risks is approved.
+async fn review(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<(), SyncError> {
+    let (plan, mut risks) = plan_with_rights(attempt, &mut packed.request).await?;
+    attempt.status.exceeds_scope = !risks.is_empty();
+    risks.extend(plan.removals());
+    let emptied = packed.empty_binds.iter().filter(|it| attempt.status.uploads.contains(it));
+    risks.extend(emptied.map(|path| {
+        RiskKind::EmptyVolume
+            .to(&[path], format!("{path} is still mounted, but has no files in the repository any more"))
+    }));
+    risks.extend(plan.destructive.into_iter().filter(needs_approval));
+    attempt.status.warnings = [packed.warnings.clone(), plan.warnings].concat();
+    attempt.require_approval(risks)
 }
 
-/// Makes the request keep the services that an operator has changed and the commit has not. Returns whether anything is
-/// left to deploy.
-async fn keep_overrides(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool, SyncError> {
+/// A source names its project itself, so another project's volume cannot be meant.
+fn needs_approval(risk: &Risk) -> bool {
+    risk.kind != RiskKind::NamesakeVolume
+}
+
+/// Tells the request which services the commit changes. Returns whether anything is to be deployed.
+async fn compare(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Result<bool, SyncError> {
     use DeploymentState::{Failed, RolledBack, RollingBack, Running};
-    let (source, is_repeated) = (attempt.source, attempt.is_repeated);
-    let (project, name) = (project_name(source), &source.row.name);
-    let Some(applied) = &mut attempt.status.services else { return Ok(true) };
+    let (sources, project) = (attempt.sources, project_name(attempt.source));
+    let running = sources.running(project, attempt.status).await.map_err(temporary)?;
+    if running.is_removed {
+        return Ok(false);
+    }
+    let applied = attempt.status.services.clone().unwrap_or_default();
+    let comparison = applied.compare(&sources.sealer, project, &packed.effective(), &packed.variables);
     let previous = deployment(&attempt.api, applied.deployment.as_deref()).await?;
     let state = previous.as_ref().and_then(|it| DeploymentState::of(&it.state));
-    // An abort is an operator's decision; an automatic rollback is not.
-    if let Some(previous) = previous.filter(|_| matches!(state, Some(RollingBack | RolledBack)))
-        && (is_repeated || !previous.reason.as_ref().is_some_and(|it| it.starts_with("aborted by")))
-    {
-        applied.revert(&previous);
-    }
-    if is_repeated {
-        applied.deployment = None;
-    }
-    applied.mark_deployed(&attempt.sources.store, project).await.map_err(temporary)?;
-    let running = running_releases(&attempt.api, project).await?;
-    let comparison =
-        applied.compare(&attempt.sources.sealer, (project, &packed.effective()), &packed.variables, &running);
     if comparison.is_same
-        && !is_repeated
+        && !attempt.is_repeated
         && matches!(state, Some(Running | RollingBack | RolledBack | Failed))
     {
-        attempt.status.deployment.clone_from(&applied.deployment);
+        attempt.status.deployment = applied.deployment;
         return Ok(false);
     }
-    // A removed project returns as a whole, or not at all.
-    if running.is_empty() && comparison.is_all_overridden {
-        let warning = format!("{project} was removed; to deploy it again, run muster sources sync {name}");
-        attempt.status.warnings = vec![warning];
-        return Ok(false);
+    let mut changed = comparison.changed;
+    if applied.is_empty() {
+        changed.extend(running.origin.overrides.into_iter().map(|it| it.service));
+    } else if applied.commit.as_ref().or(attempt.status.synced_commit.as_ref()) == Some(&packed.commit.id) {
+        // Only the source's settings differ.
+        changed.clear();
     }
-    if !running.is_empty() {
-        packed.request.keep_services = comparison.overridden;
+    // An abort is an operator's decision; an automatic rollback is not.
+    match previous.filter(|_| matches!(state, Some(RollingBack | RolledBack))) {
+        Some(previous) if previous.aborted && !attempt.is_repeated && running.has_services => {
+            let aborted = previous.services.into_iter().map(|it| it.name);
+            packed.request.keep_services = aborted.filter(|it| !changed.contains(it)).collect();
+        }
+        Some(_) => changed.extend(applied.changed),
+        None => {}
     }
+    packed.request.push = Some(Push { commit: packed.commit.clone(), changed });
     Ok(true)
 }
 
@@ -190,39 +179,37 @@ async fn keep_overrides(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Resul
 async fn plan_with_rights(
     attempt: &mut Attempt<'_>,
     request: &mut Deploy,
-) -> Result<(Plan, Vec<String>), SyncError> {
-    let path = format!("{}/plan", project_path(attempt.source));
-    let mut plan: Plan = attempt.api.post(&path, request).await?;
-    let mut needs = Vec::new();
-    if plan.refusals.is_empty() {
-        return Ok((plan, needs));
+) -> Result<(DeploymentPlan, Vec<Risk>), SyncError> {
+    let (api, project) = (&attempt.api, project_name(attempt.source));
+    let mut refusals = match api.hosting.plan_unattended(&api.caller, project, request).await {
+        Err(DeployError::Refused(refusals)) if api.caller.scope().is_some() => refusals,
+        planned => return Ok(planned?),
+    };
+    let unscoped = api.with_rights(None, &attempt.approved)?;
+    let planned = api.hosting.plan_unattended(&unscoped.caller, project, request).await;
+    if !scope::can_be_lifted(attempt.sources, attempt.source).await.map_err(temporary)? {
+        refusals.extend(
+            planned.is_ok().then(|| "to widen the source's scope, see muster sources set --help".to_owned()),
+        );
+        return Err(DeployError::Refused(refusals).into());
     }
-    // Unlike other host access, a network volume is not among the changes of a plan.
-    let volumes = plan.refusals.iter().filter(|it| it.contains("the network volume"));
-    let mut host_access: Vec<_> = volumes.filter_map(|it| Some(it.split_once(';')?.0.to_owned())).collect();
-    request.allow_host_access = true;
-    plan = attempt.api.post(&path, request).await?;
-    if !plan.refusals.is_empty() && attempt.source.row.scope.is_some() {
-        let unscoped = attempt.api.with_rights(None, &attempt.approved)?;
-        let unlimited: Plan = unscoped.post(&path, request).await?;
-        if scope::can_be_lifted(attempt.sources, attempt.source).await.map_err(temporary)? {
-            needs.extend(plan.refusals.iter().map(|it| format!("leaves the source's scope: {it}")));
-            attempt.api = unscoped;
-            plan = unlimited;
-        } else if unlimited.refusals.is_empty() {
-            plan.refusals.push("to widen the source's scope, see muster sources set --help".to_owned());
+    let (plan, host_access) = planned?;
+    attempt.api = unscoped;
+    let outside = refusals
+        .iter()
+        .map(|it| RiskKind::OutsideScope.to(&[project], format!("leaves the source's scope: {it}")));
+    Ok((plan, outside.chain(host_access).collect()))
+}
+
+impl From<DeployError> for SyncError {
+    fn from(error: DeployError) -> Self {
+        match error {
+            DeployError::Refused(_) | DeployError::Store(_) | DeployError::File(_) => temporary(error),
+            DeployError::Files(_) | DeployError::Input(_) | DeployError::NotFound(_) => {
+                Self::Permanent(error.to_string())
+            }
         }
     }
-    if !plan.refusals.is_empty() {
-        return Err(SyncError::Temporary(plan.refusals.join("; ")));
-    }
-    for service in &plan.services {
-        let access = service.changes.iter().filter(|it| it.starts_with("host access"));
-        host_access.extend(access.map(|it| format!("{} gets {it}", service.name)));
-    }
-    request.allow_host_access = !host_access.is_empty();
-    needs.append(&mut host_access);
-    Ok((plan, needs))
 }
 
 fn pack(
@@ -240,7 +227,8 @@ fn pack(
     let is_empty =
         |path: &String| !in_place.contains(path) && request.uploads.get(path).is_none_or(|it| it.files == 0);
     let empty_binds = binds.into_iter().filter(is_empty).collect();
-    Ok(Packed { request, blobs, empty_binds, variables, warnings })
+    let commit = Commit { id: checkout.commit.clone(), subject: checkout.subject.clone() };
+    Ok(Packed { commit, request, blobs, empty_binds, variables, warnings })
 }
 
 /// Runs the request's builds.
@@ -255,30 +243,43 @@ pub(super) async fn build(attempt: &mut Attempt<'_>, packed: &mut Packed) -> Res
         wait_for_build(&attempt.api, build).await?;
     }
     // The project can have changed during the builds.
-    if !keep_overrides(attempt, packed).await? {
+    if !compare(attempt, packed).await? {
         return Err(temporary("the project changed during the builds"));
     }
-    let plan: Plan = attempt.api.post(&format!("{base}/plan"), &packed.request).await?;
-    attempt.require_approval(plan.destructive)
+    review(attempt, packed).await
 }
 
 /// Starts the request's deployment.
 pub(super) async fn deploy(attempt: &mut Attempt<'_>, packed: Packed) -> Result<(), SyncError> {
     let (effective, request) = (packed.effective(), packed.request);
     let (api, project) = (&attempt.api, project_name(attempt.source));
-    let releases = running_releases(api, project).await?;
-    let started: Option<Deployment> = api.post(&format!("/projects/{project}/deployments"), &request).await?;
-    let before = attempt.status.services.take().unwrap_or_default();
+    let started = start(attempt, &request).await?;
     // A commit that changes no service shares the fate of the deployment before it.
-    let previous = deployment(api, before.deployment.as_deref().filter(|_| started.is_none())).await?;
-    let mut after =
-        before.after(&attempt.sources.sealer, (project, &effective), releases, started.as_ref())?;
-    after.deployment = after.deployment.or(previous.filter(can_change).map(|it| it.id));
-    attempt.status.services = Some(after);
-    attempt.status.deployment = started.map(|it| it.id);
+    let before = attempt.status.services.as_ref().filter(|_| started.is_none() && !attempt.is_repeated);
+    let previous = deployment(api, before.and_then(|it| it.deployment.as_deref())).await?;
+    let watched = started.clone().or(previous.filter(can_change).map(|it| it.id));
+    attempt.status.services =
+        Some(AppliedServices::new(&attempt.sources.sealer, project, &effective, watched)?);
+    attempt.status.deployment = started;
     attempt.status.uploads =
         request.uploads.into_iter().filter(|(_, it)| it.files > 0).map(|(path, _)| path).collect();
     Ok(())
+}
+
+/// Returns the number of the deployment, if there is anything to do.
+async fn start(attempt: &Attempt<'_>, request: &Deploy) -> Result<Option<String>, SyncError> {
+    let LocalApi { hosting, caller, .. } = &attempt.api;
+    let project = project_name(attempt.source);
+    let entry = caller.entry("project.deploy", format!("project/{project}"));
+    let confirms = |risk: &Risk| !needs_approval(risk) || risk.is_among(&attempt.approved);
+    for _ in 0..MAX_ATTEMPTS {
+        let validated = hosting.read_built_deployment(caller, project, request).await?;
+        match hosting.services.deploy(project, &validated, confirms, &caller.name(), &entry).await {
+            Err(DeployError::Store(StoreError::Changed(_))) => {}
+            started => return Ok(started?.1.map(|it| it.id.0.to_string())),
+        }
+    }
+    Err(temporary("the project keeps changing"))
 }
 
 async fn wait_for_build(api: &LocalApi, mut build: Task) -> Result<(), SyncError> {

@@ -216,14 +216,14 @@ pub(super) async fn approve_waiting(
     source: &StoredSource,
 ) -> Result<Source, ApiError> {
     caller.session()?;
-    let Status { commit, reasons, exceeds_scope, .. } = source.status.clone();
+    let Status { commit, reasons, risks, exceeds_scope, .. } = source.status.clone();
     if exceeds_scope {
         caller.require_unscoped("approving host access")?;
     }
     let details = json!({ "commit": commit, "effects": reasons });
     let entry = caller.entry("source.approve", format!("source/{}", source.row.name));
     sources.store.record_action(entry.with(None, Some(details))).await?;
-    let request = SyncRequest { commit: commit.unwrap_or_default(), approved: reasons, is_repeated: false };
+    let request = SyncRequest { commit: commit.unwrap_or_default(), approved: risks, is_repeated: false };
     Ok(request_sync(sources, caller, source, request))
 }
 
@@ -256,6 +256,7 @@ fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source
     let conditions = super::conditions::conditions(source, sources.history.frozen_since().is_some());
     response.conditions = sources.status.json(&response.name, conditions);
     response.settings = source.settings.clone();
+    response.settings.branch = status.branch.unwrap_or(response.settings.branch);
     response.app = Some(source.app.clone()).filter(|it| *it != App::default());
     response.owner = source.owner.as_ref().map(|it| it.name.clone());
     response.scope = source.row.scope.as_ref().map(scope_to_api);
@@ -266,6 +267,7 @@ fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source
     // Reasons and warnings can quote files and variable values.
     if caller.role() >= Role::Operator {
         response.reasons = source.suspension().or(status.unreachable).map_or(status.reasons, |it| vec![it]);
+        response.reasons.extend(source.running.differences(&response.name));
         response.warnings = status.warnings;
         response.warnings.extend(sources.history.frozen_since().map(|_| FROZEN.to_owned()));
     }

@@ -18,6 +18,7 @@ pub(crate) mod hosts;
 mod lost_hosts;
 mod mesh_cost;
 mod networks;
+mod overrides;
 mod past_logs;
 mod plans;
 mod project_source;

@@ -59,7 +59,7 @@ impl Caller {
         self.approved.is_some()
     }
 
-    /// Whether a request by this caller confirms an effect, worded as in its plan.
+    /// Whether a request by this caller confirms the effect with this ID.
     pub fn confirms(&self, effect: &str) -> bool {
         self.approved.as_ref().is_none_or(|approved| approved.iter().any(|it| it == effect))
     }

@@ -31,6 +31,9 @@ pub(crate) struct AgentsRestart {
     /// How long agents have to come back
     #[arg(long, value_name = "DURATION", default_value = "2m")]
     pub(crate) timeout: String,
+    /// Restart even if that loses data queued for a failing exporter
+    #[arg(long)]
+    pub(crate) lose_queues: bool,
     /// Return without waiting for the outcome
     #[arg(long)]
     pub(crate) no_wait: bool,

@@ -115,7 +115,7 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
         Some(agents) => agents.len() as u64,
         None => client.agents(&query).await?.total,
     };
-    let new = NewAgentRestart { agents, selector, timeout_seconds };
+    let new = NewAgentRestart { agents, selector, timeout_seconds, lose_queues: args.lose_queues };
     let plan = format!("Restart {}.", pluralize(count, "agent", "agents at once"));
     let needs_confirmation = args.confirmation.dry_run || (new.selector.is_some() && count > 0);
     if needs_confirmation && !confirm_changes_as(args.confirmation, args.output.format, &new, &plan)? {

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use agent_config::bridge::Files;
 use agent_config::{ConfigFiles, restore};
 use bytes::Bytes;
+use fleet_plan::baselines::SEAL_CONTEXT;
+use fleet_plan::secrets::Secrets;
 use fleet_store::assignments::AgentBaseline;
 use model::{AssignmentId, RevisionId};
 use opamp_proto::wire::{AgentConfigMap, EffectiveConfig, Message as _};
@@ -19,8 +21,6 @@ use store::StoreError;
 use super::guard::Attempt;
 use super::{Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
-use crate::plan::baselines::SEAL_CONTEXT;
-use crate::plan::secrets::Secrets;
 
 /// Maximum number of effective configurations held in memory at once.
 const CHUNK_SIZE: usize = 500;

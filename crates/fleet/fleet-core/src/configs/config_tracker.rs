@@ -10,6 +10,8 @@ use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::assignment::{ApplyStatus, Desired, ReportedStatus, SlotContent};
 use fleet_model::condition::AWAITS_BATCH;
 use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, RemoteConfigStatus, Slot};
+use fleet_plan::Plan;
+use fleet_plan::stack::{Outcome, Stack};
 use fleet_store::Rejection;
 use model::name::is_invisible;
 use model::{AssignmentId, Attributes};
@@ -19,8 +21,6 @@ use opamp_proto::wire::{AgentDescription, Message as _, RemoteConfigStatus as Wi
 use redact::{abbreviate, redact_message};
 
 use super::guard::{Bridge, Pods, Withheld};
-use crate::plan::Plan;
-use crate::plan::stack::{Outcome, Stack};
 
 /// Maximum length of a stored reason, in bytes.
 const MAX_REASON_BYTES: usize = 512;

@@ -8,6 +8,8 @@ use agent_config::{ConfigFiles, bridge};
 use fleet_model::assignment::Desired;
 use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, Slot};
+use fleet_plan::Plan;
+use fleet_plan::stack::{Stack, Subject};
 use model::{AssignmentId, Attributes};
 use opamp_proto::Part;
 use opamp_proto::server::OfferState;
@@ -16,8 +18,6 @@ use server_base::lock;
 
 use super::{AgentUpdate, ConfigTracker, Configs};
 use crate::opamp::LiveAgent;
-use crate::plan::Plan;
-use crate::plan::stack::{Stack, Subject};
 
 impl Configs {
     /// Handles an agent's status report.

@@ -15,6 +15,7 @@ use agent_config::bridge::{self, Change, Files};
 use bytes::Bytes;
 use fleet_model::assignment::{Desired, DesiredSource};
 use fleet_model::{Assignment, AssignmentState};
+use fleet_plan::stack::Stack;
 use model::UnixMillis;
 use opamp_proto::Part;
 use opamp_proto::server::{ConfigOffer, ServerSession};
@@ -25,7 +26,6 @@ pub(super) use pods::Pods;
 use super::config_tracker::sanitize_text;
 use super::{ConfigTracker, Configs, Plan};
 use crate::opamp::LiveAgent;
-use crate::plan::stack::Stack;
 
 const AWAITING_REPORT: &str = "waiting for the Bridge to report its current resources";
 const SAVING: &str = "saving the Bridge's resources for a rollback";

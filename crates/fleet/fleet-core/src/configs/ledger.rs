@@ -15,8 +15,6 @@ use tokio::time::Instant;
 
 use crate::peers::{Notice, Peers, Uid, wrap};
 
-/// Separates the effects in a reason that starts with [`HELD`].
-pub const SEPARATOR: &str = "; ";
 /// Agents choose their layers by their attributes, so the number of pairs needs a bound.
 const MAX_CACHED: usize = 4096;
 /// The setting that holds [`Forgotten`].
@@ -59,8 +57,9 @@ pub(crate) struct State {
     /// Empty outlines are omitted.
     outlines: HashMap<InstanceUid, Arc<Outline>>,
     forgotten: HashMap<InstanceUid, Arc<Outline>>,
-    /// The queues that agents wait for. Stored, because metrics do not survive a restart of the server.
-    queues: HashMap<InstanceUid, Vec<Effect>>,
+    /// The effects that agents are held for. Stored for the other servers, and because the metrics that show a queue do not
+    /// survive a restart.
+    open: HashMap<InstanceUid, Vec<Effect>>,
     dirty: HashSet<InstanceUid>,
     /// `None` confirms every loss, for a change that was in progress during an upgrade.
     confirmed: HashMap<Confirmed, BTreeSet<Option<Effect>>>,
@@ -102,15 +101,20 @@ impl State {
         self.confirmed.get(&subject).into_iter().flatten().flatten().cloned().collect()
     }
 
-    pub(crate) fn queues(&self, uid: InstanceUid) -> Vec<Effect> {
-        self.queues.get(&uid).cloned().unwrap_or_default()
+    pub(crate) fn open(&self, uid: InstanceUid) -> Vec<Effect> {
+        self.open.get(&uid).cloned().unwrap_or_default()
     }
 
-    pub(super) fn set_queues(&mut self, uid: InstanceUid, queues: Vec<Effect>) {
-        if self.queues(uid) != queues {
+    /// The queues that an agent waits for.
+    pub(crate) fn queues(&self, uid: InstanceUid) -> Vec<Effect> {
+        self.open(uid).into_iter().filter(|it| matches!(it, Effect::LostQueue(_))).collect()
+    }
+
+    pub(super) fn set_open(&mut self, uid: InstanceUid, effects: Vec<Effect>) {
+        if self.open(uid) != effects {
             self.dirty.insert(uid);
-            self.queues.remove(&uid);
-            self.queues.extend((!queues.is_empty()).then_some((uid, queues)));
+            self.open.remove(&uid);
+            self.open.extend((!effects.is_empty()).then_some((uid, effects)));
         }
     }
 
@@ -124,7 +128,7 @@ impl State {
 
     /// Records what an agent applied. That spends the confirmations of the effects that have now happened.
     pub(crate) fn record(&mut self, uid: InstanceUid, outline: Arc<Outline>) {
-        self.set_queues(uid, Vec::new());
+        self.set_open(uid, Vec::new());
         self.forgotten.remove(&uid);
         if let Some(confirmed) = self.confirmed.get_mut(&Confirmed::Agent(uid)) {
             let is_spent = |it: &Effect| matches!(it, Effect::LostQueue(_)) || !it.takes_from(&outline);
@@ -161,8 +165,8 @@ impl Ledger {
             let queues = serde_json::from_str::<Vec<_>>(&agent.queues).ok().filter(|all| !all.is_empty());
             state.outlines.remove(&agent.uid);
             state.outlines.extend(outline.map(|outline| (agent.uid, outline.clone())));
-            state.queues.remove(&agent.uid);
-            state.queues.extend(queues.map(|queues| (agent.uid, queues)));
+            state.open.remove(&agent.uid);
+            state.open.extend(queues.map(|queues| (agent.uid, queues)));
         }
         state.confirmed.clear();
         for (subject, json) in confirmations {
@@ -215,11 +219,7 @@ impl Ledger {
                 let outline = state.outline(*uid).unwrap_or_default();
                 let digest = outline.digest().cast_signed();
                 outlines.by_digest.entry(digest).or_insert_with(|| to_json(&*outline));
-                outlines.agents.push(AgentOutline {
-                    uid: *uid,
-                    digest,
-                    queues: to_json(&state.queues(*uid)),
-                });
+                outlines.agents.push(AgentOutline { uid: *uid, digest, queues: to_json(&state.open(*uid)) });
             }
             (std::mem::take(&mut state.dirty), std::mem::take(&mut state.spent))
         };

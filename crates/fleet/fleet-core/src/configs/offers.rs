@@ -12,6 +12,7 @@ use agent_config::interner::OfferInterner;
 use fleet_model::assignment::slot_status::{Outcome, SlotStatus};
 use fleet_model::assignment::{ApplyStatus, Desired, SlotContent};
 use fleet_model::{ConfigState, Slot};
+use fleet_plan::OfferedCredential;
 use model::{AssignmentId, RevisionId};
 use opamp_proto::Part;
 use opamp_proto::server::{ConnectionOffer, PackagesOffer};
@@ -19,7 +20,7 @@ use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_server::StatusReport;
 
 use super::{AgentUpdate, ConfigTracker, Configs, Plan};
-use crate::opamp::{LiveAgent, OfferedCredential};
+use crate::opamp::LiveAgent;
 
 /// The attributes that selectors see. The agent's tracker must not be locked.
 pub(crate) fn attributes(agent: &LiveAgent) -> model::Attributes {

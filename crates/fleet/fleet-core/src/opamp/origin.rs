@@ -6,7 +6,6 @@ use std::sync::Arc;
 use http::header::{AUTHORIZATION, HOST};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName};
-use opamp_proto::wire::TlsCertificate;
 use opamp_server::Transport;
 
 use crate::runtime::OPAMP_PATH;
@@ -54,23 +53,5 @@ impl RequestOrigin {
 impl std::fmt::Debug for RequestOrigin {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Origin").field("host", &self.host).finish_non_exhaustive()
-    }
-}
-
-/// A credential to merge into one agent's OpAMP connection settings. It overrides the assigned settings.
-#[derive(Clone, Default, PartialEq)]
-pub struct OfferedCredential {
-    pub(crate) certificate: Option<TlsCertificate>,
-    /// The value of the Authorization header; by default the one that the agent presented.
-    pub(crate) authorization: Option<String>,
-    /// The endpoint if none is assigned; empty for the one that the agent uses.
-    pub(crate) endpoint: String,
-    /// Whether the agent has yet to use it. Only a pending credential causes an offer.
-    pub(crate) pending: bool,
-}
-
-impl std::fmt::Debug for OfferedCredential {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("OfferedCredential").field("pending", &self.pending).finish_non_exhaustive()
     }
 }

@@ -9,6 +9,7 @@ use fleet_model::assignment::delivery::bit;
 use fleet_model::health::unhealthy_components;
 use fleet_model::remote_config::awaited_exporters;
 use fleet_model::state::PollGap;
+use fleet_plan::OfferedCredential;
 use fleet_store::AgentWrite;
 use model::UnixMillis;
 use opamp_proto::Moment;
@@ -18,7 +19,6 @@ use opamp_proto::wire::{ComponentHealth, Message as _};
 use server_base::lock;
 use tokio::time::Instant;
 
-use super::OfferedCredential;
 use crate::configs::config_tracker::sanitize_text;
 use crate::configs::{ConfigTracker, Offers};
 

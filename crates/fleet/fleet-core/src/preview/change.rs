@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use agent_config::bridge;
-use agent_config::effects::{Backlog, Effect, effects};
+use agent_config::effects::{Backlog, Effect, effects, lost_queues};
 use agent_config::outline::Outline;
 use fleet_model::{Assignment, AssignmentState, Slot};
 use fleet_store::agents::affected::{Affected, Scope};
@@ -237,6 +237,17 @@ impl Configs {
         Ok(agents)
     }
 
+    /// The agents among these that would lose queued data by restarting, each with its losses.
+    pub async fn restart_losses(&self, uids: &[InstanceUid]) -> Vec<(InstanceUid, Vec<Effect>)> {
+        let backlogs = self.backlogs().await;
+        let losses = |uid: &InstanceUid| {
+            let backlogs = backlogs.get(uid)?;
+            let lost = lost_queues(&self.ledger.lock().outline(*uid).unwrap_or_default(), backlogs);
+            (!lost.is_empty()).then_some((*uid, lost))
+        };
+        uids.iter().filter_map(losses).collect()
+    }
+
     /// The agents on any server with queues that do not drain.
     async fn backlogs(&self) -> HashMap<InstanceUid, Vec<Backlog>> {
         let remote = self.peers.call_reachable::<Vec<(Uid, Vec<Backlog>)>>(route::BACKLOGS, &()).await;
@@ -253,7 +264,7 @@ impl Configs {
     ) -> Result<(), StoreError> {
         for (subject, effects) in &mut all {
             let known = self.ledger.lock().confirmed(*subject);
-            effects.retain(|effect| known.contains(effect) || confirms(&effect.to_string()));
+            effects.retain(|effect| known.contains(effect) || confirms(&effect.id()));
             // A retry does not show the effects on agents that already have the revision.
             effects.extend(known.into_iter().filter(|_| matches!(subject, Confirmed::Rollout(..))));
         }
@@ -265,9 +276,14 @@ impl Configs {
         Ok(())
     }
 
+    /// The effects that an agent is held for.
+    pub fn held_for(&self, uid: InstanceUid) -> Vec<Effect> {
+        self.ledger.lock().open(uid)
+    }
+
     /// What agents would lose by their offers, judged by the effective configurations that they report. For agents whose
     /// stored outlines are outdated, as after a restore. It includes what local files provide.
-    pub async fn reported_losses(&self, uids: Vec<InstanceUid>) -> Result<BTreeSet<String>, StoreError> {
+    pub async fn reported_losses(&self, uids: Vec<InstanceUid>) -> Result<Vec<Effect>, StoreError> {
         let (plan, effective) = (self.plan().finished(), self.effective_outlines(uids.clone()).await?);
         let mut losses = BTreeSet::new();
         for (uid, stored) in self.stored_agents(uids).await? {
@@ -276,16 +292,16 @@ impl Configs {
             }
         }
         losses.retain(|it| !matches!(it, Effect::InvalidMerge(_) | Effect::Undefined(_)));
-        Ok(losses.iter().map(Effect::to_string).collect())
+        Ok(losses.into_iter().collect())
     }
 
-    /// Confirms the effects with these texts for held agents. Returns `false`, and confirms nothing, if one is an invalid
+    /// Confirms these effects for held agents. Returns `false`, and confirms nothing, if one is an invalid
     /// merge that lacks something that this server provided.
     pub async fn release_held(
         &self,
         server: &Server<Endpoint>,
         uids: Vec<InstanceUid>,
-        texts: &[String],
+        shown: &[Effect],
     ) -> Result<bool, StoreError> {
         self.ledger.load(&self.store, Some(uids.clone())).await?;
         let (plan, mut released) = (self.plan(), Vec::new());
@@ -294,7 +310,7 @@ impl Configs {
             let mut ledger = self.ledger.lock();
             let current = ledger.outline(uid).unwrap_or_default();
             let mut effects = [ledger.effects(&current, &next), ledger.queues(uid)].concat();
-            effects.retain(|effect| texts.contains(&effect.to_string()));
+            effects.retain(|effect| shown.contains(effect));
             if effects.iter().any(|it| matches!(it, Effect::InvalidMerge(_)) && it.takes_from(&current)) {
                 return Ok(false);
             }

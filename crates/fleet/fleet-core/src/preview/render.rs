@@ -11,6 +11,8 @@ use bytes::Bytes;
 use fleet_api::agents::Offered;
 use fleet_api::layers::{RenderedConfig, RenderedPart, RenderedVariable};
 use fleet_model::Slot;
+use fleet_plan::compose::Composition;
+use fleet_plan::stack::{Outcome, Part, Stack, Subject};
 use fleet_store::agents::affected::Scope;
 use model::Attributes;
 use opamp_proto::InstanceUid;
@@ -20,8 +22,6 @@ use opamp_proto::wire::{
 use store::StoreError;
 
 use super::{Configs, Plan};
-use crate::plan::compose::Composition;
-use crate::plan::stack::{Outcome, Part, Stack, Subject};
 
 /// An agent as it last described itself.
 #[derive(Debug)]

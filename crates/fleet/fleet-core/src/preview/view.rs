@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use agent_config::ConfigFiles;
-use agent_config::bridge::Contents;
 use agent_config::outline::Outline;
 use fleet_model::Slot;
-use model::{AssignmentId, RevisionId};
+use fleet_plan::stack::{Outcome, Stack};
+use model::RevisionId;
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
 
 use super::Plan;
 use super::render::{StoredAgent, conflicts};
-use crate::plan::stack::{Outcome, Stack};
 
 #[derive(Debug)]
 pub struct View {
@@ -53,16 +52,5 @@ impl View {
     /// The conflicts between its parts. With `slot`, only those that involve that slot.
     pub fn conflicts(&self, plan: &Plan, slot: Option<Slot>) -> Vec<String> {
         conflicts(plan, &self.stack, slot)
-    }
-}
-
-impl Plan {
-    pub fn contents(&self, revision: RevisionId) -> Option<&Contents> {
-        self.revision(revision)?.contents.as_ref()
-    }
-
-    /// The contents of the revisions that an agent may have from an assignment.
-    pub fn delivered_contents(&self, id: AssignmentId, uid: InstanceUid) -> impl Iterator<Item = &Contents> {
-        self.delivered_revisions(id, uid).filter_map(|id| self.contents(id))
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use fleet_model::assignment::Rollout;
 use fleet_model::assignment::rollout::APPLY_TIMEOUT;
 use fleet_model::{Assignment, ConfigPlacement, ConfigState};
+use fleet_plan::Plan;
 use fleet_store::AssignmentChange;
 use model::{AssignmentId, RevisionId, UnixMillis};
 use server_base::clock;
@@ -14,7 +15,6 @@ use tokio::time::Instant;
 
 use super::Rollouts;
 use super::steps::finish;
-use crate::plan::Plan;
 
 /// How often the store is searched for waiting agents that sent no update, such as those that were silent.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(60);

@@ -4,14 +4,14 @@
 use agent_config::ConfigFiles;
 use fleet_model::Slot;
 use fleet_model::assignment::{Desired, DesiredSource};
+use fleet_plan::compose::Composition;
+use fleet_plan::stack::Stack;
 use model::AssignmentId;
 use opamp_proto::wire::AgentConfigMap;
 
 use super::Plan;
 use crate::configs::offers::attributes;
 use crate::opamp::LiveAgent;
-use crate::plan::compose::Composition;
-use crate::plan::stack::Stack;
 
 /// Renders what the agent would get if the assignment's rollout released it now.
 pub(super) fn render_target(

@@ -6,6 +6,7 @@ use fleet_model::assignment::recovery::Answer;
 use fleet_model::assignment::rollout::shuffle_key;
 use fleet_model::assignment::{ApplyStatus, Desired};
 use fleet_model::{Assignment, ConfigState};
+use fleet_plan::Plan;
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
 use server_base::clock;
@@ -14,7 +15,6 @@ use store::{AuditEntry, StoreError};
 use super::Rollouts;
 use crate::configs::Configs;
 use crate::configs::observed::Observed;
-use crate::plan::Plan;
 
 /// How long after a server start a rollout waits for agents to reconnect and fill its next batch.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);

@@ -6,6 +6,7 @@ use agent_config::gate::{Effects, MAX_HOLD, have_same_exporters};
 use fleet_model::assignment::delivery::{Baseline, Expectations};
 use fleet_model::assignment::rollout::Coverage;
 use fleet_model::{Assignment, Slot};
+use fleet_plan::{Plan, to_config_files};
 use model::{RevisionId, Selector};
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,6 @@ use crate::configs::Configs;
 use crate::configs::offers::attributes;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::route;
-use crate::plan::{Plan, to_config_files};
 
 /// What an assignment's goal revision does to a Collector's own metrics.
 pub(super) fn goal_effects(plan: &Plan, assignment: &Assignment) -> Effects {

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use fleet_model::AssignmentState;
+use fleet_plan::Plan;
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use server_base::{clock, lock};
@@ -13,7 +14,6 @@ use crate::configs::Configs;
 use crate::configs::mirror::Departure;
 use crate::opamp::LiveAgent;
 use crate::peers::Uid;
-use crate::plan::Plan;
 
 /// The departures of one assignment.
 #[derive(Debug, Clone, Default)]

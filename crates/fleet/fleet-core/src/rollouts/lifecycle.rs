@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fleet_model::assignment::{ApplyStatus, Rollout};
 use fleet_model::{Assignment, AssignmentState, ConfigState, Grant};
+use fleet_plan::Plan;
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
 use server_base::clock;
@@ -13,7 +14,6 @@ use store::StoreError;
 use super::Rollouts;
 use super::sequence::{is_superseded, neighbours};
 use crate::configs::live::immediate_grant;
-use crate::plan::Plan;
 use crate::preview::preview_query;
 
 impl Rollouts {

@@ -7,6 +7,8 @@ use agent_config::{bridge, restore};
 use fleet_model::assignment::delivery::Baseline;
 use fleet_model::assignment::{ApplyStatus, ApprovalState, Desired, SlotContent};
 use fleet_model::{Assignment, Grant, Slot};
+use fleet_plan::Plan;
+use fleet_plan::compose::is_baseless;
 use fleet_store::AssignmentChange;
 use model::{AssignmentId, RevisionId, UnixMillis};
 use opamp_proto::InstanceUid;
@@ -21,8 +23,6 @@ use crate::configs::baselines::BaselineCandidate;
 use crate::configs::offers::{attributes, installed_package};
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{Uid, route, wrap};
-use crate::plan::Plan;
-use crate::plan::compose::is_baseless;
 
 /// Maximum number of distinct configuration hashes that one stage looks up.
 const MAX_LOOKUPS: usize = 256;

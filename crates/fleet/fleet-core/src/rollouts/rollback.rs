@@ -4,6 +4,7 @@
 use fleet_model::assignment::rollout::APPLY_TIMEOUT;
 use fleet_model::assignment::{ApplyStatus, SlotContent};
 use fleet_model::{Assignment, AssignmentState};
+use fleet_plan::Plan;
 use fleet_store::AssignmentChange;
 use model::{AssignmentId, UnixMillis};
 use server_base::clock;
@@ -11,7 +12,6 @@ use store::StoreError;
 
 use super::Rollouts;
 use super::candidates::STAGED_RECONNECT_GRACE;
-use crate::plan::Plan;
 
 impl Rollouts {
     /// How many agents are back on their previous revision, and how many are still awaited.

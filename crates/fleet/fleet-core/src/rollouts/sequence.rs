@@ -5,11 +5,11 @@ use fleet_model::assignment::rollout::Phase;
 use fleet_model::assignment::slot_status::Coupling;
 use fleet_model::assignment::{ApprovalState, FaultKind, Grant, Rollout};
 use fleet_model::{Assignment, AssignmentState};
+use fleet_plan::Plan;
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 
 use super::Rollouts;
-use crate::plan::Plan;
 
 /// The assignments whose grants change other parts of the same agents' configuration.
 pub(super) fn neighbours<'p>(plan: &'p Plan, assignment: &Assignment) -> Vec<&'p Assignment> {

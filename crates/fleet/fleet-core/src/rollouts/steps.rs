@@ -6,6 +6,7 @@ use fleet_model::assignment::strategy::OnFailure;
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind};
 use fleet_model::health::unhealthy_components;
 use fleet_model::{Assignment, AssignmentState};
+use fleet_plan::Plan;
 use fleet_store::AssignmentChange;
 use model::alert::Owner;
 use model::alert::event::{Event, Rollout};
@@ -19,7 +20,6 @@ use store::{AuditEntry, StoreError};
 use super::Rollouts;
 use crate::assignments::audit_json;
 use crate::configs::config_tracker::sanitize_text;
-use crate::plan::Plan;
 
 /// Maximum number of agents listed by name in a message or audit entry.
 const MAX_NAMED_AGENTS: usize = 5;

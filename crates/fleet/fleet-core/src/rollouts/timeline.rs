@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use fleet_model::assignment::rollout::{Phase, Status};
 use fleet_model::{Assignment, AssignmentState};
+use fleet_plan::Plan;
 use fleet_store::assignments::RolloutSample;
 use model::{AssignmentId, UnixMillis};
 use server_base::{clock, lock};
 
 use super::Rollouts;
-use crate::plan::Plan;
 
 /// Minimum interval between samples of one stage. It grows with the rollout's age, so a month yields about 1,000
 /// samples.

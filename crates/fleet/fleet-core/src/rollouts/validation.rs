@@ -10,6 +10,7 @@ use fleet_api::commands::Validation;
 use fleet_api::configs::NewFile;
 use fleet_model::Assignment;
 use fleet_model::assignment::{Fault, FaultKind};
+use fleet_plan::Plan;
 use model::{AssignmentId, UnixMillis};
 use opamp_proto::{InstanceUid, wire};
 use opamp_server::Server;
@@ -22,7 +23,6 @@ use crate::configs::Configs;
 use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{TIMEOUT, Uid, route, wrap};
-use crate::plan::Plan;
 
 /// Timeout for an agent's response. A polling agent gets the request within 30 s by default.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fleet_model::trust::{CredentialRequest, Issued, Kind, Presented, TrustRecord};
+use fleet_plan::OfferedCredential;
 use fleet_store::Store;
 use fleet_store::trust::ClientCa;
 use model::{TokenHash, UnixMillis};
@@ -13,8 +14,6 @@ use server_base::secrets::{SealError, Sealer};
 use server_base::{error_chain, random};
 use store::{AuditEntry, StoreError};
 use zeroize::Zeroizing;
-
-use crate::opamp::OfferedCredential;
 
 /// Prefix of per-agent tokens.
 pub(super) const TOKEN_PREFIX: &str = "mag_";

@@ -11,12 +11,12 @@ use fleet_api::assignments::{
 };
 use fleet_api::impact::PlannedEffect;
 use fleet_core::assignments::NewRollout;
-use fleet_core::plan::Plan;
 use fleet_core::preview::Proposal;
 use fleet_core::preview::change::Change;
 use fleet_model::assignment::slot::LAYER_PREFIX;
 use fleet_model::assignment::{DEFAULT_BATCH_PERCENT, Strategy};
 use fleet_model::{Assignment, AssignmentState, Slot};
+use fleet_plan::Plan;
 use fleet_store::RevisionRow;
 use model::{AssignmentId, Role, Selector};
 use serde_json::json;

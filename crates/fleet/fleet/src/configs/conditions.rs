@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use fleet_api::assignments::Progress;
 use fleet_core::configs::ledger::HELD;
-use fleet_core::plan::Plan;
 use fleet_model::assignment::conditions::{Affected, Facts, Reach, conditions};
 use fleet_model::assignment::recovery::{KEPT, Recovery};
 use fleet_model::assignment::rollout::Status;
 use fleet_model::condition::groups;
 use fleet_model::{Assignment, AssignmentState, ConfigState};
+use fleet_plan::Plan;
 use fleet_store::assignments::ReasonGroup;
 use fleet_store::{AssignmentCount, MatchCounts};
 use model::AssignmentId;

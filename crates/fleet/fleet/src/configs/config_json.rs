@@ -11,10 +11,10 @@ use fleet_api::configs::{
     Change, ConfigDetail, ConfigSummary, Diff, DiffLine, File, FileDiff, FileSummary, Revision,
     RevisionSummary,
 };
-use fleet_core::plan::{Plan, to_config_files};
 use fleet_model::assignment::conditions::needs_reach;
 use fleet_model::assignment::rollout::Status;
 use fleet_model::{Assignment, AssignmentState, ConfigState};
+use fleet_plan::{Plan, to_config_files};
 use fleet_store::{AgentName, AssignmentCount, ConfigRow, HistoryRow, MatchCounts, RevisionRow, StoredFile};
 use model::AssignmentId;
 use model::condition::Condition;

@@ -7,7 +7,7 @@ use agent_config::secret::references;
 use agent_config::secret::template::{Reference, Template};
 use agent_config::{ConfigFile, ConfigFiles};
 use fleet_core::configs::Configs;
-use fleet_core::plan::Plan;
+use fleet_plan::Plan;
 use model::selector::{LABEL_PREFIX, Requirement};
 use model::{AssignmentId, Attributes, Labels, Scope, Selector};
 use server_base::http::caller::Caller;

@@ -1,12 +1,12 @@
 //! Converts rollout strategies and stages between API and model types.
 
 use fleet_api::assignments::{GateCoverage, RolloutStage, RolloutStrategy};
-use fleet_core::plan::Plan;
 use fleet_model::assignment::rollout::{Coverage, Phase, Status};
 use fleet_model::assignment::strategy::RolloutRecord;
 use fleet_model::assignment::{ApprovalState, SlotContent, Strategy};
 use fleet_model::states::StagePhase;
 use fleet_model::{Assignment, AssignmentState, Slot};
+use fleet_plan::Plan;
 use fleet_store::RevisionRow;
 use model::Selector;
 use model::stages::{MAX_SOAK, MAX_STAGES};

@@ -6,12 +6,12 @@ use fleet_api::assignments::{
     AgentAssignment, AgentAssignmentList, AssignedAgent, AssignedPage, AssignedQuery, Companion, Preview,
     PreviewAgent, PreviewRequest, RevisionRef,
 };
-use fleet_core::plan::Plan;
 use fleet_core::preview::change::Change;
 use fleet_core::preview::{Proposal, missing_components};
 use fleet_model::assignment::DEFAULT_BATCH_PERCENT;
 use fleet_model::states::PreviewEffect;
 use fleet_model::{Assignment, ConfigState, ConnectionState, Slot};
+use fleet_plan::Plan;
 use fleet_store::{AgentQuery, PreviewOutcome, RevisionRow};
 use model::Selector;
 use server_base::http::caller::Caller;

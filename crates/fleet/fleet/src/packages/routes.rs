@@ -7,9 +7,9 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use fleet_api::packages::{
     MAX_PACKAGE_BYTES, MAX_SIGNATURE_BYTES, Package, PackageFile, PackageList, PackageUpload, PackageVersion,
 };
-use fleet_core::plan::Plan;
-use fleet_core::plan::catalogue::{ANY_PLATFORM, Build, platform};
 use fleet_model::states::PackageType;
+use fleet_plan::Plan;
+use fleet_plan::catalogue::{ANY_PLATFORM, Build, platform};
 use model::Role;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use agent_config::ConfigFiles;
 use agent_config::data_diff::{diff, volume_drop};
 use fleet_api::impact::PlannedEffect;
-use fleet_core::plan::Plan;
 use fleet_core::preview::view::View;
 use fleet_model::assignment::strategy::VolumeDrop;
 use fleet_model::data_diff::DataEffect;
+use fleet_plan::Plan;
 use fleet_store::agents::affected::Affected;
 use model::RevisionId;
 use opamp_proto::InstanceUid;
@@ -152,7 +152,7 @@ impl DataPlan {
                 Some(known) => known.agents += group.agents,
                 None => {
                     let (agents, examples) = (group.agents, group.examples.clone());
-                    self.effects.push(PlannedEffect { kind, detail, agents, examples });
+                    self.effects.push(PlannedEffect { id: detail.clone(), kind, detail, agents, examples });
                 }
             }
         }

@@ -17,6 +17,7 @@ use reconcile::images::pull_name;
 use reconcile::{Actual, Container, ContainerState, Details, EngineObjects, Observed, StepError};
 
 use super::errors::with_timeout;
+use super::layer::LayerScanner;
 use super::{Engine, foreign, labels, list};
 
 /// Timeout for list calls. It is generous, because an engine under load responds slowly.
@@ -46,6 +47,7 @@ pub struct Observer {
     inspections: HashMap<String, (InspectionKey, Details)>,
     /// The containers of the last observation.
     last: Option<Containers>,
+    layers: LayerScanner,
 }
 
 /// Managed and foreign containers.
@@ -61,7 +63,14 @@ type ExistingContainers = BTreeMap<ReplicaId, (String, ContainerState)>;
 
 impl Observer {
     pub fn new(engine: Arc<Engine>) -> Self {
-        Self { engine, networks: None, volumes: None, inspections: HashMap::new(), last: None }
+        Self {
+            engine,
+            networks: None,
+            volumes: None,
+            inspections: HashMap::new(),
+            last: None,
+            layers: LayerScanner::default(),
+        }
     }
 
     /// Invalidates the cached network and volume lists.
@@ -108,6 +117,7 @@ impl Observer {
             engine.read_restart_policies(&mut foreign, &request.changed),
             find_images(&engine, needed_images),
         );
+        self.layers.update(&mut containers).await;
         self.last = Some((containers.clone(), foreign.clone()));
         engine.mark_stopped_for_backup(&mut containers);
         if let Ok((_, devices)) = &volumes {

@@ -104,6 +104,7 @@ impl Trim for ReplicaReport {
             resolved_image,
             anonymous_volumes,
             warning,
+            layer_databases,
         } = self;
         sanitize_optional(warning, MAX_TEXT_CHARS);
         // These go back to hosts in desired states, so malformed ones are dropped instead of cut.
@@ -120,6 +121,8 @@ impl Trim for ReplicaReport {
         sanitize_optional(last_error, MAX_TEXT_CHARS);
         sanitize_optional(held_reason, MAX_TEXT_CHARS);
         truncate_list(other_ips, MAX_FACT_ITEMS);
+        truncate_list(layer_databases, MAX_LAST_LINES);
+        layer_databases.iter_mut().for_each(|path| sanitize_line(path, MAX_NAME_CHARS));
         oom_kills.iter_mut().for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
         *oom_kills = crate::report::latest_oom_kills(std::mem::take(oom_kills));
         truncate_list(last_log_lines, MAX_LAST_LINES);

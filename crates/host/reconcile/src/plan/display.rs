@@ -74,7 +74,10 @@ impl fmt::Display for HoldReason {
                 }
             }
             Self::WaitingFor(names) => write!(f, "waiting for {}", names.join(", ")),
-            Self::Needs { title, reason } => write!(f, "needs {title}: {reason}"),
+            Self::Needs { title, reason } => match &**reason {
+                Self::Retry { error, .. } => write!(f, "needs {title}: {error}"),
+                reason => write!(f, "needs {title}: {reason}"),
+            },
             Self::Retry { failures: 1, in_ms, error } => {
                 write!(f, "failed, retrying in {} s: {error}", in_ms.div_ceil(1000))
             }

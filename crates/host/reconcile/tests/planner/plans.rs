@@ -187,7 +187,7 @@ fn r29_nothing_is_created_or_removed_while_the_engine_is_unobservable() {
         held.reason,
         HoldReason::Needs {
             title: "network muster-shop-1".to_owned(),
-            reason: "unknown: no answer".to_owned()
+            reason: Box::new(HoldReason::Unknown("no answer".to_owned()))
         }
     );
 }

@@ -114,3 +114,25 @@ fn an_override_file_keeps_the_domains_of_the_app_and_joins_its_networks() {
     let error = override_of(&with_postgres(), "services: {a: {image: a}, b: {image: b}}").unwrap_err();
     assert!(error.ends_with("a, b"), "{error}");
 }
+
+#[test]
+fn init_skips_mail_ports_and_names_volumes_but_a_generated_service_keeps_its_own() {
+    let text = "FROM a\nVOLUME /build\nFROM b\nENV D=/data\nEXPOSE 1025 1110 8025\nVOLUME [\"$D/\", \"/a b\"]\nVOLUME /a/b";
+    let workload = Workload::Build(Dockerfile::parse(text));
+    let spec = &load(&[&with_postgres().project_file(&workload).text])["web"].spec;
+    assert_eq!(spec.domains[0].port, 8025);
+    assert_eq!(Vec::from_iter(spec.volumes()), ["web-a-b", "web-a-b_1", "web-data"]);
+    assert!(load(&[&Settings::default().service_file(&workload).text])["web"].spec.volumes().is_empty());
+}
+
+#[test]
+fn a_backup_setting_that_has_no_effect_is_named() {
+    for (lines, expected) in [
+        ("x-muster.backup: daily", "a dot does not nest keys"),
+        ("x-Muster: {backup: daily}", "did you mean x-muster"),
+        ("x-muster: {backup: }", "nothing is backed up"),
+        ("x-muster: {backup: ''}", "nothing is backed up"),
+    ] {
+        assert!(warnings(lines).concat().contains(expected), "{lines}");
+    }
+}

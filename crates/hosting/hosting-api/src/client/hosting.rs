@@ -37,6 +37,8 @@ pub struct LogQuery {
     pub limit: Option<u32>,
     /// Earliest timestamp, RFC 3339.
     pub since: Option<String>,
+    /// Only lines up to and including this time, RFC 3339.
+    pub until: Option<String>,
     /// Only lines that contain this text.
     pub contains: Option<String>,
     /// Only lines from the containers of the release with this number.
@@ -329,12 +331,13 @@ impl Client {
 }
 
 fn log_path(project: &str, service: &str, query: &LogQuery, follow: Option<String>) -> String {
-    let LogQuery { replica, limit, since, contains, release, deployment } = query.clone();
+    let LogQuery { replica, limit, since, until, contains, release, deployment } = query.clone();
     let number = |number: Option<u32>| number.map(|number| number.to_string());
     let parameters = [
         ("replica", number(replica)),
         ("limit", number(limit)),
         ("since", since),
+        ("until", until),
         ("contains", contains),
         ("release", number(release)),
         ("deployment", deployment),

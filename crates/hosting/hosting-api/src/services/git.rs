@@ -15,7 +15,7 @@ use crate::states;
 pub struct SourceSettings {
     /// `https://HOST/PATH`, `ssh://USER@HOST/PATH` or `USER@HOST:PATH`. Plain HTTP works on loopback only.
     pub url: String,
-    /// The branch. Default: `main`.
+    /// The branch. Default: `main`, or the repository's default branch if it has no `main`.
     pub branch: String,
     /// The directory in the repository. Default: its root.
     pub path: String,

@@ -1,6 +1,6 @@
 //! A project's stored source, its variables, and redeployment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,57 @@ pub struct Redeploy {
     pub deployment: Option<String>,
     /// Project variables to change; `null` removes one. A deployment saves them, and a plan does not.
     pub variables: BTreeMap<String, Option<String>>,
+    /// End the overrides: services that were rolled back, stopped, scaled or removed run as the files say.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reset: bool,
+}
+
+/// A commit of a project's repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Commit {
+    /// Its hash.
+    pub id: String,
+    /// The first line of its message.
+    pub subject: String,
+}
+
+impl fmt::Display for Commit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "commit {:.12}: {}", self.id, self.subject)
+    }
+}
+
+/// The commit that a request deploys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Push {
+    pub commit: Commit,
+    /// The services that it changes. Their overrides end.
+    pub changed: BTreeSet<String>,
+}
+
+/// What a project was deployed from.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProjectOrigin {
+    /// The commit that the services without an override run; `null` without a Git source.
+    #[schema(required)]
+    pub commit: Option<Commit>,
+    /// Where it differs from that commit or its files.
+    pub overrides: Vec<ServiceOverride>,
+}
+
+/// An operator's change to a service. It holds until the service is deployed anew.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ServiceOverride {
+    /// Service name.
+    pub service: String,
+    /// Such as `rolled back`.
+    #[schema(value_type = crate::states::OverrideKind)]
+    pub kind: String,
+    /// The commit that a service was rolled back to.
+    #[schema(required)]
+    pub commit: Option<Commit>,
+    /// All this as one sentence.
+    pub text: String,
 }
 
 /// Body of `PATCH /projects/{project}/variables`.

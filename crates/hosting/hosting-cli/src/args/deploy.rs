@@ -267,6 +267,9 @@ pub(crate) struct VariableArgs {
     /// Set a project variable; without a value, take it from this shell's environment (repeatable)
     #[arg(long, value_name = "NAME[=VALUE]")]
     pub(crate) set: Vec<String>,
+    /// Set every variable of an env file; --set and --unset take precedence
+    #[arg(long, value_name = "FILE")]
+    pub(crate) env_file: Option<std::path::PathBuf>,
     /// Remove a project variable (repeatable)
     #[arg(long, value_name = "NAME")]
     pub(crate) unset: Vec<String>,
@@ -297,6 +300,9 @@ pub(crate) struct ProjectsRedeploy {
     pub(crate) project: String,
     #[command(flatten)]
     pub(crate) changes: VariableArgs,
+    /// End rollbacks, stops, scales and removals of services, so that all run as the files say
+    #[arg(long)]
+    pub(crate) reset: bool,
     /// Deployment whose files to use [default: the latest that was not rolled back]
     #[arg(long, value_name = "NUMBER", add = names(ResourceKind::Deployment))]
     pub(crate) deployment: Option<String>,

@@ -78,7 +78,7 @@ pub(crate) struct SourcesSet {
     /// Repository: https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH
     #[arg(value_name = "URL")]
     pub(crate) repository: String,
-    /// Branch to follow
+    /// Branch to follow; a repository without main is followed on its default branch
     #[arg(long, value_name = "NAME", default_value = "main")]
     pub(crate) branch: String,
     /// Directory in the repository [default: its root]

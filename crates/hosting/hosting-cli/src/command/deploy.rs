@@ -13,6 +13,7 @@ use compose::app::GENERATED_FILE;
 use hosting_api::Client;
 use hosting_api::adoption::Adopt;
 use hosting_api::services::{Deploy, Plan};
+use hosting_model::hosting::RiskKind;
 
 use super::{builds, deployments, plans, rehearsals, timeout, uploads, wait_limit};
 use crate::args::deploy::{AdoptArgs, ComposeArgs, DeployArgs, DeployWaitArgs, DiffArgs};
@@ -74,7 +75,12 @@ pub(super) async fn plan_and_deploy(
     }
     // A script whose Compose file has gone missing did not mean to confirm this.
     let is_scripted = confirmation.yes && !confirmation.dry_run && deploy.redeploy.is_none();
-    if let Some(line) = plan.destructive.iter().find(|it| is_scripted && it.contains(GENERATED_FILE)) {
+    let replaced = match plan.risks.is_empty() {
+        // A server that sends no kinds names the file.
+        true => plan.destructive.iter().find(|it| it.contains(GENERATED_FILE)),
+        false => plan.risks.iter().find(|it| it.kind == RiskKind::ReplacedFiles.as_str()).map(|it| &it.text),
+    };
+    if let Some(line) = replaced.filter(|_| is_scripted) {
         return Err(Failure::new(Kind::Conflict, sanitize(&format!("nothing was changed: {line}")))
             .hint("Restore the Compose file, write one with muster init, or deploy without --yes."));
     }
@@ -84,6 +90,9 @@ pub(super) async fn plan_and_deploy(
     }
     // Without changes, the result says all that the plan would.
     let is_silent = is_unchanged && confirmation.yes && !confirmation.dry_run;
+    if is_silent && deploy.redeploy.is_some() {
+        plan.warnings.iter().for_each(|it| output::warning(&sanitize(it)));
+    }
     if !is_silent && !plans::confirm(confirmation, format, &plan, &plan_text(&plan))? {
         return Ok(());
     }

@@ -343,6 +343,7 @@ mod tests {
             watched_until: None,
             backups: Vec::new(),
             undoes: None,
+            aborted: false,
         }
     }
 

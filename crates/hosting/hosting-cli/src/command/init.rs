@@ -7,6 +7,7 @@ use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
 use compose::app::{Settings, Workload};
+use compose::dockerfile::Dockerfile;
 use hosting_model::ImageRef;
 
 use super::deploy::bundle_failure;
@@ -38,6 +39,9 @@ pub fn init(InitArgs { directory, image, app }: InitArgs) -> Result<(), Failure>
         .and_then(|mut file| file.write_all(generated.text.as_bytes()))
         .map_err(|error| Failure::of(&error).at(&name))?;
     generated.warnings.iter().for_each(|it| output::warning(it));
+    if let Workload::Build(dockerfile) = &workload {
+        guesses(&settings, dockerfile).iter().for_each(|it| output::note(&sanitize(it)));
+    }
     output::line(&format!("Wrote {name}. Next, in its directory:"))?;
     let project =
         directory.canonicalize().ok().and_then(|it| compose::project_name(it.file_name()?.to_str()?));
@@ -48,6 +52,20 @@ pub fn init(InitArgs { directory, image, app }: InitArgs) -> Result<(), Failure>
         ))?;
     }
     output::line("  muster deploy")
+}
+
+fn guesses(settings: &Settings, dockerfile: &Dockerfile) -> Vec<String> {
+    let port = dockerfile.port.filter(|_| settings.port.is_none()).map(|port| {
+        let others: Vec<_> =
+            dockerfile.exposed.iter().filter(|it| **it != port).map(u16::to_string).collect();
+        let others = if others.is_empty() { String::new() } else { format!(" (not {})", others.join(", ")) };
+        format!("Guessed that port {port} serves HTTP{others}; --port chooses another.")
+    });
+    let data = match Vec::from_iter(dockerfile.volumes.iter().cloned()).join(", ").as_str() {
+  "" => "The Dockerfile has no VOLUME. If the app writes files, such as an SQLite database, add a volume for them, or each deployment loses them.".to_owned(),
+  paths => format!("Named volumes keep the data in {paths}."),
+ };
+    port.into_iter().chain([data]).collect()
 }
 
 fn settings(

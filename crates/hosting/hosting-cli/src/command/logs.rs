@@ -20,6 +20,11 @@ use self::line::Printer;
 use crate::args::services::LogsArgs;
 use crate::client;
 
+/// The most lines that one request returns.
+const PAGE: u32 = 500;
+/// The most lines of one service that are shown.
+const MAX_LINES: u32 = 1_000_000;
+
 /// The requested logs: a project, and optionally one of its services.
 struct LogTarget<'a> {
     project: &'a str,
@@ -42,11 +47,18 @@ pub fn logs(args: &LogsArgs, global: &Global) -> Result<(), Failure> {
         let target = parse_target(args)?;
         let client = client(&args.connection, global)?;
         let mut printer = Printer::new(args.output.format, args.timestamps);
+        if args.follow && args.tail > Some(PAGE) {
+            output::warning(&format!("--follow starts with at most {PAGE} lines of each replica"));
+        }
         match args.follow {
-            true => follow::follow(&client, target, args.tail, &mut printer).await,
-            false => print_tail(&client, &target, args.tail, &mut printer).await,
+            true => follow::follow(&client, target, line_count(args), &mut printer).await,
+            false => print_tail(&client, &target, line_count(args), &mut printer).await,
         }
     })
+}
+
+fn line_count(args: &LogsArgs) -> u32 {
+    args.tail.unwrap_or(if args.since.is_some() { MAX_LINES } else { 100 })
 }
 
 fn parse_target(args: &LogsArgs) -> Result<LogTarget<'_>, Failure> {
@@ -62,7 +74,7 @@ fn parse_target(args: &LogsArgs) -> Result<LogTarget<'_>, Failure> {
     }
     let now = std::time::SystemTime::now();
     let since = args.since.as_deref().map(|text| parse_time("since", text, now)).transpose()?;
-    let limit = Some(args.tail.max(1));
+    let limit = Some(line_count(args).clamp(1, PAGE));
     Ok(LogTarget {
         project,
         service,
@@ -70,6 +82,7 @@ fn parse_target(args: &LogsArgs) -> Result<LogTarget<'_>, Failure> {
             replica: args.replica,
             limit,
             since,
+            until: None,
             contains: args.contains.clone(),
             release: args.release,
             deployment: args.deployment.map(|it| it.to_string()),
@@ -92,7 +105,7 @@ async fn print_tail(
         (None, None) => target.services(client).await?.into_iter().map(|it| it.name).collect(),
     };
     for name in names {
-        let found = client.logs(target.project, &name, &target.query).await?;
+        let found = read_back(client, target, &name, tail).await?;
         let missing =
             found.missing.into_iter().filter(|text| !all.missing.contains(text)).collect::<Vec<_>>();
         all.missing.extend(missing);
@@ -102,12 +115,49 @@ async fn print_tail(
         ensure_replica_exists(target, &target.services(client).await?)?;
     }
     all.items.sort_by(|one, other| one.at.cmp(&other.at));
-    let surplus = all.items.len().saturating_sub(usize::try_from(tail).unwrap_or(usize::MAX));
-    if target.service.is_some() {
-        all.items.drain(..surplus);
-    }
     all.missing.iter().for_each(|text| output::warning(&sanitize(text)));
     printer.print_all(&all)
+}
+
+/// Reads a service's last lines, a page at a time. Pages overlap by the lines of one instant.
+async fn read_back(
+    client: &Client,
+    target: &LogTarget<'_>,
+    service: &str,
+    count: u32,
+) -> Result<Logs, ClientError> {
+    let mut query = target.query.clone();
+    let Logs { items: mut page, mut missing } = client.logs(target.project, service, &query).await?;
+    let mut newest_first = Vec::new();
+    while page.len() >= PAGE as usize && newest_first.len() + page.len() < count as usize {
+        let oldest = page[0].at.clone();
+        if query.until.replace(oldest.clone()).as_ref() == Some(&oldest) {
+            missing.push(format!(
+                "{service} has more than {PAGE} lines at {oldest}, so earlier ones are missing"
+            ));
+            break;
+        }
+        let earlier = match client.logs(target.project, service, &query).await {
+            Ok(earlier) => earlier,
+            Err(error) => {
+                missing.push(format!("the lines of {service} before {oldest} are missing: {error}"));
+                break;
+            }
+        };
+        newest_first.extend(page.into_iter().rev().take_while(|it| it.at != oldest));
+        missing.extend(earlier.missing);
+        page = earlier.items;
+    }
+    newest_first.extend(page.into_iter().rev());
+    newest_first.truncate(count as usize);
+    missing.extend(
+        (newest_first.len() == MAX_LINES as usize)
+            .then(|| format!("only the last {MAX_LINES} lines of {service} are shown")),
+    );
+    Ok(Logs {
+        items: newest_first.into_iter().rev().collect(),
+        missing: BTreeSet::from_iter(missing).into_iter().collect(),
+    })
 }
 
 /// Fails if the requested replica does not exist, and lists those that do.

@@ -85,11 +85,16 @@ async fn show(args: &ProjectsShow, global: &Global) -> Result<(), Failure> {
 fn details(project: &Project) -> String {
     let deployment = project.deployment.as_ref();
     let deployment = deployment.map_or_else(|| "-".to_owned(), |one| format!("{} is {}", one.id, one.state));
-    let head = key_value_lines(&[
+    let mut fields = vec![
         ("name", sanitize(&project.name)),
         ("created", project.created_at.clone()),
         ("deployment", deployment),
-    ]);
+    ];
+    if let Some(origin) = &project.origin {
+        fields.extend(origin.commit.iter().map(|it| ("source", sanitize(&it.to_string()))));
+        fields.extend(origin.overrides.iter().map(|it| ("differs", sanitize(&it.text))));
+    }
+    let head = key_value_lines(&fields);
     let services = output::table(&super::services::COLUMNS, project.services.iter().map(service_row));
     let volumes = project.volumes.iter().map(|volume| {
         let used = if volume.used { "" } else { ", no service uses it" };

@@ -18,6 +18,8 @@ mod host_access;
 mod keep;
 mod lifecycle;
 mod namespaces;
+mod overrides;
+mod passwords;
 mod plan;
 mod planner;
 mod ports;
@@ -36,13 +38,14 @@ use base64::engine::general_purpose::STANDARD;
 use compose::{ConfigSource, Problem, SecretSource, SourceFile};
 use host_proto::id::{FileId, ProjectId, ReleaseId, ServiceId};
 use hosting_model::hosting::{
-    Deployment, Effect, FileKind, FileVersion, Project, ProjectSnapshot, Release, Service,
+    Deployment, Effect, FileKind, FileVersion, Project, ProjectSnapshot, Release, Risk, Service,
 };
 use hosting_model::service::{MountSource, ServiceSpec, bind};
 pub(crate) use hosting_model::states::ServiceChange as Change;
 use hosting_store::project_sources::NewSource;
 use hosting_store::{NewDeployment, ProjectWrite};
 use model::UnixMillis;
+pub use overrides::{is_removed, origin};
 pub use planner::{DeploymentPlan, ServicePlan};
 use scheduler::hash::container_hash;
 use server_base::clock;
@@ -57,7 +60,7 @@ use super::files::{Content, FileError, MAX_FILE_BYTES};
 #[derive(Debug, thiserror::Error)]
 pub enum DeployError {
     /// The Compose files are invalid.
-    #[error("the Compose files have errors")]
+    #[error("{}", error::summarize(.0))]
     Files(Vec<Problem>),
     /// Another part of the request is invalid.
     #[error("{0}")]
@@ -81,6 +84,7 @@ pub struct ValidatedDeployment {
     pub contents: Vec<SuppliedFile>,
     pub(crate) stored_secrets: Vec<(String, String)>,
     pub source: source::Source,
+    kept: keep::Kept,
     /// Warnings about its variables.
     pub warnings: Vec<String>,
     pub(crate) message: String,
@@ -101,6 +105,11 @@ pub struct SuppliedFile {
 }
 
 impl ValidatedDeployment {
+    /// Whether it needs host access that the request does not allow.
+    pub const fn lacks_host_access(&self) -> bool {
+        self.refusal.is_some()
+    }
+
     /// Parses and validates a deploy request.
     pub fn parse(project: &str, body: &hosting_api::services::Deploy) -> Result<Self, DeployError> {
         let files: Vec<SourceFile<'_>> =
@@ -159,6 +168,7 @@ impl ValidatedDeployment {
             contents,
             stored_secrets: stored,
             source: source::Source::default(),
+            kept: keep::Kept::default(),
             warnings: Vec::new(),
             message: body.message.clone(),
             force: body.force,
@@ -228,7 +238,7 @@ impl Services {
         &self,
         project: &str,
         validated: &ValidatedDeployment,
-        confirms: impl Fn(&str) -> bool + Send,
+        confirms: impl Fn(&Risk) -> bool + Send,
         author: &str,
         entry: &AuditEntry,
     ) -> Result<(DeploymentPlan, Option<Deployment>), DeployError> {
@@ -247,7 +257,11 @@ impl Services {
         if let Some(line) = plan.destructive.iter().find(|it| !confirms(it)) {
             return Err(DeployError::Refused(vec![format!("a person must approve this first: {line}")]));
         }
-        let source = validated.source.to_store()?;
+        let mut source = validated.source.clone();
+        for planned in plan.planned.iter().filter(|it| it.ends_override) {
+            source.overrides.0.remove(&planned.service.name);
+        }
+        let source = source.to_store()?;
         if plan.is_noop() {
             self.store_noop_source(&plan.project.id, source, entry).await?;
             // What runs is what was asked for, so no change is outstanding.

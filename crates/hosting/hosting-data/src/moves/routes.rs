@@ -9,6 +9,7 @@ use hosting::context::plans::{DryRun, preview, retry_on_conflict, with_plan};
 use hosting::context::scope::require_no_host_access;
 use hosting_api::moves::{CancelMove, NewMove, ServiceMove, ServiceMoveList};
 use hosting_api::services::Plan;
+use hosting_model::hosting::RiskKind;
 use hosting_store::backups::Filter;
 use model::Role;
 use serde_json::json;
@@ -124,9 +125,13 @@ fn plan_cancellation(
 ) -> Result<(Plan, Cancellation), ApiError> {
     let MoveRecord { id, project, service, leg, .. } = record;
     let (from, to, live) = (&leg.from.name, &leg.to.name, &context.services.live);
-    let plan = |line: String, destructive| Plan {
+    let plan = |line: String, destructive: Vec<String>| Plan {
         project: project.clone(),
-        ..Plan::new(format!("Cancel the move of {project}/{service} to {to}."), destructive, [line])
+        ..Plan::new(
+            format!("Cancel the move of {project}/{service} to {to}."),
+            destructive.into_iter().map(|text| RiskKind::EarlierData.to(&[service], text)).collect(),
+            [line],
+        )
     };
     let is_reachable = live.supports(&leg.to.id, FEATURE) && !live.is_without_engine(&leg.to.id);
     let is_in_doubt = match record.state {

@@ -8,6 +8,7 @@ use hosting_api::services::Plan;
 use hosting_core::services::deploy::DeployError;
 use hosting_core::services::trash;
 use hosting_core::services::views::HostViewQuery;
+use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{Phase, ProjectSnapshot, VolumePlacement};
 use hosting_store::ProjectWrite;
 use hosting_store::trash::{Entry, Item};
@@ -143,10 +144,13 @@ fn switch_to(
             restored.spec.claims = changed.spec.claims;
             writes.push(ProjectWrite::RestoreVolume(restored));
         } else {
-            destructive.push(format!(
-                "volume {} returns to its earlier data; later writes stay in the Docker volume {}",
-                base_name(&changed.spec.name),
-                engine_volume_name(snapshot, &changed)
+            destructive.push(RiskKind::EarlierData.to(
+                &[base_name(&changed.spec.name)],
+                format!(
+                    "volume {} returns to its earlier data; later writes stay in the Docker volume {}",
+                    base_name(&changed.spec.name),
+                    engine_volume_name(snapshot, &changed)
+                ),
             ));
             writes.push(ProjectWrite::PutVolume(changed));
         }

@@ -10,6 +10,7 @@ use hosting::services::service_json;
 use hosting_api::services::{Deployment, Plan};
 use hosting_api::trash::{TrashEntry, TrashList};
 use hosting_core::services::trash::{self, is_restorable};
+use hosting_model::hosting::RiskKind;
 use hosting_model::states::TrashKind;
 use hosting_store::trash::{Entry, Item};
 use model::Role;
@@ -141,16 +142,24 @@ async fn purge_plan(context: &Context, entry: &Entry) -> Result<Plan, ApiError> 
             let host = service_json::host_name(&hosts, &volume.placement.host_id);
             let name = format!("the Docker volume {} on {host}", volume.engine_name());
             match volume.is_deletable() {
-                true => destructive.push(format!("deletes {name} with all its data")),
+                true => destructive.push(
+                    RiskKind::DeletedData
+                        .to(&[&volume.engine_name(), &host], format!("deletes {name} with all its data")),
+                ),
                 false => lines.push(format!("= {name} is external, and is kept")),
             }
         } else if let Some(backup) = part.backup() {
             let (volume, target, time) = (&backup.volume, &backup.target, clock::rfc3339(backup.created_at));
-            destructive
-                .push(format!("deletes the backup of {project}/{volume} of {time:.19}Z from {target}"));
+            destructive.push(RiskKind::FewerBackups.to(
+                &[project, volume],
+                format!("deletes the backup of {project}/{volume} of {time:.19}Z from {target}"),
+            ));
         } else {
-            destructive.push(format!(
-                "deletes the releases, files, variables and secrets of the removed project {project}"
+            destructive.push(RiskKind::DeletedFiles.to(
+                &[project],
+                format!(
+                    "deletes the releases, files, variables and secrets of the removed project {project}"
+                ),
             ));
         }
     }

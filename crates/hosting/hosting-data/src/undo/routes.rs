@@ -7,6 +7,7 @@ use hosting::context::scope::require_no_host_access;
 use hosting::services::{deployment_response, find, find_deployment, require_own_hosts};
 use hosting_core::services::deploy::Undo;
 use hosting_model::hosting::LinkedBackup;
+use hosting_model::hosting::RiskKind;
 use model::Role;
 use server_base::clock;
 use server_base::http::caller::Caller;
@@ -67,10 +68,10 @@ async fn describe_backups(context: &Context, undo: &mut Undo) -> Result<(), ApiE
             ));
         }
         let time = clock::rfc3339(taken_at);
-        undo.plan.destructive.push(format!(
+        undo.plan.destructive.push(RiskKind::EarlierData.to(&[volume, id], format!(
             "volume {volume} returns to its backup {id}, without later writes: those from {time:.19}Z until the undo \
              stay in the trash"
-        ));
+        )));
     }
     Ok(())
 }

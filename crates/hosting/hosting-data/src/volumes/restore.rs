@@ -10,6 +10,7 @@ use hosting_api::services::Plan;
 use hosting_api::volumes::NewRestore;
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::views::HostViewQuery;
+use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{Deployment, ProjectSnapshot, VolumePlacement};
 use hosting_store::ProjectWrite;
 use model::UnixMillis;
@@ -177,18 +178,25 @@ async fn describe(
     for item in items {
         let backup: BackupRecord = super::routes::find(context, "backup", &item.backup).await?;
         let (volume, time) = (&item.volume, clock::rfc3339(UnixMillis(backup.created_at)));
-        destructive
-            .push(format!("volume {volume} returns to {time:.19}Z ({}), without later writes", backup.id));
+        destructive.push(RiskKind::EarlierData.to(
+            &[volume, &backup.id],
+            format!("volume {volume} returns to {time:.19}Z ({}), without later writes", backup.id),
+        ));
     }
     let after = ProjectSnapshot { volumes: switch.volumes.clone(), ..snapshot.clone() };
     for volume in &switch.volumes {
         let replaced = volume.spec.name.strip_prefix(REPLACED);
         let left_behind = replaced.filter(|name| items.iter().all(|it| it.volume != *name));
-        destructive.extend(left_behind.map(|name| format!("volume {name} starts empty on {host}")));
+        destructive.extend(left_behind.map(|name| {
+            RiskKind::EmptyVolume.to(&[name, host], format!("volume {name} starts empty on {host}"))
+        }));
         if scheduler::adoption::unknown_to_compose(&after, volume).is_some() {
             let name = &volume.spec.name;
-            destructive.push(format!(
-                "volume {name} gets a new Docker name, so Docker Compose would start on its old data"
+            destructive.push(RiskKind::UnusedData.to(
+                &[name],
+                format!(
+                    "volume {name} gets a new Docker name, so Docker Compose would start on its old data"
+                ),
             ));
         }
     }

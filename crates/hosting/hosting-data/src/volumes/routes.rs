@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use hosting_api::services::Plan;
 use hosting_api::volumes::{Backup, BackupSchedule, HostVolume, Restore, VolumeList};
+use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::copy::CopyState;
 use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::states::VolumeState;
@@ -231,9 +232,9 @@ async fn try_delete(
             base_name(&volume.spec.name)
         );
         let name = scheduler::desired::engine_volume_name(snapshot, volume);
-        let destructive = vec![format!(
+        let destructive = vec![RiskKind::DeletedData.to(&[&name], format!(
             "moves the Docker volume {name} on {host} to the trash, which then deletes it with all its data"
-        )];
+        ))];
         let kept = context.trash_retention;
         let line = format!("= the trash keeps it {kept}; to bring it back: muster trash restore {id}");
         return Ok(preview(Plan { project, ..Plan::new(summary, destructive, [line]) }));

@@ -27,6 +27,9 @@ pub struct Deployment {
     pub state: DeploymentState,
     /// Reason for the failure or rollback.
     pub reason: Option<String>,
+    /// Whether an operator asked for the rollback.
+    #[serde(default)]
+    pub aborted: bool,
     /// The release change of each service.
     pub items: Vec<DeploymentItem>,
     pub created_by: String,

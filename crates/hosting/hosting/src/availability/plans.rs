@@ -2,6 +2,7 @@
 
 use hosting_api::availability::{DrainItem, FenceRequest};
 use hosting_api::services::Plan;
+use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{Host, ProjectSnapshot, Replica};
 use scheduler::mobility::{Pin, fenced, pin};
 
@@ -48,12 +49,18 @@ pub(super) fn fence(host: &Host, request: &FenceRequest, projects: &[ProjectSnap
             let name = label(snapshot, replica);
             destructive.extend(match pin(snapshot, replica, host).filter(|_| moves) {
                 Some(Pin::Data(data)) => {
-                    Some(format!("{name} starts without its data; {data} stays on {}", host.name))
+                    Some(RiskKind::EmptyVolume.to(
+                        &[&name],
+                        format!("{name} starts without its data; {data} stays on {}", host.name),
+                    ))
                 }
-                Some(Pin::Singleton) => Some(format!(
-                    "{name} runs twice if {} is still on, or boots again and the service does not set \
+                Some(Pin::Singleton) => Some(RiskKind::SecondWriter.to(
+                    &[&name],
+                    format!(
+                        "{name} runs twice if {} is still on, or boots again and the service does not set \
                      x-muster.wait_for_server",
-                    host.name
+                        host.name
+                    ),
                 )),
                 _ => None,
             });

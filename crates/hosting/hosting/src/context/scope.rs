@@ -6,6 +6,7 @@ use host_proto::task::BUILT_IN_REGISTRY;
 use hosting_core::services::deploy::DeploymentPlan;
 use hosting_model::hosting::ingress::Claim;
 use hosting_model::hosting::{Host, ProjectSnapshot, Release};
+use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::service::{ServiceSpec, VolumeSpec};
 use hosting_store::Store;
 use model::Scope;
@@ -97,13 +98,22 @@ pub async fn network_volume_refusals(
     compose: &compose::Project,
     allow_host_access: bool,
 ) -> Result<Vec<String>, StoreError> {
+    let is_allowed = if caller.is_unattended() { allow_host_access } else { caller.scope().is_none() };
+    let new = if is_allowed { Vec::new() } else { new_network_volumes(store, project, compose).await? };
+    Ok(new.iter().map(|it| format!("{it}; have an operator without a scope deploy it once")).collect())
+}
+
+pub(crate) async fn new_network_volumes(
+    store: &Store,
+    project: &str,
+    compose: &compose::Project,
+) -> Result<Vec<Risk>, StoreError> {
     let volumes = compose
         .services
         .iter()
         .flat_map(|service| service.spec.shared.volumes.iter().map(move |volume| (&service.name, volume)));
     let remote: Vec<_> = volumes.filter(|(_, it)| it.kind() == VolumeKind::Remote).collect();
-    let is_allowed = if caller.is_unattended() { allow_host_access } else { caller.scope().is_none() };
-    if remote.is_empty() || is_allowed {
+    if remote.is_empty() {
         return Ok(Vec::new());
     }
     let snapshot = store.project(project).await?;
@@ -113,9 +123,11 @@ pub async fn network_volume_refusals(
             released.chain(snapshot.volumes.iter().map(|it| &it.spec)).any(|it| it.options == new.options)
         })
     };
-    let fix = "have an operator without a scope deploy it once";
     let refusal = |(service, volume): (&String, &VolumeSpec)| {
-        format!("{service}: the network volume {} needs host access; {fix}", volume.name)
+        RiskKind::HostAccess.to(
+            &[service, &volume.name],
+            format!("{service}: the network volume {} needs host access", volume.name),
+        )
     };
     Ok(remote.into_iter().filter(|(_, it)| !is_granted(it)).map(refusal).collect())
 }

@@ -97,7 +97,7 @@ async fn try_update(
     }
     let mut plan = context.services.plan_image_update(&world, &chosen).await?;
     // Scripts run this to follow a tag, which is no consent to losing data.
-    plan.refusals.extend_from_slice(&plan.destructive);
+    plan.refusals.extend(plan.destructive.iter().map(ToString::to_string));
     require_own_hosts(context, caller, &plan).await?;
     if dry_run {
         return Ok(preview(

@@ -12,6 +12,7 @@ use hosting_api::services::{
     ProjectList, Volume,
 };
 use hosting_core::services::deploy::DeployError;
+use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{
     Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectSnapshot, Replica,
 };
@@ -58,7 +59,8 @@ pub(super) async fn show(
     let hosts = service_json::hosts(&context).await?;
     let snapshot = find(&context, &name).await?;
     let services = service_json::services(&context, &snapshot, &hosts).await?;
-    Ok(Json(project_json(&context, &caller, &snapshot, services, &hosts).await?))
+    let origin = Some(hosting_core::services::deploy::origin(&context.store, &snapshot).await?);
+    Ok(Json(ProjectJson { origin, ..project_json(&context, &caller, &snapshot, services, &hosts).await? }))
 }
 
 /// Plans a deployment without changing anything. Requires the operator role, because a plan reveals whether a variable
@@ -117,7 +119,7 @@ async fn try_deploy(
     let entry = caller.entry(action, format!("project/{name}"));
     let (_, deployment) = context
         .services
-        .deploy(&name, &validated, |line| caller.confirms(line), &caller.name(), &entry)
+        .deploy(&name, &validated, |_| !caller.is_unattended(), &caller.name(), &entry)
         .await?;
     deployment_response(context, deployment).await
 }
@@ -156,12 +158,17 @@ async fn removal_plan(context: &Context, snapshot: &ProjectSnapshot, delete: boo
             format!("volume {} on {}", volume.spec.name, service_json::host_name(&hosts, &volume.host_id));
         let trashed = format!("moves {name} to the trash, which then deletes it with all its data");
         match volume.spec.engine_name.as_ref().map(|(origin, _)| *origin) {
-            Some(VolumeOrigin::Named) if delete => {
-                destructive.push(format!("{trashed}, if Muster created it"))
+            Some(VolumeOrigin::Named) if delete => destructive.push(
+                RiskKind::DeletedData.to(&[&volume.spec.name], format!("{trashed}, if Muster created it")),
+            ),
+            None | Some(VolumeOrigin::Anonymous) if delete => {
+                destructive.push(RiskKind::DeletedData.to(&[&volume.spec.name], trashed))
             }
-            None | Some(VolumeOrigin::Anonymous) if delete => destructive.push(trashed),
             _ => {
-                destructive.extend(scheduler::adoption::unknown_to_compose(snapshot, volume));
+                destructive.extend(
+                    scheduler::adoption::unknown_to_compose(snapshot, volume)
+                        .map(|text| RiskKind::UnusedData.to(&[&volume.spec.name], text)),
+                );
                 lines.push(format!("= {name} is kept"));
             }
         }
@@ -171,6 +178,9 @@ async fn removal_plan(context: &Context, snapshot: &ProjectSnapshot, delete: boo
         lines.push(format!(
             "= the trash keeps the project {kept}; to bring it back: muster trash restore {project}"
         ));
+    }
+    if let Some(source) = context.store.git_source_of(project).await? {
+        lines.push(format!("= its Git source pauses; to deploy it again: muster sources sync {source}"));
     }
     let names: Vec<&str> = services.iter().map(|it| it.name.as_str()).collect();
     let summary = match names.as_slice() {
@@ -367,6 +377,7 @@ async fn project_json(
         conditions: service_json::project_conditions(&services),
         services,
         deployment,
+        origin: None,
         volumes: volumes.collect(),
         created_at: rfc3339(snapshot.project.created_at),
     })
@@ -447,6 +458,7 @@ async fn deployment_json(
         finished_at: deployment.finished_at.map(rfc3339),
         watched_until: deployment.watched_until(server_base::clock::now()).map(rfc3339),
         backups: deployment.data.backups.iter().map(service_json::linked_backup).collect(),
+        aborted: deployment.aborted,
         undoes: deployment.data.undoes.map(|it| it.0.to_string()),
     })
 }

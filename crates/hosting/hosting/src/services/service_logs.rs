@@ -37,6 +37,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
         ("deployment" = Option<String>, Query, description = "Only the containers of this deployment."),
         ("limit" = Option<u32>, Query, description = "Number of most recent lines, 1 to 500. Default: 100."),
         ("since" = Option<String>, Query, description = "Only lines since this RFC 3339 timestamp."),
+        ("until" = Option<String>, Query, description = "Only lines up to and including this RFC 3339 timestamp."),
         ("contains" = Option<String>, Query, description = "Only lines containing this text."),
         ("follow" = Option<bool>, Query, description = "Stream new lines.")),
     responses((status = OK, description = "The log lines; with follow, one object per line \
@@ -48,8 +49,16 @@ pub(super) async fn show(
     PathParams((project, name)): PathParams<(String, String)>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let parameters =
-        parameters.only(&["replica", "release", "deployment", "limit", "since", "contains", "follow"])?;
+    let parameters = parameters.only(&[
+        "replica",
+        "release",
+        "deployment",
+        "limit",
+        "since",
+        "until",
+        "contains",
+        "follow",
+    ])?;
     let follow: bool =
         parameters.parse("follow", "true or false", |text| text.parse().ok())?.unwrap_or(false);
     let mut selection = select(&context, &project, &name, &parameters).await?;

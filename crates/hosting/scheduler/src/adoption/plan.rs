@@ -8,6 +8,7 @@ use host_proto::desired::{OriginalContainer, Takeover, VolumeOrigin, is_sha256};
 use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
 use hosting_model::ImageRef;
 use hosting_model::hosting::{Adoption, ProjectSnapshot};
+use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::service::{Mount, MountSource, Restart, ServiceSpec, VolumeSpec, bind};
 
 use crate::desired::engine_volume_name;
@@ -35,7 +36,7 @@ pub struct AdoptionPlan {
     /// Existing Docker volumes that become the project's.
     pub volumes: Vec<VolumeSpec>,
     /// Containers that stop, and data that the files do not mount.
-    pub destructive: Vec<String>,
+    pub destructive: Vec<Risk>,
 }
 
 /// Plans an adoption, or returns the reason for refusing it.
@@ -47,8 +48,10 @@ pub fn plan(snapshot: &ProjectSnapshot, request: &Request<'_>) -> Result<Adoptio
     let originals = containers.iter().map(|(container, compose)| original(request, container, compose));
     let originals = originals.collect::<Result<Vec<_>, _>>()?;
     let running: Vec<&str> = originals.iter().filter(|it| it.running).map(|it| it.name.as_str()).collect();
-    let stops =
-        format!("stops {} on {}; if the deployment fails, they run again", running.join(", "), host.name);
+    let stops = RiskKind::ForeignContainers.to(
+        &[&host.name, name],
+        format!("stops {} on {}; if the deployment fails, they run again", running.join(", "), host.name),
+    );
     let mut adopted = AdoptionPlan {
         destructive: Vec::from_iter((!running.is_empty()).then_some(stops)),
         volumes: Vec::new(),
@@ -62,7 +65,10 @@ pub fn plan(snapshot: &ProjectSnapshot, request: &Request<'_>) -> Result<Adoptio
     };
     for (container, compose) in &containers {
         let Some(spec) = request.services.get(compose.service.as_str()) else { continue };
-        adopted.destructive.extend(differences(spec, container, compose));
+        adopted.destructive.extend(
+            differences(spec, container, compose)
+                .map(|text| RiskKind::ForeignContainers.to(&[&container.name], text)),
+        );
         for old in &container.mounts {
             adopted.adopt_mount(spec, (container, compose), old)?;
         }
@@ -76,9 +82,10 @@ pub fn plan(snapshot: &ProjectSnapshot, request: &Request<'_>) -> Result<Adoptio
     }
     request.services.values().try_for_each(|spec| adopted.adopt_unmounted_paths(spec))?;
     let absent = request.services.keys().filter(|name| containers.iter().all(|(_, it)| it.service != **name));
-    adopted.destructive.extend(
-        absent.map(|it| format!("{it} has no container, so any anonymous volume of it starts empty")),
-    );
+    adopted.destructive.extend(absent.map(|it| {
+        RiskKind::EmptyVolume
+            .to(&[it], format!("{it} has no container, so any anonymous volume of it starts empty"))
+    }));
     adopted.skip_known(snapshot)?;
     Ok(adopted)
 }
@@ -235,7 +242,10 @@ impl AdoptionPlan {
                 "{mounts}, but the files mount something else there; use the files and variables that it runs with"
             ));
         }
-        self.destructive.push(format!("{mounts}, which is kept but not used"));
+        self.destructive.push(
+            RiskKind::UnusedData
+                .to(&[&container.name, &old.target], format!("{mounts}, which is kept but not used")),
+        );
         Ok(())
     }
 

@@ -199,7 +199,7 @@ impl ServiceFacts<'_> {
             .filter(|it| it.finished_at.is_none_or(|at| is_within(at, FAILURE_RETENTION, self.now)));
         let Some(deployment) = latest else { return Condition::met(rule) };
         let (id, cause) = (deployment.id.0, deployment.reason.as_deref().unwrap_or_default());
-        let is_aborted = cause.starts_with("aborted by");
+
         let has_failed = |it: &&DeploymentItem| matches!(it.outcome, ItemOutcome::Failed(_));
         let is_culprit = item(deployment, service).filter(has_failed).is_some();
         let (reason, outcome) = match deployment.state {
@@ -209,8 +209,8 @@ impl ServiceFacts<'_> {
             DeploymentState::Failed if !is_culprit => return Condition::met(rule),
             DeploymentState::Failed => ("failed_after_deployment", "failed after it was done"),
             // An abort is deliberate.
-            DeploymentState::RolledBack if is_aborted => return Condition::met(rule),
-            DeploymentState::RollingBack if is_aborted => {
+            DeploymentState::RolledBack if deployment.aborted => return Condition::met(rule),
+            DeploymentState::RollingBack if deployment.aborted => {
                 return self.deploying(service, subject, deployment);
             }
             DeploymentState::RollingBack => ("rolling_back", "is being rolled back"),

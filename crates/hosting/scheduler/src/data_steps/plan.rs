@@ -29,7 +29,7 @@ pub struct DataInputs<'a> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DataPlan {
     pub steps: DataSteps,
-    /// The lines of effects that do not apply, each with the line to print instead.
+    /// The services whose change of major version is not a reload, each with the line to print instead.
     pub corrections: Vec<(String, Option<String>)>,
     pub warnings: Vec<String>,
     pub refusals: Vec<String>,
@@ -150,7 +150,7 @@ impl<'a> DataInputs<'a> {
             return plan.warnings.extend(unknown_version(name, from, to));
         };
         if plan.steps.reloads(name) {
-            return plan.corrections.push((change.describe(name), None));
+            return plan.corrections.push((name.clone(), None));
         }
         let heading = change.heading(name);
         plan.refusals.extend(change.misplaced_mount(&to.spec).map(|reason| format!("{heading}: {reason}")));
@@ -165,7 +165,7 @@ impl<'a> DataInputs<'a> {
         {
             // The way back from a version that never started on these files.
             let in_place = MajorChange { reloads: false, ..change.clone() };
-            return plan.corrections.push((change.describe(name), Some(in_place.describe(name))));
+            return plan.corrections.push((name.clone(), Some(in_place.describe(name))));
         }
         match self.reload(&plan.steps, service, [from, to], &change, is_working) {
             Ok(reload) => {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{ProjectSnapshot, Service};
 use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
 
@@ -107,12 +108,18 @@ pub fn review_declarations(
         };
         let is_in_use = mounts.iter().any(is_left_out);
         match new.get(volume) {
-            None if is_in_use => findings.destructive.push(format!(
-                "the backup schedule of `{volume}` ends with its x-muster.backup; its backups are kept"
+            None if is_in_use => findings.destructive.push(RiskKind::FewerBackups.to(
+                &[volume],
+                format!(
+                    "the backup schedule of `{volume}` ends with its x-muster.backup; its backups are kept"
+                ),
             )),
-            Some(now) if now.spec.retention.keeps_less_than(before.spec.retention) => findings
-                .destructive
-                .push(format!("x-muster.backup keeps fewer backups of `{volume}`, and the others expire")),
+            Some(now) if now.spec.retention.keeps_less_than(before.spec.retention) => {
+                findings.destructive.push(RiskKind::FewerBackups.to(
+                    &[volume],
+                    format!("x-muster.backup keeps fewer backups of `{volume}`, and the others expire"),
+                ))
+            }
             _ => {}
         }
     }

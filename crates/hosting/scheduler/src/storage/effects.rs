@@ -22,6 +22,13 @@ pub type Effects = BTreeMap<Effect, String>;
 /// The current releases of `before` are compared with the desired ones of `after`, so a deployment has the same effects
 /// at every step, and an automatic rollback has none.
 pub fn effects(before: &ProjectSnapshot, after: Option<&ProjectSnapshot>, host: Option<&HostId>) -> Effects {
+    find_effects(before, after, host)
+        .into_iter()
+        .map(|(effect, text)| (effect, model::wording::sentence(text)))
+        .collect()
+}
+
+fn find_effects(before: &ProjectSnapshot, after: Option<&ProjectSnapshot>, host: Option<&HostId>) -> Effects {
     let mut effects = forgotten(before, after);
     let Some(after) = after else { return effects };
     let comparison = Comparison { before, after, host };
@@ -279,6 +286,7 @@ impl<'a> Comparison<'a> {
             return Vec::new();
         }
         let mut mounts = writable_mounts(self.after, release, None);
+        mounts.retain(|it| !is_scratch(it.mount) || super::is_database(&spec.container));
         mounts.retain(|it| {
             it.mount
                 .bind_subpath()
@@ -364,6 +372,16 @@ impl<'a> Comparison<'a> {
         };
         self.exclusive_mounts(one).into_iter().filter(is_duplicated).map(|it| it.mount).collect()
     }
+}
+
+/// Caches, logs and temporary files, which workers commonly share.
+fn is_scratch(mount: &Mount) -> bool {
+    let is_cache = |word: &str| matches!(word, "cache" | "caches");
+    let directory = mount.target.trim_end_matches('/').rsplit('/').next();
+    mount.target.split(['/', '.', '-', '_']).any(is_cache)
+        || source(mount).split(['/', '.', '-', '_']).any(is_cache)
+        || mount.target.split('/').any(|it| matches!(it, "log" | "logs"))
+        || matches!(directory, Some("tmp" | "temp"))
 }
 
 fn describe_move(service: &str, old: &Mount, new: &Mount) -> String {

@@ -7,6 +7,7 @@ use host_proto::desired::VolumeOrigin;
 use host_proto::inventory::{Storage, same_image};
 use host_proto::report::ReplicaState;
 use hosting_model::hosting::{Adoption, Effect, Phase, ProjectSnapshot, Release, Service, VolumePlacement};
+use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::service::{Mount, MountSource, Scale, VolumeSpec, bind};
 
 use super::effects::{Effects, declared_volumes, effects, source};
@@ -34,7 +35,9 @@ pub struct Proposed<'a> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
     /// Changes that leave a service without data that the user may expect.
-    pub destructive: Vec<String>,
+    pub destructive: Vec<Risk>,
+    /// Volumes that start empty where there is no data to lose.
+    pub new_volumes: Vec<Risk>,
     /// Changes that are allowed but noteworthy.
     pub warnings: Vec<String>,
     /// Reasons why the deployment must not start.
@@ -43,6 +46,23 @@ pub struct Findings {
     pub effects: Vec<Effect>,
     /// Lost volumes in their next incarnation, which lets their hosts create them empty.
     pub recreated: Vec<VolumePlacement>,
+}
+
+impl Findings {
+    /// The texts of the destructive changes.
+    pub fn lines(&self) -> Vec<String> {
+        self.destructive.iter().map(Risk::to_string).collect()
+    }
+}
+
+/// Why a mount starts empty.
+enum Emptiness {
+    New,
+    PerHost,
+    /// This project has a service and a volume of the same names.
+    Namesake(String),
+    /// Data of that name is or was on this host, with the reason why it is not used.
+    DataOn(String, String),
 }
 
 struct Review<'a> {
@@ -82,6 +102,7 @@ pub fn review(
     review.remaining_effects();
     proposed.iter().for_each(|change| review.new_anonymous_volumes(change));
     review.findings.destructive.dedup();
+    review.findings.new_volumes.dedup();
     review.findings.warnings.dedup();
     review.findings
 }
@@ -146,9 +167,9 @@ impl<'a> Review<'a> {
         let verb = if kept.len() == 1 { "is" } else { "are" };
         let kept_suffix =
             if kept.is_empty() { String::new() } else { format!("; {} {verb} kept", kept.join(", ")) };
-        let mut lines = Vec::new();
+        let may_have_data = !kept.is_empty() || self.may_have_data(change.service);
         for WritableMount { mount, .. } in &writable_mounts(self.snapshot, release, None) {
-            let Some(detail) =
+            let Some(cause) =
                 change.hosts.iter().find_map(|view| self.starts_empty(name, release, mount, view))
             else {
                 continue;
@@ -164,13 +185,38 @@ impl<'a> Review<'a> {
                 self.effects.remove(&Effect::PathLosesData(service.id.clone(), old.target.clone()));
             }
             let noun = if mount.bind_subpath().is_some() { "directory" } else { "volume" };
-            lines.push(format!(
-                "{name} (`{}`) starts on a new, empty {noun}{kept_suffix}{detail}",
-                source(mount)
-            ));
+            let (kind, place, detail) = match &cause {
+                Emptiness::New => (RiskKind::EmptyVolume, None, String::new()),
+                Emptiness::PerHost => {
+                    (RiskKind::EmptyVolume, None, "; each host of a global service has its own".to_owned())
+                }
+                Emptiness::Namesake(project) => {
+                    let kind = if may_have_data { RiskKind::EmptyVolume } else { RiskKind::NamesakeVolume };
+                    (kind, Some(project), format!("; it does not use the one of project {project}"))
+                }
+                Emptiness::DataOn(host, reason) => (RiskKind::EmptyVolume, Some(host), reason.clone()),
+            };
+            let volume = source(mount);
+            let mut risk = kind.to(
+                &[name, &volume],
+                format!("{name} (`{volume}`) starts on a new, empty {noun}{kept_suffix}{detail}"),
+            );
+            risk.subject.extend(place.cloned());
+            match may_have_data || place.is_some() {
+                true => self.findings.destructive.push(risk),
+                false => self.findings.new_volumes.push(risk),
+            }
         }
-        lines.dedup();
-        self.findings.destructive.append(&mut lines);
+    }
+
+    /// Whether a service can be expected to have data: in its containers, under Docker Compose, or in a volume that a
+    /// removed service has left.
+    fn may_have_data(&self, service: &Service) -> bool {
+        let is_gone = |name: &str| self.snapshot.service(name).is_none_or(|it| it.current.is_none());
+        let mut claims = self.snapshot.volumes.iter().flat_map(|it| &it.spec.claims);
+        service.current.is_some()
+            || self.snapshot.adoption.is_some()
+            || claims.any(|(owner, _)| is_gone(owner))
     }
 
     /// A host creates a lost volume again only after a plan has named it.
@@ -188,9 +234,12 @@ impl<'a> Review<'a> {
                 if !volume.spec.is_local() || bind::is_bind_volume(name) {
                     continue;
                 }
-                self.findings.destructive.push(format!(
-                    "{} (`{name}`) starts on a new, empty volume; its volume no longer exists on {}",
-                    change.service.name, view.host.name
+                self.findings.destructive.push(RiskKind::EmptyVolume.to(
+                    &[&change.service.name, name, &view.host.name],
+                    format!(
+                        "{} (`{name}`) starts on a new, empty volume; its volume no longer exists on {}",
+                        change.service.name, view.host.name
+                    ),
                 ));
             }
             let mut next = volume.clone();
@@ -201,15 +250,15 @@ impl<'a> Review<'a> {
 
     /// The replicas of a deployment that this one supersedes may have written to volumes that no current release has.
     fn superseded_volumes(&mut self) {
-        let (snapshot, mut lines) = (self.snapshot, BTreeSet::new());
+        let (snapshot, mut lines) = (self.snapshot, Vec::new());
         for service in snapshot.services.iter().filter(|it| it.current.is_some()) {
             let named: Vec<_> = self.abandoned(self.current(service)).into_iter().map(source).collect();
             let replicas = snapshot.replicas_of(&service.id).filter(|it| it.is_active());
             let replicas = replicas.filter(|it| service.current.as_ref() != Some(&it.release_id));
             let volumes = replicas.flat_map(|it| self.abandoned(snapshot.release_of(it))).map(source);
-            lines.extend(volumes.filter(|it| !named.contains(it)).map(|volume| {
+            lines.extend(volumes.filter(|it| !named.contains(it)).collect::<BTreeSet<_>>().into_iter().map(|volume| {
                 let name = &service.name;
-                format!("{name} does not use `{volume}`, to which an unfinished deployment may have written; it is kept")
+                RiskKind::UnusedData.to(&[name, &volume], format!("{name} does not use `{volume}`, to which an unfinished deployment may have written; it is kept"))
             }));
         }
         self.findings.destructive.extend(lines);
@@ -241,21 +290,25 @@ impl<'a> Review<'a> {
         if service.current.is_some() {
             return;
         }
-        let (name, mut lines) = (&service.name, BTreeSet::new());
+        let (name, mut lines) = (&service.name, Vec::new());
         for VolumePlacement { spec, .. } in self.snapshot.volumes.iter().filter(|it| !it.pending_deletion) {
             let mounts: Vec<_> = mounts_of(release, &spec.name).collect();
             for (_, path) in spec.claims.iter().filter(|(by, _)| by == name) {
                 let old = if path.is_empty() { spec.name.clone() } else { bind::relative_path(path) };
                 let shows = |it: &&&Mount| bind::overlaps(it.bind_subpath().unwrap_or_default(), path);
                 let Some(mount) = mounts.iter().find(shows) else {
-                    lines.insert(format!("{name} does not use `{old}`, which it used before; it is kept"));
+                    lines.push(RiskKind::UnusedData.to(
+                        &[name, &old],
+                        format!("{name} does not use `{old}`, which it used before; it is kept"),
+                    ));
                     continue;
                 };
                 let targets = spec.targets.get(name).into_iter().flatten();
                 for from in targets.filter(|from| mounts.iter().all(|it| it.target != **from)) {
                     let to = &mount.target;
-                    lines.insert(format!(
-                        "{name} mounts `{old}` at {to} instead of {from}, so {from} loses its data"
+                    lines.push(RiskKind::UnusedData.to(
+                        &[name, from],
+                        format!("{name} mounts `{old}` at {to} instead of {from}, so {from} loses its data"),
                     ));
                 }
             }
@@ -277,12 +330,12 @@ impl<'a> Review<'a> {
             };
             for WritableMount { mount, .. } in writable_mounts(snapshot, release, None) {
                 if matches!(&mount.source, MountSource::Volume { volume, .. } if is_claimed(volume)) {
-                    self.findings.destructive.push(format!(
+                    self.findings.destructive.push(RiskKind::EarlierData.to(&[name, &source(mount), &view.host.name], format!(
                         "{name} returns to the data in `{}` on {}, which is ahead of the database; if {name} has \
                          moved since, it keeps running there too, and its later writes stay there; see muster holds",
                         source(mount),
                         view.host.name
-                    ));
+                    )));
                 }
             }
         }
@@ -295,17 +348,20 @@ impl<'a> Review<'a> {
         release: &Release,
         mount: &Mount,
         view: &HostView,
-    ) -> Option<String> {
+    ) -> Option<Emptiness> {
         let MountSource::Volume { volume, .. } = &mount.source else { return None };
         let (snapshot, spec) = (self.snapshot, release.spec.shared.volume(volume)?);
         let mut placements =
             snapshot.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
         if placements.clone().any(|it| self.is_deleted(it, view)) {
-            return Some(format!("; its volume no longer exists on {}", view.host.name));
+            return Some(Emptiness::DataOn(
+                view.host.name.clone(),
+                format!("; its volume no longer exists on {}", view.host.name),
+            ));
         }
         if release.spec.scale == Scale::Global && mount.bind_subpath().is_none() {
             let is_new = spec.engine_name.is_none() && placements.all(|it| it.host_id != view.host.id);
-            return is_new.then(|| "; each host of a global service has its own".to_owned());
+            return is_new.then_some(Emptiness::PerHost);
         }
         if let Some(path) = mount.bind_subpath() {
             let uploaded = release.spec.container.uploads.get(path).is_some_and(|it| it.files > 0);
@@ -315,7 +371,7 @@ impl<'a> Review<'a> {
             });
             let restored =
                 matches!(leftover::find_leftover(snapshot, volume, self.hosts), Leftover::Found(..));
-            return (!uploaded && !used && !restored).then(String::new);
+            return (!uploaded && !used && !restored).then_some(Emptiness::New);
         }
         if !leftover::new_volumes(snapshot, release).any(|it| it == volume)
             || !matches!(leftover::find_leftover(snapshot, volume, self.hosts), Leftover::Absent)
@@ -336,10 +392,13 @@ impl<'a> Review<'a> {
                 .neighbours
                 .iter()
                 .find(|it| it.project.id != snapshot.project.id && it.volumes.iter().any(is_same_volume));
-            let unused = holder.map(|it| format!("{name} on {}", it.host.name));
-            let unused =
-                unused.or_else(|| other_project.map(|it| format!("the one of project {}", it.project.name)));
-            return Some(unused.map(|it| format!("; it does not use {it}")).unwrap_or_default());
+            return Some(match (holder.map(|it| &it.host.name), other_project) {
+                (Some(host), _) => {
+                    Emptiness::DataOn(host.clone(), format!("; it does not use {name} on {host}"))
+                }
+                (None, Some(other)) => Emptiness::Namesake(other.project.name.clone()),
+                (None, None) => Emptiness::New,
+            });
         };
         if existing_volume_host(snapshot, release, volume, self.hosts).is_ok_and(|it| it.is_some()) {
             self.findings
@@ -351,13 +410,15 @@ impl<'a> Review<'a> {
             hosts_with_volume(snapshot, release, volume, self.hosts).first().map(|it| &it.host.name);
         let unknown = || self.hosts.iter().find(|it| it.inventory.is_none()).map(|it| &it.host.name);
         let detail = match (excluded, unknown()) {
-            (Some(host), _) => {
-                format!("; {name} on {host} is not used, because the placement excludes that host")
-            }
-            (None, Some(host)) => {
-                format!(", unless {name} exists where it runs; {host} has not reported its volumes")
-            }
-            (None, None) => String::new(),
+            (Some(host), _) => Emptiness::DataOn(
+                host.clone(),
+                format!("; {name} on {host} is not used, because the placement excludes that host"),
+            ),
+            (None, Some(host)) => Emptiness::DataOn(
+                host.clone(),
+                format!(", unless {name} exists where it runs; {host} has not reported its volumes"),
+            ),
+            (None, None) => Emptiness::New,
         };
         (*origin != VolumeOrigin::External).then_some(detail)
     }
@@ -389,14 +450,15 @@ impl<'a> Review<'a> {
             let before = self.hosts.iter().find(|it| hosts.contains(&it.host.id));
             if let Some(before) = before.filter(|_| !hosts.contains(&view.host.id)) {
                 let (name, new_host, old_host) = (&service.name, &view.host.name, &before.host.name);
-                self.findings.destructive.push(format!(
-                    "{name} starts on {new_host}, without the data in {storage} on {old_host}"
+                self.findings.destructive.push(RiskKind::EmptyVolume.to(
+                    &[name, &storage.path, new_host],
+                    format!("{name} starts on {new_host}, without the data in {storage} on {old_host}"),
                 ));
             } else if hosts.is_empty() && self.could_be_elsewhere(release, storage, view) {
-                self.findings.destructive.push(format!(
+                self.findings.destructive.push(RiskKind::EmptyVolume.to(&[&service.name, &storage.path, &view.host.name], format!(
                     "{} uses {storage} on {}, which may be empty; if the data is on another host, set x-muster.placement.host",
                     service.name, view.host.name
-                ));
+                )));
             }
         }
     }
@@ -414,23 +476,42 @@ impl<'a> Review<'a> {
 
     fn remaining_effects(&mut self) {
         for (effect, text) in std::mem::take(&mut self.effects) {
-            let lines = match effect {
-                Effect::SecondReplica(..) => &mut self.findings.refusals,
-                _ => &mut self.findings.destructive,
+            let (kind, id, detail) = match &effect {
+                Effect::SecondReplica(..) => {
+                    self.findings.refusals.push(text);
+                    continue;
+                }
+                Effect::SecondService(id, path) => (RiskKind::SecondWriter, Some(id), path.as_str()),
+                Effect::PathLosesData(id, path) => (RiskKind::UnusedData, Some(id), path.as_str()),
+                Effect::MajorVersion(id, version) => (RiskKind::MajorVersion, Some(id), version.as_str()),
+                Effect::ServiceRemoved(id) => (RiskKind::RemovedService, Some(id), ""),
+                Effect::ContainerForgotten(id) => (RiskKind::ForeignContainers, None, id.as_str()),
+                Effect::VolumeDeleted(id) => (RiskKind::DeletedData, None, id.as_str()),
+                Effect::VolumeDetached(id) => (RiskKind::UnusedData, None, id.as_str()),
+                Effect::Any => continue,
             };
-            if !lines.contains(&text) {
-                lines.push(text);
+            // A new service has another ID in each plan.
+            let mut services = self.snapshot.services.iter().chain(self.proposed.iter().map(|it| it.service));
+            let service = services.find(|it| Some(&it.id) == id).map_or("", |it| &it.name);
+            match self.findings.destructive.iter_mut().find(|it| it.text == text) {
+                Some(related) => related.subject.push(detail.to_owned()),
+                None => self.findings.destructive.push(kind.to(&[service, detail], text)),
             }
         }
+        self.findings.refusals.dedup();
     }
 
     fn new_anonymous_volumes(&mut self, change: &Proposed<'_>) {
         let (name, recorded) = (&change.service.name, anonymous::targets(self.snapshot, change.service));
         let declared =
             change.release.filter(|_| !change.hosts.is_empty()).map(declared_volumes).unwrap_or_default();
-        let new =
-            declared.difference(&recorded).map(|it| format!("{name} (`{it}`) starts on a new, empty volume"));
-        self.findings.destructive.extend(new);
+        let new = declared.difference(&recorded).map(|it| {
+            RiskKind::EmptyVolume.to(&[name, it], format!("{name} (`{it}`) starts on a new, empty volume"))
+        });
+        match self.may_have_data(change.service) {
+            true => self.findings.destructive.extend(new),
+            false => self.findings.new_volumes.extend(new),
+        }
     }
 
     /// A Compose project of the same name is probably the one that the user wants to move.
@@ -461,9 +542,9 @@ impl<'a> Review<'a> {
                         }
                         None => format!("to take it over, run: muster adopt {host} {project}"),
                     };
-                self.findings.destructive.push(format!(
+                self.findings.destructive.push(RiskKind::UnusedData.to(&[host, project], format!(
                     "{host} has a Docker Compose project {project}, whose data this deployment does not use ({data}); {fix}"
-                ));
+                )));
             }
         }
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumePlacement};
+use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::service::MountSource;
 
 use super::database::holds_database;
@@ -138,7 +139,7 @@ pub fn review_schedules(
     snapshot: &ProjectSnapshot,
     proposed: &[Proposed<'_>],
     scheduled: &BTreeSet<String>,
-) -> Vec<String> {
+) -> Vec<Risk> {
     if scheduled.is_empty() {
         return Vec::new();
     }
@@ -154,7 +155,10 @@ pub fn review_schedules(
             }
             None => return None,
         };
-        Some(format!("the backup schedule of `{volume}` {cause}; see muster volumes schedule --help"))
+        Some(RiskKind::FewerBackups.to(
+            &[volume],
+            format!("the backup schedule of `{volume}` {cause}; see muster volumes schedule --help"),
+        ))
     };
     scheduled.iter().filter_map(line).collect()
 }

@@ -107,7 +107,7 @@ fn a_renamed_volume_key_is_announced_as_empty() {
     let mut editor = running(&file);
     rename_volume(&mut file, "media", "uploads", None);
     assert_eq!(
-        editor.deploy(&file, false).destructive,
+        editor.deploy(&file, false).lines(),
         ["app (`uploads`) starts on a new, empty volume; `media` is kept"]
     );
 }

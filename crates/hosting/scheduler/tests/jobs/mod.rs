@@ -86,6 +86,7 @@ impl Jobs {
             message: String::new(),
             created_at: UnixMillis(0),
             finished_at: None,
+            aborted: false,
             watch: Default::default(),
             data: Default::default(),
         });

@@ -44,7 +44,7 @@ fn every_path_that_loses_its_data_is_named_by_the_plan_and_seen_by_the_guard() {
     for (before, after, expected) in cases {
         let mut fleet = running(&[before]);
         let (sent, plan) = (fleet.snapshot.clone(), fleet.review(&[after], 0, &[]));
-        assert_eq!(plan.destructive, expected, "{before} to {after}");
+        assert_eq!(plan.lines(), expected, "{before} to {after}");
         fleet.set_current(after);
         assert!(!plan.effects.is_empty(), "{before} to {after}");
         assert_eq!(on_host(&sent, &fleet), plan.effects, "{before} to {after}");

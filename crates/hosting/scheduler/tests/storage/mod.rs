@@ -191,6 +191,6 @@ impl Fleet {
     }
 
     fn destructive(&self, changes: &[&str]) -> Vec<String> {
-        self.review(changes, 0, &[]).destructive
+        self.review(changes, 0, &[]).lines()
     }
 }

@@ -53,7 +53,7 @@ fn a_global_service_starts_empty_only_on_a_host_without_its_volume() {
     let mut fleet = running(&db);
     let own = [format!("{EMPTY}; each host of a global service has its own")];
     assert_eq!(fleet.destructive(&db), NONE);
-    assert_eq!(fleet.review(&db, 1, &[]).destructive, own);
+    assert_eq!(fleet.review(&db, 1, &[]).lines(), own);
     fleet.snapshot.volumes[0].pending_deletion = true;
     assert_eq!(fleet.destructive(&db), own);
 }
@@ -64,7 +64,7 @@ fn a_volume_counts_as_pruned_only_if_its_hosts_complete_inventory_lacks_it() {
     fleet.record(volume("data"), 0);
     assert_eq!(fleet.destructive(&db), [format!("{EMPTY}; its volume no longer exists on h1")]);
     assert_eq!(fleet.destructive(&["db new:/d"]), ["db (`new`) starts on a new, empty volume"]);
-    assert_eq!(fleet.review(&db, 1, &[]).destructive, NONE);
+    assert_eq!(fleet.review(&db, 1, &[]).lines(), NONE);
     fleet.inventory(0).truncated = true;
     assert_eq!(fleet.destructive(&db), NONE);
     fleet.inventory(0).truncated = false;
@@ -75,7 +75,7 @@ fn a_volume_counts_as_pruned_only_if_its_hosts_complete_inventory_lacks_it() {
 #[test]
 fn a_new_volume_names_the_data_that_the_user_may_have_meant() {
     let (db, mut fleet) = (["db data:/d"], running(&[]));
-    let with_neighbour = |service| fleet.review(&db, 0, &[neighbour(service)]).destructive;
+    let with_neighbour = |service| fleet.review(&db, 0, &[neighbour(service)]).lines();
     assert_eq!(with_neighbour("db data:/d"), [format!("{EMPTY}; it does not use the one of project wiki")]);
     assert_eq!(with_neighbour("db other:/d"), [EMPTY]);
     assert_eq!(with_neighbour("web data:/d"), [EMPTY]);
@@ -91,7 +91,7 @@ fn a_named_volume_is_reused_unless_the_placement_excludes_its_host() {
     assert_eq!(fleet.destructive(&["db named:/d"]), [empty]);
     fleet.inventory(1).volumes.insert("pg".to_owned());
     let findings = fleet.review(&["db named:/d"], 1, &[]);
-    assert_eq!(findings.destructive, NONE);
+    assert_eq!(findings.lines(), NONE);
     assert_eq!(findings.warnings, ["db: uses the existing volume pg on h2"]);
     assert_eq!(
         fleet.destructive(&["db named:/d host=h1"]),
@@ -109,10 +109,7 @@ fn a_host_path_does_not_follow_its_service() {
     for db in [["db /srv/pg:/d"], ["db bound:/d"]] {
         let fleet = running(&db);
         assert_eq!(fleet.destructive(&db), NONE);
-        assert_eq!(
-            fleet.review(&db, 1, &[]).destructive,
-            ["db starts on h2, without the data in /srv/pg on h1"]
-        );
+        assert_eq!(fleet.review(&db, 1, &[]).lines(), ["db starts on h2, without the data in /srv/pg on h1"]);
     }
 }
 
@@ -166,7 +163,7 @@ fn a_first_deployment_points_to_the_data_of_a_compose_project_with_its_name() {
     ] {
         let mut wiki = neighbour("web");
         wiki.adoption = Some(fleet.adoption(host, project, None));
-        assert_eq!(fleet.review(&["db"], 0, &[wiki]).destructive, [format!("{unused}; {fix}")]);
+        assert_eq!(fleet.review(&["db"], 0, &[wiki]).lines(), [format!("{unused}; {fix}")]);
     }
     fleet.snapshot.adoption = Some(fleet.adoption(0, "shop", None));
     for unaffected in [

@@ -204,7 +204,8 @@ impl Editor {
             if findings
                 .destructive
                 .iter()
-                .any(|it| it.contains(&format!("(`{key}`) starts on a new, empty volume")))
+                .chain(&findings.new_volumes)
+                .any(|it| it.text.contains(&format!("(`{key}`) starts on a new, empty volume")))
             {
                 self.announced.insert(private.clone());
             }

@@ -271,6 +271,7 @@ impl Sim {
             message: String::new(),
             created_at: UnixMillis(self.now),
             finished_at: None,
+            aborted: false,
             watch: Default::default(),
             data: Default::default(),
         });

@@ -494,6 +494,16 @@ async fn an_agent_with_a_blocked_queue_waits_until_it_drains() {
 }
 
 #[tokio::test]
+async fn a_restart_gives_up_a_blocked_queue_only_on_request() {
+    let mut fleet = Fleet::start(2).await;
+    fleet.block_queue().await;
+    let (status, problem) = fleet.operator.call("POST", "/restarts", json!({ "selector": "" })).await;
+    assert!(status == 409 && problem.to_string().contains(QUEUE_LOST), "{problem}");
+    fleet.post("/restarts", json!({ "agents": [uid(2).to_string()] })).await;
+    fleet.post("/restarts", json!({ "selector": "", "lose_queues": true })).await;
+}
+
+#[tokio::test]
 async fn a_blocked_queue_is_given_up_for_a_release_or_a_fix_of_its_exporter() {
     let mut fleet = Fleet::start(1).await;
     fleet.block_queue().await;

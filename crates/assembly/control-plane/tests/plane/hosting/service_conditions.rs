@@ -1,6 +1,6 @@
 //! The conditions of services, jobs, domains and hosts, and the limits of what suppresses their alerts.
 
-mod host;
+pub(super) mod host;
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ use store::StoreError;
 use tokio::time::Instant;
 
 use super::{Withheld, runs_nothing_remote};
-use crate::configs::ledger::{HELD, SEPARATOR, State};
+use crate::configs::ledger::{HELD, State};
 use crate::configs::{ConfigTracker, Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::Uid;
@@ -28,7 +28,7 @@ use crate::peers::Uid;
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a reconnected agent keeps waiting for its queue without metrics. Two samples take up to two minutes.
 const METRICS_GRACE: Duration = Duration::from_secs(150);
-/// Maximum number of effects in a reason. The others follow once these are confirmed.
+/// Maximum number of effects in a reason. Its hold lists them all.
 const MAX_LISTED: usize = 20;
 /// Maximum number of effective configurations held in memory at once.
 const CHUNK_SIZE: usize = 500;
@@ -97,7 +97,7 @@ fn is_confirmed(
 
 fn held(effects: &[Effect]) -> Withheld {
     let lines: Vec<_> = effects.iter().take(MAX_LISTED).map(Effect::to_string).collect();
-    Withheld::Held(format!("{HELD}{}", lines.join(SEPARATOR)))
+    Withheld::Held(format!("{HELD}{}", lines.join("; ")))
 }
 
 impl Configs {
@@ -184,7 +184,7 @@ impl Configs {
                 && !is_confirmed(&state, plan, (uid, tracker), effect)
                 && !is_undone(plan, uid, effect)
         });
-        state.set_queues(uid, open.iter().filter(|it| matches!(it, Effect::LostQueue(_))).cloned().collect());
+        state.set_open(uid, open.clone());
         if open.is_empty() {
             if !capabilities.has(Bit::ReportsRemoteConfig) {
                 state.record(uid, next);
@@ -216,7 +216,7 @@ impl Configs {
         let effects =
             awaited_exporters(&status).filter(|_| !is_repair).map(|id| Effect::LostQueue(id.to_owned()));
         let open: Vec<_> = effects.filter(|it| !is_confirmed(&state, plan, (uid, tracker), it)).collect();
-        state.set_queues(uid, open.clone());
+        state.set_open(uid, open.clone());
         if !open.is_empty() {
             state.held.insert(uid, false);
             return Err(held(&open));

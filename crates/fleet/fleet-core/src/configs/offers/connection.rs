@@ -7,6 +7,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use fleet_model::Slot;
 use fleet_model::assignment::Desired;
 use fleet_model::trust::{Origin, Presented};
+use fleet_plan::OfferedCredential;
+use fleet_plan::profile::{DEFAULT_HEARTBEAT, Profile};
 use model::{RevisionId, TokenHash};
 use opamp_proto::AgentCapabilities;
 use opamp_proto::server::ConnectionOffer;
@@ -16,8 +18,7 @@ use super::kept::Kept;
 use super::{Offers, Outcome, SharedOfferState};
 use crate::configs::config_tracker::sanitize_text;
 use crate::configs::{Plan, own_metrics};
-use crate::opamp::{LiveAgent, OfferedCredential};
-use crate::plan::profile::{DEFAULT_HEARTBEAT, Profile};
+use crate::opamp::LiveAgent;
 
 /// The slots, in the order of their hash segments.
 const SLOTS: [Slot; 3] = [Slot::Opamp, Slot::Telemetry, Slot::Other];

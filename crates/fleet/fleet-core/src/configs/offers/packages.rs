@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use fleet_model::Slot;
 use fleet_model::assignment::slot::PACKAGE_PREFIX;
 use fleet_model::assignment::{Desired, SlotContent};
+use fleet_plan::catalogue::platform;
 use model::{AssignmentId, Attributes, RevisionId};
 use opamp_proto::AgentCapabilities;
 use opamp_proto::server::PackagesOffer;
@@ -15,7 +16,6 @@ use super::{Offers, Outcome, SharedOfferState};
 use crate::configs::Plan;
 use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::LiveAgent;
-use crate::plan::catalogue::platform;
 
 /// Maximum number of package statuses stored per agent.
 const MAX_STATUSES: usize = 1024;

@@ -10,8 +10,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};
+use cli_base::input;
 use cli_base::output;
 use cli_base::output::sanitize;
+use compose::dotenv;
 use hosting_api::services::Deploy;
 use hosting_api::services::source::{ChangeVariables, ProjectSource, Redeploy};
 
@@ -120,7 +122,20 @@ fn changes(args: &VariableArgs) -> Result<BTreeMap<String, Option<String>>, Fail
             return Err(Failure::usage(sanitize(&format!("the variable {name} is given twice"))));
         }
     }
+    if let Some(path) = &args.env_file {
+        for (name, value) in read_env_file(path)? {
+            all.entry(name).or_insert(Some(value));
+        }
+    }
     Ok(all)
+}
+
+/// A value can refer to earlier lines, but not to this shell's variables.
+fn read_env_file(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    let name = sanitize(&path.display().to_string());
+    let file = std::fs::File::open(path).map_err(|error| input::read_failure(&name, &error))?;
+    dotenv::parse(&input::text(file, &name)?, dotenv::Format::Standard, &BTreeMap::<String, String>::new())
+        .map_err(|error| Failure::usage(sanitize(&format!("{name}:{}: {}", error.line, error.reason))))
 }
 
 pub(super) async fn variables(args: &ProjectsVariables, global: &Global) -> Result<(), Failure> {
@@ -152,6 +167,7 @@ pub(super) async fn redeploy(args: ProjectsRedeploy, global: &Global) -> Result<
     let (mut request, mut redeploy) = (Deploy::default(), Redeploy::default());
     redeploy.variables = changes(&args.changes)?;
     redeploy.deployment = args.deployment;
+    redeploy.reset = args.reset;
     request.redeploy = Some(redeploy);
     request.message = args.message.unwrap_or_else(|| "redeploy".to_owned());
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::hosting::RiskKind;
 use scheduler::data_steps::{DataInputs, pending};
 use store::StoreError;
 
@@ -37,9 +38,10 @@ impl Services {
         let scheduled = self.store.scheduled_volumes(&snapshot.project.name).await?;
         let inputs = DataInputs { snapshot, targets: &targets, deployed: &deployed, scheduled: &scheduled };
         let found = scheduler::data_steps::plan(&inputs, plan.data.clone());
-        for (line, correction) in found.corrections {
-            plan.destructive.retain(|it| *it != line);
-            plan.destructive.extend(correction);
+        for (service, correction) in found.corrections {
+            plan.destructive
+                .retain(|it| it.kind != RiskKind::MajorVersion || it.subject.first() != Some(&service));
+            plan.destructive.extend(correction.map(|text| RiskKind::MajorVersion.to(&[&service], text)));
         }
         plan.data = found.steps;
         plan.warnings.extend(found.warnings);

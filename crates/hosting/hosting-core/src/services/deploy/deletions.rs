@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use host_proto::desired::Upload;
 use hosting_model::hosting::{Phase, ProjectSnapshot};
+use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::service::bind::Archive;
 use hosting_model::service::{ContainerSpec, MountSource, bind};
 use store::StoreError;
@@ -23,7 +24,7 @@ impl Services {
         plan: &DeploymentPlan,
         snapshot: &ProjectSnapshot,
         upload_files: &BTreeMap<String, Vec<String>>,
-    ) -> Result<Vec<String>, StoreError> {
+    ) -> Result<Vec<Risk>, StoreError> {
         let running = snapshot
             .replicas
             .iter()
@@ -37,6 +38,7 @@ impl Services {
         let mut lines = Vec::new();
         for (path, new) in after {
             let display_path = bind::relative_path(path);
+            let risk = |text| RiskKind::DeletedFiles.to(&[&display_path], text);
             let Some(old) = before.get(path) else {
                 // The service that uploaded them was removed, along with its archives.
                 let mut claims =
@@ -44,7 +46,7 @@ impl Services {
                 if claims.any(|(owner, claimed)| {
                     claimed == path && snapshot.service(owner).is_none_or(|it| it.current.is_none())
                 }) {
-                    lines.push(describe_unknown_deletions(&display_path));
+                    lines.push(risk(describe_unknown_deletions(&display_path)));
                 }
                 continue;
             };
@@ -56,8 +58,10 @@ impl Services {
                 None => self.archived_files(new).await?,
             };
             match self.archived_files(old).await?.zip(retained) {
-                Some((old, retained)) => lines.extend(describe(&display_path, &deleted(&old, &retained))),
-                None => lines.push(describe_unknown_deletions(&display_path)),
+                Some((old, retained)) => {
+                    lines.extend(describe(&display_path, &deleted(&old, &retained)).map(risk))
+                }
+                None => lines.push(risk(describe_unknown_deletions(&display_path))),
             }
         }
         Ok(lines)

@@ -9,7 +9,7 @@ impl From<DeployError> for ApiError {
     fn from(error: DeployError) -> Self {
         match error {
             DeployError::Files(problems) => {
-                let detail = format!("the Compose files cannot be deployed: {}", summarize(&problems));
+                let detail = summarize(&problems);
                 Self::unprocessable(Some("files".to_owned()), detail)
                     .with_problems(problems.into_iter().map(problem).collect())
             }
@@ -23,14 +23,15 @@ impl From<DeployError> for ApiError {
 }
 
 /// Summarizes problems as the first error and the number of others.
-fn summarize(problems: &[compose::Problem]) -> String {
+pub(super) fn summarize(problems: &[compose::Problem]) -> String {
     let errors: Vec<&compose::Problem> =
         problems.iter().filter(|it| it.severity == model::document::Severity::Error).collect();
-    match errors.as_slice() {
+    let cause = match errors.as_slice() {
         [] => "validation failed".to_owned(),
         [first] => first.to_string(),
         [first, rest @ ..] => format!("{first} (and {} more)", rest.len()),
-    }
+    };
+    format!("the Compose files cannot be deployed: {cause}")
 }
 
 fn problem(problem: compose::Problem) -> ConfigProblem {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use compose::Project;
-use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::hosting::{ProjectSnapshot, Risk, RiskKind};
 use hosting_model::service::{HostAccess, MountSource, ServiceSpec};
 use serde_json::json;
 use store::AuditEntry;
@@ -53,7 +53,7 @@ pub(super) fn is_already_granted(snapshot: &ProjectSnapshot, project: &Project) 
 fn grants(spec: &ServiceSpec) -> Vec<String> {
     let container = &spec.container;
     let mut all: Vec<_> = spec.needed_host_access().iter().map(ToString::to_string).collect();
-    if all.iter().any(|it| !it.starts_with("bind mount "))
+    if spec.needed_host_access().iter().any(|it| !matches!(it, HostAccess::Path(_)))
         || container.engine.joined_services().next().is_some()
     {
         all.push(json!([container.security, container.engine]).to_string());
@@ -90,6 +90,22 @@ pub(super) fn describe(spec: &ServiceSpec) -> String {
         needs.extend(spec.container.engine.joined_services().map(|name| format!("a namespace of {name}")));
     }
     needs.join(", ")
+}
+
+impl DeploymentPlan {
+    /// The host access of the services that it changes.
+    pub fn host_access(&self) -> Vec<Risk> {
+        let changed = self.planned.iter().filter(|it| it.change != Change::Unchanged);
+        let specs = changed.filter_map(|it| Some((&it.service.name, &it.release.as_ref()?.spec)));
+        let risk = |(name, spec): (&String, &ServiceSpec)| {
+            let mut risk =
+                RiskKind::HostAccess.to(&[name], format!("{name} gets host access: {}", describe(spec)));
+            // A variable can change what a commit asks for after it was approved.
+            risk.subject.push(scheduler::hash::spec_hash(&grants(spec).join("\n"), []));
+            risk
+        };
+        specs.filter(|(_, spec)| spec.host_access).map(risk).collect()
+    }
 }
 
 /// The audit entry of a deployment, with the host access of each service that it changes.

@@ -6,6 +6,7 @@ use hosting_model::service::image_update::TrackedImage;
 use hosting_model::service::{ANY_HOST, Scale, ServiceSpec};
 use server_base::clock;
 
+use super::overrides::Decision;
 use super::planner::compare_releases;
 use super::rollback::service_plan;
 use super::{Change, DeployError, DeploymentPlan, Services, completion, new_release};
@@ -90,7 +91,8 @@ impl Services {
             compare_releases(current, &release, false),
         );
         let planned = service_plan(&snapshot, service, Some(release), true, change);
-        self.plan_for_services(snapshot, vec![planned]).await
+        let plan = self.plan_for_services(snapshot, vec![planned]).await?;
+        Ok(DeploymentPlan { decision: Some(Decision::Scale), ..plan })
     }
 
     pub(super) async fn find_with_current_release(

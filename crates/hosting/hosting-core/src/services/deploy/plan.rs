@@ -1,6 +1,7 @@
 //! Renders a deployment plan as API types and text.
 
 use hosting_api::services::{Plan, PlannedService};
+use hosting_model::hosting::{Risk, RiskKind};
 
 use super::planner::describe_update;
 use super::{Change, DeploymentPlan, ServicePlan};
@@ -12,6 +13,14 @@ impl DeploymentPlan {
         Self { summary, ..self }
     }
 
+    /// The services that it removes.
+    pub fn removals(&self) -> impl Iterator<Item = Risk> {
+        let names = self.planned.iter().filter(|it| it.change == Change::Removed).map(|it| &it.service.name);
+        names.map(|it| {
+            RiskKind::RemovedService.to(&[it], format!("{it} is stopped and removed; its volumes are kept"))
+        })
+    }
+
     /// Converts the plan to its API representation.
     pub fn to_api(&self) -> Plan {
         let backups = self
@@ -19,7 +28,12 @@ impl DeploymentPlan {
             .backups
             .iter()
             .map(|it| format!("+ backup of volume {} first, for muster deployments undo", it.volume));
-        let lines = self.planned.iter().flat_map(lines).chain(backups);
+        let lines = self
+            .planned
+            .iter()
+            .flat_map(lines)
+            .chain(self.new_volumes.iter().map(|it| format!("+ {it}")))
+            .chain(backups);
         Plan {
             project: self.project.name.clone(),
             services: self.planned.iter().map(service_to_api).collect(),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use host_proto::id::{FileId, HostId};
 use hosting_model::hosting::{
     DataSteps, Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, Phase, Project,
-    ProjectSnapshot, Release, Replica, Service,
+    ProjectSnapshot, Release, Replica, Risk, Service,
 };
 use hosting_model::service::{Order, Scale, ServiceSpec, Spread};
 pub(crate) use hosting_model::states::ServiceChange as Change;
@@ -19,6 +19,7 @@ use scheduler::{HostView, describe, leftover};
 use server_base::clock;
 use store::StoreError;
 
+use super::overrides::Decision;
 use super::size::{self, Growths};
 use super::{
     DeployError, Files, Services, SuppliedFile, ValidatedDeployment, addresses, capacity as room, completion,
@@ -36,12 +37,16 @@ pub struct DeploymentPlan {
     /// Services in dependency order, followed by those being removed.
     pub planned: Vec<ServicePlan>,
     /// Volumes that start empty, files that are deleted and foreign containers that are stopped.
-    pub destructive: Vec<String>,
+    pub destructive: Vec<Risk>,
+    /// Volumes that start empty where there is no data to lose.
+    pub(super) new_volumes: Vec<Risk>,
+    /// The override that it records for its services.
+    pub(super) decision: Option<Decision>,
     /// Confirmations, and changes to volumes and adoptions, to store with the deployment.
     pub(super) writes: Vec<ProjectWrite>,
     /// The backups and reloads that precede it.
     pub(super) data: DataSteps,
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// Reasons why the deployment could not complete.
     pub refusals: Vec<String>,
     /// Sizes of the files included in the request.
@@ -58,6 +63,8 @@ impl DeploymentPlan {
             summary: String::new(),
             planned,
             destructive: Vec::new(),
+            new_volumes: Vec::new(),
+            decision: None,
             writes: Vec::new(),
             data: DataSteps::default(),
             warnings: Vec::new(),
@@ -76,6 +83,8 @@ pub struct ServicePlan {
     /// The release to run; `None` if the service is removed.
     pub(crate) release: Option<Release>,
     pub(crate) is_new_release: bool,
+    /// Whether it turns out as its files say, so that its override ends.
+    pub(super) ends_override: bool,
     pub(crate) change: Change,
     /// Human-readable descriptions of the changes.
     pub changes: Vec<String>,
@@ -120,6 +129,7 @@ impl DeploymentPlan {
             message: String::new(),
             created_at: clock::now(),
             finished_at: None,
+            aborted: false,
             watch: Default::default(),
             data: DataSteps::default(),
         }
@@ -180,14 +190,19 @@ impl Services {
         let mut kept = Vec::new();
         for requested in dependency_order(&services) {
             let excluded_host = self.find_excluded_host(&snapshot, requested).await?;
-            let next = plan_service(&snapshot, requested, files, validated.force, excluded_host, &planned)?;
-            planned.extend(validated.keep_or(&snapshot, next, &mut kept));
+            let plan = |requested: &_, files: &_| {
+                plan_service(&snapshot, requested, files, validated.force, excluded_host.clone(), &planned)
+            };
+            let next = validated.plan_or_keep(&snapshot, (requested, files), plan, &mut kept)?;
+            planned.extend(next);
         }
         for service in &snapshot.services {
             let is_defined = validated.compose.services.iter().any(|it| it.name == service.name);
             let exists =
                 service.current.is_some() || snapshot.replicas_of(&service.id).any(|it| it.is_active());
-            if !is_defined && exists {
+            if !is_defined && validated.keeps_undefined(&service.name) {
+                planned.extend(super::keep::unchanged(&snapshot, &service.name));
+            } else if !is_defined && exists {
                 planned.push(plan_service_removal(&snapshot, service));
             }
         }
@@ -196,10 +211,13 @@ impl Services {
         (plan.writes, plan.destructive) = adopted;
         let deleted = self.deleted_files(&plan, &snapshot, &validated.upload_files).await?;
         plan.destructive.extend(deleted);
+        plan.destructive
+            .extend(plan.planned.iter().filter_map(|it| super::passwords::changed(&snapshot, it)));
         let size =
             |it: &SuppliedFile| Some((files.get(&(it.kind, it.name.clone()))?.clone(), it.bytes.len()));
         plan.sizes = validated.contents.iter().filter_map(size).collect();
         let mut plan = self.place_plan(plan, &snapshot).await?;
+        plan.destructive.extend(super::storage::lost_with_containers(&plan, &snapshot));
         self.plan_data_steps(&mut plan, &snapshot).await?;
         self.plan_canaries(&mut plan, &snapshot).await?;
         self.warn_about_exposure(&mut plan).await?;
@@ -503,6 +521,7 @@ fn plan_service(
         spread: None,
         starts_on: Vec::new(),
         stop_first: false,
+        ends_override: false,
         canary: Vec::new(),
     })
 }
@@ -575,6 +594,7 @@ fn plan_service_removal(snapshot: &ProjectSnapshot, service: &Service) -> Servic
         spread: None,
         starts_on: Vec::new(),
         stop_first: false,
+        ends_override: false,
         canary: Vec::new(),
         adopted: Vec::new(),
     }

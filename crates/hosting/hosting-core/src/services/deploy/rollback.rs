@@ -11,6 +11,7 @@ use scheduler::storage::rollback_conflict;
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
+use super::overrides::Decision;
 use super::planner::compare_releases;
 use super::{Change, DeployError, DeploymentPlan, ServicePlan, Services, new_release};
 
@@ -74,6 +75,7 @@ impl Services {
         let planned = service_plan(&snapshot, &service, Some(target), is_copy, (change, changes));
         let mut plan = self.plan_for_services(snapshot, vec![planned]).await?;
         plan.refusals.extend(conflict);
+        plan.decision = Some(Decision::RollBack);
         Ok(plan.with_summary(summary))
     }
 
@@ -173,7 +175,8 @@ impl Services {
             .map(|it| service_plan(&snapshot, it, None, false, (Change::Removed, Vec::new())))
             .collect();
         if service.is_some() {
-            return self.plan_for_services(snapshot, planned).await;
+            let plan = self.plan_for_services(snapshot, planned).await?;
+            return Ok(DeploymentPlan { decision: Some(Decision::Remove), ..plan });
         }
         // Supersede any running deployment: a project can be removed even if that deployment is stuck.
         Ok(DeploymentPlan::new(snapshot.project, planned))
@@ -193,7 +196,8 @@ impl Services {
         if plan.is_noop() {
             return Ok(None);
         }
-        self.start_deployment(plan, None, author, message, entry).await.map(Some)
+        let source = self.record_decision(plan).await?;
+        self.start_deployment(plan, source, author, message, entry).await.map(Some)
     }
 
     pub async fn find(
@@ -232,6 +236,7 @@ impl Services {
             ));
         }
         let mut plan = self.place_plan(plan, &snapshot).await?;
+        plan.destructive.extend(super::storage::lost_with_containers(&plan, &snapshot));
         self.plan_data_steps(&mut plan, &snapshot).await?;
         Ok(plan)
     }
@@ -327,6 +332,7 @@ pub(super) fn service_plan(
         spread: None,
         starts_on: Vec::new(),
         stop_first: false,
+        ends_override: false,
         canary: Vec::new(),
         adopted: Vec::new(),
     }

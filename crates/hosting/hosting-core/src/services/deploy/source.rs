@@ -1,17 +1,21 @@
-//! The source of a deployment: the request that started it, stored so that it can be exported and deployed again.
-//! Project variables are stored separately from the request's variables, and override them.
+//! A project's record of intent: the request or commit that it was deployed from, its variables at the time, and the
+//! operator's overrides. Every change stores a new version, which can be exported and deployed again. Project variables
+//! override those of the request.
 
 use std::collections::BTreeMap;
 
 use compose::SecretSource;
 use compose::app::GENERATED_FILE;
-use hosting_api::services::source::{ProjectSource, Redeploy};
+use hosting_api::services::source::{Commit, ProjectSource, Redeploy};
 use hosting_api::services::{Deploy, TextFile};
-use hosting_model::hosting::DeploymentId;
+use hosting_model::hosting::{DeploymentId, ProjectSnapshot, Risk, RiskKind};
+use hosting_model::states::OverrideKind;
+use hosting_store::Store;
 use hosting_store::project_sources::{NewSource, StoredSource, VariableChanges};
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 
+use super::overrides::{Overrides, is_removed};
 use super::{DeployError, DeploymentPlan, Services, ValidatedDeployment, host_access};
 
 /// Maximum number of variables per project.
@@ -24,16 +28,57 @@ const MAX_VARIABLE_BYTES: usize = 1 << 20;
 pub struct Source {
     pub request: Deploy,
     /// The project's variables at the time.
-    project_variables: BTreeMap<String, String>,
+    pub(super) project_variables: BTreeMap<String, String>,
     /// Variables that hold the content of a secret.
     secret_variables: Vec<String>,
     /// Built images by the fingerprint of their inputs. Kept after the build records are deleted.
     pub images: BTreeMap<String, String>,
+    /// The last commit that the project's Git source deployed.
+    #[serde(default)]
+    pub(super) commit: Option<Commit>,
+    /// Whether the files differ from that commit's.
+    #[serde(default)]
+    pub(super) is_edited: bool,
+    #[serde(default)]
+    pub(super) overrides: Overrides,
+    /// False in a document from before overrides were stored.
+    #[serde(default)]
+    has_overrides: bool,
+    /// The deployment that the files started, in a version that only changed overrides.
+    #[serde(default)]
+    first_deployment: Option<DeploymentId>,
     #[serde(skip)]
     changes: VariableChanges,
 }
 
 impl Source {
+    /// A project's current version, unless it has none that can be deployed.
+    pub(super) async fn current(
+        store: &Store,
+        snapshot: &ProjectSnapshot,
+    ) -> Result<Option<Self>, StoreError> {
+        let stored = store.project_source(snapshot.project.id.clone(), None).await?;
+        let Some(stored) = stored.filter(|it| it.complete) else { return Ok(None) };
+        let mut source = Self::parse(&stored)?;
+        source.first_deployment = source.first_deployment.or(stored.deployment);
+        if !source.has_overrides {
+            source.migrate(store, snapshot).await?;
+        }
+        if source.commit.is_some() && store.git_source_of(&snapshot.project.name).await?.is_none() {
+            source.commit = None;
+        }
+        Ok(Some(source))
+    }
+
+    /// Passes the project's variables to the services that ask for all of them.
+    pub(super) fn pass_variables(&self, compose: &mut compose::Project) {
+        for service in compose.services.iter_mut().filter(|it| it.project_variables) {
+            for (name, value) in &self.project_variables {
+                service.spec.container.env.entry(name.clone()).or_insert_with(|| value.clone());
+            }
+        }
+    }
+
     /// Returns the request with the project's variables applied.
     pub fn effective(&self) -> Deploy {
         let mut request = self.request.clone();
@@ -43,7 +88,7 @@ impl Source {
 
     /// Serializes the source, omitting options that apply to a single deployment.
     pub(super) fn to_store(&self) -> Result<NewSource, StoreError> {
-        let mut stored = self.clone();
+        let mut stored = Self { has_overrides: true, ..self.clone() };
         let request = &mut stored.request;
         request.message = String::new();
         request.force = false;
@@ -63,7 +108,7 @@ impl Source {
         Ok(NewSource { text, blobs, variables: self.changes.clone() })
     }
 
-    fn parse(stored: &StoredSource) -> Result<Self, StoreError> {
+    pub(super) fn parse(stored: &StoredSource) -> Result<Self, StoreError> {
         if stored.complete {
             return serde_json::from_str(&stored.text).map_err(|_| StoreError::Corrupt("source"));
         }
@@ -137,14 +182,22 @@ impl Services {
             None => Source { request: body.clone(), ..Source::default() },
         };
         source.project_variables = self.variables_after(project, &source.changes).await?;
+        let snapshot = self.store.project(project).await?;
+        let mut previous = Source::default();
+        if let Some(snapshot) = &snapshot {
+            previous = Source::current(&self.store, snapshot).await?.unwrap_or_default();
+            // A removed project returns as a whole.
+            previous.overrides.0.retain(|_, _| !is_removed(snapshot));
+        }
+        let kept = source.succeed(&previous, project, body);
         let mut request = source.effective();
         let keep_access = request.keep_host_access && !request.allow_host_access;
         let mut validated = ValidatedDeployment::parse(project, &request)?;
-        if let Some(snapshot) = if keep_access { self.store.project(project).await? } else { None } {
+        if let Some(snapshot) = snapshot.filter(|_| keep_access) {
             request.allow_host_access = true;
             let allowed = ValidatedDeployment::parse(project, &request)?;
             let mut deployed = allowed.compose.clone();
-            deployed.services.retain(|it| !request.keep_services.contains(&it.name));
+            deployed.services.retain(|it| !kept.is_untouched(&it.name));
             if host_access::is_already_granted(&snapshot, &deployed) {
                 validated = allowed;
             }
@@ -158,14 +211,18 @@ impl Services {
                 source.secret_variables.push(name.clone());
             }
         }
-        let mut uses_all = false;
-        for service in validated.compose.services.iter_mut().filter(|it| it.project_variables) {
-            uses_all = true;
-            for (name, value) in &source.project_variables {
-                service.spec.container.env.entry(name.clone()).or_insert_with(|| value.clone());
+        source.pass_variables(&mut validated.compose);
+        let uses_all = validated.compose.services.iter().any(|it| it.project_variables);
+        validated.warnings = source.warnings(body.redeploy.is_some(), uses_all);
+        for (name, own) in source.overrides.0.iter().filter(|(name, own)| previous.overrides.of(name) != *own)
+        {
+            if own.iter().any(|it| it.kind == OverrideKind::Edited) {
+                validated.warnings.push(format!(
+                    "{name} then differs from the repository; the edit lasts until a commit changes {name}"
+                ));
             }
         }
-        validated.warnings = source.warnings(body.redeploy.is_some(), uses_all);
+        validated.kept = kept;
         validated.source = source;
         Ok(validated)
     }
@@ -176,7 +233,7 @@ impl Services {
         &self,
         plan: &DeploymentPlan,
         source: &Source,
-    ) -> Result<Option<String>, StoreError> {
+    ) -> Result<Option<Risk>, StoreError> {
         let has = |name: &str| source.request.files.iter().any(|it| it.name == name);
         if !has(GENERATED_FILE) || plan.is_noop() || plan.planned.iter().all(|it| it.is_new_service) {
             return Ok(None);
@@ -188,7 +245,7 @@ impl Services {
         let lost: Vec<String> = files.map(|it| it.name).filter(|it| !has(it)).collect();
         Ok((!lost.is_empty()).then(|| {
             let (project, lost) = (&plan.project.name, lost.join(", "));
-            format!("{project} was deployed from {lost}, whose settings end; {GENERATED_FILE} only runs the Dockerfile")
+            RiskKind::ReplacedFiles.to(&[&lost], format!("{project} was deployed from {lost}, whose settings end; {GENERATED_FILE} only runs the Dockerfile"))
         }))
     }
 
@@ -209,6 +266,7 @@ impl Services {
             )]));
         }
         let mut source = Source::parse(&stored)?;
+        source.first_deployment = None;
         source.overlay(body);
         source.changes.clone_from(&redeploy.variables);
         Ok(source)
@@ -296,7 +354,7 @@ impl Services {
         out.omitted.extend(built.map(|(service, _)| format!("build context of {service}")));
         out.project = project.to_owned();
         out.complete = stored.complete;
-        out.deployment = stored.deployment.map(|it| it.0.to_string());
+        out.deployment = source.first_deployment.or(stored.deployment).map(|it| it.0.to_string());
         out.files = request.files;
         out.variables = request.variables;
         out.profiles = request.profiles;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use compose::Service;
 use hosting_api::adoption::Adopt;
 use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::service::{Mount, MountSource, Order, SharedResources};
 use hosting_store::ProjectWrite;
 use scheduler::HostView;
@@ -24,7 +25,7 @@ impl Services {
         snapshot: &mut ProjectSnapshot,
         adopt: &Adopt,
         services: &[Service],
-    ) -> Result<(Vec<ProjectWrite>, Vec<String>), DeployError> {
+    ) -> Result<(Vec<ProjectWrite>, Vec<Risk>), DeployError> {
         let unknown =
             || DeployError::NotFound(format!("host {:?} not found; see muster hosts list", adopt.host));
         let host = self.store.host(adopt.host.as_str()).await?.ok_or_else(unknown)?;
@@ -104,6 +105,18 @@ impl Services {
                 )
             }));
         }
+        if !findings.new_volumes.is_empty()
+            && self
+                .store
+                .trash()
+                .await?
+                .iter()
+                .any(|it| it.project == snapshot.project.name && it.backup().is_none())
+        {
+            // The data that it had may be waiting there.
+            findings.destructive.append(&mut findings.new_volumes);
+        }
+        plan.new_volumes = findings.new_volumes;
         plan.destructive.append(&mut findings.destructive);
         plan.warnings.append(&mut findings.warnings);
         plan.refusals.append(&mut findings.refusals);
@@ -130,6 +143,24 @@ impl Services {
         }
         Ok(before)
     }
+}
+
+/// The database files that a plan deletes with the containers that it replaces.
+pub(super) fn lost_with_containers(plan: &DeploymentPlan, snapshot: &ProjectSnapshot) -> Vec<Risk> {
+    let mut risks = Vec::new();
+    for planned in plan.planned.iter().filter(|it| it.change == Change::Changed || it.after() < it.before) {
+        let serving = snapshot
+            .replicas_of(&planned.service.id)
+            .filter(|it| it.phase == hosting_model::hosting::Phase::Serving);
+        let paths: BTreeSet<_> =
+            serving.flat_map(|it| &it.report).flat_map(|it| &it.layer_databases).collect();
+        let name = &planned.service.name;
+        risks.extend(paths.into_iter().map(|path| {
+   let text = format!("{name}: the database {path} is in no volume, and is deleted with its container; copy it out with muster exec, and mount a volume");
+   RiskKind::DeletedData.to(&[name, path], text)
+  }));
+    }
+    risks
 }
 
 /// Only the adoption's own files were compared with the Compose containers, so no others may take their place.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use host_proto::desired::Domain;
+use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{Deployment, ProjectSnapshot, Release, VolumePlacement};
 use hosting_store::ProjectWrite;
 use hosting_store::trash::{Entry, TrashedProject};
@@ -33,7 +34,10 @@ impl Services {
         let volumes = returning_volumes(&snapshot, &self.store.trash().await?);
         let lost = project.volumes.iter().filter(|name| volumes.iter().all(|it| it.spec.name != **name));
         let lost = lost.map(|it| {
-            format!("volume {} is no longer in the trash, and its data does not return", base_name(it))
+            RiskKind::EmptyVolume.to(
+                &[base_name(it)],
+                format!("volume {} is no longer in the trash, and its data does not return", base_name(it)),
+            )
         });
         let lost: Vec<_> = lost.collect();
         snapshot.volumes.retain(|it| volumes.iter().all(|other| other.id != it.id));

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::ServiceId;
 use hosting_model::hosting::{Deployment, DeploymentId, DeploymentState, LinkedBackup, ProjectSnapshot};
-use hosting_store::project_sources::NewSource;
+
 use scheduler::data_steps::reload_of;
 use store::AuditEntry;
 
+use super::overrides::Decision;
 use super::planner::compare_releases;
 use super::rollback::service_plan;
+use super::source::Source;
 use super::{Change, DeployError, DeploymentPlan, Services};
 
 /// Maximum number of deployments that one undo reverts.
@@ -45,6 +47,7 @@ impl Services {
         let (before, since) = history.split_at(start);
         let (mut plan, mut backups) = (DeploymentPlan::new(snapshot.project.clone(), Vec::new()), Vec::new());
         plan.data.undoes = Some(undone.id);
+        plan.decision = Some(Decision::RollBack);
         // A service's first backup and first change since then have its state from before.
         let mut first_backups: BTreeMap<&str, DeploymentId> = BTreeMap::new();
         for (deployment, backup) in
@@ -78,7 +81,14 @@ impl Services {
             2 => " and the one after it".to_owned(),
             count => format!(" and the {} after it", count - 1),
         };
-        let summary = format!("Undo deployment {number} of {project}{later}: code and data return together.");
+        let outcome = match backups.is_empty() {
+            true => "the code returns, and the data stays as it is, because no backup was taken",
+            false => "code and data return together",
+        };
+        let summary = format!("Undo deployment {number} of {project}{later}: {outcome}.");
+        if plan.is_noop() {
+            plan.refusals.push(format!("{project} already runs what it ran before deployment {number}"));
+        }
         let took_effect =
             |it: &&Deployment| matches!(it.state, DeploymentState::Done | DeploymentState::Failed);
         let base = before.iter().rev().find(took_effect).map(|it| it.id);
@@ -125,6 +135,7 @@ impl Services {
     }
 
     /// Starts a planned undo. The earlier files become the project's source, so a redeployment does not repeat the change.
+    /// A repository still has the change, so there the services count as rolled back instead.
     pub async fn start_undo(
         &self,
         undo: &Undo,
@@ -139,9 +150,14 @@ impl Services {
             Some(base) => self.store.project_source(plan.project.id.clone(), Some(base)).await?,
             None => None,
         };
-        let source = stored.filter(|it| it.complete);
-        let source =
-            source.map(|it| NewSource { text: it.text, blobs: Vec::new(), variables: BTreeMap::new() });
+        let follows_git = self.store.git_source_of(&plan.project.name).await?.is_some();
+        let source = match stored.filter(|it| it.complete && !follows_git) {
+            Some(earlier) => Some(hosting_store::project_sources::NewSource {
+                blobs: Vec::new(),
+                ..Source::parse(&earlier)?.to_store()?
+            }),
+            None => self.record_decision(plan).await?,
+        };
         let message = format!("undo deployment {}", plan.data.undoes.map_or(0, |it| it.0));
         let deployment = self.start_deployment(plan, source, author, &message, entry).await?;
         self.store.dismiss_rollbacks(plan.project.id.clone()).await?;
@@ -160,10 +176,7 @@ fn require_backup(deployment: &Deployment) -> Result<(), DeployError> {
             "deployment {number} has no backup of volume {}; return its code with muster services rollback",
             backup.volume
         ),
-        None => format!(
-            "deployment {number} took no backup, as only a migration or a new database image does; return its code \
-             with muster services rollback"
-        ),
+        None => return Ok(()),
     };
     Err(DeployError::Refused(vec![text]))
 }

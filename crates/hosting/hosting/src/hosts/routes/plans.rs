@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use hosting_api::services::Plan;
 use hosting_core::services::trash;
+use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{Host, Phase, ProjectSnapshot};
 use hosting_model::service::{Scale, bind};
 use hosting_store::trash::Entry;
@@ -38,7 +39,8 @@ pub(super) fn change(
         return Plan::new(format!("Change host {name}."), Vec::new(), lines);
     }
     let summary = format!("Allow host {name} to remove all Muster containers unknown to this server.");
-    Plan::new(summary, held, lines)
+    let risks = held.into_iter().map(|text| RiskKind::ForeignContainers.to(&[name], text));
+    Plan::new(summary, risks.collect(), lines)
 }
 
 pub(super) fn removal<'a>(
@@ -67,9 +69,12 @@ pub(super) fn removal<'a>(
     }
     let summary = format!("Remove host {name}: its token is revoked, and its containers are left running.");
     let trashed = trash.filter(|it| trash::is_restorable(it)).filter_map(trash::volume).map(|it| {
-        format!(
-            "the Docker volume {} leaves the trash: it stays on {name}, and cannot be restored",
-            it.engine_name()
+        RiskKind::UnusedData.to(
+            &[&it.engine_name()],
+            format!(
+                "the Docker volume {} leaves the trash: it stays on {name}, and cannot be restored",
+                it.engine_name()
+            ),
         )
     });
     if guard != RemovalGuard::Force {
@@ -78,8 +83,12 @@ pub(super) fn removal<'a>(
         return Plan { refusals, ..Plan::new(summary, trashed.collect(), []) };
     }
     let lost = volumes.iter().filter(|it| !it.ends_with(bind::UPLOAD_VOLUME));
-    let lost =
-        lost.map(|it| format!("{it} on {name} is treated as lost; its services start without its data"));
+    let lost = lost.map(|it| {
+        RiskKind::EmptyVolume.to(
+            &[it, name],
+            format!("{it} on {name} is treated as lost; its services start without its data"),
+        )
+    });
     Plan::new(
         summary,
         lost.chain(trashed).collect(),

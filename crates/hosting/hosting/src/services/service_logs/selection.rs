@@ -52,7 +52,7 @@ pub(super) async fn select(
         replicas: BTreeMap::new(),
         names: BTreeMap::new(),
         since_us: since.map(|at| u64::try_from(at.0).unwrap_or(0).saturating_mul(1000)),
-        until_us: None,
+        until_us: parameters.parse("until", "an RFC 3339 timestamp", clock::parse_micros)?,
         contains: parameters.get("contains").map(str::to_owned),
         limit: parameters.limit()?,
     };

@@ -20,32 +20,32 @@ type Edit = Box<dyn FnOnce(&mut Script) + Send>;
 
 /// What the host reports. Replicas run unless `faults` says otherwise.
 #[derive(Default)]
-pub(super) struct Script {
+pub(crate) struct Script {
     /// The state and restart count of the replicas whose image contains the key.
     faults: BTreeMap<&'static str, (ReplicaState, u64)>,
     /// Limits `faults` to the replicas with this number.
-    pub(super) only_number: Option<u32>,
+    pub(crate) only_number: Option<u32>,
     /// The digest that every tag resolves to; `None` if the registry does not answer.
-    pub(super) tag_digest: Option<String>,
+    pub(crate) tag_digest: Option<String>,
     /// The exit code of every replica.
-    pub(super) exit_code: Option<i64>,
+    pub(crate) exit_code: Option<i64>,
     outbox: Vec<ToServer>,
-    replicas: Vec<ReplicaSpec>,
+    pub(crate) replicas: Vec<ReplicaSpec>,
 }
 
-pub(super) struct ScriptedHost {
+pub(crate) struct ScriptedHost {
     edits: mpsc::UnboundedSender<Edit>,
     jobs: mpsc::UnboundedReceiver<Job>,
-    pub(super) task: JoinHandle<()>,
+    pub(crate) task: JoinHandle<()>,
 }
 
-pub(super) fn digest(digit: char) -> String {
+pub(crate) fn digest(digit: char) -> String {
     format!("sha256:{}", digit.to_string().repeat(64))
 }
 
 impl ScriptedHost {
     /// Joins as `h1`.
-    pub(super) async fn join(server: &TestServer, api: &Api<'_>) -> Self {
+    pub(crate) async fn join(server: &TestServer, api: &Api<'_>) -> Self {
         let machine = Machine::named("h1");
         let options = HelloOptions {
             facts: Some(Facts { ingress: true, ..machine.facts() }),
@@ -76,20 +76,20 @@ impl ScriptedHost {
         Self { edits, jobs, task }
     }
 
-    pub(super) fn edit(&self, edit: impl FnOnce(&mut Script) + Send + 'static) {
+    pub(crate) fn edit(&self, edit: impl FnOnce(&mut Script) + Send + 'static) {
         assert!(self.edits.send(Box::new(edit)).is_ok(), "the host has stopped");
     }
 
-    pub(super) fn set(&self, image: &'static str, state: ReplicaState, restarts: u64) {
+    pub(crate) fn set(&self, image: &'static str, state: ReplicaState, restarts: u64) {
         self.edit(move |script| script.faults.extend([(image, (state, restarts))]));
     }
 
-    pub(super) fn send(&self, message: ToServer) {
+    pub(crate) fn send(&self, message: ToServer) {
         self.edit(|script| script.outbox.push(message));
     }
 
     /// Waits for a job or a backup to start.
-    pub(super) async fn next_job(&mut self) -> Job {
+    pub(crate) async fn next_job(&mut self) -> Job {
         with_deadline("a job", self.jobs.recv()).await.unwrap()
     }
 }

@@ -3,6 +3,7 @@
 
 use host_proto::desired::{VolumeKind, VolumeOrigin};
 use hosting_model::hosting::{ProjectSnapshot, Replica, VolumePlacement};
+use hosting_model::hosting::{Risk, RiskKind};
 use hosting_model::service::VolumeSpec;
 use hosting_store::ProjectWrite;
 use scheduler::desired::engine_volume_name;
@@ -15,7 +16,7 @@ use super::{DeployError, ServicePlan};
 pub(super) fn redefine(
     snapshot: &mut ProjectSnapshot,
     previous: &[VolumeSpec],
-) -> Result<(Vec<ProjectWrite>, Vec<String>), DeployError> {
+) -> Result<(Vec<ProjectWrite>, Vec<Risk>), DeployError> {
     let (mut changed, mut destructive) = (Vec::new(), Vec::new());
     for placement in snapshot.volumes.iter().filter(|it| !it.pending_deletion) {
         let key = &placement.spec.name;
@@ -49,8 +50,9 @@ pub(super) fn redefine(
                  new key{name} under volumes:, which keeps both"
             )]));
         }
-        destructive.push(format!(
-            "volume {key} switches to {target}; the Docker volume {actual} is kept, but not used"
+        destructive.push(RiskKind::UnusedData.to(
+            &[key, &actual],
+            format!("volume {key} switches to {target}; the Docker volume {actual} is kept, but not used"),
         ));
         changed.push(retired(snapshot, placement));
     }

@@ -19,9 +19,9 @@ type Version = (ConfigSecret, Zeroizing<String>);
 
 /// All versions of all secrets.
 pub struct Secrets {
-    pub(crate) sealer: Sealer,
+    pub sealer: Sealer,
     /// Current versions first, by name.
-    pub(crate) versions: Vec<Version>,
+    pub versions: Vec<Version>,
     /// A keyed hash of each version's value.
     digests: Vec<[u8; 32]>,
     /// Also masks retired versions.
@@ -35,7 +35,7 @@ impl fmt::Debug for Secrets {
 }
 
 impl Secrets {
-    pub(super) async fn load(store: &Store, sealer: Sealer) -> Result<Self, StoreError> {
+    pub(crate) async fn load(store: &Store, sealer: Sealer) -> Result<Self, StoreError> {
         let open = |row: ConfigSecret| {
             let bytes = sealer.open(&ConfigSecret::sealed_as(&row.name, row.version), &row.sealed).ok()?;
             Some((row, Zeroizing::new(std::str::from_utf8(&bytes).ok()?.to_owned())))
@@ -53,31 +53,31 @@ impl Secrets {
     }
 
     /// A copy in which `name` is retired, and replaced if `new` is given.
-    pub(crate) fn replacing(&self, name: &str, new: Option<Version>) -> Self {
+    pub fn replacing(&self, name: &str, new: Option<Version>) -> Self {
         let mut versions = self.versions.clone();
         versions.iter_mut().for_each(|(row, _)| row.is_current &= row.name != name);
         versions.extend(new);
         Self::new(self.sealer.clone(), versions)
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&Version> {
+    pub fn get(&self, name: &str) -> Option<&Version> {
         self.versions.get(self.index(name)?)
     }
 
     /// The index of a secret's current version.
-    pub(super) fn index(&self, name: &str) -> Option<usize> {
+    pub(crate) fn index(&self, name: &str) -> Option<usize> {
         self.versions
             .binary_search_by_key(&(false, name), |(row, _)| (!row.is_current, row.name.as_str()))
             .ok()
     }
 
     /// The name and the value at an index.
-    pub(super) fn at(&self, index: usize) -> (&str, &str) {
+    pub(crate) fn at(&self, index: usize) -> (&str, &str) {
         let (row, value) = &self.versions[index];
         (&row.name, value)
     }
 
-    pub(super) fn digest(&self, index: usize) -> &[u8; 32] {
+    pub(crate) fn digest(&self, index: usize) -> &[u8; 32] {
         &self.digests[index]
     }
 
@@ -123,13 +123,13 @@ impl Secrets {
     }
 
     /// A keyed hash of one part of a connection settings offer.
-    pub(crate) fn segment(&self, content: &[u8]) -> u64 {
+    pub fn segment(&self, content: &[u8]) -> u64 {
         let digest = self.sealer.fingerprint("connection-offer", content);
         u64::from_be_bytes(std::array::from_fn(|index| digest[index]))
     }
 
     /// The offer for these files, with the secrets filled in.
-    pub(crate) fn offer(&self, files: &ConfigFiles) -> Result<Arc<ConfigOffer>, Problem> {
+    pub fn offer(&self, files: &ConfigFiles) -> Result<Arc<ConfigOffer>, Problem> {
         let rendered = self.render(files)?;
         if rendered == *files {
             return Ok(ConfigOffer::new(files.to_wire()));

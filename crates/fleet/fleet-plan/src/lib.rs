@@ -1,12 +1,13 @@
 //! Operator intent as one in-memory value: assignments in evaluation order, rollout grants, overrides, labels, and
 //! every revision that they reference, ready to be offered. Handling an agent's report never waits for the database.
 
-pub(crate) mod baselines;
+pub mod baselines;
 pub mod catalogue;
-pub(crate) mod compose;
-pub(crate) mod profile;
-pub(crate) mod secrets;
-pub(crate) mod stack;
+pub mod compose;
+mod credential;
+pub mod profile;
+pub mod secrets;
+pub mod stack;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -31,7 +32,7 @@ use secrets::Secrets;
 use server_base::secrets::Sealer;
 use store::StoreError;
 
-use crate::opamp::OfferedCredential;
+pub use crate::credential::OfferedCredential;
 
 /// A revision in use, loaded and ready to be offered.
 #[derive(Debug)]
@@ -44,7 +45,7 @@ pub struct LoadedRevision {
     /// Its files, for drift detection.
     pub files: Option<ConfigFiles>,
     /// The classification of its files.
-    pub(super) contents: Option<Contents>,
+    pub contents: Option<Contents>,
     /// Whether it uses or sets variables.
     pub needs_rendering: bool,
     gate_effects: OnceLock<gate::Effects>,
@@ -63,17 +64,17 @@ enum Payload {
 
 impl LoadedRevision {
     /// Parsed once, because each new rollout asks for those of all other slots.
-    pub(crate) fn gate_effects(&self) -> gate::Effects {
+    pub fn gate_effects(&self) -> gate::Effects {
         *self.gate_effects.get_or_init(|| gate::Effects::of(self.files.as_ref()))
     }
 
     /// The offer, if this is a configuration without variables.
-    pub(crate) const fn offer(&self) -> Option<&Arc<ConfigOffer>> {
+    pub const fn offer(&self) -> Option<&Arc<ConfigOffer>> {
         if let Payload::Config(offer) = &self.payload { Some(offer) } else { None }
     }
 
     /// The settings, if this is a connection profile.
-    pub(super) fn profile(&self) -> Option<&Profile> {
+    pub fn profile(&self) -> Option<&Profile> {
         if let Payload::Connection(profile) = &self.payload { Some(profile) } else { None }
     }
 
@@ -95,16 +96,16 @@ pub struct Plan {
     /// The indexes of the assignments that are in progress.
     in_progress: Vec<usize>,
     /// Assignments whose first rollout was rolled back. They come last, so the others get their agents back.
-    pub(super) withdrawn: Vec<AssignmentId>,
+    pub withdrawn: Vec<AssignmentId>,
     grants: HashMap<AssignmentId, Arc<Grants>>,
     overrides: Arc<HashMap<InstanceUid, Override>>,
     labels: Arc<HashMap<InstanceUid, Arc<Labels>>>,
     revisions: HashMap<RevisionId, Arc<LoadedRevision>>,
-    pub(super) baselines: Arc<Baselines>,
-    pub(super) empty: Arc<ConfigOffer>,
+    pub baselines: Arc<Baselines>,
+    pub empty: Arc<ConfigOffer>,
     /// The offer that lets a supervised Collector run its local files alone.
-    pub(super) local_only: Arc<ConfigOffer>,
-    pub(super) compositions: Arc<Compositions>,
+    pub local_only: Arc<ConfigOffer>,
+    pub compositions: Arc<Compositions>,
     has_layers: bool,
     has_variables: bool,
     telemetry_off: Arc<Profile>,
@@ -118,7 +119,7 @@ pub struct Plan {
 
 impl Plan {
     /// Loads the plan from the store.
-    pub(crate) async fn load(store: &Store, sealer: Sealer) -> Result<Self, StoreError> {
+    pub async fn load(store: &Store, sealer: Sealer) -> Result<Self, StoreError> {
         let mut plan = Self {
             assignments: Arc::new([]),
             indexes: Arc::default(),
@@ -158,7 +159,7 @@ impl Plan {
     }
 
     /// Reads the packages and token rotations.
-    pub(super) async fn reload(&mut self, store: &Store) -> Result<(), StoreError> {
+    pub async fn reload(&mut self, store: &Store) -> Result<(), StoreError> {
         let sealer = &self.secrets.sealer;
         let mut rotations = HashMap::new();
         for rotation in store.token_rotations().await? {
@@ -187,7 +188,7 @@ impl Plan {
     }
 
     /// Returns a copy whose offers use the given secrets.
-    pub(super) async fn with_secrets(&self, secrets: Secrets, store: &Store) -> Result<Self, StoreError> {
+    pub async fn with_secrets(&self, secrets: Secrets, store: &Store) -> Result<Self, StoreError> {
         let (secrets, compositions) = (Arc::new(secrets), Arc::default());
         let mut next = Self { secrets, compositions, revisions: HashMap::new(), ..self.clone() };
         next.load_revisions(store).await?;
@@ -210,7 +211,7 @@ impl Plan {
     }
 
     /// Loads newly referenced revisions and drops unreferenced ones. Also reloads baselines and recomputes `withdrawn`.
-    pub(crate) async fn load_revisions(&mut self, store: &Store) -> Result<(), StoreError> {
+    pub async fn load_revisions(&mut self, store: &Store) -> Result<(), StoreError> {
         let referenced = self.revisions_in_use();
         self.revisions.retain(|id, _| referenced.contains(id));
         self.compositions = Arc::new(self.compositions.retained(|id| referenced.contains(id)));
@@ -269,7 +270,7 @@ impl Plan {
     }
 
     /// Whether there are no assignments or overrides.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.assignments.is_empty() && self.overrides.is_empty()
     }
 
@@ -280,23 +281,18 @@ impl Plan {
     }
 
     /// Returns the highest-priority assignment that matches an agent. A pin takes precedence over it.
-    pub(crate) fn winner(
-        &self,
-        slot: Slot,
-        uid: InstanceUid,
-        attributes: &Attributes,
-    ) -> Option<AssignmentId> {
+    pub fn winner(&self, slot: Slot, uid: InstanceUid, attributes: &Attributes) -> Option<AssignmentId> {
         let matches = |one: &&Assignment| self.matches(&one.selector, uid, attributes);
         self.candidates(uid, attributes).filter(|one| one.slot == slot).find(matches).map(|one| one.id)
     }
 
     /// Whether any agent may have layers or variables.
-    pub(crate) const fn has_stacks(&self) -> bool {
+    pub const fn has_stacks(&self) -> bool {
         self.has_layers || self.has_variables
     }
 
     /// An agent's layers in merge order: by priority, then by name. A pinned agent has none.
-    pub(super) fn layers(&self, uid: InstanceUid, attributes: &Attributes) -> Vec<(Slot, Desired)> {
+    pub fn layers(&self, uid: InstanceUid, attributes: &Attributes) -> Vec<(Slot, Desired)> {
         if !self.has_layers || self.overrides.contains_key(&uid) {
             return Vec::new();
         }
@@ -317,17 +313,17 @@ impl Plan {
         layers.filter(|(_, desired)| *desired != Desired::Unmanaged).collect()
     }
 
-    pub(super) fn labels(&self, uid: InstanceUid) -> Option<&Labels> {
+    pub fn labels(&self, uid: InstanceUid) -> Option<&Labels> {
         self.labels.get(&uid).map(|labels| &**labels)
     }
 
     /// The values of a label on all agents, with repetitions.
-    pub(super) fn label_values(&self, key: &str) -> impl Iterator<Item = &String> {
+    pub fn label_values(&self, key: &str) -> impl Iterator<Item = &String> {
         self.labels.values().filter_map(move |labels| labels.get(key))
     }
 
     /// A copy in which every rollout in progress has finished.
-    pub(super) fn finished(&self) -> Self {
+    pub fn finished(&self) -> Self {
         let (mut next, mut all) = (self.clone(), self.assignments.to_vec());
         for one in all.iter_mut().filter(|one| one.is_open()) {
             one.settled = one.goal();
@@ -340,7 +336,7 @@ impl Plan {
     }
 
     /// Whether an agent with these attributes, and its labels, matches a selector.
-    pub(super) fn matches(&self, selector: &Selector, uid: InstanceUid, attributes: &Attributes) -> bool {
+    pub fn matches(&self, selector: &Selector, uid: InstanceUid, attributes: &Attributes) -> bool {
         match self.labels.get(&uid) {
             Some(labels) => selector.matches_labelled(attributes, labels),
             None => selector.matches(attributes),
@@ -348,7 +344,7 @@ impl Plan {
     }
 
     /// Returns the revision that an agent would get, and could accept, if this assignment did not exist.
-    pub(super) fn shadowed(
+    pub fn shadowed(
         &self,
         assignment: &Assignment,
         uid: InstanceUid,
@@ -369,19 +365,19 @@ impl Plan {
     }
 
     /// Whether this is the hash of the empty configuration.
-    pub(super) fn is_empty_config(&self, hash: &[u8]) -> bool {
+    pub fn is_empty_config(&self, hash: &[u8]) -> bool {
         self.empty.hash() == hash
     }
 
     /// Returns an agent's desired state in a slot, given the winning assignment.
-    pub(crate) fn desired(&self, slot: Slot, uid: InstanceUid, winner: Option<AssignmentId>) -> Desired {
+    pub fn desired(&self, slot: Slot, uid: InstanceUid, winner: Option<AssignmentId>) -> Desired {
         let pinned = self.overrides.get(&uid).filter(|_| slot == Slot::Config).map(|one| one.revision);
         let winner = winner.and_then(|id| self.assignment(id));
         desired(pinned, winner.into_iter(), |id| self.grant(id, uid).map(Grant::content))
     }
 
     /// Returns the offer for a desired state.
-    pub(super) fn offer(&self, uid: InstanceUid, desired: Desired) -> Option<&Arc<ConfigOffer>> {
+    pub fn offer(&self, uid: InstanceUid, desired: Desired) -> Option<&Arc<ConfigOffer>> {
         match desired {
             Desired::Unmanaged | Desired::Waiting(_) => None,
             Desired::Revision(_, id) => self.revisions.get(&id)?.offer(),
@@ -393,16 +389,12 @@ impl Plan {
     }
 
     /// Whether a revision is offered with this hash.
-    pub(super) fn has_hash(&self, id: RevisionId, hash: &[u8]) -> bool {
+    pub fn has_hash(&self, id: RevisionId, hash: &[u8]) -> bool {
         self.revision(id).and_then(|loaded| loaded.offer()).is_some_and(|offer| offer.hash() == hash)
     }
 
     /// The baseline of an agent that still holds a rolled-back revision, for when nothing else is offered to it.
-    pub(super) fn orphaned_baseline(
-        &self,
-        uid: InstanceUid,
-        reported_hash: &[u8],
-    ) -> Option<Arc<ConfigOffer>> {
+    pub fn orphaned_baseline(&self, uid: InstanceUid, reported_hash: &[u8]) -> Option<Arc<ConfigOffer>> {
         let holds = |id| {
             self.grant(id, uid).is_some_and(|it| it.reverted && self.has_hash(it.revision, reported_hash))
         };
@@ -410,7 +402,7 @@ impl Plan {
     }
 
     /// The revisions that an agent may have from an assignment.
-    pub(super) fn delivered_revisions(
+    pub fn delivered_revisions(
         &self,
         id: AssignmentId,
         uid: InstanceUid,
@@ -420,7 +412,7 @@ impl Plan {
     }
 
     /// Returns the connection settings for a desired state.
-    pub(super) fn profile(&self, desired: Desired) -> Option<&Profile> {
+    pub fn profile(&self, desired: Desired) -> Option<&Profile> {
         match desired {
             Desired::Clear(_) => Some(&self.telemetry_off),
             other => self.revision(other.revision()?)?.profile(),
@@ -428,12 +420,12 @@ impl Plan {
     }
 
     /// The slots of packages and connection settings that have assignments.
-    pub(super) fn offer_slots(&self) -> &[Slot] {
+    pub fn offer_slots(&self) -> &[Slot] {
         &self.offer_slots
     }
 
     /// Whether any agent may need a package or connection settings offer.
-    pub(super) fn has_offers(&self) -> bool {
+    pub fn has_offers(&self) -> bool {
         !self.offer_slots.is_empty() || !self.rotations.is_empty()
     }
 
@@ -443,7 +435,7 @@ impl Plan {
     }
 
     /// Returns the assignments that are in progress, in order of precedence.
-    pub(crate) fn in_progress(&self) -> impl Iterator<Item = &Assignment> {
+    pub fn in_progress(&self) -> impl Iterator<Item = &Assignment> {
         self.in_progress.iter().map(move |index| &self.assignments[*index])
     }
 
@@ -457,7 +449,7 @@ impl Plan {
     }
 
     /// Returns an agent's grant.
-    pub(crate) fn grant(&self, id: AssignmentId, uid: InstanceUid) -> Option<&Grant> {
+    pub fn grant(&self, id: AssignmentId, uid: InstanceUid) -> Option<&Grant> {
         self.grants.get(&id)?.get(&uid)
     }
 
@@ -467,7 +459,7 @@ impl Plan {
     }
 
     /// The grants that the rollback of an assignment's target reverted.
-    pub(super) fn reverted(&self, assignment: &Assignment) -> impl Iterator<Item = (InstanceUid, &Grant)> {
+    pub fn reverted(&self, assignment: &Assignment) -> impl Iterator<Item = (InstanceUid, &Grant)> {
         self.grants(assignment.id)
             .filter(|(_, grant)| grant.reverted && Some(grant.revision) == assignment.target)
     }
@@ -478,13 +470,13 @@ impl Plan {
     }
 
     /// Inserts or replaces an assignment.
-    pub(crate) fn put(&mut self, assignment: Assignment) {
+    pub fn put(&mut self, assignment: Assignment) {
         let others = self.assignments.iter().filter(|one| one.id != assignment.id).cloned();
         self.set_assignments(others.chain([assignment.clone()]).collect());
     }
 
     /// Applies a committed change.
-    pub(crate) fn apply(&mut self, change: &AssignmentChange, updated: Assignment) {
+    pub fn apply(&mut self, change: &AssignmentChange, updated: Assignment) {
         let id = updated.id;
         self.put(updated);
         if change.settle {
@@ -509,13 +501,13 @@ impl Plan {
     }
 
     /// Removes an assignment and its grants.
-    pub(crate) fn remove(&mut self, id: AssignmentId) {
+    pub fn remove(&mut self, id: AssignmentId) {
         self.set_assignments(self.assignments.iter().filter(|one| one.id != id).cloned().collect());
         self.grants.remove(&id);
     }
 
     /// Pins or unpins an agent.
-    pub(crate) fn pin(&mut self, uid: InstanceUid, pin: Option<Override>) {
+    pub fn pin(&mut self, uid: InstanceUid, pin: Option<Override>) {
         let overrides = Arc::make_mut(&mut self.overrides);
         match pin {
             Some(pin) => drop(overrides.insert(uid, pin)),
@@ -524,12 +516,12 @@ impl Plan {
     }
 
     /// Whether any of these agents has labels.
-    pub(crate) fn has_labels(&self, uids: &[InstanceUid]) -> bool {
+    pub fn has_labels(&self, uids: &[InstanceUid]) -> bool {
         uids.iter().any(|uid| self.labels.contains_key(uid))
     }
 
     /// Sets agents' labels. An empty set removes the entry.
-    pub(crate) fn label(&mut self, labelled: impl IntoIterator<Item = (InstanceUid, Labels)>) {
+    pub fn label(&mut self, labelled: impl IntoIterator<Item = (InstanceUid, Labels)>) {
         let all = Arc::make_mut(&mut self.labels);
         for (uid, labels) in labelled {
             match labels.is_empty() {
@@ -537,6 +529,15 @@ impl Plan {
                 false => drop(all.insert(uid, Arc::new(labels))),
             }
         }
+    }
+
+    pub fn contents(&self, revision: RevisionId) -> Option<&Contents> {
+        self.revision(revision)?.contents.as_ref()
+    }
+
+    /// The contents of the revisions that an agent may have from an assignment.
+    pub fn delivered_contents(&self, id: AssignmentId, uid: InstanceUid) -> impl Iterator<Item = &Contents> {
+        self.delivered_revisions(id, uid).filter_map(|id| self.contents(id))
     }
 }
 
@@ -554,7 +555,7 @@ pub fn to_config_files(files: &[StoredFile]) -> Result<ConfigFiles, InvalidFiles
 }
 
 /// Converts stored files to an OpAMP config map.
-pub(crate) fn config_map(files: Vec<StoredFile>) -> AgentConfigMap {
+pub fn config_map(files: Vec<StoredFile>) -> AgentConfigMap {
     let files = files.into_iter().map(|StoredFile { name, content_type, body }| {
         (name, AgentConfigFile { body: body.into(), content_type, ..AgentConfigFile::default() })
     });

@@ -10,15 +10,15 @@ use opamp_proto::wire::{self, AgentCapabilities as Bit, Message};
 use super::secrets::Secrets;
 
 /// The heartbeat interval in seconds if a profile sets none (HB-17). On the wire, unset means no heartbeats.
-pub(crate) const DEFAULT_HEARTBEAT: u64 = 30;
+pub const DEFAULT_HEARTBEAT: u64 = 30;
 
 /// Connection settings that are ready to be offered.
-pub(crate) struct Profile {
+pub struct Profile {
     settings: wire::ConnectionSettingsOffers,
     /// A keyed hash of the settings.
     digest: u64,
     /// Whether `own_metrics` is to be filled in with this server, for each agent.
-    pub(crate) metrics_to_server: bool,
+    pub metrics_to_server: bool,
 }
 
 impl std::fmt::Debug for Profile {
@@ -29,7 +29,7 @@ impl std::fmt::Debug for Profile {
 
 impl Profile {
     /// `None` if a secret is missing or the files hold no settings.
-    pub(super) fn load(files: &ConfigFiles, secrets: &Secrets) -> Option<Self> {
+    pub(crate) fn load(files: &ConfigFiles, secrets: &Secrets) -> Option<Self> {
         let rendered = secrets.render(files).ok()?;
         let settings: ConnectionSettings = serde_json::from_str(&rendered.iter().next()?.body).ok()?;
         let metrics_to_server = settings.own_metrics.as_ref().is_some_and(|to| to.this_server);
@@ -38,7 +38,7 @@ impl Profile {
     }
 
     /// Stops all own telemetry: agents read an empty endpoint as "off".
-    pub(super) fn telemetry_off() -> Self {
+    pub(crate) fn telemetry_off() -> Self {
         let off = || Some(wire::TelemetryConnectionSettings::default());
         let settings = wire::ConnectionSettingsOffers {
             own_metrics: off(),
@@ -50,12 +50,12 @@ impl Profile {
     }
 
     /// The heartbeat interval; 0 for none.
-    pub(crate) fn heartbeat_seconds(&self) -> u64 {
+    pub fn heartbeat_seconds(&self) -> u64 {
         self.settings.opamp.as_ref().map_or(0, |opamp| opamp.heartbeat_interval_seconds)
     }
 
     /// A hash of the settings that an agent with these capabilities gets; 0 if it gets none.
-    pub(crate) fn segment(&self, capabilities: AgentCapabilities) -> u64 {
+    pub fn segment(&self, capabilities: AgentCapabilities) -> u64 {
         let classes = [
             (self.settings.opamp.is_some(), Bit::AcceptsOpAmpConnectionSettings),
             (self.settings.own_metrics.is_some(), Bit::ReportsOwnMetrics),
@@ -76,7 +76,7 @@ impl Profile {
 
     /// Combines profiles of different kinds. An unset signal would mean "unchanged" (CONN-29), so the signals that a
     /// telemetry profile omits are switched off; otherwise a rollback could not remove one.
-    pub(crate) fn merge<'p>(profiles: impl Iterator<Item = &'p Self>) -> wire::ConnectionSettingsOffers {
+    pub fn merge<'p>(profiles: impl Iterator<Item = &'p Self>) -> wire::ConnectionSettingsOffers {
         let mut merged = wire::ConnectionSettingsOffers::default();
         for settings in profiles.map(|profile| profile.settings.clone()) {
             merged.opamp = merged.opamp.or(settings.opamp);

@@ -25,37 +25,37 @@ const AWAITED_BASE: &str = "the rollout of its base configuration has not reache
 
 /// The agent properties that determine its stack.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Subject<'a> {
-    pub(crate) uid: InstanceUid,
-    pub(crate) attributes: &'a Attributes,
+pub struct Subject<'a> {
+    pub uid: InstanceUid,
+    pub attributes: &'a Attributes,
     /// The config hash that it reports.
-    pub(crate) applied_hash: &'a [u8],
+    pub applied_hash: &'a [u8],
     /// The outline of what it last applied, if that is known.
-    pub(crate) running: Option<&'a Arc<Outline>>,
+    pub running: Option<&'a Arc<Outline>>,
 }
 
 /// The base or one layer.
 #[derive(Debug)]
-pub(crate) struct Part {
-    pub(crate) slot: Slot,
-    pub(crate) desired: Desired,
+pub struct Part {
+    pub slot: Slot,
+    pub desired: Desired,
     /// The revision that this part contributes to the offer.
-    pub(crate) revision: Option<RevisionId>,
+    pub revision: Option<RevisionId>,
     /// Why the agent cannot accept its revision, or the one being rolled out.
-    pub(crate) refusal: Option<Box<str>>,
-    pub(crate) coupling: Coupling,
+    pub refusal: Option<Box<str>>,
+    pub coupling: Coupling,
     /// The revision that it contributed to the last applied offer, or `None` if none was applied in this session.
     applied: Option<Option<RevisionId>>,
     /// Whether a failure of the offer is attributed to it.
     is_blamed: bool,
     was_healthy: bool,
     /// The state last reported to the rollout task.
-    pub(crate) last_reported: Option<(ConfigState, Option<ApplyStatus>)>,
+    pub last_reported: Option<(ConfigState, Option<ApplyStatus>)>,
 }
 
 /// The result of combining the parts.
 #[derive(Debug)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     /// No part contributes a revision, so the base's assignment alone determines the offer.
     Plain,
     /// The last layer of an agent without a base is being removed.
@@ -67,14 +67,14 @@ pub(crate) enum Outcome {
 
 /// An agent's base and layers.
 #[derive(Debug)]
-pub(crate) struct Stack {
+pub struct Stack {
     /// The base comes first.
-    pub(crate) parts: Vec<Part>,
-    pub(crate) outcome: Outcome,
+    pub parts: Vec<Part>,
+    pub outcome: Outcome,
     /// What the agent runs. If that is unknown, it may run any layer.
     running: Option<Arc<Outline>>,
     /// The slots whose next revision would let a withheld offer be sent.
-    pub(crate) repairs: Vec<Slot>,
+    pub repairs: Vec<Slot>,
 }
 
 impl Part {
@@ -109,7 +109,7 @@ impl Part {
             && own.is_some_and(|(own, grant)| grant.batch == own.batches || grant.at >= other.rollout_started)
     }
 
-    pub(crate) fn is_applied(&self) -> bool {
+    pub fn is_applied(&self) -> bool {
         self.applied == Some(self.revision)
     }
 
@@ -143,7 +143,7 @@ fn is_blank(plan: &Plan, hash: &[u8]) -> bool {
 
 impl Stack {
     /// The stack of an approved agent whose base is `desired`; `None` if it has neither layers nor variables.
-    pub(crate) fn new(plan: &Plan, agent: Subject<'_>, desired: Desired) -> Option<Self> {
+    pub fn new(plan: &Plan, agent: Subject<'_>, desired: Desired) -> Option<Self> {
         let (layers, mut base) = (plan.layers(agent.uid, agent.attributes), Part::new(Slot::Config, desired));
         let needs_rendering = |id| plan.revision(id).is_some_and(|loaded| loaded.needs_rendering);
         if layers.is_empty() && !base.revision.into_iter().chain(base.pending(plan)).any(needs_rendering) {
@@ -167,7 +167,7 @@ impl Stack {
     }
 
     /// Whether a change to this assignment leaves its part unchanged, as the end of a rollout does for released agents.
-    pub(crate) fn is_current(&self, plan: &Plan, uid: InstanceUid, id: AssignmentId) -> bool {
+    pub fn is_current(&self, plan: &Plan, uid: InstanceUid, id: AssignmentId) -> bool {
         self.parts.iter().any(|part| {
             part.desired.assignment() == Some(id)
                 && part.desired == plan.desired(part.slot, uid, Some(id))
@@ -178,7 +178,7 @@ impl Stack {
     }
 
     /// Returns a stack with only a base that needs no rendering.
-    pub(crate) fn plain(desired: Desired) -> Self {
+    pub fn plain(desired: Desired) -> Self {
         let parts = vec![Part::new(Slot::Config, desired)];
         Self { parts, outcome: Outcome::Plain, running: None, repairs: Vec::new() }
     }
@@ -266,7 +266,7 @@ impl Stack {
     }
 
     /// Renders the parts. `replacement` overrides the revision of one slot, which must not be left out.
-    pub(crate) fn render(
+    pub fn render(
         &self,
         plan: &Plan,
         (uid, attributes): (InstanceUid, &Attributes),
@@ -323,7 +323,7 @@ impl Stack {
     }
 
     /// The outline of the offer to an agent that is not a Bridge.
-    pub(crate) fn outline(&self, plan: &Plan) -> Option<Arc<Outline>> {
+    pub fn outline(&self, plan: &Plan) -> Option<Arc<Outline>> {
         match &self.outcome {
             Outcome::Plain => plan.plain_outline(self.base().desired),
             Outcome::Emptied(_) => Some(Arc::default()),
@@ -332,20 +332,20 @@ impl Stack {
         }
     }
 
-    pub(crate) fn base(&self) -> &Part {
+    pub fn base(&self) -> &Part {
         &self.parts[0]
     }
 
-    pub(crate) fn layers(&self) -> &[Part] {
+    pub fn layers(&self) -> &[Part] {
         &self.parts[1..]
     }
 
-    pub(crate) const fn rendering(&self) -> Option<&Arc<Rendering>> {
+    pub const fn rendering(&self) -> Option<&Arc<Rendering>> {
         if let Outcome::Rendered(rendering, _) = &self.outcome { Some(rendering) } else { None }
     }
 
     /// Returns the offer for the agent.
-    pub(crate) fn offer<'a>(&'a self, plan: &'a Plan, uid: InstanceUid) -> Option<&'a Arc<ConfigOffer>> {
+    pub fn offer<'a>(&'a self, plan: &'a Plan, uid: InstanceUid) -> Option<&'a Arc<ConfigOffer>> {
         match &self.outcome {
             Outcome::Plain => plan.offer(uid, self.base().desired),
             Outcome::Emptied(offer) | Outcome::Rendered(_, offer) => Some(offer),
@@ -354,12 +354,12 @@ impl Stack {
     }
 
     /// Whether any part belongs to this assignment.
-    pub(crate) fn has(&self, id: AssignmentId) -> bool {
+    pub fn has(&self, id: AssignmentId) -> bool {
         self.parts.iter().any(|part| part.desired.assignment() == Some(id))
     }
 
     /// Returns the decision that represents the whole offer: that of the changed part, if any.
-    pub(crate) fn primary_desired(&self) -> Desired {
+    pub fn primary_desired(&self) -> Desired {
         let included = self.parts.iter().filter_map(|part| Some((part, part.revision?)));
         match included.max_by_key(|(part, _)| (part.is_blamed, !part.is_applied())) {
             Some((part, _)) if part.desired.revision().is_some() => part.desired,
@@ -371,7 +371,7 @@ impl Stack {
 
     /// Returns the resources that the offer deletes on a Bridge: those marked for deletion, and those from a part being
     /// cleared that no other part lists.
-    pub(crate) fn deletions(&self, plan: &Plan) -> BTreeSet<String> {
+    pub fn deletions(&self, plan: &Plan) -> BTreeSet<String> {
         let is_clearing = |part: &&Part| {
             let assignment = part.desired.assignment().and_then(|id| plan.assignment(id));
             assignment.is_some_and(|assignment| assignment.state == AssignmentState::Clearing)
@@ -389,7 +389,7 @@ impl Stack {
     }
 
     /// Carries over per-part state from the previous stack.
-    pub(crate) fn inherit(&mut self, old: Option<&Self>, is_healthy: bool) {
+    pub fn inherit(&mut self, old: Option<&Self>, is_healthy: bool) {
         for part in &mut self.parts {
             let previous = old.and_then(|old| old.parts.iter().find(|one| one.slot == part.slot));
             let same = previous.filter(|one| one.desired == part.desired);
@@ -401,7 +401,7 @@ impl Stack {
     }
 
     /// Records whether the agent has applied the offer, and which parts a failure would be attributed to.
-    pub(crate) fn observe(&mut self, plan: &Plan, uid: InstanceUid, is_applied: bool) {
+    pub fn observe(&mut self, plan: &Plan, uid: InstanceUid, is_applied: bool) {
         if is_applied {
             self.parts.iter_mut().for_each(|part| part.applied = Some(part.revision));
         }
@@ -412,7 +412,7 @@ impl Stack {
     }
 
     /// The apply status of a part, given that of the whole offer. Another part's failure leaves it undecided.
-    pub(crate) fn apply_status(part: &Part, whole: Option<ApplyStatus>) -> Option<ApplyStatus> {
+    pub fn apply_status(part: &Part, whole: Option<ApplyStatus>) -> Option<ApplyStatus> {
         match (part.desired, whole) {
             (Desired::Unmanaged | Desired::Waiting(_), _) => None,
             (_, Some(ApplyStatus::Failed)) if !part.is_blamed => Some(ApplyStatus::Applying),
@@ -423,7 +423,7 @@ impl Stack {
     }
 
     /// Returns the names of the layers that a failure is attributed to, or `None` if the base is also blamed.
-    pub(crate) fn blamed_layers(&self, plan: &Plan) -> Option<String> {
+    pub fn blamed_layers(&self, plan: &Plan) -> Option<String> {
         let name = |part: &Part| {
             let goal = plan.assignment(part.desired.assignment()?)?.goal();
             Some(plan.revision(goal?)?.config.as_str())
@@ -433,7 +433,7 @@ impl Stack {
     }
 
     /// The state of a layer, given the state, the reason and the apply status of the whole offer.
-    pub(crate) fn slot_status(
+    pub fn slot_status(
         part: &Part,
         (state, reason): &(ConfigState, String),
         whole: Option<ApplyStatus>,

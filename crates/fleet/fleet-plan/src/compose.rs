@@ -29,7 +29,7 @@ const BASELESS: &[u8] = b"\x1a\x4e\x25\x00";
 const MAX_CACHED: usize = 4096;
 
 /// Whether an agent that reports this hash runs layers and no base.
-pub(crate) fn is_baseless(hash: &[u8]) -> bool {
+pub fn is_baseless(hash: &[u8]) -> bool {
     hash.starts_with(BASELESS)
 }
 
@@ -39,24 +39,24 @@ type Cached = Result<Arc<Composition>, String>;
 
 /// Cache of compositions, filled on demand.
 #[derive(Debug, Default)]
-pub(crate) struct Compositions(RwLock<HashMap<Key, Cached>>);
+pub struct Compositions(RwLock<HashMap<Key, Cached>>);
 
 /// A base and its layers as one configuration.
-pub(crate) struct Composition {
+pub struct Composition {
     template: Template,
     values: Values,
     /// Indexes refer to the revisions that were composed.
-    pub(crate) conflicts: Vec<Conflict>,
-    pub(crate) contents: Contents,
-    pub(crate) outline: Arc<Outline>,
+    pub conflicts: Vec<Conflict>,
+    pub contents: Contents,
+    pub outline: Arc<Outline>,
     has_base: bool,
     /// The offer, if it is the same for every agent.
     shared: Option<Arc<ConfigOffer>>,
 }
 
 /// A composition with one agent's values.
-pub(crate) struct Rendering {
-    pub(crate) composition: Arc<Composition>,
+pub struct Rendering {
+    pub composition: Arc<Composition>,
     secrets: Arc<Secrets>,
     /// One per template placeholder.
     values: Box<[Value]>,
@@ -84,13 +84,13 @@ impl std::fmt::Debug for Rendering {
 
 impl Compositions {
     /// Returns a copy with only the entries whose revisions are all `in_use`.
-    pub(super) fn retained(&self, in_use: impl Fn(&RevisionId) -> bool) -> Self {
+    pub(crate) fn retained(&self, in_use: impl Fn(&RevisionId) -> bool) -> Self {
         let mut all = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
         all.retain(|key, _| key.iter().flatten().all(&in_use));
         Self(RwLock::new(all))
     }
 
-    pub(super) fn get(&self, plan: &Plan, key: Key) -> Cached {
+    pub(crate) fn get(&self, plan: &Plan, key: Key) -> Cached {
         if let Some(known) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
             return known.clone();
         }
@@ -110,7 +110,7 @@ impl Plan {
     }
 
     /// The outline of the offer to an agent that has neither layers nor variables, and is not a Bridge.
-    pub(crate) fn plain_outline(&self, desired: Desired) -> Option<Arc<Outline>> {
+    pub fn plain_outline(&self, desired: Desired) -> Option<Arc<Outline>> {
         match desired {
             Desired::Revision(_, id)
                 if self.revision(id)?.contents.as_ref()?.rejection_reason(false).is_none() =>
@@ -137,7 +137,7 @@ impl Composition {
     }
 
     /// Composes files that are given in merge order.
-    pub(crate) fn of(
+    pub fn of(
         plan: &Plan,
         parts: &[&ConfigFiles],
         has_base: bool,
@@ -158,12 +158,12 @@ impl Composition {
     }
 
     /// The variables that it uses, with repetitions.
-    pub(crate) fn variables(&self) -> impl Iterator<Item = &Variable> {
+    pub fn variables(&self) -> impl Iterator<Item = &Variable> {
         self.template.placeholders().iter().filter_map(|placeholder| placeholder.reference.variable())
     }
 
     /// An agent's value of a variable. Attributes are consulted only for `${attr:KEY}`.
-    pub(crate) fn lookup(
+    pub fn lookup(
         &self,
         variable: &Variable,
         labels: Option<&Labels>,
@@ -181,7 +181,7 @@ impl Composition {
     }
 
     /// Finds an agent's values. The error says which is missing or unusable, and never contains a secret.
-    pub(crate) fn render(
+    pub fn render(
         self: &Arc<Self>,
         secrets: &Arc<Secrets>,
         labels: Option<&Labels>,
@@ -239,7 +239,7 @@ impl Rendering {
     }
 
     /// The files, with references in place of secrets.
-    pub(crate) fn files(&self) -> Option<ConfigFiles> {
+    pub fn files(&self) -> Option<ConfigFiles> {
         let files = self.composition.template.fill(|index| match &self.values[index] {
             Value::Text(text) => Substitution::Value(text),
             Value::Secret(index) => Substitution::Masked(self.secrets.at(*index).0),
@@ -247,7 +247,7 @@ impl Rendering {
         ConfigFiles::try_new(files).ok()
     }
 
-    pub(crate) fn outline(&self) -> Arc<Outline> {
+    pub fn outline(&self) -> Arc<Outline> {
         let shared = &self.composition.outline;
         if !shared.has_variable_ids() {
             return shared.clone();
@@ -257,7 +257,7 @@ impl Rendering {
     }
 
     /// Builds the offer. Secrets enter its hash as keyed digests, so the hash cannot be used to test guesses.
-    pub(super) fn offer(self: &Arc<Self>) -> Arc<ConfigOffer> {
+    pub(crate) fn offer(self: &Arc<Self>) -> Arc<ConfigOffer> {
         if let Some(shared) = &self.composition.shared {
             return shared.clone();
         }
@@ -276,7 +276,7 @@ impl Rendering {
     }
 
     /// The files with their secrets.
-    pub(crate) fn to_wire(&self) -> AgentConfigMap {
+    pub fn to_wire(&self) -> AgentConfigMap {
         let files = self.composition.template.fill(|index| Substitution::Value(self.text(index))).into_iter();
         let file = |ConfigFile { name, content_type, body }| {
             (name, AgentConfigFile { body: body.into(), content_type, ..AgentConfigFile::default() })

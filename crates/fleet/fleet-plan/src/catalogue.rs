@@ -13,7 +13,7 @@ use store::StoreError;
 /// The platform of a file that suits every agent.
 pub const ANY_PLATFORM: &str = "any";
 /// Path prefix for downloads, relative to the OpAMP endpoint.
-pub(crate) const DOWNLOADS: &str = "/packages/";
+pub const DOWNLOADS: &str = "/packages/";
 
 /// Names from Go, Rust, Node.js and uname that agents report, and their spelling in the semantic conventions.
 const ALIASES: [(&str, &str); 7] = [
@@ -39,7 +39,7 @@ fn authorization(sealer: &Sealer, hash: &[u8; 32]) -> String {
 }
 
 /// Whether any server of the cluster could have issued this header for the package hash.
-pub(crate) fn is_authentic(plan: &super::Plan, hash: &[u8; 32], presented: &str) -> bool {
+pub fn is_authentic(plan: &super::Plan, hash: &[u8; 32], presented: &str) -> bool {
     // Comparing hashes reveals nothing about the credential through timing.
     TokenHash::of(presented) == TokenHash::of(&authorization(&plan.secrets.sealer, hash))
 }
@@ -48,7 +48,7 @@ pub(crate) fn is_authentic(plan: &super::Plan, hash: &[u8; 32], presented: &str)
 pub struct Build {
     pub row: PackageRow,
     /// The package hash that agents report.
-    pub(crate) hash: [u8; 32],
+    pub hash: [u8; 32],
     /// The Authorization header for downloading this file and no other.
     authorization: String,
 }
@@ -70,7 +70,7 @@ impl Build {
 
     /// Returns the offer entry for an agent that uses `endpoint`. The download credential is included only if
     /// `assigned`.
-    pub(crate) fn available(&self, endpoint: &str, assigned: bool) -> wire::PackageAvailable {
+    pub fn available(&self, endpoint: &str, assigned: bool) -> wire::PackageAvailable {
         let file = &self.row.file;
         let header = wire::Header { key: "Authorization".into(), value: self.authorization.clone() };
         wire::PackageAvailable {
@@ -96,7 +96,7 @@ pub struct Catalogue {
 }
 
 impl Catalogue {
-    pub(super) async fn load(store: &Store, sealer: &Sealer) -> Result<Self, StoreError> {
+    pub(crate) async fn load(store: &Store, sealer: &Sealer) -> Result<Self, StoreError> {
         let mut catalogue = Self::default();
         for (index, row) in store.package_files().await?.into_iter().enumerate() {
             let build = Build::new(row, sealer);
@@ -108,18 +108,18 @@ impl Catalogue {
     }
 
     /// The build with this package hash.
-    pub(crate) fn by_hash(&self, hash: &[u8; 32]) -> Option<&Build> {
+    pub fn by_hash(&self, hash: &[u8; 32]) -> Option<&Build> {
         self.builds.get(*self.by_hash.get(hash)?)
     }
 
     /// The build of a version for a platform.
-    pub(crate) fn build(&self, revision: RevisionId, platform: &str) -> Option<&Build> {
+    pub fn build(&self, revision: RevisionId, platform: &str) -> Option<&Build> {
         let mut builds = self.by_revision.get(&revision)?.iter().map(|index| &self.builds[*index]);
         builds.find(|build| [platform, ANY_PLATFORM].contains(&build.row.file.platform.as_str()))
     }
 
     /// For each platform of a version, a selector for its agents. Empty if the revision suits every agent.
-    pub(crate) fn platform_selectors(&self, revision: RevisionId) -> Vec<Selector> {
+    pub fn platform_selectors(&self, revision: RevisionId) -> Vec<Selector> {
         let spellings = |name: &str| {
             let aliases = ALIASES.iter().filter(|(_, to)| *to == name).map(|(alias, _)| *alias);
             aliases.chain([name]).collect::<Vec<_>>().join(",")

@@ -13,11 +13,11 @@ use opamp_proto::wire::{AgentConfigMap, Message as _};
 use server_base::secrets::Sealer;
 use store::StoreError;
 
-pub(crate) const SEAL_CONTEXT: &str = "agent-baseline";
+pub const SEAL_CONTEXT: &str = "agent-baseline";
 
 /// The baselines of rollouts that were rolled back.
 #[derive(Default)]
-pub(crate) struct Baselines {
+pub struct Baselines {
     configs: HashMap<InstanceUid, Vec<(AssignmentId, Arc<ConfigOffer>)>>,
     /// Oldest revision first.
     resources: HashMap<InstanceUid, Vec<Replaced>>,
@@ -37,7 +37,7 @@ impl std::fmt::Debug for Baselines {
 }
 
 impl Baselines {
-    pub(super) async fn load(store: &Store, sealer: &Sealer) -> Result<Self, StoreError> {
+    pub(crate) async fn load(store: &Store, sealer: &Sealer) -> Result<Self, StoreError> {
         let open = |sealed: Vec<u8>| {
             let bytes = sealer.open_ciphertext(SEAL_CONTEXT, sealed).ok();
             bytes
@@ -61,12 +61,12 @@ impl Baselines {
     }
 
     /// The configurations that rollbacks return an agent to, by assignment.
-    pub(super) fn configs(&self, uid: InstanceUid) -> &[(AssignmentId, Arc<ConfigOffer>)] {
+    pub(crate) fn configs(&self, uid: InstanceUid) -> &[(AssignmentId, Arc<ConfigOffer>)] {
         self.configs.get(&uid).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the resources to restore on a Bridge, if its current hash belongs to a rolled-back revision.
-    pub(crate) fn resources(&self, uid: InstanceUid, reported_hash: &[u8]) -> Option<Files> {
+    pub fn resources(&self, uid: InstanceUid, reported_hash: &[u8]) -> Option<Files> {
         let all = self.resources.get(&uid)?;
         let assignment = all.iter().find(|item| item.hash == reported_hash)?.assignment;
         let newest_first = all.iter().rev().filter(|item| item.assignment == assignment);
