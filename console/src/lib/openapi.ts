@@ -1223,6 +1223,13 @@ export interface components {
             /** @description When it started (RFC 3339). */
             started_at: string;
         };
+        /** @description A commit of a project's repository. */
+        Commit: {
+            /** @description Its hash. */
+            id: string;
+            /** @description The first line of its message. */
+            subject: string;
+        };
         /** @description A rollout that starts together with the previewed one. */
         Companion: {
             /** @description The assignment to update. Omit for a new one. */
@@ -1721,6 +1728,8 @@ export interface components {
         DeployedState: "waiting" | "done" | "failed";
         /** @description A deployment. */
         Deployment: {
+            /** @description Whether an operator asked for the rollback. */
+            aborted?: boolean;
             /** @description The backups of its project's data from before it, which an undo restores. */
             backups?: components["schemas"]["LinkedBackup"][];
             /** @description RFC 3339. */
@@ -3069,6 +3078,8 @@ export interface components {
         NewAgentRestart: {
             /** @description Agents by instance_uid. Conflicts with `selector`. */
             agents?: string[] | null;
+            /** @description Restart even if that loses data queued for a failing exporter. Otherwise such a request fails with 409. */
+            lose_queues?: boolean;
             /** @description Agent selector; empty matches every agent. Conflicts with `agents`. */
             selector?: string | null;
             /**
@@ -3444,6 +3455,8 @@ export interface components {
              */
             revision: number;
         };
+        /** @enum {string} */
+        OverrideKind: "rolled back" | "stopped" | "scaled" | "edited" | "removed";
         /** @description Response of `GET /overview`. */
         Overview: {
             /** @description Agent counts by state. */
@@ -3614,6 +3627,8 @@ export interface components {
             project: string;
             /** @description Reasons the deployment would be rejected; empty if it can start. */
             refusals: string[];
+            /** @description The same with their kinds, for programs. */
+            risks?: components["schemas"]["PlannedRisk"][];
             /** @description Each service, by name. */
             services: components["schemas"]["PlannedService"][];
             /** @description The change in one sentence; empty for a deployment of Compose files. */
@@ -3634,8 +3649,19 @@ export interface components {
             detail: string;
             /** @description The names of up to three of them. */
             examples: string[];
+            /** @description Identifies the effect in every plan that has it. Opaque. */
+            id?: string;
             /** @description Such as `lost pipeline`. */
             kind: components["schemas"]["EffectKind"];
+        };
+        /** @description What a change puts at risk. */
+        PlannedRisk: {
+            /** @description Such as `empty_volume`. */
+            kind: components["schemas"]["RiskKind"];
+            /** @description The names of what it concerns, such as a service and its volume. */
+            subject: string[];
+            /** @description Its line in the plan, whose wording can change. */
+            text: string;
         };
         /** @description What a deployment would do to a service. */
         PlannedService: {
@@ -3856,6 +3882,7 @@ export interface components {
             deployment: components["schemas"]["Deployment"] | null;
             /** @description Project name. */
             name: string;
+            origin?: components["schemas"]["ProjectOrigin"] | null;
             /** @description Its services. */
             services: components["schemas"]["Service"][];
             /** @description Volumes with the hosts that they are on. */
@@ -3865,6 +3892,12 @@ export interface components {
         ProjectList: {
             /** @description Sorted by name. */
             items: components["schemas"]["Project"][];
+        };
+        /** @description What a project was deployed from. */
+        ProjectOrigin: {
+            commit: components["schemas"]["Commit"] | null;
+            /** @description Where it differs from that commit or its files. */
+            overrides: components["schemas"]["ServiceOverride"][];
         };
         /** @description Response of `GET /projects/{project}/source`. The contents of secrets are never included. */
         ProjectSource: {
@@ -3964,6 +3997,11 @@ export interface components {
              * @default null
              */
             deployment?: string | null;
+            /**
+             * @description End the overrides: services that were rolled back, stopped, scaled or removed run as the files say.
+             * @default false
+             */
+            reset?: boolean;
             /**
              * @description Project variables to change; `null` removes one. A deployment saves them, and a plan does not.
              * @default {}
@@ -4424,6 +4462,8 @@ export interface components {
             number: number;
         };
         /** @enum {string} */
+        RiskKind: "empty_volume" | "namesake_volume" | "unused_data" | "earlier_data" | "deleted_data" | "deleted_files" | "second_writer" | "major_version" | "fewer_backups" | "credentials" | "replaced_files" | "foreign_containers" | "removed_service" | "host_access" | "outside_scope" | "telemetry";
+        /** @enum {string} */
         Role: "viewer" | "operator" | "admin";
         /** @description Body of `POST /services/{project}/{service}/rollback`. */
         Rollback: {
@@ -4863,6 +4903,16 @@ export interface components {
             /** @description Newest first. */
             items: components["schemas"]["ServiceMove"][];
         };
+        /** @description An operator's change to a service. It holds until the service is deployed anew. */
+        ServiceOverride: {
+            commit: components["schemas"]["Commit"] | null;
+            /** @description Such as `rolled back`. */
+            kind: components["schemas"]["OverrideKind"];
+            /** @description Service name. */
+            service: string;
+            /** @description All this as one sentence. */
+            text: string;
+        };
         /** @description Explains the placement of a service's replicas. */
         ServicePlacement: {
             /** @description Why a host cannot take another replica, by host name. */
@@ -5094,7 +5144,7 @@ export interface components {
         /** @description The location and kind of a source's files. */
         SourceSettings: {
             /**
-             * @description The branch. Default: `main`.
+             * @description The branch. Default: `main`, or the repository's default branch if it has no `main`.
              * @default main
              */
             branch?: string;
