@@ -14,7 +14,7 @@ ADDRESS = f"{NET}.100"
 SUITE = "trixie"
 PACKAGES = """
 linux-image-cloud-amd64 systemd-sysv systemd-resolved udev dbus kmod zstd e2fsprogs iproute2 procps
-openssh-server curl ca-certificates minisign docker.io docker-cli apparmor nftables iptables ufw firewalld
+openssh-server curl ca-certificates docker.io docker-cli apparmor nftables iptables ufw firewalld
 """.split()
 FILES = {
     "etc/fstab": "/dev/vda / ext4 defaults 0 1\n",
