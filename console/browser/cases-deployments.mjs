@@ -75,6 +75,7 @@ async function rollBack(page, server) {
 
   await open(page, '/deployments/1');
   await press(page, 'Roll back to this deployment');
+  await page.getByLabel('What to roll back').selectOption('files');
   await page.getByText('image worker:2 → worker:1').waitFor();
   await look(page, 'the rollback of a project');
   await confirm(page, 'Roll back 2 services');
@@ -82,14 +83,36 @@ async function rollBack(page, server) {
   assert.deepEqual(await images(server), ['web:1', 'worker:1']);
   assert.deepEqual(await variables(server), { MODE: '1' });
 
-  // The stored files nearest to deployment 4 have web:3, which it did not run.
   await press(page, 'Roll back');
+  await page.getByLabel('What to roll back').selectOption({ label: 'web, to release 2' });
   await page.getByText('This does not change worker').waitFor();
-  assert.deepEqual(await page.getByRole('dialog').locator('option').allTextContents(), ['web, to release 2', 'worker, to release 2']);
+  await page.getByLabel('What to roll back').selectOption('undo');
+  await confirm(page, 'Roll back 2 services');
+  await summary(page, 'Deployment 6 of shop is done');
+  assert.deepEqual(await images(server), ['web:2', 'worker:2']);
+
+  await press(page, 'Roll back');
+  await page.getByLabel('What to roll back').selectOption({ label: 'web, to release 4' });
+  await confirm(page, 'Roll back 1 service');
+  await summary(page, 'Deployment 7 of shop is done');
+  assert.deepEqual(await images(server), ['web:1', 'worker:2']);
+  await open(page, '/projects/shop');
+  await page.getByRole('list', { name: 'Overrides' }).getByText('web was rolled back').waitFor();
+}
+
+async function databasePassword(page, server) {
+  await server.addHost({ name: 'eu-1' });
+  await deploy(server, 'shop', 'services:\n  db: {image: "postgres:18", environment: {POSTGRES_PASSWORD: "${PASSWORD:-first}"}}\n');
+  const { risks } = await server.api('POST', '/projects/shop/plan', { redeploy: { variables: { PASSWORD: 'second' } } });
+  await signInTo(page, server, '/projects/shop');
+  await press(page, 'Edit variables');
+  await page.getByRole('textbox', { name: 'Variables' }).fill('PASSWORD=second');
+  await page.getByRole('dialog').getByText(risks.find(({ kind }) => kind === 'credentials').text).waitFor();
 }
 
 export const deploymentCases = [
   ['deployments: a crash shows its log once, and a pasted .env fixes it in one deployment', missingVariable, { empty: true }],
   ['deployments: a failed one is deployed again, and its own file is fixed', wrongImage, { empty: true, theme: 'dark', width: 360 }],
   ['deployments: the latest is rolled back, and an older one returns with its variables', rollBack, { empty: true }],
+  ["deployments: the plan warns of a change to a database's password", databasePassword, { empty: true }],
 ];

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { pushImage } from '../sandbox/sample-work.mjs';
 import { signInTo } from './chromium.mjs';
-import { confirm, follow, look, press, summary } from './steps.mjs';
+import { confirm, follow, look, open, press, summary } from './steps.mjs';
 
 async function startRepository() {
   const cwd = await mkdtemp(join(tmpdir(), 'muster-git-'));
@@ -117,7 +117,63 @@ async function publishedPorts(page, server) {
   }
 }
 
+async function overrides(page, server) {
+  const repository = await startRepository();
+  const version = (number) => `services:\n  web: {image: "web:${number}", x-muster: {project_variables: true}}\n`;
+  const synced = (id) => server.waitFor('/sources/shop', ({ state, deployment }) => state === 'synced' && deployment === id);
+  const listed = page.getByRole('list', { name: 'Overrides' });
+  async function finishes(id, image) {
+    await summary(page, `Deployment ${id} of shop is done`);
+    assert.equal((await server.api('GET', '/services/shop/web')).image.split('/').at(-1), image);
+    await open(page, '/projects/shop');
+  }
+  try {
+    await repository.commit('First version', version(1));
+    await server.addHost({ name: 'eu-1' });
+    await server.api('PUT', '/sources/shop', { settings: { url: repository.url, branch: 'main' } });
+    await synced('1');
+    await repository.commit('Second version', version(2));
+    await server.api('POST', '/sources/shop/sync');
+    await synced('2');
+    await signInTo(page, server, '/deployments/2');
+    await press(page, 'Roll back');
+    await confirm(page, 'Roll back 1 service');
+    await finishes(3, 'web:1');
+
+    await press(page, 'Edit variables');
+    await page.getByRole('textbox', { name: 'Variables' }).fill('MODE=1');
+    await confirm(page, 'Deploy 1 service to 1 host');
+    await finishes(4, 'web:1');
+    await listed.getByText('web was rolled back to First version').waitFor();
+    await page.getByRole('region', { name: 'Repository' }).getByText('superseded').waitFor();
+    await look(page, 'a project with an override');
+
+    await press(page, 'End overrides');
+    await page.getByText('image web:1 → web:2').waitFor();
+    await confirm(page, 'Deploy 1 service to 1 host');
+    await finishes(5, 'web:2');
+    await page.getByText('Runs commit Second version').waitFor();
+    assert.equal(await listed.count(), 0);
+
+    await server.api('POST', '/projects/shop/deployments', { redeploy: {}, files: [{ name: 'compose.yaml', text: version(7) }] });
+    await listed.getByText('web was edited').waitFor();
+    assert.equal(await page.getByRole('button', { name: 'End overrides' }).count(), 0);
+    await server.waitFor('/deployments/6', ({ state }) => state === 'done');
+    await follow(page, 'sync the Git source');
+    await press(page, 'Sync shop');
+    await follow(page, 'Deployment 7');
+    await finishes(7, 'web:2');
+
+    await synced('7');
+    await server.api('DELETE', '/projects/shop');
+    await page.getByText('The repository is not deployed.').waitFor();
+  } finally {
+    await repository.close();
+  }
+}
+
 export const sourceCases = [
+  ['sources: the project names its commit, and a rollback outlasts a new variable until it is ended', overrides, { empty: true }],
   ["sources: a password closes a Dockerfile's port, and a Compose file's stays open only by consent", publishedPorts, { empty: true, refusals: [404] }],
   ['sources: a repository is deployed, and a commit that removes a service waits for approval', lifecycle, { empty: true, theme: 'dark', width: 360 }],
 ];

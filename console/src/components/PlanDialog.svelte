@@ -54,7 +54,8 @@
       <Notice tone="bad" title="This change is refused">{#each plan.refusals as line, at (at)}<p><bdi>{visible(line)}</bdi></p>{/each}</Notice>
     {/if}
     <PlanList plan={{ ...plan, services }} />
-    {#each [...(plan.services.length === 0 ? plan.text.filter((line) => !line.startsWith('! ')) : []), ...plan.warnings] as line, at (at)}
+    <!-- The text begins with the destructive effects, which PlanList has shown. -->
+    {#each [...(plan.services.length === 0 ? plan.text.slice(plan.destructive.length) : []), ...plan.warnings] as line, at (at)}
       <p class="muted"><bdi>{visible(line)}</bdi></p>
     {/each}
   {:else}<Impact impact={plan} />{/if}

@@ -6,6 +6,7 @@
   import { SOURCE_MARKS, sources, type Source } from '../lib/sources';
   import { oneLine } from '../lib/text';
   import AppDialog from './AppDialog.svelte';
+  import CommitName from './CommitName.svelte';
   import DomainDialog from './DomainDialog.svelte';
   import Fault from './Fault.svelte';
   import KeyValues from './KeyValues.svelte';
@@ -27,12 +28,12 @@
 
 {#snippet address()}{#if /^https?:/.test(url)}<a href={url.replace(/\.git$/, '')} target="_blank" rel="noreferrer">{url.replace(/^https?:\/\//, '')}</a>{:else}{url}{/if}{/snippet}
 {#snippet commit()}
-  {#if source.commit}<bdi>{oneLine(source.subject ?? '', 120)}</bdi> <code class="muted" title={source.commit}>{source.commit.slice(0, 8)}</code>{/if}
+  {#if source.commit}<CommitName id={source.commit} subject={source.subject} />{/if}
   <StatusMark kind="task" word={source.state} as={SOURCE_MARKS[source.state]} />
 {/snippet}
 
 <div class="repository">
-  <KeyValues facts={[{ name: 'URL', value: address }, { name: 'Branch', value: path ? `${branch}, in ${path}` : branch }, { name: 'Commit', value: commit }]} />
+  <KeyValues facts={[{ name: 'URL', value: address }, { name: 'Branch', value: path ? `${branch}, in ${path}` : branch }, { name: 'Latest commit', value: commit }]} />
   {#each source.warnings as warning, at (at)}<p class="muted small"><bdi>{oneLine(warning, 600)}</bdi></p>{/each}
   <Fault what="Could not start the sync" {error} />
   {#if saved?.secret}<Secret title="Secret of the push webhook" name="webhook secret" text={saved.secret} onclose={() => (saved = null)} /><code class="mono">{source.hook_url}</code>{/if}

@@ -19,6 +19,8 @@
     'timed out': 'No restart was observed before the timeout.',
   };
   let asking = $state(false);
+  let hasQueuedData = $state(false);
+  let loseQueues = $state(false);
   let restart = $state.raw<Restart | null>(null);
   let error = $state.raw<ApiError | null>(null);
   const outcome = $derived(restart?.agents[0]?.state);
@@ -27,8 +29,20 @@
     return session.whyNot('operator') ?? (agent.state === 'disconnected' ? 'The agent is offline.' : null);
   });
 
+  function ask(): void {
+    hasQueuedData = false;
+    loseQueues = false;
+    asking = true;
+  }
+
   async function start(): Promise<void> {
-    [restart, error] = [await commands.restart(agent.instance_uid), null];
+    error = null;
+    try {
+      restart = await commands.restart(agent.instance_uid, loseQueues);
+    } catch (cause) {
+      hasQueuedData ||= asApiError(cause).status === 409;
+      throw cause;
+    }
   }
 
   async function poll(id: string): Promise<void> {
@@ -47,13 +61,16 @@
 </script>
 
 <div class="actions">
-  <ActButton {why} busy={restart?.done === false} onclick={() => (asking = true)}>Restart</ActButton>
+  <ActButton {why} busy={restart?.done === false} onclick={ask}>Restart</ActButton>
   <span class="small" role="status">{outcome && (OUTCOMES[outcome] ?? `Not restarted: ${outcome}.`)}</span>
 </div>
 <Fault what="Could not get the outcome of the restart" {error} />
 
 {#if asking}
-  <ConfirmDialog title="Restart {oneLine(agent.name ?? agent.instance_uid, 60)}?" action="Restart agent" command="muster agents restart {agent.instance_uid}" act={start} onclose={() => (asking = false)}>
+  <ConfirmDialog
+    title="Restart {oneLine(agent.name ?? agent.instance_uid, 60)}?" action="Restart agent" danger={loseQueues}
+    command="muster agents restart {agent.instance_uid}{loseQueues ? ' --lose-queues' : ''}" act={start} onclose={() => (asking = false)}>
     <p>The agent may lose data that it has buffered in memory.</p>
+    {#if hasQueuedData}<label><input type="checkbox" bind:checked={loseQueues} /> Restart anyway, and lose the queued data</label>{/if}
   </ConfirmDialog>
 {/if}

@@ -2,10 +2,10 @@
 <script lang="ts">
   import { onMount, untrack } from 'svelte';
   import { asApiError, type ApiError } from '../lib/api';
-  import { changesServices, planOf, whyNotDeploy } from '../lib/plans';
+  import { changesServices, isDestructive, planOf, whyNotDeploy } from '../lib/plans';
   import { restoredVariables, type Rollback } from '../lib/rollback';
   import { deploymentHref, router } from '../lib/router.svelte';
-  import { projectPath, servicePath, services, type Plan } from '../lib/services';
+  import { deploymentPath, projectPath, servicePath, services, type Plan } from '../lib/services';
   import { count } from '../lib/text';
   import { describeChanges, projectVariables, type VariableChanges } from '../lib/variables';
   import Fault from './Fault.svelte';
@@ -14,15 +14,14 @@
 
   const { rollback, onclose }: { rollback: Rollback; onclose: () => void } = $props();
   /** The dialog stays about what it showed when it opened. */
-  const { target: { id, project }, services: differing } = untrack(() => rollback);
+  const { target: { id, project }, services: differing, undo } = untrack(() => rollback);
   const releases = differing.flatMap(({ name, release }) => (release === null ? [] : [{ name, release }]));
   const message = `Roll back to deployment ${id}`;
   /** Null if the deployment has no files of its own, as after scaling: older ones would not reproduce it. */
   let files = $state.raw<{ variables: VariableChanges } | null>(null);
   let loading = $state(true);
   let error = $state.raw<ApiError | null>(null);
-  /** A service's name, or empty for the whole project. */
-  let choice = $state('');
+  let choice = $state.raw<'undo' | 'files' | (typeof releases)[number]>();
   let restoresVariables = $state(true);
   let plan = $state.raw<Plan | null>(null);
 
@@ -34,13 +33,22 @@
       error = asApiError(cause);
     }
     // A release is exact, even if its tag or a secret has changed since.
-    if (!files || differing.length === 1) choice = releases[0]?.name ?? '';
+    if (undo) choice = 'undo';
+    else choice = files && (differing.length > 1 || releases.length === 0) ? 'files' : releases[0];
     loading = false;
   });
 
-  const service = $derived(releases.find(({ name }) => name === choice));
-  const body = $derived({ redeploy: { deployment: id, variables: restoresVariables ? files?.variables : {} }, message });
-  const request = $derived(service ? planOf(`${servicePath(project, service.name)}/rollback`, { to: service.release }) : files && planOf(projectPath(project), body));
+  const variableChanges = $derived(describeChanges(files?.variables ?? {}));
+  const way = $derived.by(() => {
+    if (typeof choice === 'object') {
+      const { name, release } = choice;
+      return { request: planOf(`${servicePath(project, name)}/rollback`, { to: release }), run: () => services.rollBack(project, name, release, message) };
+    }
+    if (choice === 'undo' && undo) return { request: planOf(`${deploymentPath(undo)}/undo`), run: () => services.undo(undo) };
+    const body = { redeploy: { deployment: id, variables: restoresVariables ? files?.variables : {} }, message };
+    return choice ? { request: planOf(projectPath(project), body), run: () => services.deploy(project, body) } : null;
+  });
+  const request = $derived(way?.request ?? null);
   const changed = $derived(plan?.services.filter(({ change }) => change !== 'unchanged') ?? []);
   const untouched = $derived(differing.map(({ name }) => name).filter((name) => !changed.some((one) => one.name === name)));
   const why = $derived.by(() => {
@@ -50,29 +58,32 @@
   });
 
   async function start(): Promise<void> {
-    const { value: started } = await (service ? services.rollBack(project, service.name, service.release, message) : services.deploy(project, body));
+    const started = (await way?.run())?.value;
     if (started) router.go(deploymentHref(started.id));
   }
 </script>
 
 <PlanDialog
   title="{message}?" action={changed.length > 0 ? `Roll back ${count(changed.length, 'service')}` : 'Roll back'} {request} onplan={(next) => (plan = next)}
-  danger={Boolean(plan?.destructive?.length) || changed.some(({ change }) => change === 'removed')} {why} act={start} {onclose}>
+  danger={isDestructive(plan)} {why} act={start} {onclose}>
   <Fault what="Could not load the earlier files" {error} />
   <div class="form">
     {#if request}
       <label>What to roll back
         <select class="field" bind:value={choice}>
-          {#if files}<option value="">The whole project, from its earlier files</option>{/if}
-          {#each releases as { name, release } (name)}<option value={name}>{name}, to release {release}</option>{/each}
+          {#if undo}<option value="undo">The whole project</option>{/if}
+          {#if files && (!undo || variableChanges)}<option value="files">The whole project, from its earlier files</option>{/if}
+          {#each releases as one (one.name)}<option value={one}>{one.name}, to release {one.release}</option>{/each}
         </select>
       </label>
     {/if}
-    {#if !loading && !files && !error}<p class="muted">Deployment {id} has no stored files of its own, so only existing services can return to it, one at a time.</p>{/if}
-    {#if service}<p class="muted">The service gets its earlier image and settings. Data, stored files and variables stay, so the next deployment overrides this.</p>
-    {:else if files}
-      {#if Object.keys(files.variables).length > 0}
-        <label><input type="checkbox" bind:checked={restoresVariables} /> Also restore variables: {describeChanges(files.variables)}</label>
+    {#if !loading && !undo && !files && !error}<p class="muted">Deployment {id} has no stored files of its own, so only existing services can return to it, one at a time.</p>{/if}
+    {#if typeof choice === 'object'}<p class="muted">The service gets its earlier image and settings until it is deployed anew. Data stays as it is.</p>
+    {:else if choice === 'undo' && variableChanges}
+      <p class="muted">The project's variables have changed since, and a later deployment applies them again. To restore them too, roll back from the earlier files.</p>
+    {:else if choice === 'files'}
+      {#if variableChanges}
+        <label><input type="checkbox" bind:checked={restoresVariables} /> Also restore variables: {variableChanges}</label>
       {/if}
       <p class="muted">Data and project secrets stay. An image tag that has moved since does not return to its earlier image.</p>
     {/if}

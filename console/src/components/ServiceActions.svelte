@@ -78,12 +78,12 @@
 
 {#if target}
   <PlanDialog request={planOf(`${path}/rollback`, { to: target.number })} title={isBack ? `Roll ${fullName(service)} back?` : `Switch ${fullName(service)} to another release?`} action="{isBack ? 'Roll' : 'Switch'} 1 service {isBack ? 'back ' : ''}to release {target.number}" reason command={`muster services rollback ${shellQuote(fullName(service))} --to ${target.number}`} act={rollBack} onclose={close}>
-    <p class="muted">The next deployment of the project overrides this.</p>
+    <p class="muted">This lasts until the service is deployed anew, also if variables change.</p>
   </PlanDialog>
 {:else if asking === 'scale'}
   <PlanDialog request={bad ? null : planOf(`${path}/scale`, { replicas })} title="Scale {fullName(service)}" action="Scale to {count(bad ? service.wanted : replicas, 'replica')}" why={bad} command={bad ? null : `muster services scale ${shellQuote(fullName(service))}=${replicas}`} act={scale} onclose={close}>
     <label>Replicas <input class="field number" type="number" min="0" max="1000" step="1" bind:value={replicas} /></label>
-    <p class="muted">The next deployment of the project restores the count in the Compose file.</p>
+    <p class="muted">The count in the Compose file returns when the service is deployed anew.</p>
   </PlanDialog>
 {:else if asking === 'move'}
   <MoveDialog project={service.project} service={service.name} onclose={close} />

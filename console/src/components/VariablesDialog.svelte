@@ -3,7 +3,7 @@
   import { onMount } from 'svelte';
   import { asApiError, type ApiError } from '../lib/api';
   import { formatDotenv, parseDotenv, type Variables } from '../lib/dotenv';
-  import { changesServices, planOf, whyNotDeploy } from '../lib/plans';
+  import { changesServices, isDestructive, planOf, whyNotDeploy } from '../lib/plans';
   import { deploymentHref, router } from '../lib/router.svelte';
   import { deployWords } from '../lib/service-words';
   import { projectPath, services, type Plan } from '../lib/services';
@@ -11,7 +11,6 @@
   import { oneLine } from '../lib/text';
   import { describeChanges, editableVariables, isGeneratedPassword, projectVariables, variableChanges } from '../lib/variables';
   import Fault from './Fault.svelte';
-  import Notice from './Notice.svelte';
   import PlanDialog from './PlanDialog.svelte';
   import VariablesField from './VariablesField.svelte';
 
@@ -62,15 +61,13 @@
 </script>
 
 <PlanDialog
-  title="Edit variables" action={plan && changesServices(plan) ? deployWords(plan) : 'Save variables'} danger={Boolean(plan?.destructive?.length)}
+  title="Edit variables" action={plan && changesServices(plan) ? deployWords(plan) : 'Save variables'} danger={isDestructive(plan)}
   {request} onplan={(next) => (plan = next)} why={why ?? (request && whyNotDeploy(plan))} act={save} {onclose}>
   <Fault what="Could not load variables" {error} />
   {#if stored}
     <VariablesField bind:text error={parsed.error} rows={10} />
     {#if deployment}<p class="muted">This deploys the files of deployment {deployment} again, with your changes.</p>{/if}
-    {#if Object.keys(changes).some((name) => isGeneratedPassword(name) && !name.includes('VALKEY'))}
-      <Notice tone="warn" title="The database keeps the password that it was created with.">Change it there first, or the app cannot connect.</Notice>
-    {:else if Object.keys(stored.own).some(isGeneratedPassword)}<p class="muted">Generated database passwords are kept, and not shown.</p>{/if}
+    {#if Object.keys(stored.own).some(isGeneratedPassword)}<p class="muted">Generated database passwords are kept, and not shown.</p>{/if}
     {#if unremovable.length > 0}<p class="muted">Kept, because they came with the deployment: {oneLine(unremovable.join(', '))}.</p>{/if}
     {#if description}
       <p><strong>Changes:</strong> {description}.</p>

@@ -9,7 +9,7 @@ export type CustomMessage = Schema['CustomMessage'];
 const messagesPath = (uid: string): string => `/agents/${encodeURIComponent(uid)}/custom-messages`;
 
 export const commands = {
-  restart: async (uid: string) => (await api.write<Restart>('POST', '/restarts', { agents: [uid] })).value,
+  restart: async (uid: string, loseQueues: boolean) => (await api.write<Restart>('POST', '/restarts', { agents: [uid], lose_queues: loseQueues })).value,
   restartStatus: (id: string) => api.get<Restart>(`/restarts/${encodeURIComponent(id)}`),
   messages: (uid: string) => api.get<Schema['CustomMessageList']>(messagesPath(uid)),
   send: (uid: string, capability: string, type: string, text: string) =>

@@ -22,6 +22,8 @@ export const planOfDelete = (path: string, query = ''): PlanRequest => ({ method
 
 export const changesServices = (plan: Plan): boolean => plan.services.some(({ change }) => change !== 'unchanged');
 
+export const isDestructive = (plan: Plan | null): boolean => Boolean(plan?.risks?.length || plan?.services.some(({ change }) => change === 'removed'));
+
 /** Why a deployment cannot be confirmed; null if it can. */
 export function whyNotDeploy(plan: Plan | null): string | null {
   if (!plan) return 'Waiting for a valid plan.';

@@ -25,7 +25,7 @@ async function findFix({ project, service }: Backend, port: number, published: n
     if (source && !source.app?.domain && !session.whyNot('admin')) return { kind: 'source', source };
     return { kind: 'manual', advice: 'It closes once the app is deployed with a domain: by muster deploy --domain, or, for a repository, by an admin in this dialog.' };
   }
-  // The next push would undo an edit of a repository's files.
+  // A push that changes the service would undo an edit of a repository's files.
   if (stored?.complete && !source) {
     const { unpublish } = await import('./compose-edit');
     const edits = stored.files.map(({ name, text }) => ({ name, ...unpublish(text, service, port) }));

@@ -25,6 +25,16 @@ test('a service that was removed since has no release to return to', () => {
   expect(rollbackOf('1', [step('3', null, 1), ...history], [service({ release: 1 })])?.services).toEqual([{ name: 'web', release: null }]);
 });
 
+test('an undo is used only if it returns every service and no data', () => {
+  const backups = [{ volume: 'data' }] as Deployment['backups'];
+  const undo = (...later: Deployment[]) => rollbackOf('1', [...later, FIRST], [service({ release: 3 })])?.undo;
+  expect(undo(step('3', 2, 3), step('2', 1, 2))).toBe('2');
+  expect(undo(step('3', 1, 3), { ...step('2', 1, 2, 'rolled back'), backups })).toBe('3');
+  expect(undo({ ...step('3', 3, 4, 'rolled back'), backups }, step('2', 1, 3))).toBeNull();
+  expect(undo(step('3', null, 3), step('2', 1, null))).toBeNull();
+  expect(undo({ ...step('2', 1, 3), undoes: '1' })).toBeNull();
+});
+
 test('project variables return, but not secrets or those sent with the files', () => {
   const source = (variables: Record<string, string>) => ({ variables, omitted: ['secret variable KEY'] }) as ProjectSource;
   const own = { SAME: '1', CHANGED: '2', ADDED: '2', KEY: 'x', MUSTER_POSTGRES_PASSWORD: 'x' };

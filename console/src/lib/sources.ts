@@ -21,5 +21,5 @@ export const SOURCE_MARKS: Record<string, Mark> = {
   synced: { word: 'synced', shape: 'check', tone: 'ok', means: 'the commit is deployed' },
   waiting: { word: 'waiting', shape: 'diamond', tone: 'warn', means: 'the commit needs approval' },
   failed: { word: 'failed', shape: 'cross', tone: 'bad', means: 'the commit could not be deployed' },
-  superseded: { word: 'superseded', shape: 'dash', tone: 'idle', means: 'another deployment or rollout came first' },
+  superseded: { word: 'superseded', shape: 'dash', tone: 'idle', means: 'a change by hand takes precedence over the commit' },
 };

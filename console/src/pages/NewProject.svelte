@@ -18,7 +18,7 @@
   import { keepDraft } from '../lib/drafts';
   import { hosts } from '../lib/hosts';
   import { projectHref, router } from '../lib/router.svelte';
-  import { isName, NAME_RULE, services } from '../lib/services';
+  import { isName, NAME_RULE, services, type Plan } from '../lib/services';
   import { session } from '../lib/session.svelte';
   import { sources } from '../lib/sources';
   import { draftVariables } from '../lib/variables';
@@ -30,8 +30,6 @@
     { id: 'image', icon: Container, label: 'Image', detail: 'From any registry' },
     { id: 'compose', icon: FileCode, label: 'Compose file', detail: 'Several services' },
   ];
-  /** The one line of a plan that choosing a database has already confirmed. */
-  const NEW_DATABASE = /starts on a new, empty volume($|; it does not use the one of project )/;
   const whyNoSource = session.whyNot('admin') ?? (session.scope && 'A user with a scope cannot add a repository.');
   let kind = $state(whyNoSource ? 'image' : 'repository');
   const git = $state({ url: '', branch: 'main', path: '', token: '', ca: '', key: '', knownHosts: '' });
@@ -77,6 +75,9 @@
     return projectHref(name);
   }
 
+  /** Whoever creates a project with a database does not mean the volume of another project. */
+  const needsDecision = ({ risks = [] }: Plan): boolean => risks.some((risk) => risk.kind !== 'namesake_volume');
+
   /** A file of the user's, and any plan that needs a decision, continue in the editor. */
   async function deploy(): Promise<string> {
     const { files, warnings } = await appFiles(name, { app: appOf(form), ...(kind === 'image' ? { image } : { files: [{ name: COMPOSE_FILE, text }] }) });
@@ -88,7 +89,7 @@
       const { passVariables } = await import('../lib/compose-edit');
       for (const file of files) file.text = passVariables(file.text, appOf(form).service ?? 'web', names);
     }
-    if (kind === 'image' && (await services.plan(name, { files, variables })).destructive.every((line) => NEW_DATABASE.test(line))) {
+    if (kind === 'image' && !needsDecision(await services.plan(name, { files, variables }))) {
       await services.deploy(name, { files, variables, message: 'New project' });
       return projectHref(name);
     }

@@ -3,6 +3,7 @@
   import ActButton from '../components/ActButton.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import BuildFailure from '../components/BuildFailure.svelte';
+  import CommitName from '../components/CommitName.svelte';
   import DeploymentFailure from '../components/DeploymentFailure.svelte';
   import DeploymentTable from '../components/DeploymentTable.svelte';
   import Fault from '../components/Fault.svelte';
@@ -12,6 +13,7 @@
   import OpenButton from '../components/OpenButton.svelte';
   import PageTitle from '../components/PageTitle.svelte';
   import ProjectMap from '../components/ProjectMap.svelte';
+  import ProjectOverrides from '../components/ProjectOverrides.svelte';
   import ProjectRepository from '../components/ProjectRepository.svelte';
   import ProjectVariables from '../components/ProjectVariables.svelte';
   import Rehearsals from '../components/Rehearsals.svelte';
@@ -81,6 +83,13 @@
 
 <svelte:head><title>{name} · Muster</title></svelte:head>
 
+{#snippet facts()}
+  {#if project?.origin?.commit}
+    {@const { commit, overrides } = project.origin}
+    <p>{project.deployment?.state === 'running' ? 'Deploying' : overrides.length > 0 ? 'Apart from its overrides, it runs' : 'Runs'} commit <CommitName {...commit} /></p>
+  {/if}
+{/snippet}
+
 {#snippet repository()}
   {#if source}<Section title="Repository"><ProjectRepository {source} onchange={() => git.soon()} /></Section>{/if}
 {/snippet}
@@ -90,7 +99,7 @@
     <h1>Project {oneLine(name, 60)} not found</h1>
     <p><a href={again}>Deploy a project with this name</a>, or <a href="/services">go to services</a>.</p>
   {:else}
-    <PageTitle title={name} {summary} tone={summary ? tone : null} crumbs={[['/services', 'Services']]}>
+    <PageTitle title={name} {summary} tone={summary ? tone : null} crumbs={[['/services', 'Services']]} {facts}>
       <OpenButton {url} />
       {#if all.length === 0 && syncing}<a class="button primary" href="/builds?project={encodeURIComponent(name)}">View builds</a>
       {:else if project && (all.length > 0 || !source)}<ActButton look={url ? '' : 'primary'} why={session.whyNot('operator')} onclick={() => router.go(again)}>Redeploy</ActButton>{/if}
@@ -106,6 +115,11 @@
         {:else if source.deployment}<a href={deploymentHref(source.deployment)}>See deployment {source.deployment}</a>
         {:else if source.commit}<a href="/builds?project={encodeURIComponent(name)}">View builds</a>{/if}
       </Notice>
+    {:else if source?.state === 'superseded' && (project || missing) && all.length === 0}
+      <Notice title="The repository is not deployed.">
+        {#each source.reasons as reason, at (at)}<p><bdi>{oneLine(reason, 600)}</bdi></p>{/each}
+        <a href="/sources">View Git sources</a>
+      </Notice>
     {/if}
     {#if failedBuild}{#key failedBuild.id}<BuildFailure build={failedBuild} />{/key}
     {:else if failed}<DeploymentFailure deployment={failed} isLatest linked />{/if}
@@ -114,6 +128,7 @@
       {#if project.deployment}
         <Notice tone={project.deployment.state === 'running' ? 'info' : 'warn'} title={deploymentSentence(project.deployment)}><a href={deploymentHref(project.deployment.id)}>View progress</a></Notice>
       {/if}
+      {#if project.origin}<ProjectOverrides project={name} origin={project.origin} onchange={() => (watched.soon(), git.soon())} />{/if}
       {#if all.length > 0}<Section title="Map" picture><ProjectMap {project} domains={watched.value?.domains ?? []} hosts={watched.value?.hosts ?? []} /></Section>{/if}
       <Rehearsals project={name} />
       {#if all.length > 0}<ServiceDomains project={name} />{/if}

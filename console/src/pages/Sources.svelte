@@ -3,6 +3,7 @@
   import ActButton from '../components/ActButton.svelte';
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import CommitName from '../components/CommitName.svelte';
   import ConfirmDialog from '../components/ConfirmDialog.svelte';
   import CopyButton from '../components/CopyButton.svelte';
   import Fault from '../components/Fault.svelte';
@@ -49,7 +50,7 @@
   {#if id === 'name'}{name}<bdi class="detail">{oneLine(`${settings.url}, ${settings.branch}${settings.path ? `, ${settings.path}` : ''}`, 300)}</bdi>
   {:else if id === 'state'}<StatusMark kind="task" word={source.state} as={SOURCE_MARKS[source.state]} conditions={source.conditions} />{#if source.checked_at}<span class="detail">checked <Age time={source.checked_at} /></span>{/if}
   {:else if id === 'commit'}
-    {#if source.commit}<bdi>{oneLine(source.subject ?? '', 120)}</bdi> <code class="muted" title={source.commit}>{source.commit.slice(0, 8)}</code>{/if}
+    {#if source.commit}<CommitName id={source.commit} subject={source.subject} />{/if}
     {#if source.deployment}<a href={deploymentHref(source.deployment)}>Deployment {source.deployment}</a>{/if}
     {#each source.assignments as assignment (assignment)}<a class="rollout" href={assignmentHref(assignment)}>Assignment {assignment}</a>{/each}
     {#each [...source.reasons, ...source.warnings] as line, at (at)}<bdi class="detail">{oneLine(line, 600)}</bdi>{/each}
