@@ -15,6 +15,7 @@ import tarfile
 from collections.abc import Sequence
 
 import images
+import wire
 from debian_images import unpack
 from labs import Lab
 from machines import Host
@@ -95,6 +96,10 @@ def unready() -> str | None:
 
 def load(lab: Lab, *names: str, hosts: Sequence[Host] | None = None) -> None:
     """Puts `lab/NAME` into the engines, for names such as `postgres:17`."""
+    # Each MongoDB volume starts with a large journal, and the server builds no index with less than 500 MB free.
+    if "mongo:8" in names:
+        for host in hosts or lab.hosts():
+            wire.run("mount", "-o", "remount,size=5g", str(host.folder / "disk"))
     for name in names:
         lab.load(_archive(name, IMAGES[name]), hosts)
 

@@ -1,40 +1,15 @@
 """`x-muster.backup` and restore tests, with real databases under a constant writer."""
 
-import json
+import dataclasses
 
 import database_images
+import databases
 from cluster import Cluster
+from databases import MARIADB, MONGO, MYSQL, POSTGRES, REDIS, VALKEY, Client
 from world import check, equal, full_only, wait_for
 
 unready = database_images.unready
 
-# Each engine's settings, its data directory, and shell code that defines `write N` and `count` for a server at $1.
-POSTGRES = {
-    "settings": {"environment": {"POSTGRES_USER": "shop", "POSTGRES_PASSWORD_FILE": "/run/secrets/password"}, "secrets": ["password"]},
-    "data": "/var/lib/postgresql/data",
-    "client": """sql() { PGPASSWORD=secret psql -h $host -U shop -qAtc "$1"; }
-        prepare() { sql 'CREATE TABLE IF NOT EXISTS notes AS SELECT n, md5(n::text) FROM generate_series(-4999, 0) n'; }
-        write() { sql "INSERT INTO notes VALUES ($1)"; }; count() { sql 'SELECT count(*) FROM notes WHERE n > 0'; }""",
-}
-MYSQL = {
-    "settings": {"environment": {"MYSQL_ROOT_PASSWORD": "it is$$secret", "MYSQL_DATABASE": "shop", "MYSQL_USER": "shop", "MYSQL_PASSWORD": "secret"}},
-    "data": "/var/lib/mysql",
-    "client": """sql() { MYSQL_PWD=secret $(command -v mariadb || command -v mysql) -h $host -u shop shop -Ne "$1"; }
-        prepare() { sql 'CREATE TABLE IF NOT EXISTS notes (n int PRIMARY KEY)'; }
-        write() { sql "INSERT INTO notes VALUES ($1)"; }; count() { sql 'SELECT count(*) FROM notes'; }""",
-}
-REDIS = {
-    "settings": {"command": ["--appendonly", "yes", "--requirepass", "secret"]},
-    "data": "/data",
-    "client": """cli() { REDISCLI_AUTH=secret $(command -v redis-cli || command -v valkey-cli) -e -h $host "$@"; }
-        prepare() { cli PING; }; write() { cli SET "note:$1" x >/dev/null; }; count() { cli DBSIZE; }""",
-}
-MONGO = {
-    "settings": {},
-    "data": "/data/db",
-    "client": """prepare() { count; }; write() { echo "{\\"n\\": $1}" | mongoimport --quiet -h $host -d shop -c notes; }
-        count() { mongoexport --quiet -h $host -d shop -c notes >/tmp/notes && wc -l </tmp/notes; }""",
-}
 WRITER = """until prepare >/dev/null 2>&1; do sleep 0.3; done
 n=0; while sleep 0.1; do n=$((n + 1)); write $n 2>>/tmp/errors || echo "failed $n" >>/tmp/errors; echo $n >>/tmp/written; done"""
 
@@ -42,31 +17,28 @@ n=0; while sleep 0.1; do n=$((n + 1)); write $n 2>>/tmp/errors || echo "failed $
 class Shop:
     """A database with `backup: daily`, and a service that writes to it all the time."""
 
-    def __init__(self, world, image, engine):
+    def __init__(self, world, database):
         self.cluster = Cluster(world, hosts=1)
-        self.plane, self.engine = self.cluster.plane, engine
-        database_images.load(self.cluster.lab, image)
-        script = f"host=db; {engine['client']}\n{WRITER}".replace("$", "$$")
-        services = {
-            "db": {"image": f"lab/{image}", "volumes": [f"data:{engine['data']}"], "x-muster": {"backup": "daily"}, **engine["settings"]},
-            "writer": {"image": f"lab/{image}", "entrypoint": ["sh", "-c", script], "stop_grace_period": "0s"},
-        }
-        stack = {"name": "shop", "services": services, "volumes": {"data": {}}, "secrets": {"password": {"file": "password"}}}
-        self.plane.deployed("shop", json.dumps(stack), {"password": "secret\n"})
+        self.plane, self.database = self.cluster.plane, database
+        self.client = Client(self.cluster.hosts[0], "shop", "db", database)
+        database_images.load(self.cluster.lab, database.image)
+        script = database.script("db", WRITER).replace("$", "$$")
+        writer = {"image": f"lab/{database.image}", "entrypoint": ["sh", "-c", script], "stop_grace_period": "0s"}
+        self.plane.deployed("shop", *databases.project({"db": database}, writer=writer))
 
     def written(self):
         return int(self.cluster.attempt("shop", "writer", "sh", "-c", "tail -n 1 /tmp/written 2>/dev/null")[1].strip() or 0)
 
     def volume(self):
-        return next(it for it in self.plane.table("volumes", "list") if it["name"] == "data")
+        return next(it for it in self.plane.table("volumes", "list") if it["name"] == "db")
 
     def back_up_and_test(self):
         """Returns how many writes preceded the backup."""
         wait_for("some writes", lambda: self.written() >= 5, 120, pause=0.3)
         before, container = self.written(), self.cluster.one("shop", "db")[1]
-        code, out, err = self.plane.tool("volumes", "backup", "shop/data")
+        code, out, err = self.plane.tool("volumes", "backup", "shop/db")
         check(code == 0 and "export-key" in err, f"the first backup: {out}{err}")
-        passed = self.plane.must("volumes", "test-restore", "shop/data", seconds=240)
+        passed = self.plane.must("volumes", "test-restore", "shop/db", seconds=240)
         check("passed: " in passed and " 0 " not in passed, passed)
         check(self.volume()["last_restored_at"], "the volume does not show the test")
         equal(self.cluster.one("shop", "db")[1]["State"]["StartedAt"], container["State"]["StartedAt"], "the start of the database")
@@ -77,84 +49,131 @@ class Shop:
 
     def restores(self, rows):
         self.plane.must("services", "scale", "shop/writer=0", "--yes")
-        self.plane.must("volumes", "restore", "shop/data", "--yes", seconds=240)
-        script = f"host=127.0.0.1; {self.engine['client']}\ncount"
-        wait_for("the rows", lambda: check(int(found := self.cluster.inside("shop", "db", "sh", "-c", script)) >= rows, found) or True, 60, pause=0.5)
+        self.plane.must("volumes", "restore", "shop/db", "--yes", seconds=240)
+        check((found := self.client.count()) >= rows, f"{found} of {rows} rows")
+
+    def restores_into_staging(self, rows):
+        """Staging has a password of its own, and keeps it."""
+        self.plane.deployed("staging", *databases.project({"db": self.database}, "other", backup=False))
+        self.plane.must("volumes", "restore", "shop/db", "--project", "staging", "--yes", seconds=240)
+        client = dataclasses.replace(self.client, project="staging", password="other")
+        check((found := client.count()) >= rows, f"{found} of {rows} rows in staging")
 
     def truncated_dump_fails(self, tool):
-        """Makes the dump tool lose the end of its output, as on a full disk, and still succeed."""
-        cut = f"""path=$(command -v {tool}); cat >/usr/local/bin/{tool} <<END
-#!/bin/sh
-for last; do :; done
-case "\\$*" in
-  *--rdb*) $path "\\$@" && truncate -s 100 "\\$last" ;;
-  *--clean* | *--databases*) $path "\\$@" >/tmp/whole && head -c -300 /tmp/whole ;;
-  *) exec $path "\\$@" ;;
-esac
-END
-chmod +x /usr/local/bin/{tool}"""
-        self.cluster.inside("shop", "db", "sh", "-c", cut)
-        code, out, err = self.plane.tool("volumes", "backup", "shop/data")
+        self.client.run(databases.truncating(tool))
+        code, out, err = self.plane.tool("volumes", "backup", "shop/db")
         if code == 0:
-            code, out, err = self.plane.tool("volumes", "test-restore", "shop/data", seconds=240)
+            code, out, err = self.plane.tool("volumes", "test-restore", "shop/db", seconds=240)
         equal(code, 1, f"the exit code for a truncated dump: {out}{err}")
         code, status, _ = self.plane.tool("status")
         equal(code, 7, f"the exit code of muster status: {status}")
         return err
 
 
-def test_postgresql_is_dumped_under_a_writer_with_one_line_and_a_truncated_dump_fails_its_restore_test(world):
-    shop = Shop(world, "postgres:15", POSTGRES)
-    shop.back_up_and_test()
-    err = shop.truncated_dump_fails("pg_dumpall")
-    check("restore test" in err and "truncated" in err, err)
+def round_trip(world, database):
+    shop = Shop(world, database)
+    rows = shop.back_up_and_test()
+    shop.restores(rows)
+    print(f"    {database.image}: {shop.report}")
+    return shop, rows
 
 
-def round_trip(world, image, engine):
-    shop = Shop(world, image, engine)
-    shop.restores(shop.back_up_and_test())
-    print(f"    {image}: {shop.report}")
-    return shop
+def test_mariadb_is_dumped_under_a_writer_and_restored_and_a_truncated_dump_fails(world):
+    shop, _ = round_trip(world, MARIADB)
+    err = shop.truncated_dump_fails("mariadb-dump")
+    check("truncated" in err, err)
 
 
 @full_only
 def test_postgresql_18_is_backed_up_and_tested_unattended_and_a_truncated_dump_of_a_users_command_fails(world):
-    shop = Shop(world, "postgres:18", {**POSTGRES, "data": "/var/lib/postgresql"})
+    shop = Shop(world, dataclasses.replace(POSTGRES, image="postgres:18", data="/var/lib/postgresql"))
     wait_for("the first restore test", lambda: (shop.volume()["last_restore_test"] or {}).get("finished_at"), 180, pause=1)
     equal(shop.volume()["last_restore_test"]["state"], "passed", str(shop.volume()))
     rows = shop.back_up_and_test()
     # The writer keeps trying during this restore.
-    shop.plane.must("volumes", "restore", "shop/data", "--yes", seconds=240)
+    shop.plane.must("volumes", "restore", "shop/db", "--yes", seconds=240)
     shop.restores(rows)
+    shop.client.run("sql 'INSERT INTO notes SELECT generate_series(-5000, -1)'")
     dump = "pg_dump -U shop >/tmp/dump; head -n 2000 /tmp/dump"
-    shop.plane.must("volumes", "backup", "shop/data", "--dump-command", dump, "--restore-command", "psql -U shop")
-    code, _, err = shop.plane.tool("volumes", "test-restore", "shop/data", seconds=240)
+    shop.plane.must("volumes", "backup", "shop/db", "--dump-command", dump, "--restore-command", "psql -U shop")
+    code, _, err = shop.plane.tool("volumes", "test-restore", "shop/db", seconds=240)
     check(code == 1 and "truncated" in err, err)
     print(f"    postgres:18: {shop.report}")
 
 
 @full_only
-def test_mariadb_is_dumped_under_a_writer_and_restored_and_a_truncated_dump_fails(world):
-    err = round_trip(world, "mariadb:10.11", MYSQL).truncated_dump_fails("mariadb-dump")
-    check("truncated" in err, err)
-
-
-@full_only
 def test_redis_is_dumped_under_a_writer_and_restored_and_a_truncated_dump_fails_its_restore_test(world):
-    err = round_trip(world, "redis:7", REDIS).truncated_dump_fails("redis-cli")
+    shop, _ = round_trip(world, REDIS)
+    err = shop.truncated_dump_fails("redis-cli")
     check("restore test" in err, err)
 
 
 @full_only
 def test_mysql_is_dumped_under_a_writer_and_restored(world):
-    round_trip(world, "mysql:8.4", MYSQL)
+    shop, rows = round_trip(world, MYSQL)
+    shop.restores_into_staging(rows)
 
 
 @full_only
 def test_valkey_is_dumped_under_a_writer_and_restored(world):
-    round_trip(world, "valkey:9", {**REDIS, "settings": {"command": ["--requirepass", "secret"]}})
+    round_trip(world, VALKEY)
 
 
 @full_only
-def test_mongodb_is_dumped_under_a_writer_and_restored(world):
-    round_trip(world, "mongo:8", MONGO)
+def test_mongodb_is_dumped_under_a_writer_and_restored_with_its_index_and_users(world):
+    shop, rows = round_trip(world, MONGO)
+    equal(shop.client.run("write 0; write 0 || echo refused"), "refused", "a duplicate in the unique index")
+    shop.restores_into_staging(rows)
+    # Without the init script, the app's user can only come from the dump.
+    shop.plane.deployed("bare", *databases.project({"db": dataclasses.replace(MONGO, init={})}, backup=False))
+    shop.plane.must("volumes", "restore", "shop/db", "--project", "bare", "--yes", seconds=240)
+    check(dataclasses.replace(shop.client, project="bare").count() >= rows, "rows are missing")
+
+
+@full_only
+def test_a_restore_keeps_the_password_of_staging_and_one_that_was_changed_with_sql(world):
+    cluster, both = Cluster(world, hosts=1), {"postgres": POSTGRES, "mariadb": MARIADB}
+    plane, host = cluster.plane, cluster.hosts[0]
+    database_images.load(cluster.lab, POSTGRES.image, MARIADB.image)
+    plane.deployed("shop", *databases.project(both, backup=False))
+    plane.deployed("staging", *databases.project(both, "other", backup=False))
+    for name, change in (("postgres", "ALTER ROLE shop PASSWORD 'changed'"), ("mariadb", "SET PASSWORD = PASSWORD('changed')")):
+        client = Client(host, "shop", name, both[name])
+        client.fill(3)
+        client.run(f'sql "{change}"')
+        plane.must("volumes", "backup", f"shop/{name}", "--mode", "dump")
+    for project, password in (("staging", "other"), ("shop", "changed")):
+        plane.must("volumes", "restore", "shop/postgres", "shop/mariadb", "--project", project, "--yes", seconds=400)
+        equal([Client(host, project, *it, password).count() for it in both.items()], [3, 3], f"the rows in {project}")
+
+
+@full_only
+def test_mariadb_without_the_usual_root_password_restores_a_view_and_names_a_database_that_it_cannot_dump(world):
+    def mariadb(script, **variables):
+        environment = {"MARIADB_RANDOM_ROOT_PASSWORD": "1", **databases.MYSQL_APP, **variables}
+        return dataclasses.replace(MARIADB, settings={"environment": environment, "secrets": ["password"]}, init={"init.sql": script})
+
+    blog = "CREATE DATABASE blog; CREATE TABLE blog.posts (n int);"
+    admin = f"GRANT ALL ON *.* TO admin@localhost IDENTIFIED BY '{databases.PASSWORD}' WITH GRANT OPTION;"
+    services = {
+        "view": mariadb("""CREATE TABLE notes (n int); CREATE VIEW total AS SELECT sum(n) FROM notes;
+            CREATE TRIGGER twice BEFORE INSERT ON notes FOR EACH ROW SET NEW.n = 2 * NEW.n;"""),
+        "hidden": mariadb(blog),
+        # Bitnami's name for another root user, and linuxserver's for a file.
+        "renamed": mariadb(blog + admin, MARIADB_ROOT_USER="admin", FILE__MYSQL_ROOT_PASSWORD="/run/secrets/password"),
+    }
+    cluster = Cluster(world, hosts=1)
+    plane, clients = cluster.plane, {name: Client(cluster.hosts[0], "shop", name, it) for name, it in services.items()}
+    database_images.load(cluster.lab, MARIADB.image)
+    plane.deployed("shop", *databases.project(services, backup=False))
+    for client in clients.values():
+        client.fill(3)
+
+    plane.must("volumes", "backup", "shop/view", "--mode", "dump")
+    plane.must("volumes", "restore", "shop/view", "--yes", seconds=240)
+    equal(clients["view"].when_up("write 4; sql 'SELECT * FROM total'"), "20", "the view, after the trigger")
+    code, _, err = plane.tool("volumes", "backup", "shop/hidden", "--mode", "dump")
+    check(code == 1 and "shop can dump only 1 of these databases: blog shop" in err, err)
+    plane.must("volumes", "backup", "shop/renamed", "--mode", "dump")
+    passed = plane.must("volumes", "test-restore", "shop/renamed", seconds=240)
+    check("read 3 rows in 2 tables" in passed, passed)

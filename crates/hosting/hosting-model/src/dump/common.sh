@@ -6,11 +6,11 @@ fail() {
   exit 1
 }
 
-# Prints the first of these variables that is set, directly or through NAME_FILE.
+# Prints the first of these variables that is set, directly or through NAME_FILE or FILE__NAME.
 variable() {
   for name; do
     value='' file=''
-    eval "value=\${$name:-} file=\${${name}_FILE:-}"
+    eval "value=\${$name:-} file=\${${name}_FILE:-\${FILE__$name:-}}"
     if [ -n "$value" ]; then printf %s "$value" && return; fi
     if [ -r "$file" ]; then cat "$file" && return; fi
   done
@@ -57,6 +57,12 @@ whole_dump() {
     *) [ $# = 0 ] || fail 'the dump is truncated' ;;
   esac
 } 3>&1
+
+# Prints a comment that identifies the passwords in these variables. A container that loads a dump with another comment,
+# as in staging, keeps its own passwords. Otherwise those in the dump count, which may have been changed with SQL.
+credentials() {
+  printf -- '-- credentials: %.6s\n' "$(variable "$@" | sha256sum 2>/dev/null)"
+}
 
 # Sums up one row count per line.
 summary() {

@@ -20,6 +20,16 @@ connect() {
 
 dump() { run mongodump --archive; }
 
-load() { run mongorestore --archive --drop --stopOnError; }
+restore() { run mongorestore --archive --stopOnError "$@" >&2; }
+
+# Collections replace those of init scripts. Users are only added: replacing the one who is logged in ends its session.
+load() {
+  if [ -z "$password" ]; then
+    restore --drop
+    return
+  fi
+  { tee /dev/fd/3 | restore --nsInclude=admin.system.users --nsInclude=admin.system.roles --nsInclude=admin.system.version; } 3>&1 |
+    restore --drop --nsExclude=admin.system.users --nsExclude=admin.system.roles
+}
 
 check() { run mongodump --archive >/dev/null && echo 'read every collection'; }

@@ -20,10 +20,14 @@ login() {
 
 connect() {
   client=$(tool mariadb mysql) || exit
+  root=$(variable MARIADB_ROOT_USER MYSQL_ROOT_USER) is_root=true
+  # Only Bitnami's images rename root. The others ignore these variables.
+  if [ -n "$root" ] && login "$root" "$(variable MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)" &&
+    sql -e 'SELECT 1 FROM mysql.user' >/dev/null 2>&1; then return; fi
   login root "$(variable MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)" && return
   case $answer in *'Access denied'*) ;; *) return 1 ;; esac
   login root '' && return
-  other=$(variable MARIADB_USER MYSQL_USER)
+  other=$(variable MARIADB_USER MYSQL_USER) is_root=false
   # If root's password is given but wrong, a dump of one user's databases would pass for a full one.
   if [ -n "$other" ] && [ -z "$(variable MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)" ]; then
     login "$other" "$(variable MARIADB_PASSWORD MYSQL_PASSWORD)" && return
@@ -37,7 +41,26 @@ accounts() {
     sql --init-command='DO 0; /*!80017 SET print_identified_with_as_hex = 1 */' | sed 's/^CREATE USER /&IF NOT EXISTS /; s/$/;/'
 }
 
+# The server hides other users' databases, but each has a directory.
+require_every_database() {
+  data=$(sql -e 'SELECT @@datadir') || exit
+  visible=$(sql -e "SELECT COUNT(DISTINCT BINARY table_schema) FROM information_schema.tables
+    WHERE table_type <> 'VIEW' AND table_schema NOT IN ($system)") || exit
+  set --
+  for directory in "${data%/}"/*; do
+    case ${directory##*/} in mysql | sys | '#'*) continue ;; esac
+    for table in "$directory"/*.ibd "$directory"/*.M[AY]D; do
+      if [ -e "$table" ]; then set -- "$@" "${directory##*/}" && break; fi
+    done
+  done
+  [ $# -le "$visible" ] ||
+    fail "$user can dump only $visible of these databases: $*; put root's password in MYSQL_ROOT_PASSWORD, or set mode: stop"
+}
+
+own_credentials() { credentials MARIADB_PASSWORD MYSQL_PASSWORD MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD; }
+
 dump() {
+  $is_root || require_every_database
   dumper=$(tool mariadb-dump mysqldump) || exit
   own="user NOT IN ('root', 'healthcheck', 'mysql', 'mariadb.sys', 'PUBLIC') AND user NOT LIKE 'mysql.%'"
   set -- --single-transaction --routines --events --hex-blob --no-tablespaces --add-drop-database --comments
@@ -48,7 +71,8 @@ dump() {
   databases=$(sql -e "SELECT schema_name FROM information_schema.schemata
     WHERE schema_name NOT IN ($system) AND schema_name NOT LIKE '#mysql50#%'") || exit
   echo '-- MySQL dump with accounts'
-  if [ "$user" = root ]; then
+  own_credentials
+  if $is_root; then
     # Roles come first, because accounts name them. In MySQL, a role is a locked account.
     sql -e "SELECT CONCAT('CREATE ROLE IF NOT EXISTS ', QUOTE(user), ';') FROM mysql.user WHERE $own AND $is_role" || exit
     accounts 'CREATE USER' "$is_first" && accounts 'CREATE USER' "NOT ($is_first OR $is_role)" || exit
@@ -60,13 +84,29 @@ $databases
 NAMES
     run "$dumper" "$@" | whole_dump strictly | cat || exit
   fi
-  if [ "$user" = root ]; then accounts 'GRANTS FOR' TRUE || exit; fi
+  if $is_root; then accounts 'GRANTS FOR' TRUE || exit; fi
   echo '-- Dump completed'
+}
+
+# Copies a dump, with the changes that this server needs.
+adapt() {
+  IFS= read -r title && IFS= read -r comment || return
+  printf '%s\n' "$title" "$comment"
+  edits=''
+  # MariaDB's grants also set the password.
+  case $comment in
+    "$(own_credentials)") ;;
+    '-- credentials: '*) edits="/^GRANT /s/ IDENTIFIED BY PASSWORD '[^']*'//;" ;;
+  esac
+  # Only root can create a view, trigger, event or routine in the name of another account.
+  # shellcheck disable=SC2016
+  $is_root || edits=$edits'/^(\/\*!5|CREATE DEFINER)/s/DEFINER=`[^`]*`(@`[^`]*`)?/DEFINER=CURRENT_USER/'
+  if [ -n "$edits" ]; then LC_ALL=C sed -E "$edits"; else cat; fi
 }
 
 load() {
   # The client prints a failed statement, which has rows in it, before its error.
-  { whole_dump strictly | sql --binary-mode >/dev/null; } 2>&1 | sed -n '/^ERROR/p; /^the dump is truncated$/p' >&2
+  { whole_dump strictly | adapt | sql --binary-mode >/dev/null; } 2>&1 | sed -n '/^ERROR/p; /^the dump is truncated$/p' >&2
 }
 
 check() {

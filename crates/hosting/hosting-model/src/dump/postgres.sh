@@ -1,5 +1,6 @@
 # shellcheck shell=sh
-# PostgreSQL: every database and role. A user who is no superuser, as in Bitnami's image, can dump only its own database.
+# PostgreSQL: every database and role, and the settings of ALTER SYSTEM. A user who is no superuser, as in Bitnami's
+# image, can dump only its own database.
 
 sql() { psql -X -w -qAt -v ON_ERROR_STOP=1 "$@"; }
 
@@ -30,9 +31,22 @@ connect() {
   return 1
 }
 
+own_credentials() { credentials POSTGRES_PASSWORD POSTGRESQL_PASSWORD; }
+
+# Prints the settings of ALTER SYSTEM as comments. It omits those that need other files or servers, which a copy must not
+# share with its original.
+settings() {
+  sql -c "SELECT format('-- setting: %L, %L', name, setting) FROM pg_file_settings
+    WHERE sourcefile LIKE '%/postgresql.auto.conf' AND strpos(setting, chr(10)) = 0
+    AND name !~ '^(archive_|primary_|recovery_|restore_|ssl|synchron.*_standby_)|_(file|directory|directories)\$' ORDER BY seqno"
+}
+
 dump() {
   if [ "$is_superuser" = on ]; then
     tool pg_dumpall >/dev/null
+    echo '-- PostgreSQL database cluster dump with settings'
+    own_credentials
+    settings || exit
     # A new server already has some of the roles, and cannot drop the one that loads the dump.
     # shellcheck disable=SC2016
     pg_dumpall -w --clean --if-exists | LC_ALL=C sed '1,/^\\connect /{
@@ -47,9 +61,70 @@ dump() {
   fi
 }
 
+# Copies a dump, and changes two things outside its rows. It drops a database even if a worker such as pg_cron's is
+# connected. And it sets a search path, for functions in indexes and constraints that do not qualify their names.
+adapt_statements() {
+  force=$(sql -c "SELECT ' WITH (FORCE)' WHERE current_setting('server_version_num')::int >= 130000" </dev/null) || exit
+  path="SELECT pg_catalog.set_config('search_path', concat_ws(', ', 'pg_catalog, public',"
+  path="$path string_agg(extnamespace::regnamespace::text, ', ')), false) FROM pg_catalog.pg_extension;"
+  LC_ALL=C sed "/^COPY .* FROM stdin;\$/,/^\\\\\\.\$/b
+    s/^\(DROP DATABASE .*\);\$/\1$force;/
+    s/^SELECT pg_catalog.set_config('search_path', '', false);\$/$path/
+    s/^CREATE EXTENSION IF NOT EXISTS .* WITH SCHEMA .*;\$/& $path/"
+}
+
+# Copies a dump, and adds the statements for passwords and settings between its roles and its first database.
+adapt_globals() {
+  if [ "$is_superuser" != on ]; then
+    cat
+    return
+  fi
+  echo 'CREATE TEMP TABLE own_passwords (name text, hash text); CREATE TEMP TABLE settings (name text, value text);'
+  own=$(own_credentials)
+  while IFS= read -r line; do
+    case $line in
+      '\connect '* | '-- PostgreSQL database dump') apply_globals && break ;;
+      "$own") ;;
+      '-- credentials: '*) echo 'INSERT INTO own_passwords SELECT rolname, rolpassword FROM pg_authid WHERE rolpassword IS NOT NULL;' ;;
+      '-- setting: '*) printf 'INSERT INTO settings VALUES (%s);\n' "${line#*: }" ;;
+      *) printf '%s\n' "$line" ;;
+    esac
+  done
+  printf '%s\n' "$line"
+  cat
+}
+
+# Settings take effect at the next start. Those that this version rejects, and libraries that it lacks, are left out.
+apply_globals() {
+  printf '%s\n' "SELECT format('ALTER ROLE %I PASSWORD %L', name, hash) FROM own_passwords \\gexec
+    \\set ON_ERROR_STOP off
+    SELECT set_config(name, value, false) FROM settings WHERE name LIKE '%.%' AND current_setting(name, true) IS NULL;
+    SELECT format('ALTER SYSTEM SET %I = %s', name, string_agg(quote_literal(item), ', ' ORDER BY place))
+    FROM settings, unnest(CASE WHEN name ~ '_preload_libraries\$|^search_path\$|^temp_tablespaces\$'
+      THEN regexp_split_to_array(replace(value, '\"', ''), ' *, *') ELSE ARRAY[value] END) WITH ORDINALITY AS list (item, place)
+    WHERE name !~ '_preload_libraries\$' OR regexp_replace(item, '^.*/|[.]so\$', '', 'g') || '.so' IN
+      (SELECT pg_ls_dir(setting) FROM pg_config WHERE pg_config.name = 'PKGLIBDIR')
+    GROUP BY name \\gexec
+    \\set ON_ERROR_STOP on
+    DROP TABLE own_passwords, settings;"
+}
+
+# Up to version 13, passwords are MD5 hashes, which the default rule of a later official image refuses. The method md5
+# uses SCRAM once the role has a new password.
+admit_md5_roles() {
+  [ "$is_superuser" = on ] && [ -z "${POSTGRES_HOST_AUTH_METHOD:-}" ] || return 0
+  default='host all all all scram-sha-256' file=${PGDATA:-}/pg_hba.conf
+  [ -w "$file" ] && [ "$(tail -n 1 "$file")" = "$default" ] || return 0
+  rules=$(sql -c "SELECT format('host all \"%s\" all md5', rolname) FROM pg_authid
+    WHERE rolcanlogin AND rolpassword LIKE 'md5%' AND rolname !~ '^/|[\"[:cntrl:]]'") || exit
+  [ -n "$rules" ] || return 0
+  others=$(sed '$d' "$file") && printf '%s\n' "$others" "$rules" "$default" >"$file"
+}
+
 load() {
   # Without these options, an error would quote a row.
-  whole_dump strictly | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never >/dev/null
+  whole_dump strictly | adapt_statements | adapt_globals | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never >/dev/null || exit
+  admit_md5_roles
 }
 
 check() {
