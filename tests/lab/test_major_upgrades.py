@@ -13,12 +13,15 @@ def unready():
 
 
 def upgrade(world, old_mount, new_mount, interrupt):
-    cluster = start(world, SHOP.format(version=17, client=17, mount=old_mount, web=""), "postgres:17", "postgres:18")
+    cluster = start(world, SHOP.format(version=17, client=17, mount=old_mount), "postgres:17", "postgres:18")
     plane, orders = cluster.plane, sql(cluster, ORDERS)
-    sql(cluster, "CREATE ROLE reader LOGIN")
+    # Up to version 13, every password has this kind of hash.
+    sql(cluster, "SET password_encryption = md5; CREATE ROLE reader LOGIN PASSWORD 'old'")
+    for setting in ("search_path = public, other", "shared_preload_libraries = plpgsql", "archive_command = 'true'"):
+        sql(cluster, f"ALTER SYSTEM SET {setting}")
     sql(cluster, "CREATE DATABASE other OWNER reader")
     sql(cluster, "CREATE TABLE notes AS SELECT 7 AS n", "other")
-    file = SHOP.format(version=18, client=17, mount=new_mount, web="")
+    file = SHOP.format(version=18, client=17, mount=new_mount)
     plan = plane.must("deploy", "--file", plane.files("shop", file, None), "--dry-run")
     check(re.findall(r"! (.*) by dump and reload", plan) == ["db: major upgrade from PostgreSQL 17 to 18"] and plan.count("! ") == 1, plan)
     began = time.monotonic()
@@ -30,6 +33,9 @@ def upgrade(world, old_mount, new_mount, interrupt):
     check(sql(cluster, "SHOW server_version").startswith("18"), "the version")
     equal((sql(cluster, ORDERS), sql(cluster, "SELECT n FROM notes", "other")), (orders, "7"), "the rows after the upgrade")
     assert_has(cluster, rows)
+    equal(cluster.inside("shop", "writer", "env", "PGPASSWORD=old", "psql", "-U", "reader", "other", "-Atc", "SELECT user"), "reader\n", "the login")
+    settings = sql(cluster, "SELECT name, setting FROM pg_file_settings WHERE sourcefile LIKE '%.auto.conf' ORDER BY name")
+    equal(settings.splitlines(), ["search_path|public, other", "shared_preload_libraries|plpgsql"], "the settings of ALTER SYSTEM")
     plane.must("services", "restart", "shop/db", "--yes", "--wait")
     assert_has(cluster, await_writes(cluster))
 

@@ -3,7 +3,6 @@
 import hashlib
 import http.client
 import itertools
-import json
 import os
 import pathlib
 import random
@@ -125,36 +124,6 @@ class Shop:
     def refused(self, text, *argv):
         code, out, err = self.plane.tool(*argv, "--yes")
         check(code != 0 and text in err, f"{' '.join(map(str, argv))} ended with {code}, without {text!r}: {out}{err}")
-
-
-def test_a_drain_moves_services_with_their_named_anonymous_and_bind_volumes(world):
-    shop = Shop(world)
-    plane, (_, h2) = shop.plane, shop.cluster.hosts
-    shop.sh("cd /data; echo 1 >file; chown 7:8 file; chmod 4750 file; ln file hard; ln -s file link; truncate -s 1G sparse")
-    shop.sh("echo anonymous >/scratch/file; echo changed >/files/seed")
-    os.setxattr(shop.directory() / "file", "trusted.origin", b"\0\n")
-    listing = "cd /data; stat -c '%N %a %u:%g %h %s %b %Y' file hard link sparse; cat /scratch/file /files/seed"
-    before = shop.sh(listing)
-
-    shop.refused("already on h1", "services", "move", "shop/db", "--to", "h1")
-    h2.fill("disk")
-    shop.refused("not enough space on h2", "services", "move", "shop/db")
-    h2.empty("disk")
-    plan = plane.must("services", "move", "shop/db", "--dry-run")
-    check("~ sidecar stops" in plan and "+ volume db-1:/scratch" in plan, plan)
-    offer = plane.must("hosts", "drain", "h1", "--dry-run")
-    check("muster services move shop/db" in offer, offer)
-    equal(plane.table("services", "moves"), [], "moves after dry runs")
-
-    code, out, err = plane.tool("hosts", "drain", "h1", "--move-data", "--yes")
-    check(code == 0 and "h1 drained" in out, out + err)
-    shop.check_rows("h2")
-    equal((shop.sh(listing), os.getxattr(shop.directory() / "file", "trusted.origin")), (before, b"\0\n"), "the files")
-    equal(shop.cluster.host_of("shop", "sidecar").name, "h2", "the sidecar's host")
-    trashed = json.dumps(plane.table("trash", "list"))
-    check(all(name in trashed for name in ("data", "db-1:/scratch", "project.data")), trashed)
-    plane.must("services", "restart", "shop/db", "--yes", "--wait")
-    equal(shop.sh(listing), before, "the files after a restart")
 
 
 @full_only

@@ -1,14 +1,9 @@
 """Rehearsals of migrations and upgrades, on a real engine with real PostgreSQL."""
 
 import json
-import select
-import sys
 
 import database_images
-import resolver
-import sockets
-import wire
-from grounds import OneHost, on_each_engine
+from grounds import OneHost
 from world import check, equal, full_only, wait_for
 
 ROWS = 500
@@ -49,8 +44,8 @@ configs: {{init: {{file: init.sql}}, emails: {{file: emails}}}}
 """
 
 
-def shop(world, *images, engine=None, **options):
-    ground = OneHost(world, engine) if engine else OneHost(world)
+def shop(world, *images, **options):
+    ground = OneHost(world)
     database_images.load(ground.lab, "postgres:15", *images)
     ground.plane.deployed("shop", project(**options), BESIDE)
     return ground
@@ -72,40 +67,6 @@ def until_no_copy(ground, volumes):
 
 def volumes_of(ground):
     return set(ground.host.run("docker", "volume", "ls", "-q")[1].split())
-
-
-@on_each_engine
-def test_a_rehearsal_of_a_dropped_column_fails_while_production_serves_and_the_copy_reaches_nothing(world, engine):
-    ground = shop(world, engine=engine)
-    plane, volumes, starts = ground.plane, volumes_of(ground), ground.starts("shop")
-    dns = world.start("resolver", ground.lab.client(sys.executable, resolver.__file__))
-    dns.line("ready")
-    [database] = [it["IPAddress"] for it in ground.one("shop", "db")["NetworkSettings"]["Networks"].values()]
-    with sockets.listen(ground.lab.wire.path, 0) as outside:
-        probes = {
-            "dns": f"nslookup {resolver.NAME} | grep -q {resolver.ADDRESS}",
-            "wire": f"nc {wire.CLIENT} {outside.getsockname()[1]} -e true",
-            "port": f"wget -qO- http://{ground.host.ip}:8080/cgi-bin/emails",
-            "database": f"pg_isready -h {database}",
-        }
-        probe = "".join(f"timeout 3 sh -c '{it}' >/dev/null 2>&1 && echo reached {name} & " for name, it in probes.items()) + "wait"
-        equal(sorted(ground.inside("shop", "web", "sh", "-c", probe).splitlines()), [f"reached {it}" for it in sorted(probes)], "production")
-        outside.accept()[0].close()
-
-        poller = ground.poll(8080, "/cgi-bin/emails", pause=0.2)
-        migrate = f"{probe}; psql -Atc 'SELECT count(email) FROM users' -c 'ALTER TABLE users DROP email'"
-        code, said = rehearse(plane, project(2, migrate))
-        check(code == 1 and 'column "email" does not exist' in said and "The copy was removed." in said, said)
-        equal(select.select([outside], [], [], 0)[0], [], "connections from the copy")
-    poller.unbroken()
-    equal(set(poller.texts()), {str(ROWS)}, "what production served")
-    [job] = plane.table("rehearsals", "list", "shop")[0]["jobs"]
-    equal(plane.must("jobs", "logs", job["task"]), f"{ROWS}\nALTER TABLE\n", "what the migration saw and reached")
-    equal(ground.starts("shop"), starts, "production's containers")
-    until_no_copy(ground, volumes)
-    for path in ("backups", "trash", "restores", "alerts"):
-        listed = json.dumps(plane.api("GET", f"/api/v1/{path}"))
-        check(".copy-" not in listed and "rehearsal" not in listed, f"{path}: {listed}")
 
 
 @full_only

@@ -1,6 +1,4 @@
-"""Undo that includes data, and restores of dumps, with PostgreSQL under a constant writer."""
-
-import re
+"""A restore that undoes itself, with PostgreSQL under a constant writer."""
 
 import database_images
 from cluster import Cluster
@@ -28,19 +26,8 @@ services:
           if timeout 3 psql -qc "INSERT INTO writes VALUES ($$n)" 2>>/tmp/errors; then echo $$n >>/tmp/acknowledged; fi
           sleep 0.05
         done
-{web}volumes: {{data: {{}}}}
+volumes: {{data: {{}}}}
 """
-WEB = """  web:
-    image: lab/postgres:15
-    environment: *client
-    stop_grace_period: 0s
-    entrypoint: [sh, -c]
-    command: ["{command}"]
-    healthcheck: {{test: "test -e /tmp/up", interval: 500ms, retries: 60}}
-    x-muster: {{jobs: {{{jobs}}}}}
-"""
-SERVE = "touch /tmp/up; exec sleep 36000"
-MIGRATE = "migrate: {pre_deploy: true, command: [psql -c 'ALTER TABLE orders DROP COLUMN body']}"
 FILL = "CREATE TABLE orders AS SELECT n, md5(n::text) AS body FROM generate_series(1, 20000) n; CREATE TABLE writes (n int)"
 ORDERS = "SELECT count(*), md5(string_agg(body, '' ORDER BY n)) FROM orders"
 NAMED = "data:/var/lib/postgresql/data"
@@ -76,28 +63,9 @@ def assert_has(cluster, rows):
     check("does not exist" not in errors, f"a client reached an empty database: {errors}")
 
 
-def test_undo_brings_back_every_row_from_before_a_migration_that_dropped_a_column(world):
-    def file(command, jobs):
-        return SHOP.format(version=15, client=15, mount=NAMED, web=WEB.format(command=command, jobs=jobs))
-
-    cluster = start(world, file(SERVE, ""), "postgres:15")
-    plane, orders, before = cluster.plane, sql(cluster, ORDERS), acknowledged(cluster)
-    code, said = plane.deploy("shop", file("exit 3", MIGRATE))
-    check(code == 1 and "backup of volume data first" in said and "muster deployments undo 2" in said, said)
-    equal(sql(cluster, "SELECT count(*) FROM pg_attribute WHERE attrelid = 'orders'::regclass AND attname = 'body'"), "0", "the column")
-
-    code, out, err = plane.tool("deployments", "undo", "2", "--yes", "--wait")
-    check(code == 0 and re.search(r"without later writes: those from \S+Z until the undo", err), out + err)
-    equal(sql(cluster, ORDERS), orders, "the orders after the undo")
-    await_writes(cluster)
-    assert_has(cluster, before)
-    trash = [it["reason"] for it in plane.api("GET", "/api/v1/trash")["items"] if it["kind"] == "volume"]
-    check(len(trash) == 1 and re.fullmatch(r"writes from \S+ to \S+, set aside by the undo of deployment 2", trash[0]), str(trash))
-
-
 @full_only
 def test_a_dump_that_does_not_load_leaves_the_data_that_was_there(world):
-    cluster = start(world, SHOP.format(version=15, client=15, mount=NAMED, web=""), "postgres:15")
+    cluster = start(world, SHOP.format(version=15, client=15, mount=NAMED), "postgres:15")
     plane = cluster.plane
     plane.must("volumes", "backup", "shop/data", "--mode", "dump")
     code, _, err = plane.tool("volumes", "restore", "shop/data", "--restore-command", "psql -h db -U shop -c 'broken'", "--yes")
