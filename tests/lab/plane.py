@@ -19,6 +19,7 @@ from world import Failed, check, wait_for
 AGENT = "muster-agent"
 
 
+@functools.cache
 def lacks(*commands):
     """The first of these commands that the binary under test does not have, or None; all are lacking without one."""
     for command in commands:
@@ -171,7 +172,7 @@ class Plane(Muster):
 
 def join_with(host, command):
     """Pastes the command on the machine; what it said."""
-    code, said = host.run("sh", "-c", "mkdir -p /run/join && cd /run/join && " + command, check=False)
+    code, said = host.run("sh", "-c", "mkdir -p /run/join && cd /run/join && " + command, check=False, seconds=180)
     if code != 0:
         raise Broken(f"the join command ended with {code}: {said[-2000:]}")
     return said

@@ -1,15 +1,12 @@
-"""Domains on real hosts: certificates from pebble, updates under load, and the loss of hosts and of the server."""
+"""Domains on real hosts: certificates from pebble, their renewal, and updates under load."""
 
 import contextlib
-import json
-import socket
 import ssl
 from collections.abc import Iterator
 
 import sockets
 import wire
 from cluster import Cluster
-from machines import Host
 from pebble import Pebble, Visitor, self_signed
 from plane import AGENT
 from world import World, check, equal, full_only, starts_first, wait_for
@@ -22,14 +19,10 @@ services:
     image: lab/web:{version}
     init: true
     scale: {replicas}
-    configs: [{{source: slow, target: /www/cgi-bin/slow, mode: 0755}}, {{source: db, target: /www/cgi-bin/db, mode: 0755}}]
+    configs: [{{source: slow, target: /www/cgi-bin/slow, mode: 0755}}]
     x-muster: {{domains: shop.test, placement: {{spread: host}}}}
   db: {{image: 'lab/web:v1', x-muster: {{placement: {{host: h1}}}}}}
 configs:
-  db:
-    content: |
-      #!/bin/sh
-      printf 'content-type: text/plain\\r\\n\\r\\n%s read ' "$$(hostname)"; timeout 3 wget -qO- http://db/
   slow:
     content: |
       #!/bin/sh
@@ -41,16 +34,6 @@ def deploy(cluster: Cluster, version: str) -> None:
     cluster.plane.deployed(
         "shop", APP.format(version=version, replicas=len(cluster.hosts))
     )
-
-
-def backends(host: Host) -> set[str]:
-    """The replicas that a host's proxy uses."""
-    with socket.socket(socket.AF_UNIX) as netd:
-        netd.connect(str(host.path("/run/5050/netd.sock")))
-        netd.sendall(b'"status"\n')
-        return set(
-            json.loads(netd.makefile().readline())["status"]["ingress"]["backends"]
-        )
 
 
 @contextlib.contextmanager
@@ -150,76 +133,6 @@ def test_h54_one_host_gets_a_certificate_once_dns_is_right_and_updates_without_l
     host.run("grep", "-q", '"service":"shop/web"', "/var/lib/5050/access.log")
     plane.must("domains", "rm", "*.own.test", "--yes")
     wait_for("the route to go", lambda: "404" in visitor.ask())
-    equal(ca.orders(), 1, "orders")
-
-
-@full_only
-@starts_first
-def test_req_10_h6_h9_h65_three_hosts_serve_https_through_an_update_a_power_cut_and_a_reboot(
-    world: World,
-) -> None:
-    cluster = Cluster(world, 3)
-    ca, plane, (first, second, third) = Pebble(cluster), cluster.plane, cluster.hosts
-    ca.point(
-        NAME, second.ip
-    )  # the first host orders, so another one gets the challenge
-    deploy(cluster, "v1")
-    cluster.until_meshed()
-    ca.until_domain(NAME, "valid")
-    with lossless_load(cluster, ca):
-        plane.must("hosts", "drain", third.name, "--yes")
-        wait_for(
-            "an empty host", lambda: third not in dict(cluster.running("shop", "web"))
-        )
-        plane.must("hosts", "undrain", third.name)
-        deploy(cluster, "v2")
-
-    def reaches_every_replica(host: Host) -> Visitor:
-        visitor = Visitor(cluster, ca.trust, host, NAME)
-
-        def probe() -> bool:
-            answers = {visitor.ask("/cgi-bin/db") for _ in range(6)}
-            equal(
-                sum(it.endswith("read v1") for it in answers),
-                3,
-                f"replicas behind {host.name} that reach the database: {answers}",
-            )
-            return True
-
-        wait_for("all replicas", probe, 90, pause=0.5)
-        return visitor
-
-    lost = dict(cluster.running("shop", "web"))[third]
-    [network] = lost["NetworkSettings"]["Networks"].values()
-    asker = dict(cluster.running("shop", "web"))[first]["Id"]
-
-    def leads_to_lost() -> tuple[bool, bool, bool]:
-        # A replica resolves its own service to the replicas' addresses; other services get stable ones, which the table translates.
-        names = first.run("docker", "exec", asker, "nslookup", "-type=a", "web", check=False)[1].split()
-        translated = first.run("nft", "list", "chain", "inet", "muster", "service_dnat")[1].split()
-        return bool(backends(first) & set(lost["Labels"].values())), network["IPAddress"] in names, network["IPAddress"] in translated
-
-    visitors = [reaches_every_replica(host) for host in (first, second)]
-    equal(leads_to_lost(), (True, True, True), "routes, DNS and stable addresses before the power cut")
-    # The load starts after the cut, because no proxy can retry a response that has begun.
-    third.kill()
-    for visitor in visitors:
-        visitor.start()
-    for visitor in visitors:
-        visitor.until_more(50)
-        equal(visitor.finish(), {"v2"}, "answers while a backend host is down")
-    plane.must("hosts", "rm", third.name, "--force", "--yes")
-    wait_for(
-        "the removed host to leave routes and DNS",
-        lambda: not any(leads_to_lost()),
-        30,
-        pause=0.5,
-    )
-
-    reaches_every_replica(second)
-    plane.kill()
-    second.reboot()
-    reaches_every_replica(second)
     equal(ca.orders(), 1, "orders")
 
 

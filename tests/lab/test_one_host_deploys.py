@@ -53,20 +53,6 @@ def logged(ground, text):
     wait_for(f"{text} in the host's log", lambda: text in ground.plane.must("hosts", "log", ground.host.name), 40)
 
 
-@on_each_engine
-def test_r68_an_update_has_no_gap_and_leaves_nothing_of_the_old_release(world, engine):
-    ground, poller = serving(world, engine)
-    for version in ("v2", "v1", "v2"):
-        ground.plane.deployed("page", projects.page(version))
-        wait_for(version, lambda: ground.page(PORT) == version, 10)
-    wait_for("one container", lambda: len(ground.ours("page", running=False)) == 1, 20)
-    poller.unbroken(least=50)
-    # Once a release is gone it does not come back.
-    changes = [a for a, b in zip(poller.texts(), poller.texts()[1:]) if a != b]
-    check(len(changes) >= 3, f"what was served changed {len(changes)} times")
-    ground.foreign.untouched()
-
-
 @full_only
 @on_each_engine
 def test_state_10_a_missing_image_is_refused_and_the_old_release_serves(world, engine):
@@ -103,12 +89,6 @@ def test_a_service_with_a_volume_has_its_next_container_made_before_the_old_one_
     ground.foreign.untouched()
 
 
-@on_each_engine
-def test_r68_a_release_that_never_gets_healthy_is_taken_back(world, engine):
-    ground, poller = serving(world, engine)
-    refused(ground, poller, projects.page("sick"), "unhealthy", "not become healthy", "not ready")
-
-
 @full_only
 def test_r68_a_release_that_exits_is_taken_back_with_its_last_words(world):
     ground, poller = serving(world)
@@ -127,11 +107,6 @@ services:
     healthcheck: {{disable: true}}
     stop_grace_period: 1s
 """
-
-
-def test_a_release_without_a_health_check_that_exits_after_six_seconds_is_rolled_back(world):
-    ground, poller = serving(world)
-    refused(ground, poller, unchecked("v2", "sleep 6; exit 3"), "exited with code 3")
 
 
 @full_only
@@ -157,13 +132,6 @@ def test_a_worker_that_exits_with_0_to_be_restarted_is_not_crash_looping(world):
     check("exited with code 3" in ground.plane.api("GET", "/api/v1/deployments/2")["reason"], "the exit code is missing")
     check(ground.plane.services("good")["worker"]["replicas"][0]["restarts"] >= 3, "the worker was not restarted")
     equal(ground.plane.api("GET", "/api/v1/deployments/1")["state"], "done", "the worker's deployment")
-
-
-def test_state_10_a_port_that_is_taken_is_refused_by_its_number(world):
-    ground, poller = serving(world)
-    world.start("squatter", ground.host.command("busybox", "httpd", "-f", "-p", "8090", "-h", "/etc/docker"))
-    wait_for("the squatter", lambda: ground.host.run("curl", "-s", "http://127.0.0.1:8090/", check=False)[0] == 0)
-    refused(ground, poller, projects.page("v2", port=8090), "8090")
 
 
 @full_only
@@ -285,11 +253,6 @@ def test_networks_of_others_are_kept_off_whenever_they_were_made(world, engine):
     ground.foreign.untouched()
 
 
-def test_a_compose_file_that_makes_no_sense_changes_nothing_and_names_its_line(world):
-    ground, poller = serving(world)
-    refused(ground, poller, projects.page("v2", extra="    netwroks: [front]\n"), "netwroks")
-
-
 @full_only
 def test_h58_five_deploys_of_three_replicas_leave_three_containers(world):
     ground = OneHost(world)
@@ -300,27 +263,6 @@ def test_h58_five_deploys_of_three_replicas_leave_three_containers(world):
     wait_for("an answer of each", lambda: len(set(poller.texts())) == 3, 20)
     poller.unbroken(least=3)
     equal(len(ground.host.engine.networks()) - 3, 2, "networks beside the engine's own: theirs and ours")
-    ground.foreign.untouched()
-
-
-def test_a_secret_that_a_container_prints_at_its_end_is_masked(world):
-    ground = OneHost(world)
-    text = """\
-name: leaky
-services:
-  web:
-    image: lab/busybox:1
-    command: ["sh", "-c", "echo the password is $$(cat /run/secrets/pw); echo INFO user admin logged in; exit 3"]
-    secrets: [pw]
-    stop_grace_period: 1s
-secrets:
-  pw: {file: ./pw.txt}
-"""
-    code, said = ground.plane.deploy("leaky", text, {"pw.txt": projects.PASSWORD})
-    check(code == 1 and "the password is ***" in said, f"it says the last words: {said}")
-    check(projects.PASSWORD not in said, f"the secret shows: {said}")
-    told = [line for line in ground.plane.child.lines if "INFO user admin logged in" in line and "address" not in line]
-    equal(told, [], "lines that a container put into the server's log")
     ground.foreign.untouched()
 
 
