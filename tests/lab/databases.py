@@ -63,7 +63,8 @@ MONGO = Database(
 
 def project(databases: dict[str, Database], password: str = PASSWORD, *, backup: str | bool = "daily", **others: Json) -> tuple[str, dict[str, str]]:
     """A Compose file and the files beside it. Each database has a volume of its own name. `others` are further services."""
-    services, scripts = dict(others), {}
+    services = dict(others)
+    scripts: dict[str, str] = {}
     for name, database in databases.items():
         scripts |= {f"{name}-{file}": text for file, text in database.init.items()}
         services[name] = {

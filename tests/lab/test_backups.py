@@ -10,10 +10,11 @@ import struct
 import subprocess
 import time
 
-import debian_images
+import database_images
 import s3
 import wire
 from cluster import Cluster
+from databases import POSTGRES
 from plane import AGENT, join
 from world import ROOT, check, equal, full_only, starts_first, wait_for
 
@@ -22,7 +23,7 @@ DATABASE = """name: shop
 services:
   db:
     image: lab/postgres:15
-    environment: {POSTGRES_PASSWORD: secret, PGHOST: /tmp}
+    environment: {POSTGRES_PASSWORD: secret}
     healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1], interval: 1s, retries: 60}
     volumes: ["data:/var/lib/postgresql/data"]
 volumes: {data: {}}
@@ -52,7 +53,7 @@ http {
   }
 }""".replace("ADDRESS", wire.CLIENT)
 FILL = "CREATE TABLE orders AS SELECT n, md5(n::text) AS body FROM generate_series(1, 20000) n"
-ROWS = ("psql", "-h", "/tmp", "-U", "postgres", "-Atc", "SELECT count(*), md5(string_agg(body, '' ORDER BY n)) FROM orders")
+ROWS = ("psql", "-U", "postgres", "-Atc", "SELECT count(*), md5(string_agg(body, '' ORDER BY n)) FROM orders")
 
 
 def unready():
@@ -97,14 +98,13 @@ def test_req_2_postgresql_is_restored_from_s3_after_its_host_is_destroyed_and_al
     cluster = Cluster(world, hosts=3, flags=("--host-offline-after", "15s"), joined=False)
     plane, (h1, h2, outsider) = cluster.plane, cluster.hosts
     bucket = s3.Seaweed(world, cluster.lab)
-    debian_images.unpack_postgresql()
-    cluster.lab.load(debian_images.archive())
+    database_images.load(cluster.lab, "postgres:15")
     join(plane, h1)
     plane.deployed("shop", DATABASE)
     join(plane, h2)
     cluster.inside("shop", "db", "psql", "-U", "postgres", "-c", FILL)
     # Incompressible, so that the upload has several parts.
-    cluster.inside("shop", "db", "sh", "-c", f"head -c 9000000 /dev/urandom >{debian_images.DATA}/noise")
+    cluster.inside("shop", "db", "sh", "-c", f"head -c 9000000 /dev/urandom >{POSTGRES.data}/noise")
     rows = cluster.inside("shop", "db", *ROWS)
     check(rows.startswith("20000|"), rows)
 
@@ -123,7 +123,7 @@ def test_req_2_postgresql_is_restored_from_s3_after_its_host_is_destroyed_and_al
     # The guide's steps, on a machine that never joined.
     bucket.request(backup["location"].removeprefix("s3://"), "--output", world.folder / "backup.tar.zst.age")
     restore_by_hand(world, plane, outsider)
-    outsider.run("docker", "run", "-d", "--name", "db", "-v", f"recovered:{debian_images.DATA}", "lab/postgres:15")
+    outsider.run("docker", "run", "-d", "--name", "db", "-v", f"recovered:{POSTGRES.data}", "lab/postgres:15")
     until("the rows without Muster", lambda: outsider.run("docker", "exec", "db", *ROWS, check=False)[1], rows)
 
     plane.until_host("h1", "offline")
