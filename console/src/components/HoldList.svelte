@@ -16,6 +16,11 @@
   $effect(() => watched.follow('holds', 'alerts', 'projects', 'assignments'));
   let asking = $state.raw<{ hold: Hold; decision: Decision } | null>(null);
   const summary = (all: Hold[]): string => (all.length === 0 ? 'Nothing is held.' : `${count(all.length, 'change')} waiting for a decision.`);
+
+  function whyNot({ kind }: Hold): string | null {
+    const role = kind === 'history' ? 'admin' : 'operator';
+    return session.scope && (kind === 'history' || kind === 'host') ? `Requires an ${role} without a scope.` : session.whyNot(role);
+  }
 </script>
 
 {#snippet effects(hold: Hold)}
@@ -26,7 +31,7 @@
 <Fault what="Could not load holds" error={watched.error} />
 {#if watched.value}
   {#each watched.value as hold (hold.id)}
-    {@const why = session.whyNot(hold.kind === 'history' ? 'admin' : 'operator')}
+    {@const why = whyNot(hold)}
     <Section title={oneLine(hold.id, 120)}>
       <p><bdi>{visible(hold.summary)}</bdi>{#if hold.since}<span class="detail"><Age time={hold.since} /></span>{/if}</p>
       {@render effects(hold)}

@@ -8,6 +8,7 @@ import HoldList from './HoldList.svelte';
 
 afterEach(() => {
   session.user = null;
+  session.scope = null;
   vi.restoreAllMocks();
 });
 const hold = { id: 'project:shop', kind: 'project' as const, subject: 'shop', summary: 'A change is held.', effects: ['volume data is deleted'], since: null, on_release: 'It goes ahead.', on_discard: null };
@@ -22,4 +23,16 @@ test('releasing confirms the listed effects', async () => {
   getByText('It goes ahead.');
   await fireEvent.submit(getByRole('button', { name: 'Release hold', hidden: true }).closest('form')!);
   expect(write).toHaveBeenCalledWith('POST', '/holds/project%3Ashop/release', { effects: ['volume data is deleted'] });
+});
+
+test('a user with a scope can answer neither a host nor the history', async () => {
+  session.user = { name: 'olga', role: 'operator' };
+  session.scope = { projects: ['shop'] };
+  const host = { ...hold, id: 'host:h1', kind: 'host' as const, on_discard: 'It keeps what it runs.' };
+  vi.spyOn(holds, 'list').mockResolvedValue([hold, host, { ...hold, id: 'history:server', kind: 'history' }]);
+  const { findAllByRole, getByText, queryByRole } = render(HoldList);
+  const buttons = await findAllByRole('button', { name: 'Release' });
+  expect(buttons.map((button) => button.hasAttribute('disabled'))).toEqual([false, true, true]);
+  expect(queryByRole('button', { name: 'Discard' })).toBeNull();
+  getByText('Requires an admin without a scope.');
 });

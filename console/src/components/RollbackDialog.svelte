@@ -79,8 +79,6 @@
     {/if}
     {#if !loading && !undo && !files && !error}<p class="muted">Deployment {id} has no stored files of its own, so only existing services can return to it, one at a time.</p>{/if}
     {#if typeof choice === 'object'}<p class="muted">The service gets its earlier image and settings until it is deployed anew. Data stays as it is.</p>
-    {:else if choice === 'undo' && variableChanges}
-      <p class="muted">The project's variables have changed since, and a later deployment applies them again. To restore them too, roll back from the earlier files.</p>
     {:else if choice === 'files'}
       {#if variableChanges}
         <label><input type="checkbox" bind:checked={restoresVariables} /> Also restore variables: {variableChanges}</label>
