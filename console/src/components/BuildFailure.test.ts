@@ -1,3 +1,4 @@
+// What a project's page shows of a failed build.
 import { render } from '@testing-library/svelte';
 import { afterEach, expect, test, vi } from 'vitest';
 import { session } from '../lib/session.svelte';

@@ -1,3 +1,4 @@
+// A restart that the server refuses, and restarting anyway.
 import { fireEvent, render } from '@testing-library/svelte';
 import { afterEach, expect, test, vi } from 'vitest';
 import { api, ApiError } from '../lib/api';

@@ -1,3 +1,4 @@
+// Edits to the text of a Compose file.
 import { expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { passVariables, unpublish } from './compose-edit';

@@ -1,3 +1,4 @@
+// Reading pasted env files.
 import { expect, test } from 'vitest';
 import { formatDotenv, parseDotenv } from './dotenv';
 

@@ -1,3 +1,4 @@
+// Splitting a failure into its cause and its log.
 import { expect, test } from 'vitest';
 import { deployment } from '../testing/services';
 import { failedBuilds, failuresOf } from './failures';

@@ -1,3 +1,4 @@
+// The choices for rolling a deployment back.
 import { expect, test } from 'vitest';
 import { deployment, service } from '../testing/services';
 import { restoredVariables, rollbackOf } from './rollback';
