@@ -85,6 +85,7 @@ def test_journey_an_app_is_pushed_to_rolled_back_upgraded_and_failed_over(world)
         the_app_is_built_and_served_over_https,
         the_app_moves_to_git,
         a_bad_commit_is_pushed_and_rolled_back,
+        a_pushed_readme_keeps_the_rollback,
         a_new_variable_keeps_the_rollback,
         a_pushed_fix_ends_the_rollback,
         agents_are_upgraded_under_traffic,
@@ -180,13 +181,13 @@ def a_host_reboots_and_serves_without_the_server(app):
     equal(app.ca.orders(), 1, "certificate orders")
 
 
-def until_deployed(app, head):
-    def is_synced():
+def until_deployed(app, head, state="synced"):
+    def has_state():
         source = app.plane.api("GET", "/api/v1/sources/shop")
-        equal((source["commit"], source["state"]), (head, "synced"), f"the source {source}")
+        equal((source["commit"], source["state"]), (head, state), f"the source {source}")
         return True
 
-    wait_for("the commit to be deployed", is_synced, PATIENCE, pause=0.5)
+    wait_for("the commit to be deployed", has_state, PATIENCE, pause=0.5)
 
 
 def answers_with(app, version, greeting):
@@ -209,6 +210,13 @@ def a_bad_commit_is_pushed_and_rolled_back(app):
     answers_with(app, "bad", "hello")
     app.muster("services", "rollback", "shop/web", "--yes")
     answers_with(app, "v2", "hello")
+
+
+def a_pushed_readme_keeps_the_rollback(app):
+    visitor = app.visitor(app.hosts[0]).start()
+    until_deployed(app, commit(app.repository, {"README.md": "The shop"}), "superseded")
+    visitor.until_more(10)
+    equal(visitor.finish(), {"v2"}, "answers during and after the push")
 
 
 def a_new_variable_keeps_the_rollback(app):
