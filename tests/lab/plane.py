@@ -17,6 +17,7 @@ from world import Failed, check, wait_for
 
 # The unit that the join command leaves behind.
 AGENT = "muster-agent"
+RECORDS = "/var/lib/5050/records"
 
 
 @functools.cache
@@ -67,6 +68,11 @@ class Plane(Muster):
         file = self.world.folder / f"{name}.tar.gz"
         subprocess.run([binary(), "backup", "--data-dir", self.data, "--to", file], check=True, capture_output=True)
         return file
+
+    def lose_records(self) -> None:
+        """Deletes the project records on every host. A server that fell behind then holds the hosts instead of catching up."""
+        for host in self.lab.hosts():
+            host.run("rm", "-rf", RECORDS)
 
     def restore(self, file):
         """Replaces its data by those of the back-up, as an operator does whose disk was lost; it must be stopped."""

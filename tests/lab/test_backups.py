@@ -228,6 +228,7 @@ def test_a_restored_server_finds_newer_volume_backups_marks_lost_ones_and_expire
     del bucket.objects[path(lost)]
     wanted = listed() | {lost["id"]: ("missing", "data"), on_disk["id"]: ("missing", "data"), corrupt["id"]: ("failed", "data")}
     plane.stop()
+    plane.lose_records()
     plane.restore(archive)
     until("the backups of the restored server", listed, wanted)
     fails(plane, 1, "its state is missing", "restore", lost["id"], "--yes")

@@ -244,6 +244,7 @@ def test_state_7_a_project_that_a_restored_control_plane_does_not_know_gets_its_
     container = lambda: ground.ours("kept", host=there)[0]["Id"]
     there.run("docker", "exec", container(), "sh", "-c", "echo precious >/data/it")
     plane.stop()
+    plane.lose_records()
     plane.restore(old)
     for host in ground.hosts:
         plane.until_host(host.name, "online", 90)
@@ -305,6 +306,7 @@ def test_state_7_what_a_restored_control_plane_does_not_know_is_served_and_keeps
     stable = ground.inside("new", "asker", "nslookup", "-type=a", "web.").split()[-1]
 
     plane.stop()
+    plane.lose_records()
     plane.restore(old)
     plane.until_host(ground.host.name, "online", 90)
     stays("all runs on, and nothing else", lambda: {**ground.starts("kept"), **ground.starts("new")} == started and found() == "v1", 10)

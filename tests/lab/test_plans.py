@@ -167,6 +167,7 @@ def git_push(wiki):
 
 def failover(wiki):
     plane, database = wiki.plane, wiki.containers("db")
+    plane.lose_records()
     wiki.postgres.fail_over_to_copy()
     page = plane.files("page", projects.page(), None)
     # Another project's deployment sends the host a state from the copy.
@@ -184,6 +185,7 @@ def restore(wiki):
     database = wiki.containers("db")
     plane.stop()
     plane.env = None
+    plane.lose_records()
     plane.restore(file)
     plane.environment()
     wiki.verify_held("a server restore", database)
