@@ -123,6 +123,8 @@ class Shop(Cluster):
         stack = json.loads(json.dumps(self.stack))
         if migration:
             web = stack["services"]["web"]
+            # It fails at its first exit, which is quicker than a crash loop.
+            web["restart"] = "no"
             web["environment"] |= {"VERSION": "2", "PGPASSWORD": FILES["password"]}
             web["x-muster"]["jobs"] = {"migrate": {"pre_deploy": True, "command": ["sh", "-c", migration]}}
         return self.plane.files("shop", json.dumps(stack), FILES)
