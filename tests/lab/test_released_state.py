@@ -122,8 +122,9 @@ def check_sealed(plane, host):
 
 
 def check_redeploy(plane, host):
-    """The project's files are not in the fixture, so all that the container gets comes from the stored source."""
-    plane.must("projects", "redeploy", "notes", "--set", "STATE=final", "--yes")
+    """The project's files are not in the fixture, so all that the container gets comes from the stored source.
+    The service was stopped by hand, which lasts until `--reset`."""
+    plane.must("projects", "redeploy", "notes", "--set", "STATE=final", "--reset", "--yes")
     (note,) = host.engine.containers(label=["muster.service_name=note"], status=["running"])
     environment = host.engine.inspect(note["Id"])["Config"]["Env"]
     equal({"AUTHOR=ann", "FORMAT=text", "TOPIC=releases", "STATE=final"} - set(environment), set(), "missing variables")
