@@ -2108,7 +2108,7 @@ export interface components {
             path: string;
         };
         /** @enum {string} */
-        EffectKind: "invalid merge" | "undefined component" | "lost pipeline" | "lost exporter" | "lost receiver" | "lost layer" | "lost queue" | "waits for queue" | "dropped records" | "removed attribute" | "more series";
+        EffectKind: "invalid merge" | "undefined component" | "lost pipeline" | "lost exporter" | "lost receiver" | "lost layer" | "lost queue" | "waits for queue" | "dropped records" | "removed attribute" | "more series" | "unknown configuration";
         /** @description An agent's effective configuration. */
         EffectiveConfig: {
             /** @description Its files. */

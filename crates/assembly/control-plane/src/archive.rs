@@ -3,6 +3,7 @@
 //! expose its secrets.
 
 mod create;
+pub mod pre_upgrade;
 mod restore;
 
 pub use create::{BackupSummary, backup};
@@ -61,6 +62,9 @@ pub enum ArchiveError {
     /// The target file already exists.
     #[error("--to: {} already exists; a backup never overwrites a file", .0.display())]
     Exists(std::path::PathBuf),
+    /// A pre-upgrade backup was given for another directory.
+    #[error("{} holds only the database; stop the server, and pass its own directory as --data-dir", .0.display())]
+    OnlyDatabase(std::path::PathBuf),
     /// The directory is not empty.
     #[error("--data-dir: {} is not empty; restore into a new directory, then start the server on that one", .0.display())]
     NotEmpty(std::path::PathBuf),

@@ -97,8 +97,25 @@ fn hosting_context(context: &Context) -> Result<hosting::Context, ApiError> {
 #[utoipa::path(get, path = "/holds", operation_id = "list_holds", tag = "server",
     responses((status = OK, description = "The holds in the caller's scope.", body = HoldList)))]
 async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<HoldList>, ApiError> {
-    let holds = refresh(&context).await?.into_iter().filter(|hold| hold.owner.is_in(caller.scope()));
+    let holds = refresh(&context).await?.into_iter().filter_map(|hold| as_seen_by(&caller, hold));
     Ok(Json(HoldList { items: holds.map(hold_json).collect() }))
+}
+
+/// A team is told of the holds that delay its work, without the names of what other teams run.
+fn as_seen_by(caller: &Caller, hold: Hold) -> Option<Hold> {
+    match hold.kind {
+        _ if caller.scope().is_none() => Some(hold),
+        HoldKind::History => {
+            let summary = "Unattended changes are on hold until an admin resumes them.".to_owned();
+            Some(Hold { summary, ..hold })
+        }
+        _ if !hold.owner.is_in(caller.scope()) => None,
+        HoldKind::Host => {
+            let effects = vec!["only an operator without a scope can see and answer them".to_owned()];
+            Some(Hold { effects, ..hold })
+        }
+        HoldKind::Project | HoldKind::Agents | HoldKind::Source => Some(hold),
+    }
 }
 
 /// Lets a held change go ahead. Requires the operator role, or the admin role for the `history` hold.
@@ -136,11 +153,13 @@ async fn decide(
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
     let _deciding = context.holds.deciding.lock().await;
-    let hold = refresh(context).await?.into_iter().find(|it| it.id() == id && it.owner.is_in(caller.scope()));
+    let hold =
+        refresh(context).await?.into_iter().find(|it| it.id() == id).and_then(|it| as_seen_by(caller, it));
     let hold =
         hold.ok_or_else(|| ApiError::not_found(format!("hold {id:?} not found; see `muster holds`")))?;
     if hold.kind == HoldKind::History {
         caller.require(Role::Admin)?;
+        caller.require_unscoped("resuming unattended changes")?;
     }
     if decision == Decision::Discard && hold.on_discard.is_none() {
         return Err(ApiError::conflict(format!(

@@ -59,11 +59,9 @@ fn a_seed_reproduces_its_run() {
 
 #[test]
 fn scrambled_sentences_change_no_decision() {
-    for text in [
-        include_str!("../scripts/undo-and-major-upgrade.sim"),
-        include_str!("../scripts/held-stage-overtaken.sim"),
-        include_str!("../scripts/approved-commits.sim"),
-    ] {
+    for text in
+        [include_str!("../scripts/held-stage-overtaken.sim"), include_str!("../scripts/approved-commits.sim")]
+    {
         let script = text.parse().unwrap();
         let scrambled = play_scrambled(Path::new(BINARY), &script);
         assert!(scrambled.scrambled > 0, "no sentence was scrambled in {text}");

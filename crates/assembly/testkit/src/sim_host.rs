@@ -13,6 +13,7 @@ use host_proto::message::{
     AgentBuild, DockerFacts, Facts, Foreign, Hello, Identity, LogLine, LogLines, LogStream, LogsResult,
     OrphanedVolume, Pong, ProtocolVersion, SectionResult, StateApplied, TokenRotated, UsedSubnet,
 };
+use host_proto::records::{RecordsRequest, RecordsResult};
 use host_proto::report::{HealthState, ItemResult, ItemState, Outcome, ReplicaReport, ReplicaState};
 use host_proto::{Frame, Secret, ToAgent, ToServer};
 
@@ -121,6 +122,24 @@ pub struct SimHostState {
     pub orphaned_volumes: Vec<OrphanedVolume>,
     /// Named volumes and foreign containers on the host.
     pub inventory: host_proto::inventory::Inventory,
+    pub records: Records,
+}
+
+/// The records that a host keeps for the server, by name.
+#[derive(Debug, Clone, Default)]
+pub struct Records(pub BTreeMap<String, String>);
+
+impl Records {
+    pub fn answer(&mut self, request: RecordsRequest) -> RecordsResult {
+        self.0.extend(request.write.map(|it| (it.name, it.content)));
+        self.0.retain(|name, _| !request.delete.contains(name));
+        RecordsResult {
+            request_id: request.request_id,
+            names: self.0.keys().cloned().collect(),
+            content: request.read.and_then(|name| self.0.get(&name).cloned()),
+            error: None,
+        }
+    }
 }
 
 impl SimHostState {
@@ -297,6 +316,10 @@ impl SimHost {
                 let rotated = ToServer::TokenRotated(TokenRotated { ok: true, error: None });
                 let text = Frame::response(frame.id, rotated).encode().expect("JSON");
                 self.connection.send(1, text.as_bytes()).await;
+            }
+            ToAgent::RecordsRequest(request) => {
+                let result = self.state.lock().expect("no panic elsewhere").records.answer(request);
+                self.send(ToServer::RecordsResult(result)).await;
             }
             ToAgent::LogsQuery(query) => {
                 let lines = query.replica_ids.iter().map(log_line).collect();

@@ -61,6 +61,22 @@ impl DatabaseCopy {
         Ok(copy)
     }
 
+    /// Moves the copy to the place of a database that no server has open. That database is saved as `kept`.
+    pub fn replace(self, database: &Path, kept: &Path) -> Result<(), StoreError> {
+        let _lock = crate::open::lock(database)?;
+        if database.exists() {
+            let conn = Connection::open(database)?;
+            backup::copy(&conn, kept)?;
+            // Its write-ahead log must not be applied to the copy.
+            conn.execute_batch("PRAGMA journal_mode = DELETE")?;
+        }
+        std::fs::rename(&self.path, database).map_err(|source| StoreError::File {
+            action: "replace",
+            path: database.to_owned(),
+            source,
+        })
+    }
+
     /// Returns the schema version.
     pub const fn schema(&self) -> u32 {
         self.schema

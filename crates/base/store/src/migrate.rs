@@ -63,6 +63,7 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0049_project_domains.sql"),
     include_str!("../migrations/0050_hosting_changes.sql"),
     include_str!("../migrations/0051_aborted_deployments.sql"),
+    include_str!("../migrations/0052_project_records.sql"),
 ];
 
 /// "mstr": distinguishes Muster's databases from other applications'.
@@ -109,7 +110,11 @@ pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: UnixMillis) -> 
     let outcome = upgrade(conn, &options.path, &options.build, now, &backup);
     match &outcome {
         Ok(()) => conn.execute_batch("COMMIT; PRAGMA synchronous = NORMAL")?,
-        Err(_) => conn.execute_batch("ROLLBACK; PRAGMA synchronous = NORMAL")?,
+        Err(_) => {
+            conn.execute_batch("ROLLBACK; PRAGMA synchronous = NORMAL")?;
+            // The database is unchanged, and the next start takes another copy.
+            let _ = std::fs::remove_file(&backup);
+        }
     }
     outcome
 }

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::outline::{Components, Outline, Pipeline, Queue, Requirement};
 
+const UNKNOWN_CONFIG: &str = "it replaces a configuration that the database does not know, as after a return to an \
+    older copy of it (muster configs import saves what an agent runs)";
+
 /// Stored as JSON once confirmed. The most serious kinds come first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -28,6 +31,8 @@ pub enum Effect {
     LostLayer(String),
     /// The restart that applies a configuration discards this exporter's queue.
     LostQueue(String),
+    /// The agent has applied a configuration that the database does not know, so its losses are unknown too.
+    UnknownConfig,
 }
 
 /// An exporter whose queue is not empty and has recently failed to drain.
@@ -63,12 +68,13 @@ pub fn effects(current: &Outline, next: &Outline) -> Vec<Effect> {
     all
 }
 
-/// The queues that an agent with `current` would lose by restarting.
-pub fn lost_queues(current: &Outline, backlogs: &[Backlog]) -> Vec<Effect> {
+/// The queues that an agent with `current` would lose by restarting with `next`. A persistent queue is
+/// stored under its exporter's ID, so a new name abandons it.
+pub fn lost_queues(current: &Outline, next: &Outline, backlogs: &[Backlog]) -> Vec<Effect> {
     let is_lost = |backlog: &&Backlog| match current.queue(&backlog.exporter).unwrap_or_default() {
         Queue::Memory => true,
         Queue::Batching => backlog.is_stuck,
-        Queue::Persistent => false,
+        Queue::Persistent => next.queue(&backlog.exporter) != Some(Queue::Persistent),
     };
     backlogs.iter().filter(is_lost).map(|backlog| Effect::LostQueue(backlog.exporter.clone())).collect()
 }
@@ -114,6 +120,7 @@ impl Effect {
             Self::LostReceiver { .. } => EffectKind::LostReceiver,
             Self::LostLayer(_) => EffectKind::LostLayer,
             Self::LostQueue(_) => EffectKind::LostQueue,
+            Self::UnknownConfig => EffectKind::UnknownConfig,
         }
     }
 
@@ -131,6 +138,7 @@ impl Effect {
             }
             Self::LostLayer(name) => outline.layers.contains(name),
             Self::LostQueue(exporter) => outline.queue(exporter).is_some(),
+            Self::UnknownConfig => false,
         }
     }
 
@@ -173,6 +181,7 @@ impl fmt::Display for Effect {
             }
             Self::LostLayer(name) => format!("the layer {name} is removed"),
             Self::LostQueue(exporter) => format!("a restart loses the data queued for {exporter}"),
+            Self::UnknownConfig => UNKNOWN_CONFIG.to_owned(),
         }))
     }
 }

@@ -156,8 +156,7 @@ impl Configs {
     ) -> Result<Self, StoreError> {
         let plan = Plan::load(&store, sealer).await?;
         let rejections = Rejections::load(&store).await?;
-        let ledger = ledger::Ledger::default();
-        ledger.load(&store, None).await?;
+        let ledger = ledger::Ledger::start(&store).await?;
         Ok(Self {
             store,
             hub,

@@ -20,6 +20,7 @@ states! {
         DroppedRecords = "dropped records",
         RemovedAttribute = "removed attribute",
         MoreSeries = "more series",
+        UnknownConfig = "unknown configuration",
     }
 
     /// Where an agent's value of a variable comes from.

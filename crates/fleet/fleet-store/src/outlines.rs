@@ -38,6 +38,18 @@ pub struct Outlines {
 }
 
 impl Store {
+    /// The configuration hash that each agent last reported.
+    pub async fn reported_hashes(&self) -> Result<Vec<(InstanceUid, Vec<u8>)>, StoreError> {
+        self.read(|reader| {
+            let sql = "SELECT uid, remote_config_hash FROM agent WHERE remote_config_hash IS NOT NULL";
+            let mut statement = reader.conn.prepare_cached(sql)?;
+            statement
+                .query_and_then([], |row| Ok((value::uid(&row.get::<_, Vec<u8>>(0)?)?, row.get(1)?)))?
+                .collect()
+        })
+        .await
+    }
+
     /// The outlines of these agents, or of all.
     pub async fn outlines(&self, uids: Option<Vec<InstanceUid>>) -> Result<Outlines, StoreError> {
         const SELECT: &str =

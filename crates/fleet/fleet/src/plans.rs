@@ -174,7 +174,7 @@ impl Found {
         let rendered = rendered(old).zip(rendered(new));
         let outlines = rendered.as_ref().map(|(old, new)| (old, new));
         let outlines = outlines.or(new.outline.as_deref().map(|new| (&*self.current, new)));
-        for effect in lost_queues(&self.current, backlogs) {
+        for effect in lost_queues(&self.current, new.outline.as_ref().unwrap_or(&self.current), backlogs) {
             match &effect {
                 Effect::LostQueue(id) if outlines.is_some_and(|(old, new)| old.is_redirected_by(new, id)) => {
                     self.effects.insert(effect);

@@ -94,6 +94,7 @@ pub async fn leave(options: &Options, remove_containers: bool) -> Result<LeaveSu
     }
     remove_dir(&options.log_archive())?;
     remove_dir(&options.markers())?;
+    remove_dir(&options.records())?;
     // The permissions were for this control plane, not for the next one.
     for path in [options.host_access_file(), options.upgrade_keys_file(), options.upgrade_record()] {
         if path.exists() {

@@ -27,6 +27,7 @@ mod net;
 pub mod options;
 mod otlp;
 mod published;
+mod records;
 mod registry;
 pub mod run;
 mod socket;

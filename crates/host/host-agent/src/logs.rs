@@ -4,6 +4,7 @@
 mod subscription;
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::handles::{LinkHandle, Snapshot};
+use crate::options::Options;
 use subscription::Subscription;
 
 /// Maximum batch size in bytes, small enough not to delay pings.
@@ -40,6 +42,7 @@ pub(crate) struct LogsDeps {
 pub(crate) struct Logs {
     deps: LogsDeps,
     archive: LogArchive,
+    records: PathBuf,
     tasks: JoinSet<()>,
     queries: HashMap<QueryId, AbortHandle>,
     subscriptions: HashMap<SubscriptionId, SubscriptionHandle>,
@@ -51,8 +54,16 @@ struct SubscriptionHandle {
 }
 
 impl Logs {
-    pub(crate) fn new(deps: LogsDeps, archive: LogArchive) -> Self {
-        Self { deps, archive, tasks: JoinSet::new(), queries: HashMap::new(), subscriptions: HashMap::new() }
+    pub(crate) fn new(deps: LogsDeps, options: &Options) -> Self {
+        let (archive, records) = (LogArchive::new(options.log_archive()), options.records());
+        Self {
+            deps,
+            archive,
+            records,
+            tasks: JoinSet::new(),
+            queries: HashMap::new(),
+            subscriptions: HashMap::new(),
+        }
     }
 
     /// Runs until the request channel closes.
@@ -96,6 +107,15 @@ impl Logs {
             }
             ToAgent::VolumeCheck(check) => {
                 self.tasks.spawn(crate::volume_check::answer(self.deps.clone(), frame.id, check));
+            }
+            ToAgent::RecordsRequest(request) => {
+                let (link, directory) = (self.deps.link.clone(), self.records.clone());
+                self.tasks.spawn_blocking(move || {
+                    link.respond(
+                        frame.id,
+                        ToServer::RecordsResult(crate::records::answer(&directory, &request)),
+                    );
+                });
             }
             ToAgent::LogsCancel(cancel) => {
                 if let Some(task) = self.queries.remove(&cancel.query_id) {

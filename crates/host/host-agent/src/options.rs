@@ -128,6 +128,11 @@ impl Options {
         self.data_dir.join("markers")
     }
 
+    /// The directory with the records that it keeps for the server.
+    pub fn records(&self) -> PathBuf {
+        self.data_dir.join("records")
+    }
+
     /// The directory with the logs of removed containers.
     pub fn log_archive(&self) -> PathBuf {
         self.data_dir.join("logs")

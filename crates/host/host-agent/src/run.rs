@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host_drivers::docker::logs::LogArchive;
 use host_proto::StateVersion;
 use host_proto::agent::{Position, Session, Settings};
 use host_proto::message::{HostLogLevel, HostLogSource};
@@ -198,7 +197,7 @@ impl AgentSetup {
         let background_tasks = [
             tokio::spawn(worker.run(worker_inbox)),
             tokio::spawn(crate::otlp::run(options.clone(), logs_deps.clone())),
-            tokio::spawn(Logs::new(logs_deps, LogArchive::new(options.log_archive())).run(request_rx)),
+            tokio::spawn(Logs::new(logs_deps, &options).run(request_rx)),
             tokio::spawn(telemetry.run()),
             tokio::spawn(domains.run()),
         ];

@@ -23,6 +23,7 @@ pub mod maintenance;
 pub mod mesh;
 pub mod message;
 pub mod moment;
+pub mod records;
 pub mod report;
 #[cfg(test)]
 mod schema;

@@ -29,6 +29,7 @@ use crate::desired::DesiredState;
 use crate::frame::{Body, FieldError};
 use crate::image_check::{ImageCheck, ImageChecked};
 use crate::maintenance::{Maintenance, MaintenanceStatus};
+use crate::records::{RecordsRequest, RecordsResult};
 use crate::stream::{ExecOpen, TcpOpen};
 use crate::task::{Build, Job, TaskLog, TaskRef, TaskResult};
 use crate::upgrade::{Upgrade, UpgradeStatus};
@@ -120,6 +121,8 @@ messages! {
         ImageChecked(ImageChecked) = "image_checked",
         /// Response to `volume_check`.
         VolumeChecked(VolumeChecked) = "volume_checked",
+        /// Response to `records_request`.
+        RecordsResult(RecordsResult) = "records_result",
     }
 }
 
@@ -174,6 +177,8 @@ messages! {
         ImageCheck(ImageCheck) = "image_check",
         /// Measure a volume and the free space.
         VolumeCheck(VolumeCheck) = "volume_check",
+        /// List, read or change the records that the host keeps for the server.
+        RecordsRequest(RecordsRequest) = "records_request",
         /// The operator removed this host (R7): containers stay.
         HostRemoved(HostRemoved) = "host_removed",
     }

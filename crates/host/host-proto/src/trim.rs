@@ -46,6 +46,7 @@ impl Trim for ToServer {
             Self::HostLogsTail(tail) => tail.trim(),
             Self::ImageChecked(checked) => checked.trim(),
             Self::VolumeChecked(checked) => checked.trim(),
+            Self::RecordsResult(result) => result.trim(),
             Self::UpgradeStatus(status) => status.trim(),
             Self::Ping(_) | Self::Pong(_) => {}
         }

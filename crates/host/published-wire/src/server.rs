@@ -278,7 +278,10 @@ impl Edge for ServerEdge {
             ToAgent::Goodbye(_) | ToAgent::Error(_) | ToAgent::HostRemoved(_) => {}
             // The format has no flow control for logs, and the host announces no feature that needs the last three.
             ToAgent::Pong(_) | ToAgent::LogsAck(_) | ToAgent::LogsCancel(_) => {}
-            ToAgent::ImageCheck(_) | ToAgent::VolumeCheck(_) | ToAgent::StateDelta(_) => {}
+            ToAgent::ImageCheck(_)
+            | ToAgent::VolumeCheck(_)
+            | ToAgent::RecordsRequest(_)
+            | ToAgent::StateDelta(_) => {}
         }
     }
 }

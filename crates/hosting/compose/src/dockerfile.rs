@@ -137,6 +137,7 @@ impl Stage {
         configured
             .filter(|it| exposed.is_empty() || exposed.contains(it))
             .or_else(|| HTTP_PORTS.into_iter().find(|it| exposed.contains(it)))
+            .or_else(|| exposed.iter().copied().find(|it| (8000..=9000).contains(it)))
             .or_else(|| exposed.first().copied())
             .or_else(|| port_of_web_server(&self.image))
     }

@@ -11,6 +11,7 @@ use host_proto::id::{FileId, HostId, ProjectId, ReplicaId, ServiceId};
 use hosting_model::hosting::ingress::Domains;
 use hosting_model::hosting::{Effect, MeshHost, Phase, ProjectSnapshot, Replica, Segment, VolumePlacement};
 use hosting_store::Store;
+use hosting_store::project_records::Import;
 use hosting_store::sent::SentProject;
 use model::UnixMillis;
 use scheduler::restore::users;
@@ -34,6 +35,8 @@ pub struct Guard {
     held: Mutex<BTreeMap<ProjectId, UnixMillis>>,
     /// False if no host is ahead of the database, which saves the controller a query.
     any_host_ahead: AtomicBool,
+    /// Read while a state is computed and recorded, and written while an import replaces what hosts are known to have.
+    pub(crate) importing: tokio::sync::RwLock<()>,
 }
 
 #[derive(Debug, Default)]
@@ -98,6 +101,7 @@ impl Guard {
             sent: Mutex::default(),
             held: Mutex::default(),
             any_host_ahead: AtomicBool::new(true),
+            importing: tokio::sync::RwLock::default(),
         };
         guard.read_parts(None).await?;
         // The controller checks the other projects when it starts.
@@ -129,6 +133,17 @@ impl Guard {
     pub(crate) async fn host_is_ahead(&self, host: &HostId) -> Result<(), StoreError> {
         self.any_host_ahead.store(true, Ordering::SeqCst);
         self.read_parts(Some(host)).await
+    }
+
+    /// Replaces a project by the newer record of a host. That is what runs, so it has no effects to confirm.
+    pub(crate) async fn import(&self, import: Import) -> Result<(), StoreError> {
+        let (_exclusive, id) = (self.importing.write().await, import.project.clone());
+        self.store.import_record(import).await?;
+        let mut sent = lock(&self.sent);
+        for host in sent.parts.get(&id).cloned().unwrap_or_default().keys() {
+            sent.set(host, &id, None);
+        }
+        Ok(())
     }
 
     /// Whether a project's deployment is from before a restore. Its hosts may have long finished it.

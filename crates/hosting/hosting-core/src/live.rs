@@ -44,6 +44,7 @@ const ALERT_RETENTION: Duration = Duration::from_hours(1);
 pub struct LiveHosts {
     hosts: Mutex<BTreeMap<HostId, Entry>>,
     started: Instant,
+    ticks: Mutex<outages::Ticks>,
     pub timers: Timers,
     monitor: Mutex<Monitor>,
     pub usage: Mutex<usage::Rates>,
@@ -171,6 +172,7 @@ impl Default for LiveHosts {
         Self {
             hosts: Mutex::default(),
             started: Instant::now(),
+            ticks: Mutex::default(),
             connection_closed: Notify::new(),
             upgrade_started: Notify::new(),
             stream_slots: Arc::new(Semaphore::new(MAX_STREAMS)),
@@ -234,7 +236,7 @@ impl LiveHosts {
         match entry.is_some_and(|it| it.is_online(self.timers)) {
             true => Presence::Online,
             // The timers start at server startup (OFF-4).
-            false if self.uptime() < self.timers.offline_after => Presence::Awaited,
+            false if self.running_for() < self.timers.offline_after => Presence::Awaited,
             false => Presence::Offline,
         }
     }
@@ -284,10 +286,24 @@ impl LiveHosts {
         lock(&self.hosts).get(id).map_or(0, |entry| entry.state.unknown_replicas.len())
     }
 
+    /// Whether a host was compared with the database on its latest connection, so that it is held if it is ahead.
+    pub fn is_compared(&self, id: &HostId) -> bool {
+        lock(&self.hosts).get(id).is_some_and(|it| it.state.is_compared)
+    }
+
+    /// Whether a host has reported its containers since the last state that it was sent.
+    pub fn has_reported(&self, id: &HostId) -> bool {
+        lock(&self.hosts).get(id).is_some_and(|it| it.state.has_reported())
+    }
+
     /// Returns the addresses of a host's unknown replicas.
     pub(crate) fn unknown_addresses(&self, id: &HostId) -> Vec<std::net::Ipv4Addr> {
         let hosts = lock(&self.hosts);
-        let all = hosts.get(id).into_iter().flat_map(|entry| entry.state.unknown_replicas.values().flatten());
+        let all = hosts
+            .get(id)
+            .into_iter()
+            .flat_map(|entry| entry.state.unknown_replicas.values())
+            .flat_map(|report| report.ip.iter().chain(&report.other_ips));
         all.filter_map(|ip| if let std::net::IpAddr::V4(ip) = ip { Some(*ip) } else { None }).collect()
     }
 

@@ -48,6 +48,8 @@ pub const DEFAULT_MESH_RANGE: &str = "10.98.0.0/16";
 /// Shared state of the project controller.
 #[derive(Debug)]
 pub struct Services {
+    /// Notified when the records that hosts keep may be outdated.
+    pub records_due: tokio::sync::Notify,
     pub store: Store,
     pub sealer: Sealer,
     pub hub: Arc<Hub>,
@@ -142,6 +144,7 @@ impl Services {
             pending_reasons: Mutex::default(),
             unplaced: Mutex::default(),
             outcomes: DeploymentOutcomes::default(),
+            records_due: tokio::sync::Notify::new(),
             dirty,
             queue: tokio::sync::Mutex::new(queue),
         });

@@ -5,6 +5,7 @@ extern crate model;
 
 pub mod dump;
 pub mod hosting;
+pub mod lineage;
 pub mod schedule;
 pub mod service;
 pub mod states;

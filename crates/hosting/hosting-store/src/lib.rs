@@ -24,6 +24,7 @@ pub mod loads;
 pub mod mesh;
 mod moves;
 pub mod past_replicas;
+pub mod project_records;
 pub mod project_sources;
 pub mod projects;
 pub mod registry;

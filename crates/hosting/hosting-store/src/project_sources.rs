@@ -56,7 +56,7 @@ pub struct Variable {
 }
 
 /// Selects the current source: those that took effect first, then the newest.
-const CURRENT: &str =
+pub(super) const CURRENT: &str =
     "FROM project_source s LEFT JOIN deployment d ON d.id = s.deployment_id WHERE s.project_id = ?1
     ORDER BY CASE WHEN d.id IS NULL OR d.state IN ('running', 'done', 'failed') THEN 0 ELSE 1 END, s.id DESC LIMIT 1";
 /// Selects a deployment's source. A deployment without one, such as a scale operation, uses that of the last successful
@@ -94,10 +94,13 @@ impl Store {
 
     /// The deployments that stored a source of their own.
     pub async fn deployments_with_source(&self, project: ProjectId) -> Result<Vec<DeploymentId>, StoreError> {
+        let sql = "SELECT deployment_id FROM project_source WHERE project_id = ?1 AND deployment_id > 0";
         self.read(move |reader| {
-  let sql = "SELECT deployment_id FROM project_source WHERE project_id = ?1 AND deployment_id IS NOT NULL";
-  json::rows(&mut reader.conn.prepare_cached(sql)?, [project.as_str()], |row| Ok(DeploymentId(row.get(0)?)))
- }).await
+            json::rows(&mut reader.conn.prepare_cached(sql)?, [project.as_str()], |row| {
+                Ok(DeploymentId(row.get(0)?))
+            })
+        })
+        .await
     }
 
     /// Makes a source that changes no service the current one. Records `entry` if variables change. Durable.

@@ -264,6 +264,11 @@ fn revert_release(conn: &Connection, vault: &Vault, release: &Release) -> Result
         key_id,
         ciphertext,
     ))?;
+    keep_uploads(conn, release)
+}
+
+/// Keeps those of a release's uploads that the blob store has.
+pub(super) fn keep_uploads(conn: &Connection, release: &Release) -> Result<(), StoreError> {
     let sql =
         "INSERT INTO release_blob (release_id, sha256) SELECT ?1, sha256 FROM content_blob WHERE sha256 = ?2
                ON CONFLICT DO NOTHING";

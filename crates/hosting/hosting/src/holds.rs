@@ -15,7 +15,7 @@ use scheduler::storage::effects;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
-use store::Expected;
+use store::{AuditEntry, Expected};
 
 use crate::context::{Context, find_host};
 
@@ -65,8 +65,12 @@ async fn decide_host(
     if decision == Decision::Discard {
         return Ok(context.store.discard_host_hold(host.id.clone(), clock::now()).await?);
     }
+    release_host(context, host, caller.entry("host.change", format!("host/{}", host.name))).await
+}
+
+/// Lets a host follow the database again.
+pub(crate) async fn release_host(context: &Context, host: &Host, entry: AuditEntry) -> Result<(), ApiError> {
     let change = HostChange { adopting: Some(false), ..HostChange::default() };
-    let entry = caller.entry("host.change", format!("host/{}", host.name));
     context.store.change_host(host.id.clone(), change, Expected::Any, entry).await?;
     context.services.live.state_changed(&host.id);
     context.services.retry_unplaced();

@@ -13,6 +13,7 @@ mod image_updates;
 mod jobs;
 mod mesh;
 pub mod metrics;
+mod records;
 mod registry;
 pub mod services;
 mod streams;
@@ -115,6 +116,7 @@ impl Runtime {
         let tasks = (self.services.clone(), base.history.clone());
         base.supervise("builds and jobs", &tasks, hosting_core::services::tasks::run);
         base.supervise("registry cleanup", &self.context(base.clone()), registry::run);
+        base.supervise("project records", &self.context(base.clone()), records::run);
         base.supervise("host upgrades", &self.context(base.clone()), upgrades::run);
         let (services, stopping) = (self.services.clone(), base.stopping.clone());
         // The controller handles shutdown itself, between steps.

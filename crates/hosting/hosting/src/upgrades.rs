@@ -67,10 +67,10 @@ async fn advance(context: &Context) -> Result<bool, StoreError> {
     let responses = join_all(upgrade.plan.hosts.iter().map(|host| poll(context, &upgrade, host))).await;
     let (live, now) = (&context.services.live, clock::now());
     for (host, response) in upgrade.plan.hosts.iter_mut().zip(responses) {
-        waves::observe(host, response, before.timeout_seconds, now, live.uptime());
+        waves::observe(host, response, before.timeout_seconds, now, live.running_for());
     }
     // Hosts need some time to reconnect after the server starts.
-    let is_past_startup = live.uptime() >= live.timers.offline_after;
+    let is_past_startup = live.running_for() >= live.timers.offline_after;
     let readiness = |host: &HostProgress| match live.has_feature(&host.id, FEATURE) {
         Some(true) => waves::Readiness::Ready,
         None if !is_past_startup || live.presence(&host.id) == scheduler::Presence::Online => {

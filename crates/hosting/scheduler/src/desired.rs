@@ -264,7 +264,13 @@ fn volume_origin(project: &ProjectSnapshot, placement: &VolumePlacement) -> Opti
         project.containers().filter(|it| it.host_id == placement.host_id && it.phase != Phase::Removing);
     let is_kept =
         had_data && origin != Some(VolumeOrigin::Anonymous) && !local.any(|it| uses(project, it, &spec.name));
-    if is_kept { Some(VolumeOrigin::External) } else { origin }
+    if is_kept { Some(VolumeOrigin::External) } else { origin.filter(|_| !has_own_name(project, placement)) }
+}
+
+/// Whether a volume has the private name that it was created with. One that was set aside has recorded that name.
+pub fn has_own_name(project: &ProjectSnapshot, placement: &VolumePlacement) -> bool {
+    engine_volume_name(project, placement)
+        == volume_name(&project.project.name, &placement.spec.name, &placement.id)
 }
 
 /// The name that a volume has in the engine.

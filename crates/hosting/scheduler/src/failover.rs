@@ -51,6 +51,11 @@ impl Monitor {
         Self { timers, earliest_start: now, ..Self::default() }
     }
 
+    /// Counts silence only from `now`, as after a start.
+    pub const fn restart_timers(&mut self, now: Moment) {
+        self.earliest_start = now;
+    }
+
     /// Marks a host as failed over until it responds again.
     pub fn fail_over(&mut self, host: HostId) {
         self.outages.insert(host, Outage { stage: Stage::FailedOver, failover_at: None });

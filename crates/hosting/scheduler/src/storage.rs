@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use conditions::{BackupRun, ScheduledBackups, VolumeHost, conditions};
 pub use database::{Database, is_database};
-pub use declared::{Declared, data_volumes, database_in, declared, review_declarations};
+pub use declared::{Declared, data_volumes, database_in, database_volume, declared, review_declarations};
 pub use effects::{Effects, effects};
 use host_proto::desired::{VolumeKind, VolumeOrigin};
 use host_proto::id::{HostId, ServiceId};

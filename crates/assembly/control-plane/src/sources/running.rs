@@ -19,10 +19,18 @@ pub(super) struct Running {
 impl Sources {
     pub(super) async fn running(&self, project: &str, status: &Status) -> Result<Running, StoreError> {
         if let Some(snapshot) = self.store.project(project).await?.filter(|it| !is_removed(it)) {
+            // It stays paused until a person's deployment has brought the project back.
+            let own = status.services.as_ref().filter(|it| !it.is_empty()).map(|it| &it.deployment);
+            let is_returning = snapshot.services.iter().all(|it| it.current.is_none())
+                && snapshot
+                    .deployment
+                    .as_ref()
+                    .zip(own)
+                    .is_some_and(|(running, own)| *own != Some(running.id.0.to_string()));
             return Ok(Running {
                 origin: origin(&self.store, &snapshot).await?,
                 has_services: true,
-                is_removed: false,
+                is_removed: is_returning,
             });
         }
         let Some(applied) = status.services.as_ref().filter(|it| !it.is_empty()) else {

@@ -18,7 +18,7 @@ async fn only_an_admin_who_saw_its_effects_releases_the_history_hold_and_that_en
     let answer = json!({ "effects": holds(&admin).await[0]["effects"] });
 
     for (name, scope, visible, status) in
-        [("all", Value::Null, 1, 403), ("team", json!({ "projects": ["a"] }), 0, 404)]
+        [("all", Value::Null, 1, 403), ("team", json!({ "projects": ["a"] }), 1, 403)]
     {
         let new = json!({ "name": name, "role": "operator", "password": PASSWORD, "scope": scope });
         admin.call_ok("POST", "/users", new).await;

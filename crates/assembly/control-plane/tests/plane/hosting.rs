@@ -23,6 +23,7 @@ mod past_logs;
 mod plans;
 mod project_source;
 mod published;
+mod records;
 mod recovery;
 mod rehearsals;
 mod reports;

@@ -72,12 +72,13 @@ async fn an_operators_decision_lasts_until_a_commit_changes_that_service() {
     by_hand(&api, "POST", "/services/shop/c/rollback", json!({})).await;
     by_hand(&api, "DELETE", "/services/shop/d", Value::Null).await;
     let count = deployments(&api).await.len();
-    let source = sync(&api, &repository.commit(&[("README.md", "Hello")]), "synced", "").await;
+    let source =
+        sync(&api, &repository.commit(&[("README.md", "Hello")]), "superseded", "c was rolled back").await;
     assert_eq!((running(&api).await.as_str(), deployments(&api).await.len()), ("a:1x0 b:1x2 c:1x1", count));
     assert!(source["warnings"].to_string().contains("a differs from the files"), "{source}");
 
     let commit = push(&["a:2", "b:1", "c:${TAG:-1}", "d:1"]);
-    sync(&api, &commit, "synced", "").await;
+    sync(&api, &commit, "superseded", "c was rolled back").await;
     assert_eq!(running(&api).await, "a:2x1 b:1x2 c:1x1");
     sync(&api, &commit, "synced", "").await;
     assert_eq!(running(&api).await, "a:2x1 b:1x1 c:2x1 d:1x1", "a repeated sync applies everything");

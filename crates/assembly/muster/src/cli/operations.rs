@@ -28,7 +28,7 @@ pub(crate) struct RestoreArgs {
     /// Backup file
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
-    /// Target directory; must be empty or not exist
+    /// An empty or new directory; for a pre-upgrade backup, that of the stopped server
     #[arg(long, env = "MUSTER_DATA_DIR", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
     #[command(flatten)]

@@ -13,7 +13,9 @@ fn to_failure(error: ArchiveError) -> Failure {
         ArchiveError::File { source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
             Failure::new(Kind::NotFound, Failure::of(&error).to_string())
         }
-        ArchiveError::Exists(_) | ArchiveError::NotEmpty(_) => Failure::usage(error),
+        ArchiveError::Exists(_) | ArchiveError::NotEmpty(_) | ArchiveError::OnlyDatabase(_) => {
+            Failure::usage(error)
+        }
         other => Failure::of(other),
     }
 }
@@ -64,6 +66,15 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
 /// `muster restore`.
 pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let storage = args.storage.check(&args.data_dir)?;
+    let is_postgres = args.storage.database.database_url.as_ref().is_some_and(|url| !url.expose().is_empty());
+    if archive::pre_upgrade::is_database(&args.file) && !is_postgres {
+        let kept = archive::pre_upgrade::go_back(&args.file, &args.data_dir).map_err(to_failure)?;
+        return output::line(&format!(
+            "The database is as it was before the upgrade. The newer one is kept as {}.\n\
+             Start the earlier version of muster, and review `muster holds`.",
+            kept.display()
+        ));
+    }
     let restored = archive::restore(&args.file, &storage, args.key_file.as_deref()).map_err(to_failure)?;
     let directory = args.data_dir.display();
     let mut lines = vec![format!(
@@ -72,7 +83,6 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         restored.made_at,
         output::sanitize(&restored.build)
     )];
-    let is_postgres = args.storage.database.database_url.as_ref().is_some_and(|url| !url.expose().is_empty());
     let mut start = format!("muster server --data-dir {directory}");
     start.extend(is_postgres.then_some(" --database-url URL"));
     start.extend(args.storage.blobs.blob_store.iter().map(|location| format!(" --blob-store {location}")));

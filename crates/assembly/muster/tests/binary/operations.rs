@@ -5,6 +5,26 @@ use serde_json::Value as Json;
 use crate::process::{Sandbox, text};
 
 #[test]
+fn a_pre_upgrade_backup_replaces_the_database_in_place() {
+    let sandbox = Sandbox::new();
+    let first = sandbox.server(&["--insecure-http"]);
+    assert!(sandbox.run(&["backup", "--data-dir", "data", "--to", "b.tar.gz"]).status.success());
+    let mut tar = std::process::Command::new("tar");
+    assert!(
+        tar.args(["xzf", "b.tar.gz", "muster.db"]).current_dir(sandbox.path("")).status().unwrap().success()
+    );
+    let restore = |directory| sandbox.run(&["restore", "muster.db", "--data-dir", directory]);
+    assert!(!restore("data").status.success(), "the server runs");
+    assert!(text(&restore("new").stderr).contains("pass its own directory"));
+    first.kill();
+    let restored = restore("data");
+    assert!(text(&restored.stdout).contains("muster.db.replaced-"), "{restored:?}");
+    let server = sandbox.server(&["--insecure-http"]);
+    assert!(server.log().contains("data restored at"), "{}", server.log());
+    server.stop();
+}
+
+#[test]
 fn backup_of_a_running_server_restores_into_a_new_directory() {
     let sandbox = Sandbox::new();
     let server = sandbox.server(&["--insecure-http"]);

@@ -11,7 +11,10 @@ use crate::operation::{Arguments, Operation};
 const HOST: &[&str] = &[HOSTS[0], HOSTS[0], HOSTS[1], HOSTS[1], HOSTS[2]];
 const BOOT_TIME: Duration = Duration::from_secs(20);
 
-pub(super) static OPERATIONS: [Operation; 3] = [
+pub(super) static OPERATIONS: [Operation; 4] = [
+    operation(("keep-records", "restore", 12), &[], &[], |world, _| {
+        Box::pin(async { world.hosting.hosts.iter().for_each(|host| host.keep_records()) })
+    }),
     operation(
         ("break-host", "host faults", 8),
         &[],

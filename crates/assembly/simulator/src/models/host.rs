@@ -91,6 +91,7 @@ impl ModelHost {
             previous_token: None,
             session_secret: None,
             cache: None,
+            records: None,
         };
         let state = State {
             machine,
@@ -164,6 +165,12 @@ impl ModelHost {
     pub fn end_faults(&self) {
         self.state.borrow_mut().faults.values_mut().for_each(|it| it.end = Instant::now());
         self.changed.notify_one();
+    }
+
+    /// Restarts the agent as a version that keeps records.
+    pub fn keep_records(&self) {
+        self.state.borrow_mut().disk.records.get_or_insert_default();
+        self.inject(Fault::AgentDown, Duration::from_secs(1));
     }
 
     pub fn take_snapshot(&self) {

@@ -34,6 +34,14 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
         50,
         concat!(include_str!("../fixtures/schema-50.sql"), include_str!("../fixtures/schema-50-indexes.sql")),
     ),
+    (
+        52,
+        concat!(
+            include_str!("../fixtures/schema-50.sql"),
+            include_str!("../fixtures/schema-50-indexes.sql"),
+            include_str!("../fixtures/schema-52-additions.sql")
+        ),
+    ),
 ];
 
 fn raw_connection(directory: &Path) -> Connection {
@@ -195,13 +203,29 @@ fn newer_schema_is_rejected_with_the_version_and_backup_path() {
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, but this build supports up to 50; run muster 7.1.0 or newer, \
+            "the database {} has schema 99, but this build supports up to 52; run muster 7.1.0 or newer, \
              or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )
     );
     assert!(!error.is_retryable());
     assert_eq!(std::fs::read(path).unwrap(), before, "the file is not touched");
+}
+
+#[test]
+fn a_failing_migration_leaves_no_copies() {
+    let directory = tempfile::tempdir().unwrap();
+    let conn = raw_connection(directory.path());
+    conn.execute_batch(RELEASED[5].1).unwrap();
+    conn.execute_batch("CREATE TABLE trash (id TEXT)").unwrap();
+    for start in 1..3 {
+        Store::open(options(directory.path()), UnixMillis(start)).unwrap_err();
+    }
+    let copies = || std::fs::read_dir(options(directory.path()).backup_dir).unwrap().count();
+    assert_eq!(copies(), 0);
+    conn.execute_batch("DROP TABLE trash").unwrap();
+    open(directory.path()).close();
+    assert_eq!(copies(), 1);
 }
 
 #[test]

@@ -98,7 +98,19 @@ fn only_a_queue_in_memory_is_lost() {
     ] {
         let current = outline(&[&BASE.replace("endpoint: a", &format!("sending_queue: {queue}"))]);
         let backlog = Backlog { exporter: "otlp/a".to_owned(), is_stuck };
-        assert_eq!(lost_queues(&current, &[backlog]).len(), usize::from(is_lost), "{queue}");
+        assert_eq!(lost_queues(&current, &current, &[backlog]).len(), usize::from(is_lost), "{queue}");
+    }
+}
+
+#[test]
+fn a_persistent_queue_is_lost_with_its_exporters_name_or_storage() {
+    let stored = BASE.replace("endpoint: a", "sending_queue: {storage: file_storage}");
+    let backlogs = [Backlog { exporter: "otlp/a".to_owned(), is_stuck: true }];
+    for next in [&stored.replace("otlp/a", "otlp/vendor"), BASE] {
+        assert_eq!(
+            lost_queues(&outline(&[&stored]), &outline(&[next]), &backlogs),
+            [Effect::LostQueue("otlp/a".to_owned())]
+        );
     }
 }
 

@@ -61,6 +61,8 @@ pub(crate) struct State {
     /// survive a restart.
     open: HashMap<InstanceUid, Vec<Effect>>,
     dirty: HashSet<InstanceUid>,
+    /// The hash that the database had for each agent when this server started, until the agent is found to follow it.
+    pub(super) hashes_at_start: HashMap<InstanceUid, u64>,
     /// `None` confirms every loss, for a change that was in progress during an upgrade.
     confirmed: HashMap<Confirmed, BTreeSet<Option<Effect>>>,
     spent: Vec<(InstanceUid, Effect)>,
@@ -71,6 +73,10 @@ pub(crate) struct State {
     pub(super) reviewed: Option<Instant>,
     /// Effects by pair of digests.
     cache: HashMap<(u64, u64), Vec<Effect>>,
+}
+
+pub(super) fn fingerprint(hash: &[u8]) -> Option<u64> {
+    hash.last_chunk().copied().map(u64::from_be_bytes)
 }
 
 fn to_json(value: &impl serde::Serialize) -> String {
@@ -130,6 +136,7 @@ impl State {
     pub(crate) fn record(&mut self, uid: InstanceUid, outline: Arc<Outline>) {
         self.set_open(uid, Vec::new());
         self.forgotten.remove(&uid);
+        self.hashes_at_start.remove(&uid);
         if let Some(confirmed) = self.confirmed.get_mut(&Confirmed::Agent(uid)) {
             let is_spent = |it: &Effect| matches!(it, Effect::LostQueue(_)) || !it.takes_from(&outline);
             let spent = confirmed.extract_if(.., |it| it.as_ref().is_some_and(is_spent));
@@ -148,6 +155,15 @@ impl Ledger {
         server_base::lock(&self.state)
     }
 
+    pub(crate) async fn start(store: &Store) -> Result<Self, StoreError> {
+        let ledger = Self::default();
+        ledger.load(store, None).await?;
+        let hashes = store.reported_hashes().await?.into_iter();
+        ledger.lock().hashes_at_start =
+            hashes.filter_map(|(uid, hash)| Some((uid, fingerprint(&hash)?))).collect();
+        Ok(ledger)
+    }
+
     /// Reads all confirmations, and the outlines of these agents or of all. Changes that are not stored yet win.
     pub(crate) async fn load(&self, store: &Store, uids: Option<Vec<InstanceUid>>) -> Result<(), StoreError> {
         let _io = self.io.lock().await;
@@ -163,6 +179,7 @@ impl Ledger {
         for agent in stored.agents.into_iter().filter(|agent| !state.dirty.contains(&agent.uid)) {
             let outline = outlines.get(&agent.digest).filter(|outline| !outline.is_empty());
             let queues = serde_json::from_str::<Vec<_>>(&agent.queues).ok().filter(|all| !all.is_empty());
+            state.hashes_at_start.remove(&agent.uid);
             state.outlines.remove(&agent.uid);
             state.outlines.extend(outline.map(|outline| (agent.uid, outline.clone())));
             state.open.remove(&agent.uid);

@@ -153,6 +153,10 @@ impl Configs {
             self.compare(agent, plan, (Slot::Config, evidence), assignments)
         });
         let keeps = verdict == Verdict::Keep;
+        if keeps {
+            // Its hold covers the difference.
+            self.ledger.lock().hashes_at_start.remove(&agent.instance_uid());
+        }
         if agent.data().keeps_config.swap(keeps, Ordering::Relaxed) != keeps {
             // The reason of a layer can change while its state does not.
             let parts = tracker.stack.iter_mut().flat_map(|stack| &mut stack.parts);

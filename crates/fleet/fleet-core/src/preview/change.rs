@@ -242,7 +242,8 @@ impl Configs {
         let backlogs = self.backlogs().await;
         let losses = |uid: &InstanceUid| {
             let backlogs = backlogs.get(uid)?;
-            let lost = lost_queues(&self.ledger.lock().outline(*uid).unwrap_or_default(), backlogs);
+            let outline = self.ledger.lock().outline(*uid).unwrap_or_default();
+            let lost = lost_queues(&outline, &outline, backlogs);
             (!lost.is_empty()).then_some((*uid, lost))
         };
         uids.iter().filter_map(losses).collect()
@@ -309,7 +310,7 @@ impl Configs {
             let next = stored.stack(&plan).outline(&plan).unwrap_or_default();
             let mut ledger = self.ledger.lock();
             let current = ledger.outline(uid).unwrap_or_default();
-            let mut effects = [ledger.effects(&current, &next), ledger.queues(uid)].concat();
+            let mut effects = [ledger.effects(&current, &next), ledger.open(uid)].concat();
             effects.retain(|effect| shown.contains(effect));
             if effects.iter().any(|it| matches!(it, Effect::InvalidMerge(_)) && it.takes_from(&current)) {
                 return Ok(false);

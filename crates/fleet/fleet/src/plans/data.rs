@@ -30,6 +30,9 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a replay is reused, so that a change and its previews share one.
 const REUSE: Duration = Duration::from_mins(1);
 
+const NOT_COMPARED: &str =
+    "Not compared: changed values, the settings and operators of receivers, and data that the sample lacks.";
+
 /// The data effects of a change.
 #[derive(Debug, Default)]
 pub(super) struct DataPlan {
@@ -122,6 +125,7 @@ impl Groups {
         groups.truncate(MAX_REPLAYS);
         let replays = groups.iter().map(|(_, witness)| replay(context, witness));
         let (replays, mut plan) = (futures_util::future::try_join_all(replays).await?, DataPlan::default());
+        let is_compared = replays.iter().any(Result::is_ok);
         for ((group, witness), replay) in groups.iter().zip(replays) {
             match replay {
                 Ok(comparison) => plan.add(group, &witness.name, comparison),
@@ -129,6 +133,9 @@ impl Groups {
                     plan.notes.push(format!("The data of {} was not compared: {reason}", witness.name))
                 }
             }
+        }
+        if is_compared {
+            plan.notes.push(NOT_COMPARED.to_owned());
         }
         let others = total - groups.iter().map(|(group, _)| group.agents).sum::<u64>();
         if others > 0 && !groups.is_empty() {
@@ -143,8 +150,9 @@ impl Groups {
 impl DataPlan {
     fn add(&mut self, group: &Group, witness: &str, comparison: Comparison) {
         let Comparison { effects, drop, records, limits } = comparison;
-        let verdict = if effects.is_empty() { ": nothing is lost" } else { "" };
+        let verdict = if effects.is_empty() { ": no loss was found" } else { "" };
         self.notes.push(format!("Compared on {records} sampled records from {witness}{verdict}."));
+
         self.notes.extend(limits.into_iter().map(|limit| format!("Not shown: {limit}")));
         self.drop = self.drop.max(drop);
         for DataEffect { kind, detail } in effects {

@@ -64,11 +64,7 @@ pub(super) async fn start(
     if settings.capabilities.has(Bit::ReportsAvailableComponents) && !components.is_empty() {
         builder = builder.available_components(components.clone());
     }
-    let (client, notifications) =
-        builder.start().await.map_err(|error| match std::error::Error::source(&error) {
-            Some(cause) => format!("{error}: {cause}"),
-            None => error.to_string(),
-        })?;
+    let (client, notifications) = builder.start().await.map_err(|error| with_cause(&error))?;
     let config_error = rejection.clone().or(error);
     match (hash, rejection) {
         (Some(hash), Some(reason)) => {
@@ -105,6 +101,10 @@ pub(super) async fn start(
         was_connected: false,
         is_connected: false,
     })
+}
+
+fn with_cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
 fn machine(settings: &Settings, current: &Plan, out_of_memory: Option<Bytes>) -> Machine {

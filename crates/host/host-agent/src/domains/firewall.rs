@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host_proto::message::{CertFailed, CertFailure, CertIssued};
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The exit code of `firewall-cmd` while firewalld is stopped.
 const NOT_RUNNING: i32 = 252;
 

@@ -67,6 +67,7 @@ impl Machine {
                 host_proto::mesh::MESH_INGRESS,
                 host_proto::task::backup::XATTRS,
                 host_proto::task::sync::FEATURE,
+                host_proto::records::FEATURE,
             ]
             .into_iter()
             .chain(is_current.then_some(host_proto::desired::SERVICE_ADDRESSES))

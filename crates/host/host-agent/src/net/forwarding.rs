@@ -58,7 +58,7 @@ async fn trust_in_firewalld(nft: &Program) -> Result<(), String> {
     if !has_table(FIREWALLD) {
         return Ok(());
     }
-    let rules = nft.list(FIREWALLD).await.map_err(|error| error.to_string())?;
+    let rules = nft.list(FIREWALLD).await.ok().flatten();
     if rules.is_none_or(|it| it.contains(&format!("\"{INTERFACE}\""))) {
         return Ok(());
     }

@@ -39,7 +39,10 @@ impl Engine {
             add_history(&mut details, &lifecycle, before);
         }
         if failed(container, &details) {
-            let lines = self.last_lines(&container.id, LAST_LINES).await.unwrap_or_default();
+            let lines = self
+                .last_lines(&container.id, LAST_LINES)
+                .await
+                .unwrap_or_else(|| before.map(|it| it.last_log_lines.clone()).unwrap_or_default());
             details.last_log_lines =
                 lines.iter().map(|line| line.chars().take(MAX_LINE_CHARS).collect()).collect();
         }

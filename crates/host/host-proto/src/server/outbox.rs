@@ -40,6 +40,7 @@ impl Outbox {
             | ToAgent::Maintenance(_)
             | ToAgent::ImageCheck(_)
             | ToAgent::VolumeCheck(_)
+            | ToAgent::RecordsRequest(_)
             | ToAgent::LogsSubscribe(_)
             | ToAgent::LogsAck(_)
             | ToAgent::LogsUnsubscribe(_) => self.requests.push_back(text),

@@ -16,6 +16,8 @@ pub const LAST_HEADER: &str = "muster-last";
 pub const MAX_PART: usize = 8 << 20;
 /// The feature of an agent that archives and restores extended attributes.
 pub const XATTRS: &str = "xattrs";
+/// Ends the error of a backup whose volume has no files. It is part of the protocol.
+pub const EMPTY_VOLUME: &str = "it is empty";
 
 /// Back up a volume. The result's digest is that of the zstd stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

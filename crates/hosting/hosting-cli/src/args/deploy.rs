@@ -133,7 +133,7 @@ pub(crate) enum DeploymentsVerb {
 /// `muster deployments undo`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeploymentsUndo {
-    /// Number of a deployment that took a backup; later deployments are undone with it
+    /// Number of the deployment; later ones are undone with it
     #[arg(add = names(ResourceKind::Deployment))]
     pub(crate) id: String,
     #[command(flatten)]

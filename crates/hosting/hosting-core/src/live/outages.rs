@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use host_proto::Moment;
 use host_proto::id::HostId;
@@ -13,7 +14,38 @@ use tokio::time::Instant;
 
 use super::{Entry, LiveHosts};
 
+/// A longer pause between two ticks means that the server was stopped or suspended, which counts as a restart.
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct Ticks {
+    last: Option<Instant>,
+    resumed_at: Option<Instant>,
+}
+
+impl Ticks {
+    fn is_paused(&self) -> bool {
+        self.last.is_some_and(|at| at.elapsed() > MAX_PAUSE)
+    }
+
+    /// Returns whether a pause has ended.
+    fn tick(&mut self) -> bool {
+        let was_paused = self.is_paused();
+        self.last = Some(Instant::now());
+        if was_paused {
+            self.resumed_at = self.last;
+        }
+        was_paused
+    }
+}
+
 impl LiveHosts {
+    /// For how long hosts have been able to reach this server.
+    pub fn running_for(&self) -> Duration {
+        let ticks = lock(&self.ticks);
+        if ticks.is_paused() { Duration::ZERO } else { ticks.resumed_at.unwrap_or(self.started).elapsed() }
+    }
+
     /// Starts the failover timer of every stored host (OFF-4). A failed-over host stays failed over until it connects.
     pub async fn load(store: &Store, timers: Timers) -> Result<Self, StoreError> {
         let mut monitor = Monitor::new(timers, Moment(0));
@@ -79,6 +111,9 @@ impl LiveHosts {
         }
         drop(hosts);
         let mut monitor = self.monitor();
+        if lock(&self.ticks).tick() {
+            monitor.restart_timers(now);
+        }
         monitor.tick(now, &silent, responsive);
         monitor.clone()
     }

@@ -45,8 +45,8 @@ pub struct HostTracker {
     pub(crate) inventory: Option<Arc<Option<Inventory>>>,
     /// Subnets that the engine has refused since the host connected.
     pub(crate) refused_subnets: Vec<Subnet>,
-    /// Replicas that have a container on the host but are not assigned to it, with their addresses.
-    pub(crate) unknown_replicas: BTreeMap<ReplicaId, Vec<std::net::IpAddr>>,
+    /// Replicas that have a container on the host but are not assigned to it, without their logs.
+    pub(crate) unknown_replicas: BTreeMap<ReplicaId, ReplicaReport>,
     /// Shared with readers, because it has an entry for each mesh peer.
     pub(crate) metrics: Option<Arc<Metrics>>,
     /// The container engine; `None` while it is unreachable.
@@ -54,6 +54,10 @@ pub struct HostTracker {
     pub(crate) cpu_used: Option<f64>,
     pub(crate) skew_ms: Option<i64>,
     pub degraded: bool,
+    /// Whether its generation has been compared with the database's.
+    pub is_compared: bool,
+    /// Whether any newer records that it has were offered for import, or none are expected.
+    pub has_caught_up: bool,
     /// Incidents, each with the time when it last occurred.
     pub(crate) alerts: Vec<(UnixMillis, String)>,
     /// Latest reports of the assigned replicas.
@@ -140,6 +144,11 @@ impl HostTracker {
             ..Self::default()
         };
         self.track_unknown_replicas(hello.replicas.iter(), assigned);
+    }
+
+    /// Whether the host has answered the last state, and its engine has listed its containers.
+    pub(crate) fn has_reported(&self) -> bool {
+        self.ack.is_some_and(|ack| ack.replicas_observed)
     }
 
     /// Records that a state is being sent.
@@ -276,8 +285,8 @@ impl HostTracker {
             changed |= match exists {
                 true if self.unknown_replicas.len() >= MAX_REPLICAS => false,
                 true => {
-                    let addresses = report.ip.iter().chain(&report.other_ips).copied().collect();
-                    self.unknown_replicas.insert(report.replica_id.clone(), addresses).is_none()
+                    let kept = ReplicaReport { last_log_lines: Vec::new(), ..report.clone() };
+                    self.unknown_replicas.insert(report.replica_id.clone(), kept).is_none()
                 }
                 false => self.unknown_replicas.remove(&report.replica_id).is_some(),
             };

@@ -7,6 +7,7 @@ use host_proto::id::{HostId, ReplicaId};
 use host_proto::report::ReplicaState;
 use hosting_model::hosting::{Effect, Phase, ProjectSnapshot};
 use hosting_store::host_holds::HostHold;
+use hosting_store::project_records::Import;
 use server_base::clock;
 use store::StoreError;
 
@@ -27,6 +28,31 @@ impl Services {
             self.recount_unknown_replicas(host).await?;
         }
         self.hold_decided(&held.running).await
+    }
+
+    /// Replaces a project by the newer record of a host.
+    pub async fn import_project(&self, import: Import) -> Result<(), StoreError> {
+        let id = import.project.clone();
+        // A report that arrives after the import would drop these, because their replicas are then known.
+        let unknown =
+            |host: HostId| (self.live.with_entry(&host, |entry| entry.state.unknown_replicas.clone()), host);
+        let reports: Vec<_> = self.live.connected().into_iter().map(unknown).collect();
+        self.guard.import(import).await?;
+        for (mut reports, host) in reports {
+            self.live.with_entry(&host, |entry| {
+                // The server wrote these itself, for replicas that the host no longer has.
+                entry.state.reports.retain(|_, it| it.state != ReplicaState::Unknown);
+                reports.retain(|id, _| !entry.state.reports.contains_key(id));
+            });
+            self.handle_replica_reports(&host, &Vec::from_iter(reports.into_values())).await?;
+            self.recount_unknown_replicas(&host).await?;
+        }
+        let project = self.store.project(id.as_str()).await?.ok_or(StoreError::Missing("project"))?;
+        let name = &project.project.name;
+        tracing::info!(project = name, "imported project {name} from a host, which had a newer record");
+        self.hold_decided(&project).await?;
+        self.live.connected().iter().for_each(|host| self.live.state_changed(host));
+        Ok(())
     }
 
     async fn hold_decided(&self, running: &ProjectSnapshot) -> Result<(), StoreError> {

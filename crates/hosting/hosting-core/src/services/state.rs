@@ -69,6 +69,7 @@ impl Services {
         cache: &mut StateCache,
         would_send: impl Fn(&EncodedState) -> bool,
     ) -> Result<NextState, StoreError> {
+        let _no_import = self.guard.importing.read().await;
         let Some((mut encoded, Pending { mut state, departing, admitted })) =
             self.load_desired_state(id, cache).await?
         else {
@@ -91,6 +92,7 @@ impl Services {
         };
         (state.generation, encoded.generation) = (generation, generation);
         *last = Some(StateVersion::new(state.epoch.clone(), generation));
+        self.records_due.notify_one();
         let is_newest = self.live.record_sent(id, number, &state, departing);
         Ok(if is_newest { NextState::Send(GuardedState(Box::new(encoded))) } else { NextState::Nothing })
     }

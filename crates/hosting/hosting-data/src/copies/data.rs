@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::VolumeKind;
 use host_proto::id::HostId;
-use hosting_api::volumes::{BackupMode, NewRestore};
+use hosting_api::volumes::NewRestore;
 use hosting_model::hosting::VolumePlacement;
 use hosting_model::hosting::copy::{CopyStep, Purpose};
 use hosting_model::service::bind::UPLOAD_VOLUME;
@@ -21,9 +21,6 @@ use super::{all_hosts, audit_entry, author};
 use crate::space;
 use crate::volumes::records::{BackupRecord, RestoreRecord};
 use crate::volumes::{backup, restore};
-
-/// How a host's refusal to archive an empty volume ends.
-const EMPTY_VOLUME: &str = " is empty";
 
 /// The project's volumes that the copy's services mount. Of a volume on several hosts, that of the first replica.
 fn volumes<'a>(run: &Run<'a>) -> BTreeMap<&'a str, &'a VolumePlacement> {
@@ -66,7 +63,7 @@ pub(super) async fn back_up(run: &mut Run<'_>) -> Result<Next, ApiError> {
                 continue;
             }
             Some(failed) => match failed.error.as_deref().unwrap_or("it was deleted") {
-                cause if failed.mode != BackupMode::Dump && cause.ends_with(EMPTY_VOLUME) => continue,
+                _ if failed.found_nothing() => continue,
                 cause if users(original, volume).any(|it| original.is_working(it)) => {
                     return Ok(Next::Fail(format!("cannot back up volume {name}: {cause}")));
                 }

@@ -209,7 +209,7 @@ impl Change<'_> {
     async fn recover(&mut self) -> Result<(), StoreError> {
         let (leg, [originals, copies]) = (self.record.leg.clone(), self.volumes());
         // A host shows that it is ahead of the database when it connects.
-        let is_starting = self.context.services.live.uptime() < RECONNECT_TIME;
+        let is_starting = self.context.services.live.running_for() < RECONNECT_TIME;
         let is_awaited = |host: &HostId| !self.is_connected(host) && !self.is_gone(host);
         if is_awaited(&leg.from.id) || (is_starting && is_awaited(&leg.to.id)) {
             self.wait_for("its hosts to reconnect");

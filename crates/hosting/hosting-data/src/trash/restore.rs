@@ -142,6 +142,9 @@ fn switch_to(
             let mut restored = volume.clone();
             restored.spec.name = changed.spec.name;
             restored.spec.claims = changed.spec.claims;
+            if scheduler::desired::has_own_name(snapshot, &restored) {
+                restored.spec.engine_name = None;
+            }
             writes.push(ProjectWrite::RestoreVolume(restored));
         } else {
             destructive.push(RiskKind::EarlierData.to(

@@ -12,6 +12,7 @@ use model::UnixMillis;
 use scheduler::Presence;
 use scheduler::data_steps::{is_prepared, isolated_replica, stopped_by_switch};
 use scheduler::restore::users;
+use scheduler::storage::database_service;
 use scheduler::storage::primary_copy;
 use server_base::clock;
 use server_base::http::problem::ApiError;
@@ -193,6 +194,14 @@ impl Steps<'_> {
                     return Ok(());
                 }
                 Some(backup) if backup.state == BackupState::Running => return Ok(()),
+                Some(backup)
+                    if backup.found_nothing()
+                        && database_service(self.snapshot, &linked.volume).is_none() =>
+                {
+                    *linked =
+                        LinkedBackup { id: None, is_required: false, error: backup.error, ..linked.clone() };
+                    return Ok(());
+                }
                 ended => ended.and_then(|it| it.error).unwrap_or_else(|| "the backup was deleted".to_owned()),
             },
             None => {

@@ -3,13 +3,20 @@
 use hosting_api::volumes::{BackupMode, BackupOptions, SERVER_TARGET};
 use hosting_model::hosting::{ProjectSnapshot, Replica, VolumePlacement};
 use scheduler::restore::users;
-use scheduler::storage::{database_in, database_service, declared};
+use scheduler::storage::{database_in, database_service, database_volume, declared};
 
 use super::backup::dump_replica;
 
 fn plain(target: Option<String>, mode: BackupMode) -> BackupOptions {
     let target = target.or_else(|| Some(SERVER_TARGET.to_owned()));
     BackupOptions { target, mode: Some(mode), ..BackupOptions::default() }
+}
+
+/// A database's image may declare a volume that it does not use, as PostgreSQL 18 does with another `PGDATA`.
+fn holds_database(snapshot: &ProjectSnapshot, volume: &str) -> bool {
+    let is_elsewhere =
+        |service| volume.contains(":/") && database_volume(snapshot, service).is_some_and(|it| it != volume);
+    database_service(snapshot, volume).is_some_and(|service| !is_elsewhere(service))
 }
 
 /// A dump if a replica can take one, and otherwise a copy of the files. `scheduled` are the options of its schedule.
@@ -32,7 +39,7 @@ pub(super) fn best(
     if has_commands {
         return scheduled;
     }
-    let is_live = scheduled.mode == Some(BackupMode::Live) && database_service(snapshot, name).is_none();
+    let is_live = scheduled.mode == Some(BackupMode::Live) && !holds_database(snapshot, name);
     plain(scheduled.target, if is_live { BackupMode::Live } else { BackupMode::Stop })
 }
 
@@ -52,7 +59,7 @@ pub(super) fn online(
         Some((service, ..)) if dump_replica(snapshot, volume, Some(&service.name)).is_ok() => {
             Some(plain(None, BackupMode::Dump))
         }
-        _ => database_service(snapshot, name).is_none().then(|| plain(None, BackupMode::Live)),
+        _ => (!holds_database(snapshot, name)).then(|| plain(None, BackupMode::Live)),
     }
 }
 

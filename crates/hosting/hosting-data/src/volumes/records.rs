@@ -1,6 +1,7 @@
 //! The stored forms of backups, restores and schedules, and their API views. Times are Unix milliseconds.
 
 use host_proto::id::{HostId, TaskId, VolumeId};
+use host_proto::task::backup::EMPTY_VOLUME;
 use hosting_api::volumes::{
     Backup, BackupMode, BackupOptions, BackupRetention, BackupSchedule, Restore, RestoreTestSchedule,
 };
@@ -197,6 +198,11 @@ pub(crate) fn warnings(snapshot: &ProjectSnapshot, volume: &str, mode: BackupMod
 }
 
 impl BackupRecord {
+    /// Whether it failed because the volume has no files, so that nothing can be lost.
+    pub(crate) fn found_nothing(&self) -> bool {
+        self.mode != BackupMode::Dump && self.error.as_ref().is_some_and(|it| it.ends_with(EMPTY_VOLUME))
+    }
+
     pub(crate) fn is_restorable(&self) -> bool {
         matches!(self.state, BackupState::Uploading | BackupState::Succeeded)
     }

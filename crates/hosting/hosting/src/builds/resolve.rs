@@ -131,6 +131,19 @@ pub(super) async fn read_with_builds(
     project: &str,
     body: &Deploy,
 ) -> Result<(ValidatedDeployment, Vec<RequiredImage>), DeployError> {
+    let read = read_once(services, scope, project, body).await?;
+    let unchanged = read.0.rebuilt_unchanged();
+    let Some(mut push) = body.push.clone().filter(|_| !unchanged.is_empty()) else { return Ok(read) };
+    push.changed.retain(|it| !unchanged.contains(&it));
+    read_once(services, scope, project, &Deploy { push: Some(push), ..body.clone() }).await
+}
+
+async fn read_once(
+    services: &Services,
+    scope: Option<&model::Scope>,
+    project: &str,
+    body: &Deploy,
+) -> Result<(ValidatedDeployment, Vec<RequiredImage>), DeployError> {
     let mut deployment = services.validate_deployment(project, body).await?;
     let known = std::mem::take(&mut deployment.source.images);
     let compose = &mut deployment.compose;

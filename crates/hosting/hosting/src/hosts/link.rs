@@ -101,7 +101,7 @@ pub(crate) async fn serve(context: &Context, peer: HostPeer, socket: Socket) {
 fn features() -> Vec<String> {
     ["builds", "jobs", "deflate", "logs", "image_check", "maintenance", "streams", "upgrade"]
         .into_iter()
-        .chain([host_proto::delta::FEATURE])
+        .chain([host_proto::delta::FEATURE, host_proto::records::FEATURE])
         .map(str::to_owned)
         .collect()
 }
@@ -329,6 +329,10 @@ impl Connection {
             self.epoch_due = false;
             self.stored = None;
         }
+        if self.awaits_import().await? {
+            self.retry_at = Some(Instant::now() + RETRY_DELAY);
+            return Ok(Input::NoState);
+        }
         self.update_acme_primary().await?;
         let plan = Plan { above: plan.above.max(self.generation_floor), ..plan };
         let session = &self.session;
@@ -344,6 +348,21 @@ impl Connection {
                 Ok(Input::NoState)
             }
         }
+    }
+
+    /// A held host goes on with its last state until the hosts' records are imported, because one from the older database
+    /// would lack its routes to replicas on other hosts.
+    async fn awaits_import(&mut self) -> Result<bool, StoreError> {
+        let Self { services, id, .. } = self;
+        if !services.live.with_entry(id, |entry| std::mem::replace(&mut entry.state.is_compared, true)) {
+            services.records_due.notify_one();
+        }
+        let waits = !services.live.with_entry(id, |entry| entry.state.has_caught_up)
+            && services.live.supports(id, host_proto::records::FEATURE)
+            && self.started.elapsed() < services.live.timers.offline_after * 2
+            && services.store.host(id.as_str()).await?.is_some_and(|it| it.adopting);
+        services.live.with_entry(id, |entry| entry.state.has_caught_up |= !waits);
+        Ok(waits)
     }
 
     async fn report_rollback(&mut self) -> Result<(), StoreError> {
@@ -385,6 +404,7 @@ impl Connection {
             | ToServer::UpgradeStatus(_)
             | ToServer::ImageChecked(_)
             | ToServer::VolumeChecked(_)
+            | ToServer::RecordsResult(_)
             | ToServer::Error(_)) => {
                 self.subscribers.retain(|subscriber| !subscriber.is_closed());
                 // A slow subscriber loses lines, and detects this from a gap in the sequence numbers.
@@ -393,7 +413,12 @@ impl Connection {
                     .iter()
                     .filter(|subscriber| subscriber.try_send(body.clone()).is_ok())
                     .count();
-                if delivered > 0 && matches!(body, ToServer::LogsResult(_) | ToServer::LogLines(_)) {
+                if delivered > 0
+                    && matches!(
+                        body,
+                        ToServer::LogsResult(_) | ToServer::LogLines(_) | ToServer::RecordsResult(_)
+                    )
+                {
                     self.rate_limiter.refund(self.cost);
                 }
                 Ok(())

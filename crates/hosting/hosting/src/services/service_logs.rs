@@ -70,7 +70,11 @@ pub(super) async fn show(
     let hosts = service_json::hosts(&context).await?;
     selection.missing.extend(output.unresponsive.iter().map(|id| {
         let name = hosts.get(id).map_or_else(|| id.to_string(), |host| host.name.clone());
-        format!("{name} is not connected; its logs are missing")
+        let is_connected = context.services.live.status(id).connected_at.is_some();
+        format!(
+            "{name} {}; its logs are missing",
+            if is_connected { "did not answer in time" } else { "is not connected" }
+        )
     }));
     let items = output.lines.iter().map(|line| line_json(line, &selection.all.names)).collect();
     Ok(Json(Logs { items, missing: selection.missing }).into_response())

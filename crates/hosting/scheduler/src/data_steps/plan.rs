@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use host_proto::id::ReleaseId;
 use hosting_model::hosting::{DataStage, DataSteps, LinkedBackup, ProjectSnapshot, Release, Reload, Service};
-use hosting_model::service::backup::BackupPolicy;
+use hosting_model::service::backup::{BackupPolicy, Mode};
 use hosting_model::service::{MountSource, Pull, Scale};
 
 use crate::storage::major_version::{MajorChange, data_target, is_client, major_change_of, mount_at};
-use crate::storage::{Database, data_volumes, database_in, database_service, primary_copy, writes_data};
+use crate::storage::{
+    Database, Declared, data_volumes, database_in, database_service, declared, primary_copy, writes_data,
+};
 use crate::watch::rollback::has_same_image;
 
 const IN_PLACE: &str = "or upgrade its files yourself and set x-muster.major_upgrade: in_place";
@@ -131,6 +133,15 @@ impl<'a> DataInputs<'a> {
             if steps.backups.iter().all(|it| it.volume != volume)
                 && steps.reloads.iter().all(|it| it.into != volume)
             {
+                let mode = declared(self.snapshot).get(&volume).map(Declared::mode);
+                let is_plain =
+                    !self.scheduled.contains(&volume) && database_in(self.snapshot, &volume).is_none();
+                if mode.map_or(is_plain, |it| it == Mode::Stop) {
+                    plan.warnings.push(format!(
+                        "{name} is stopped while `{volume}` is backed up first; to avoid that, set \
+                         x-muster.backup.mode: live or x-muster.backup_before_deploy: false"
+                    ));
+                }
                 let service = name.clone();
                 steps.backups.push(LinkedBackup { service, volume, is_required, ..LinkedBackup::default() });
             }
@@ -147,6 +158,9 @@ impl<'a> DataInputs<'a> {
         let name = &service.name;
         let Some(from) = self.current(service) else { return };
         let Some(change) = major_change_of(self.snapshot, service, from, to) else {
+            if let Some(line) = other_format(name, from, to).filter(|_| writes_data(self.snapshot, from)) {
+                return plan.corrections.push((name.clone(), Some(line)));
+            }
             return plan.warnings.extend(unknown_version(name, from, to));
         };
         if plan.steps.reloads(name) {
@@ -202,6 +216,31 @@ impl<'a> DataInputs<'a> {
             Some((from, into)) => Ok(Reload { service: service.name.clone(), from, into, backup: None }),
         }
     }
+}
+
+/// Names a change to a server that may not read the same files, and that Muster has no upgrade for.
+fn other_format(service: &str, from: &Release, to: &Release) -> Option<String> {
+    let (old, new) = (Database::of(&from.spec.container)?, Database::of(&to.spec.container)?);
+    let source = |release: &Release, database| {
+        mount_at(&release.spec, &data_target(&release.spec, database)).map(|it| it.source.clone())
+    };
+    let postgres = |it: &Release| {
+        it.spec
+            .container
+            .image
+            .tag()?
+            .split(['-', '.'])
+            .find_map(|it| it.strip_prefix("pg")?.parse::<u32>().ok())
+    };
+    let is_other_engine =
+        old.is_stock_image && new.is_stock_image && old.engine != new.engine && !new.engine.dumps_archive();
+    let change = match postgres(from).zip(postgres(to)) {
+        _ if is_client(&to.spec) || source(from, &old) != source(to, &new) => return None,
+        Some((old, new)) if old != new => format!("PostgreSQL {old} to {new}"),
+        _ if is_other_engine => format!("{} to {}", old.engine.title(), new.engine.title()),
+        _ => return None,
+    };
+    Some(format!("{service}: changes from {change} on the same files, which it may not read or may damage"))
 }
 
 /// Warns of a change between a tag with a version and one such as `latest`.

@@ -108,7 +108,7 @@ pub fn conditions(
         schedules.iter().map(|it| (it.volume.as_str(), backed_up(snapshot, it, &scheduled, now))).collect();
     let mut subjects = Vec::new();
     for (service, volume) in databases(snapshot) {
-        let condition = || unprotected(project, service, volume);
+        let condition = || unprotected(snapshot, service, volume);
         match volume {
             Some(volume) => {
                 backups.entry(volume).or_insert_with(condition);
@@ -151,13 +151,16 @@ pub fn conditions(
 }
 
 /// A notice, not a fault: the database may be a cache, or be backed up by other means.
-fn unprotected(project: &str, service: &str, volume: Option<&str>) -> Condition {
+fn unprotected(snapshot: &ProjectSnapshot, service: &str, volume: Option<&str>) -> Condition {
+    let project = &snapshot.project.name;
+    let online =
+        if volume.is_some_and(|it| super::database_in(snapshot, it).is_some()) { " --mode dump" } else { "" };
     let message = format!("The database {project}/{service} has no backup schedule.");
     let condition = Condition::unmet(Rule::BackupOverdue, "no_backup", message).notice();
     match volume {
         Some(volume) => condition
             .detail("Add `x-muster: {backup: daily}` to the service, or `backup: false` if it needs none.")
-            .next_step(format!("muster volumes backup {project}/{volume}")),
+            .next_step(format!("muster volumes backup {project}/{volume}{online}")),
         None => condition
             .detail(
                 "Its data is in a host directory. Move it to a volume, or set `x-muster: {backup: false}`.",

@@ -71,6 +71,8 @@ pub struct Database {
     variables: String,
     /// False if a new server on an empty volume cannot load its dump.
     pub can_reload: bool,
+    /// False if only a directory identifies it, so that the image may be an app with a database inside.
+    pub is_stock_image: bool,
 }
 
 impl std::fmt::Debug for Database {
@@ -123,6 +125,7 @@ impl Database {
             directories: configured
                 .map_or_else(|| defaults.map(str::to_owned).collect(), |it| vec![it.to_owned()]),
             subpaths: subpaths.collect(),
+            is_stock_image: by_name.is_some(),
             variables: options
                 .map(|(name, value)| format!("{name}={}\n", value.unwrap_or_default()))
                 .concat(),

@@ -12,13 +12,15 @@ use super::major_version::is_client;
 use super::review::{Findings, Proposed, deployed};
 use super::schedules::{DataMount, current_releases, data_mounts};
 
-/// The mounts of a service that a backup should cover: a recognised database's data, or else all that it writes.
+/// The mounts of a service that a backup should cover: the data of a database's image, or else all that it writes.
 fn covered_mounts<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Vec<DataMount<'a>> {
     let mut mounts = data_mounts(snapshot);
     mounts.retain(|it| it.service == service);
     let database = mounts.first().and_then(|it| Database::of(&it.release.spec.container));
-    if let Some(target) = database.and_then(|it| it.data_mount(mounts.iter().map(|it| it.target))) {
-        mounts.retain(|it| it.target == target);
+    if let Some(database) = database
+        && let Some(target) = database.data_mount(mounts.iter().map(|it| it.target))
+    {
+        mounts.retain(|it| it.target == target || !database.is_stock_image);
     }
     mounts
 }
@@ -26,6 +28,14 @@ fn covered_mounts<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Vec<DataM
 /// The volumes that hold a service's data.
 pub fn data_volumes(snapshot: &ProjectSnapshot, service: &str) -> BTreeSet<String> {
     covered_mounts(snapshot, service).iter().filter_map(|it| it.volume).map(str::to_owned).collect()
+}
+
+/// The volume with the files of a service's recognised database.
+pub fn database_volume<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Option<&'a str> {
+    let mounts = covered_mounts(snapshot, service);
+    let target = Database::of(&mounts.first()?.release.spec.container)?
+        .data_mount(mounts.iter().map(|it| it.target))?;
+    mounts.iter().find(|it| it.target == target)?.volume
 }
 
 /// The database whose dump covers a whole volume, with its service and mount point.
@@ -54,12 +64,19 @@ pub struct Declared<'a> {
     pub spec: &'a BackupSpec,
     /// Whether Muster has the commands to dump the volume.
     pub is_database: bool,
+    /// Whether it holds the other files of a service whose database is dumped. They are copied without a stop.
+    is_beside_database: bool,
 }
 
 impl Declared<'_> {
     pub fn mode(&self) -> Mode {
         let can_dump = self.is_database || self.spec.dump_command.is_some();
-        self.spec.mode.unwrap_or(if can_dump { Mode::Dump } else { Mode::Stop })
+        let copy = if self.is_beside_database { Mode::Live } else { Mode::Stop };
+        self.spec.mode.filter(|it| *it != Mode::Dump || !self.is_beside_database).unwrap_or(if can_dump {
+            Mode::Dump
+        } else {
+            copy
+        })
     }
 }
 
@@ -68,11 +85,17 @@ pub fn declared(snapshot: &ProjectSnapshot) -> BTreeMap<String, Declared<'_>> {
     let mut all = BTreeMap::<_, Declared<'_>>::new();
     for (Service { name: service, .. }, release) in current_releases(snapshot) {
         let Some(spec) = release.spec.backup_schedule() else { continue };
+        let data = database_volume(snapshot, service);
         for volume in data_volumes(snapshot, service) {
+            let is_beside_database = data.is_some_and(|it| it != volume);
+            // A user's own commands are for the database.
+            if is_beside_database && spec.dump_command.is_some() {
+                continue;
+            }
             let is_database = database_in(snapshot, &volume).is_some();
             let is_own = database_in(snapshot, &volume).is_some_and(|it| it.0.name == *service);
             if is_own || !all.contains_key(&volume) {
-                all.insert(volume, Declared { service, spec, is_database });
+                all.insert(volume, Declared { service, spec, is_database, is_beside_database });
             }
         }
     }
@@ -156,6 +179,13 @@ pub fn review_declarations(
                 "{service}: x-muster.backup does not cover the host directory at {}; use a volume",
                 it.target
             )
+        }));
+        let left_out = covered
+            .iter()
+            .filter_map(|it| it.volume)
+            .filter(|it| !new.contains_key(*it) && !scheduled.contains(*it));
+        findings.warnings.extend(left_out.map(|volume| {
+            format!("{service}: its dump command does not cover `{volume}`; see muster volumes schedule")
         }));
         findings.warnings.extend(covered.is_empty().then(|| {
             format!("{service}: x-muster.backup has no volume to back up, unless the image declares one")

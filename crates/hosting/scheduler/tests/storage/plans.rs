@@ -11,7 +11,7 @@ const WITHOUT_DATA: &str = "pg starts without the data in `data`, which db used;
 #[test]
 fn edit_is_destructive_only_if_it_separates_a_service_from_its_data() {
     let cases: [(&[&str], &[&str], &[&str]); 18] = [
-        (&[], &["db data:/d"], &[EMPTY]),
+        (&[], &["db data:/d"], &[]),
         (&[], &["db data:/d:ro external:/e"], &[]),
         (&["db data:/d logs:/l"], &["db data:/d logs:/l"], &[]),
         (&["db data:/d"], &["db data:/e"], &["db mounts `data` at /e instead of /d, so /d loses its data"]),
@@ -33,8 +33,8 @@ fn edit_is_destructive_only_if_it_separates_a_service_from_its_data() {
             &["pg (`new`) starts on a new, empty volume; `data` is kept"],
         ),
         (&[], &["db ./site:/d"], &[]),
-        (&[], &["db ./pg:/d"], &["db (`./pg`) starts on a new, empty directory"]),
-        (&[], &["db ./pg:/d global"], &["db (`./pg`) starts on a new, empty directory"]),
+        (&[], &["db ./pg:/d"], &[]),
+        (&[], &["db ./pg:/d global"], &[]),
         (&["db ./pg:/d"], &["db ./pg:/d"], &[]),
         (
             &["db ./pg:/d"],
@@ -63,7 +63,9 @@ fn a_volume_counts_as_pruned_only_if_its_hosts_complete_inventory_lacks_it() {
     let (db, mut fleet) = (["db data:/d"], running(&[]));
     fleet.record(volume("data"), 0);
     assert_eq!(fleet.destructive(&db), [format!("{EMPTY}; its volume no longer exists on h1")]);
-    assert_eq!(fleet.destructive(&["db new:/d"]), ["db (`new`) starts on a new, empty volume"]);
+    let new = fleet.review(&["db new:/d"], 0, &[]);
+    assert_eq!(new.lines(), NONE);
+    assert_eq!(new.new_volumes[0].text, "db (`new`) starts on a new, empty volume");
     assert_eq!(fleet.review(&db, 1, &[]).lines(), NONE);
     fleet.inventory(0).truncated = true;
     assert_eq!(fleet.destructive(&db), NONE);
@@ -77,8 +79,8 @@ fn a_new_volume_names_the_data_that_the_user_may_have_meant() {
     let (db, mut fleet) = (["db data:/d"], running(&[]));
     let with_neighbour = |service| fleet.review(&db, 0, &[neighbour(service)]).lines();
     assert_eq!(with_neighbour("db data:/d"), [format!("{EMPTY}; it does not use the one of project wiki")]);
-    assert_eq!(with_neighbour("db other:/d"), [EMPTY]);
-    assert_eq!(with_neighbour("web data:/d"), [EMPTY]);
+    assert_eq!(with_neighbour("db other:/d"), NONE);
+    assert_eq!(with_neighbour("web data:/d"), NONE);
     fleet.inventory(1).volumes.insert("shop_data".to_owned());
     assert_eq!(fleet.destructive(&db), [format!("{EMPTY}; it does not use shop_data on h2")]);
     fleet.hosts[0] = crate::with_leftovers(fleet.hosts[0].clone(), &[7]);
@@ -88,7 +90,7 @@ fn a_new_volume_names_the_data_that_the_user_may_have_meant() {
 #[test]
 fn a_named_volume_is_reused_unless_the_placement_excludes_its_host() {
     let (empty, mut fleet) = ("db (`named`) starts on a new, empty volume", running(&[]));
-    assert_eq!(fleet.destructive(&["db named:/d"]), [empty]);
+    assert_eq!(fleet.destructive(&["db named:/d"]), NONE);
     fleet.inventory(1).volumes.insert("pg".to_owned());
     let findings = fleet.review(&["db named:/d"], 1, &[]);
     assert_eq!(findings.lines(), NONE);

@@ -504,6 +504,23 @@ async fn a_restart_gives_up_a_blocked_queue_only_on_request() {
 }
 
 #[tokio::test]
+async fn agents_keep_a_configuration_that_an_older_copy_of_the_database_does_not_know() {
+    let mut fleet = Fleet::start(3).await.restart(async |_| {}).await;
+    for collector in &mut fleet.collectors[..2] {
+        collector.runs = "newer".to_owned();
+        collector.agent.state.remote_config_status.as_mut().unwrap().last_remote_config_hash =
+            vec![7; 32].into();
+    }
+    fleet.until_held("2 agents").await;
+    let mut fleet = fleet.restart(async |_| {}).await;
+    let hold = fleet.until_held("2 agents").await;
+    assert!(hold["effects"].to_string().contains("the database does not know"), "{hold}");
+    assert_eq!(Vec::from_iter(fleet.collectors.iter().map(|it| &it.runs)), ["newer", "newer", BASE]);
+    assert_eq!(release(&fleet.operator, &hold).await, 204);
+    fleet.until_running(0, |it| it == BASE).await;
+}
+
+#[tokio::test]
 async fn a_blocked_queue_is_given_up_for_a_release_or_a_fix_of_its_exporter() {
     let mut fleet = Fleet::start(1).await;
     fleet.block_queue().await;

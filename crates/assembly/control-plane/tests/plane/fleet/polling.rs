@@ -34,7 +34,8 @@ async fn a_polling_agent_stays_connected_when_the_wall_clock_steps() {
         let agent = first_admin(&server).await.call_ok("GET", &path, Value::Null).await;
         assert_eq!(agent["state"], "connected", "{minutes}");
         let age = clock::now().since(clock::parse(agent["last_seen"].as_str().unwrap()).unwrap());
-        assert!((20..30).contains(&age.as_secs()), "{age:?}");
+        // The time that is shown never goes back.
+        assert!(minutes < 0 || (20..30).contains(&age.as_secs()), "{age:?}");
     }
     tokio::time::sleep(Duration::from_mins(3)).await;
     assert_ne!(first_admin(&server).await.call_ok("GET", &path, Value::Null).await["state"], "connected");

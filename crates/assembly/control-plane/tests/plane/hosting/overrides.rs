@@ -5,6 +5,7 @@ mod random;
 use std::collections::BTreeMap;
 
 use host_proto::desired::ReplicaSpec;
+use host_proto::report::HealthState;
 use serde_json::{Value, json};
 
 use super::hosts::{Api, files};
@@ -26,6 +27,7 @@ async fn with_shop(test: impl AsyncFnOnce(&Shop<'_>)) {
     let server = TestServer::start(dir.path()).await;
     let api = Api::admin(&server).await;
     let host = ScriptedHost::join(&server, &api).await;
+    host.edit(|script| script.health = HealthState::Healthy);
     test(&Shop { api, host, repository: Repository::serve().await }).await;
     server.stop().await;
 }
@@ -174,6 +176,39 @@ async fn an_edit_of_a_git_project_is_announced_and_lasts_until_a_commit_changes_
         assert_eq!(shop.web().await, "web:7 0");
         let source = sync(&shop.api, &shop.commit(&web(2)), "synced", "").await;
         assert!(source["warnings"].to_string().contains("web was edited; that ends"), "{source}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_undo_returns_the_variables_too() {
+    with_shop(async |shop| {
+        shop.change(DEPLOY, files(&web(1))).await;
+        shop.set_variable("bad").await;
+        let plan = shop.change("/deployments/2/undo", json!({})).await;
+        assert!(plan["warnings"].to_string().contains("return to what they were too: V"), "{plan}");
+        shop.change(DEPLOY, json!({ "redeploy": { "variables": { "OTHER": "1" } } })).await;
+        assert_eq!(shop.web().await, "web:1 0");
+
+        shop.follow(&web(2)).await;
+        shop.set_variable("good").await;
+        shop.set_variable("bad").await;
+        shop.change("/deployments/6/undo", json!({})).await;
+        sync(&shop.api, &shop.commit(&web(3)), "synced", "").await;
+        assert_eq!(shop.web().await, "web:3 good");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_redeployment_without_changes_starts_a_stopped_service() {
+    with_shop(async |shop| {
+        shop.change(DEPLOY, files(&web(1))).await;
+        shop.change("/services/shop/web/stop", json!({})).await;
+        shop.set_variable("a").await;
+        assert!(shop.containers().await.is_empty());
+        shop.change(DEPLOY, json!({ "redeploy": {} })).await;
+        assert_eq!(shop.web().await, "web:1 a");
     })
     .await;
 }

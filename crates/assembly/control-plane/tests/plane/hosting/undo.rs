@@ -66,6 +66,9 @@ impl Truth {
             BackupLocation::Volume(_) => None,
         };
         let (task, copies, upload): (_, Vec<_>, _) = match work {
+            JobKind::Backup(it) if matches!(it.source, BackupLocation::Volume(_)) => {
+                return (Outcome::failed("cannot read the volume: it is empty"), None);
+            }
             JobKind::Backup(it) => {
                 ("dump", vec![(volume(Some(&it.source)).unwrap(), it.backup_id.clone())], Some(it.backup_id))
             }
@@ -186,7 +189,7 @@ async fn an_undo_returns_code_and_the_data_on_every_host_or_changes_neither() {
     let migrated = assert_ends(&api, api.deploy(&project(2, &databases)).await, "done", "").await;
     assert_eq!(truth.lock().unwrap().tasks, ["dump", "dump", "job"]);
     let (_, refused) = api.call("POST", "/deployments/1/undo", None).await;
-    assert!(refused.to_string().contains("took no backup"), "{refused}");
+    assert!(refused.to_string().contains("no deployment before 1"), "{refused}");
     let (_, plan) = api.call("POST", "/deployments/2/undo/plan", None).await;
     let since = &migrated["backups"][0]["taken_at"].as_str().unwrap()[..19];
     assert!(
@@ -251,6 +254,78 @@ async fn a_failed_backup_stops_only_a_project_that_has_asked_for_backups() {
     .await;
     deploy_ok(&api, &file(3, "17.1", "backup: daily, backup_before_deploy: false")).await;
     assert_eq!(truth.lock().unwrap().tasks, ["dump", "dump", "job"]);
+}
+
+/// Deploys a project on one host.
+async fn with_project(compose: &str, test: impl AsyncFnOnce(&Api<'_>, &Mutex<SimHostState>)) {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let api = Api::admin(&server).await;
+    let host = join(&server, &api, "h1", &Arc::default()).await;
+    deploy_ok(&api, compose).await;
+    test(&api, &host).await;
+}
+
+#[tokio::test]
+async fn the_volume_that_an_undo_set_aside_can_be_mounted_again() {
+    let file = |web| project(web, &database("db", "postgres:17", DATA, ""));
+    with_project(&file(1), async |api, host| {
+        let first = host.lock().unwrap().last().volumes[0].clone();
+        deploy_ok(api, &file(2)).await;
+        assert_ends(api, api.call("POST", "/deployments/2/undo", None).await, "done", "").await;
+        let path = format!("/trash/{}/restore?switch=true", first.id);
+        let (status, body) = api.call("POST", &path, None).await;
+        assert_eq!(status, 204, "{body}");
+        let is_mounted = || {
+            host.lock().unwrap().last().replicas.iter().any(|it| volume_of(it) == Some(first.id.to_string()))
+        };
+        until("the switch", is_mounted).await;
+        assert_eq!(host.lock().unwrap().last().volume(&first.id), Some(&first));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_empty_volume_stops_no_migration_and_the_plan_names_the_stop() {
+    let keys = "backup: daily, jobs: {migrate: {command: migrate, pre_deploy: true}}";
+    let file = |image| project(1, &database("other", image, "/uploads", keys));
+    with_project(&file("app:1"), async |api, _| {
+        let plan = plan(api, &file("app:2")).await;
+        assert!(
+            plan["warnings"].to_string().contains("other is stopped while `other` is backed up"),
+            "{plan}"
+        );
+        deploy_ok(api, &file("app:2")).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn another_engine_or_postgresql_version_on_the_same_files_is_named() {
+    let file =
+        |db, app| project(1, &(database("db", db, "/var/lib/mysql", "") + &database("other", app, DATA, "")));
+    with_project(&file("mysql:8.4", "app:1-pg16"), async |api, _| {
+        let lines = plan(api, &file("mariadb:11", "app:1-pg17")).await["destructive"].to_string();
+        assert!(lines.contains("MySQL to MariaDB") && lines.contains("PostgreSQL 16 to 17"), "{lines}");
+        assert_eq!(plan(api, &file("mysql:8.4.3", "app:2-pg16")).await["destructive"], json!([]));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_files_beside_an_apps_own_database_are_backed_up_without_a_stop() {
+    let app = format!(
+        "  app: {{image: app, volumes: ['db:{DATA}', 'other:/uploads'], x-muster: {{backup: daily}}}}"
+    );
+    with_project(&project(1, &app), async |api, _| {
+        let (_, volumes) = api.call("GET", "/volumes?project=shop", None).await;
+        let mode =
+            |it: &Value| format!("{} {}", it["name"], it["schedule"]["options"]["mode"]).replace('"', "");
+        let modes: BTreeSet<_> = volumes["items"].as_array().unwrap().iter().map(mode).collect();
+        assert_eq!(Vec::from_iter(modes), ["db dump", "other live"]);
+    })
+    .await;
 }
 
 #[tokio::test]

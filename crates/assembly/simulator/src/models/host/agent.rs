@@ -20,6 +20,7 @@ use reconcile::adoption::{reserve_unclaimed_subnets, with_unclaimed};
 use reconcile::report::{CrashLoopDetector, ReportContext, reports};
 use reconcile::reporter::{Pass, Reporter};
 use reconcile::{Action, Actual, AllowedActions, Phase, Plan, RetryState, Run, StepError, StepErrorKind};
+use testkit::sim_host::Records;
 use tokio::time::Instant;
 
 use super::engine::Engine;
@@ -40,6 +41,8 @@ pub(super) struct Disk {
     pub(super) previous_token: Option<Secret>,
     pub(super) session_secret: Option<Secret>,
     pub(super) cache: Option<ReceivedState>,
+    /// `None` if its agent is too old to keep records.
+    pub(super) records: Option<Records>,
 }
 
 /// The machine as the agent finds it.
@@ -202,6 +205,9 @@ impl Agent {
                     ToAgent::VolumeCheck(request) => {
                         self.send(ToServer::VolumeChecked(super::sync::check(&request, environment)));
                     }
+                    ToAgent::RecordsRequest(request) => {
+                        self.send(ToServer::RecordsResult(disk.records.as_mut().unwrap().answer(request)));
+                    }
                     request => disk.tasks.handle(request, &mut disk.engine),
                 },
                 Output::Event(Event::Online(_)) => {
@@ -239,8 +245,10 @@ impl Agent {
                 VOLUME_SYNC,
                 SERVICE_ADDRESSES,
             ]
+            .into_iter()
+            .chain(environment.disk.records.as_ref().map(|_| host_proto::records::FEATURE))
             .map(str::to_owned)
-            .into(),
+            .collect(),
             ..HelloOptions::default()
         };
         self.input(Input::Hello(Box::new(hello(environment.machine, options))));

@@ -20,7 +20,7 @@ use store::StoreError;
 use tokio::time::Instant;
 
 use super::{Withheld, runs_nothing_remote};
-use crate::configs::ledger::{HELD, State};
+use crate::configs::ledger::{HELD, State, fingerprint};
 use crate::configs::{ConfigTracker, Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::Uid;
@@ -47,6 +47,8 @@ fn is_undone(plan: &Plan, uid: InstanceUid, effect: &Effect) -> bool {
         let Some(grant) = plan.grant(assignment.id, uid).filter(|grant| grant.reverted) else { return false };
         match effect {
             Effect::InvalidMerge(_) => false,
+            // It is the revision, whose report was missed.
+            Effect::UnknownConfig => true,
             // The revision may be what blocks the queue.
             Effect::LostQueue(_) => assignment.state == AssignmentState::RollingBack,
             // The agent may have had it before the revision.
@@ -78,6 +80,8 @@ fn is_confirmed(
             assignment.target == Some(revision) || assignment.state == AssignmentState::Clearing;
         match effect {
             Effect::InvalidMerge(_) => false,
+            // A person has rolled out what it is to run instead.
+            Effect::UnknownConfig => is_changing,
             // A later outage is another loss.
             Effect::LostQueue(_) => is_changing && state.is_confirmed(subject, Some(effect)),
             _ => {
@@ -112,7 +116,7 @@ impl Configs {
             self.ledger.lock().record(agent.instance_uid(), outline);
         }
         let Some(offer) = tracker.offer.as_ref().filter(|_| tracker.bridge.is_none()) else { return };
-        let fingerprint = offer.hash().last_chunk().copied().map(u64::from_be_bytes);
+        let fingerprint = fingerprint(offer.hash());
         if tracker.recorded != fingerprint
             && tracker.has_applied(offer.hash())
             && let Some(outline) = offered_outline(plan, tracker)
@@ -168,15 +172,24 @@ impl Configs {
             None => self.telemetry.backlogs_of(uid),
         };
         let may_run = has_no_hash && self.may_run_remote(agent);
+        // After a known loss, `recovery` compares the agents.
+        let has_other = !has_no_hash
+            && self.recovery().frozen_since.is_none()
+            && agent.read(|session| session.config_hash().is_some_and(|hash| tracker.has_applied(hash)));
         let mut state = self.ledger.lock();
         let may_run = may_run && state.effective.get(&uid).is_none_or(|it| it.has_pipelines());
         let current = state.outline(uid).filter(|_| !has_no_hash || may_run).unwrap_or_default();
         let mut open = state.effects(&current, &next);
         open.extend(match backlogs {
-            Some(backlogs) => lost_queues(&current, &backlogs),
+            Some(backlogs) => lost_queues(&current, &next, &backlogs),
             None if agent.data().connected_for() < METRICS_GRACE => state.queues(uid),
             None => Vec::new(),
         });
+        let should_have_offer =
+            state.hashes_at_start.get(&uid).is_some_and(|it| Some(*it) == fingerprint(offer.hash()));
+        if has_other && (should_have_offer || state.open(uid).contains(&Effect::UnknownConfig)) {
+            open.push(Effect::UnknownConfig);
+        }
         open.dedup();
         open.retain(|effect| {
             let is_prevented = state.effective.get(&uid).is_some_and(|it| effect.is_prevented(&current, it));

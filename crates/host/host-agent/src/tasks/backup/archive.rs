@@ -31,7 +31,7 @@ struct Packer<W: Write> {
 /// it usually indicates a misconfiguration.
 pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<bool> {
     if root.read_dir()?.next().is_none() {
-        return Err(io::Error::other("it is empty"));
+        return Err(io::Error::other(host_proto::task::backup::EMPTY_VOLUME));
     }
     let mut packer = Packer { tar: Builder::new(out), links: HashMap::new(), has_xattrs: false };
     packer.append_xattrs(&root.join("."))?;

@@ -1,5 +1,6 @@
 //! `muster volumes backup` and `muster volumes restore`, which wait for completion.
 
+use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use api_base::ClientError;
@@ -60,6 +61,9 @@ pub(super) async fn backup(
     format: Format,
 ) -> Result<(), Failure> {
     let ((project, name), limit) = (split(volume)?, limit(wait)?);
+    if options.mode.is_none() && options.dump_command.is_none() && std::io::stdin().is_terminal() {
+        confirm_stop(client, project, name).await?;
+    }
     let started = client
         .start_backup(&NewBackup { project: project.to_owned(), volume: name.to_owned(), options })
         .await?;
@@ -101,6 +105,19 @@ pub(super) async fn backup(
         output::warning(EXPORT_KEY);
     }
     output::value(format, &backup, || sanitize(&summary), || vec![id.clone()])
+}
+
+/// Without a mode or a schedule, a backup stops the volume's services.
+async fn confirm_stop(client: &Client, project: &str, name: &str) -> Result<(), Failure> {
+    let volumes = client.volumes(Some(project)).await?.items;
+    let volume = volumes.iter().find(|it| it.name == name || it.id == name);
+    match volume.filter(|it| it.schedule.is_none() && !it.services.is_empty()) {
+        Some(volume) => cli_base::confirmation::confirm(&format!(
+            "This stops {} during the copy. --mode dump, for a database, and --mode live do not.",
+            volume.services.join(", ")
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Finds a backup by ID, or the latest backup of `PROJECT/VOLUME`.

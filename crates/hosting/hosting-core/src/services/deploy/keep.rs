@@ -32,6 +32,9 @@ pub(super) struct Kept {
     ended: Overrides,
     /// The overrides that end if the service turns out as its files say.
     provisional: Vec<String>,
+    /// The overrides that a commit ends only by changing a build's files, and the images of the commit before.
+    rebuilt: Vec<String>,
+    earlier_images: Vec<String>,
 }
 
 impl ValidatedDeployment {
@@ -129,19 +132,37 @@ impl ValidatedDeployment {
         Ok(Some(planned))
     }
 
+    /// The overridden services whose new build turned out as the same image, as when only a README has changed.
+    pub fn rebuilt_unchanged(&self) -> Vec<&String> {
+        let is_same = |service: &&compose::Service| {
+            self.kept
+                .earlier_images
+                .iter()
+                .any(|it| it.parse().ok().as_ref() == Some(&service.spec.container.image))
+        };
+        self.compose
+            .services
+            .iter()
+            .filter(is_same)
+            .map(|it| &it.name)
+            .filter(|it| self.kept.rebuilt.contains(it))
+            .collect()
+    }
+
     /// Whether a request leaves alone a service that its files do not define.
     pub(super) fn keeps_undefined(&self, service: &str) -> bool {
         self.kept.services.contains_key(service) && !self.source.overrides.of(service).is_empty()
     }
 
     fn explain(&self, snapshot: &ProjectSnapshot, service: &str) -> String {
-        match self.source.overrides.describe(service).as_str() {
-            "" => String::new(),
-            state => format!(
-                ", because it was {state}; to end that: muster projects redeploy {} --reset",
-                snapshot.project.name
-            ),
-        }
+        let (overrides, project) = (&self.source.overrides, &snapshot.project.name);
+        let command = match overrides.of(service) {
+            [] => return String::new(),
+            // An edit is in the stored files.
+            all if all.iter().any(|it| it.kind == OverrideKind::Edited) => format!("sources sync {project}"),
+            _ => format!("projects redeploy {project} --reset"),
+        };
+        format!(", because it was {}; to end that: muster {command}", overrides.describe(service))
     }
 }
 
@@ -179,7 +200,8 @@ impl Source {
 
     /// Makes this the version after `previous`: decides which overrides hold, and which begin.
     pub(super) fn succeed(&mut self, previous: &Self, project: &str, body: &Deploy) -> Kept {
-        let mut kept = Kept::default();
+        let mut kept =
+            Kept { earlier_images: previous.images.values().cloned().collect(), ..Kept::default() };
         self.commit = body.push.as_ref().map(|it| it.commit.clone()).or_else(|| previous.commit.clone());
         self.overrides = Overrides::default();
         self.is_edited = false;
@@ -203,12 +225,25 @@ impl Source {
         let after = self.services(project, self.effective());
         let with_old_settings = self.with_settings_of(previous, project);
         let is_amendment = body.redeploy.as_ref().is_some_and(|it| !it.reset && it.deployment.is_none());
+        // Scripts start stopped services with a redeployment that changes nothing.
+        let is_plain = !body.force
+            && body.files.is_empty()
+            && body.redeploy.as_ref().is_some_and(|it| it.variables.is_empty())
+            && self.project_variables == previous.project_variables
+            && before == after;
         for (name, own) in &previous.overrides.0 {
             let holds = match &body.push {
                 Some(push) => !push.changed.contains(name),
+                None if is_plain && own.iter().all(Override::is_scale) => false,
                 None => is_amendment && with_old_settings.get(name) == before.get(name),
             };
             if !holds {
+                let is_rebuilt = |(old, new): (&Definition, &Definition)| {
+                    old.build != new.build && (&old.spec, &old.files) == (&new.spec, &new.files)
+                };
+                if before.get(name).zip(with_old_settings.get(name)).is_some_and(is_rebuilt) {
+                    kept.rebuilt.push(name.clone());
+                }
                 kept.ended.0.insert(name.clone(), own.clone());
                 continue;
             }

@@ -95,6 +95,12 @@ impl Source {
         for deployment in history.iter().rev() {
             let is_push = deployment.created_by.starts_with("source/");
             follows_git |= is_push;
+            if is_push
+                && let Some((id, subject)) =
+                    deployment.message.strip_prefix("commit ").and_then(|it| it.split_once(": "))
+            {
+                self.commit = Some(Commit { id: id.to_owned(), subject: subject.to_owned() });
+            }
             for item in &deployment.items {
                 let name = &item.service_name;
                 if with_files.contains(&deployment.id) {
@@ -154,20 +160,33 @@ impl Services {
         &self,
         plan: &DeploymentPlan,
     ) -> Result<Option<NewSource>, StoreError> {
-        let Some(decision) = plan.decision else { return Ok(None) };
+        if plan.decision.is_none() {
+            return Ok(None);
+        }
         let Some(snapshot) = self.store.project(plan.project.id.as_str()).await? else { return Ok(None) };
-        let Some(mut source) = Source::current(&self.store, &snapshot).await? else { return Ok(None) };
+        self.after_decision(plan, &snapshot).await?.as_ref().map(Source::to_store).transpose()
+    }
+
+    pub(super) async fn after_decision(
+        &self,
+        plan: &DeploymentPlan,
+        snapshot: &ProjectSnapshot,
+    ) -> Result<Option<Source>, StoreError> {
+        let Some((decision, mut source)) = plan.decision.zip(Source::current(&self.store, snapshot).await?)
+        else {
+            return Ok(None);
+        };
         for planned in &plan.planned {
             let name = &planned.service.name;
             match (decision, &planned.release) {
                 (Decision::Remove, _) | (_, None) => source.overrides.set(name, OverrideKind::Removed, None),
                 (Decision::Scale, Some(release)) => source.scale_to(&plan.project.name, name, release),
                 (Decision::RollBack, Some(target)) => {
-                    self.record_rollback(&mut source, &snapshot, planned, target).await?
+                    self.record_rollback(&mut source, snapshot, planned, target).await?
                 }
             }
         }
-        source.to_store().map(Some)
+        Ok(Some(source))
     }
 
     async fn record_rollback(

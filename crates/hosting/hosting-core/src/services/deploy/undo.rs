@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::ServiceId;
 use hosting_model::hosting::{Deployment, DeploymentId, DeploymentState, LinkedBackup, ProjectSnapshot};
-
+use hosting_store::project_sources::{NewSource, VariableChanges};
 use scheduler::data_steps::reload_of;
-use store::AuditEntry;
+use store::{AuditEntry, StoreError};
 
 use super::overrides::Decision;
 use super::planner::compare_releases;
@@ -24,8 +24,8 @@ pub struct Undo {
     pub plan: DeploymentPlan,
     /// The backups that it restores.
     pub backups: Vec<LinkedBackup>,
-    /// The last deployment before the undone one that took effect.
-    base: Option<DeploymentId>,
+    /// The project's next source.
+    source: Option<NewSource>,
 }
 
 impl Services {
@@ -86,13 +86,44 @@ impl Services {
             false => "code and data return together",
         };
         let summary = format!("Undo deployment {number} of {project}{later}: {outcome}.");
-        if plan.is_noop() {
+        if before.is_empty() && backups.is_empty() {
+            plan.refusals.push(format!("{project} has no deployment before {number} to return to"));
+        } else if plan.is_noop() {
             plan.refusals.push(format!("{project} already runs what it ran before deployment {number}"));
         }
         let took_effect =
             |it: &&Deployment| matches!(it.state, DeploymentState::Done | DeploymentState::Failed);
         let base = before.iter().rev().find(took_effect).map(|it| it.id);
-        Ok(Undo { plan: self.complete_plan(plan, snapshot).await?.with_summary(summary), backups, base })
+        let source = self.earlier_source(&mut plan, &snapshot, base).await?;
+        Ok(Undo { plan: self.complete_plan(plan, snapshot).await?.with_summary(summary), backups, source })
+    }
+
+    /// Returns to the files and variables of the deployment `base`, so that a redeployment does not repeat the change. A
+    /// repository still has its files, so there the services count as rolled back instead.
+    async fn earlier_source(
+        &self,
+        plan: &mut DeploymentPlan,
+        snapshot: &ProjectSnapshot,
+        base: Option<DeploymentId>,
+    ) -> Result<Option<NewSource>, StoreError> {
+        let stored = match base {
+            Some(base) => self.store.project_source(plan.project.id.clone(), Some(base)).await?,
+            None => None,
+        };
+        let Some(mut source) = self.after_decision(plan, snapshot).await? else { return Ok(None) };
+        let Some(stored) = stored.filter(|it| it.complete) else { return source.to_store().map(Some) };
+        let earlier = Source::parse(&stored)?;
+        let variables = changes_back(&source.project_variables, &earlier.project_variables);
+        if !variables.is_empty() {
+            let names = Vec::from_iter(variables.keys().cloned()).join(", ");
+            plan.warnings.push(format!("these project variables return to what they were too: {names}"));
+        }
+        if source.commit.is_none() {
+            return Ok(Some(NewSource { blobs: Vec::new(), variables, ..earlier.to_store()? }));
+        }
+        source.project_variables.retain(|name, _| !variables.contains_key(name));
+        source.project_variables.extend(earlier.project_variables);
+        Ok(Some(NewSource { variables, ..source.to_store()? }))
     }
 
     async fn plan_earlier_releases(
@@ -134,8 +165,7 @@ impl Services {
         Ok(())
     }
 
-    /// Starts a planned undo. The earlier files become the project's source, so a redeployment does not repeat the change.
-    /// A repository still has the change, so there the services count as rolled back instead.
+    /// Starts a planned undo.
     pub async fn start_undo(
         &self,
         undo: &Undo,
@@ -146,23 +176,20 @@ impl Services {
         if !plan.refusals.is_empty() {
             return Err(DeployError::Refused(plan.refusals.clone()));
         }
-        let stored = match undo.base {
-            Some(base) => self.store.project_source(plan.project.id.clone(), Some(base)).await?,
-            None => None,
-        };
-        let follows_git = self.store.git_source_of(&plan.project.name).await?.is_some();
-        let source = match stored.filter(|it| it.complete && !follows_git) {
-            Some(earlier) => Some(hosting_store::project_sources::NewSource {
-                blobs: Vec::new(),
-                ..Source::parse(&earlier)?.to_store()?
-            }),
-            None => self.record_decision(plan).await?,
-        };
         let message = format!("undo deployment {}", plan.data.undoes.map_or(0, |it| it.0));
-        let deployment = self.start_deployment(plan, source, author, &message, entry).await?;
+        let deployment = self.start_deployment(plan, undo.source.clone(), author, &message, entry).await?;
         self.store.dismiss_rollbacks(plan.project.id.clone()).await?;
         Ok(deployment)
     }
+}
+
+/// A generated database password is never unset, because the database's volume is kept.
+fn changes_back(now: &BTreeMap<String, String>, earlier: &BTreeMap<String, String>) -> VariableChanges {
+    let names = now.keys().filter(|it| !it.starts_with("MUSTER_")).chain(earlier.keys());
+    names
+        .filter(|it| now.get(*it) != earlier.get(*it))
+        .map(|it| (it.clone(), earlier.get(it).cloned()))
+        .collect()
 }
 
 fn require_backup(deployment: &Deployment) -> Result<(), DeployError> {

@@ -45,7 +45,10 @@ impl Connection {
         let verdict = self.decide(&candidate).await;
         match verdict {
             AdmissionDecision::Admit { alert } => {
-                if let Some(alert) = alert {
+                // If the database went back, the session secret that is stale is its own.
+                let host = &self.peer.link.host;
+                let is_ahead = host.adopting || hello.generation > host.generation;
+                if let Some(alert) = alert.filter(|it| !(is_ahead && matches!(it, Alert::RolledBack))) {
                     self.services.alert(&self.id, describe_alert(&alert));
                 }
                 match self.admit(&hello).await {

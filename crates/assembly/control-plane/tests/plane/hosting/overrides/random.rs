@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{DEPLOY, Shop, edit, image, with_shop};
 use crate::hosting::service_conditions::host::digest;
 
-const STEPS: u32 = 60;
+const STEPS: u32 = 30;
 const SERVICES: [&str; 2] = ["a", "b"];
 const ACTIONS: [&str; 10] =
     ["push", "push docs", "variable", "edit", "rollback", "stop", "start", "scale", "image", "remove"];
@@ -45,10 +45,11 @@ impl Game<'_> {
                 shop.change(DEPLOY, edit(&compose(&self.files))).await
             }
             "image" => {
-                shop.host
-                    .edit(move |script| script.tag_digest = char::from_digit(2 + step % 14, 16).map(digest));
+                let newest = char::from_digit(2 + step % 14, 16).map(digest);
+                let update = json!({ "digests": { service: newest } });
+                shop.host.edit(move |script| script.tag_digest = newest);
                 shop.ok("POST", "/projects/shop/image-updates/check", json!({})).await;
-                shop.try_change("POST", "/projects/shop/image-updates", json!({})).await?
+                shop.try_change("POST", "/projects/shop/image-updates", update).await?
             }
             "remove" => shop.try_change("DELETE", &path, Value::Null).await?,
             "scale" => {
@@ -110,7 +111,7 @@ async fn play(shop: &Shop<'_>, seed: u64) {
     let mut game = Game { shop, commits: [(head.clone(), files.clone())].into(), head, files };
     let mut random = fastrand::Rng::with_seed(seed);
     let mut effective = BTreeSet::from(["push docs"]);
-    for step in 1..=3 * STEPS {
+    for step in 1..=6 * STEPS {
         let action = random.choice(ACTIONS).unwrap();
         let target = random.choice(SERVICES).unwrap();
         println!("{step}: {action} {target}");

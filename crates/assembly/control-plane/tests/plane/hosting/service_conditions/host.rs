@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use host_proto::desired::{DesiredRun, DesiredState, ReplicaSpec};
 use host_proto::image_check::{self, ImageChecked};
 use host_proto::message::{Facts, ReplicaStatus};
-use host_proto::report::{ReplicaReport, ReplicaState, ResolvedImage};
+use host_proto::report::{HealthState, ReplicaReport, ReplicaState, ResolvedImage};
 use host_proto::task::backup::XATTRS;
 use host_proto::task::{JOBS, Job};
 use host_proto::{Frame, ToAgent, ToServer};
@@ -29,6 +29,8 @@ pub(crate) struct Script {
     pub(crate) tag_digest: Option<String>,
     /// The exit code of every replica.
     pub(crate) exit_code: Option<i64>,
+    /// The health of every replica.
+    pub(crate) health: HealthState,
     outbox: Vec<ToServer>,
     pub(crate) replicas: Vec<ReplicaSpec>,
 }
@@ -148,7 +150,7 @@ impl Script {
         let replicas = self
             .replicas
             .iter()
-            .map(|it| ReplicaReport { exit_code: self.exit_code, ..current(it) })
+            .map(|it| ReplicaReport { exit_code: self.exit_code, health: self.health, ..current(it) })
             .collect();
         self.outbox.push(ToServer::ReplicaStatus(ReplicaStatus { replicas }));
     }
