@@ -221,15 +221,15 @@ impl<'a> Review<'a> {
 
     /// A host creates a lost volume again only after a plan has named it.
     fn lost_volumes(&mut self, change: &Proposed<'_>, release: &Release) {
-        if change.hosts.is_empty() && release.spec.jobs.is_empty() {
-            return;
-        }
         for volume in self.snapshot.volumes.iter().filter(|it| !it.pending_deletion) {
             let name = &volume.spec.name;
             let host = self.hosts.iter().find(|view| self.is_deleted(volume, view));
             let Some(view) = host.filter(|_| mounts_of(release, name).next().is_some()) else { continue };
-            let is_described = change.hosts.iter().any(|it| it.host.id == view.host.id)
-                && mounts_of(release, name).any(|it| !it.read_only);
+            let starts_there = change.hosts.iter().any(|it| it.host.id == view.host.id);
+            if !starts_there && release.spec.jobs.is_empty() {
+                continue;
+            }
+            let is_described = starts_there && mounts_of(release, name).any(|it| !it.read_only);
             if !is_described {
                 if !volume.spec.is_local() || bind::is_bind_volume(name) {
                     continue;

@@ -28,6 +28,7 @@ async fn with_shop(test: impl AsyncFnOnce(&Shop<'_>)) {
     let api = Api::admin(&server).await;
     let host = ScriptedHost::join(&server, &api).await;
     host.edit(|script| script.health = HealthState::Healthy);
+    host.send(host_proto::ToServer::IngressStatus(Default::default()));
     test(&Shop { api, host, repository: Repository::serve().await }).await;
     server.stop().await;
 }
