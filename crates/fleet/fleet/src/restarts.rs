@@ -6,10 +6,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use fleet_api::commands::{AgentRestart, NewAgentRestart, RestartedAgent};
+use fleet_model::remote_config::DRAIN_CAPABILITY;
 use fleet_model::restart::REQUESTED;
 use fleet_store::RestartRow;
 use model::Role;
-use opamp_proto::InstanceUid;
+use opamp_proto::wire::{CustomCapabilities, Message as _};
+use opamp_proto::{InstanceUid, Part};
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -59,13 +61,26 @@ async fn create(
 }
 
 async fn require_no_loss(context: &Context, uids: &[InstanceUid]) -> Result<(), ApiError> {
-    let losses = context.configs.restart_losses(uids).await;
+    let mut losses = Vec::new();
+    for loss in context.configs.restart_losses(uids).await {
+        if !waits_for_queues(context, loss.0).await? {
+            losses.push(loss);
+        }
+    }
     let Some((uid, effects)) = losses.first() else { return Ok(()) };
     let effects = Vec::from_iter(effects.iter().map(ToString::to_string)).join(", ");
     let others = if losses.len() > 1 { format!(" and {} more", losses.len() - 1) } else { String::new() };
     Err(ApiError::conflict(format!(
         "on agent {uid}{others}, {effects}; wait until it is sent, or use `muster agents restart --lose-queues`"
     )))
+}
+
+/// Muster's supervisor delays a restart itself.
+async fn waits_for_queues(context: &Context, uid: InstanceUid) -> Result<bool, ApiError> {
+    let part =
+        context.store.get_agent(uid).await?.and_then(|it| it.parts.get(Part::CustomCapabilities).cloned());
+    let custom = CustomCapabilities::decode(part.unwrap_or_default()).unwrap_or_default();
+    Ok(custom.capabilities.iter().any(|it| it == DRAIN_CAPABILITY))
 }
 
 /// Shows the outcome of a restart. The last 100 are kept.
