@@ -126,7 +126,7 @@ async function startersAreValid(page, server) {
     if (at > 2) await page.getByLabel('API key').selectOption('KEY');
     await press(page, 'Use this starter');
     await page.getByText('No problems found.').waitFor();
-    await validate((await editorText(page)).replace('${secret:KEY}', 'opensesame'));
+    await validate((await editorText(page)).replace('${secret:KEY}', 'opensesame').replace('${attr:host.name}', 'web-1'));
     await page.getByRole('textbox', { name: 'File contents' }).press('ControlOrMeta+a');
     await page.keyboard.press('Delete');
   }

@@ -7,6 +7,8 @@ use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
     agent_config::own_metrics::decode(bytes);
+    agent_config::notes::decode(bytes, str::to_owned);
+    let _ = agent_config::notes::LoggedError::parse(&String::from_utf8_lossy(bytes)).map(|it| it.message());
     let _ = agent_config::expectations::Test::parse(bytes);
     for signal in Signal::ALL {
         let _ = Telemetry::from_export(signal, bytes);

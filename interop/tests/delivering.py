@@ -30,18 +30,29 @@ class Backend(http.server.ThreadingHTTPServer):
 
     def __init__(self, world: World) -> None:
         self.is_down = False
+        self.answer = b""
         self.keys = {KEY}
         self.records: set[int] = set()
         backend = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+
+            def handle(self) -> None:
+                with contextlib.suppress(ConnectionError):
+                    super().handle()
+
             def do_POST(self) -> None:
                 body = gzip.decompress(self.rfile.read(int(self.headers["content-length"])))
                 status = 503 if backend.is_down or b"poison" in body else 200 if self.headers["api-key"] in backend.keys else 401
                 if status == 200:
                     backend.records.update(int(number) for number in re.findall(rb"record-(\d+);", body))
                 self.send_response(status)
+                self.send_header("content-type", "application/x-protobuf")
+                self.send_header("content-length", str(len(answer := backend.answer)))
                 self.end_headers()
+                if answer:
+                    self.wfile.write(answer)
 
             def log_message(self, *_: object) -> None:
                 pass
@@ -84,6 +95,8 @@ class Group(Operator):
         super().__init__(world, server)
         self.name, self.backend, self.revision, self.assignment = name, Backend(world), 0, ""
         self.ports: list[int] = []
+        self.collector = BIN / "collector"
+        self.wrapper: list[str] = []
         self.config: Json = {
             "receivers": {"otlp": {"protocols": {"http": {"endpoint": "127.0.0.1:${env:PORT}"}}}},
             "exporters": {"otlp_http": self.backend.exporter("steady")},
@@ -98,6 +111,12 @@ class Group(Operator):
             "service": {"pipelines": {f"metrics/{name}": {"receivers": [f"host_metrics/{name}"], "exporters": [f"otlp_http/{name}"]}}},
         })
 
+    def variables(self, index: int) -> dict[str, str]:
+        """One Collector's port, and a directory of its own."""
+        folder = self.world.folder / f"{self.name}-{index}-files"
+        folder.mkdir(exist_ok=True)
+        return {"PORT": str(self.ports[index]), "DIR": str(folder)}
+
     def connect(self, count: int, settings: Json | None = None) -> None:
         self.supervisors = []
         for index in range(count):
@@ -106,11 +125,11 @@ class Group(Operator):
             self.file.write_text(json.dumps(merged({
                 "server": {"endpoint": self.server.url("ws"), "headers": {"Authorization": f"Bearer {self.server.enrolment}"}},
                 "capabilities": {"accepts_remote_config": True, "accepts_restart_command": True},
-                "agent": {"executable": str(BIN / "collector"), "config_files": [NO_READERS], "env": {"PORT": self.ports[-1]},
+                "agent": {"executable": str(self.collector), "config_files": [NO_READERS], "env": self.variables(index),
                           "description": {"identifying_attributes": {"service.name": self.name}}},
                 "storage": {"directory": str(self.file.with_suffix(""))},
             }, settings or {})))
-            self.supervisors.append(start_supervisor(self.world, self.file))
+            self.supervisors.append(start_supervisor(self.world, self.file, wrapper=self.wrapper))
         wait_for("the agents", lambda: len(self.agents()) == count, 120, pause=0.5)
 
     def assign(self) -> None:
@@ -175,10 +194,10 @@ class Group(Operator):
         wait_for("every accepted record", probe, 90, pause=0.5)
 
 
-def run_together(world: World, *scenarios: Callable[[Group], None]) -> None:
+def run_together(world: World, *scenarios: Callable[[Group], None], kind: type[Group] = Group) -> None:
     """Runs each scenario with its own group. They wait for real timers, so together they take as long as the longest."""
     server = Muster(world)
-    groups = [Group(world, server, scenario.__name__.replace("_", "-")) for scenario in scenarios]
+    groups = [kind(world, server, scenario.__name__.replace("_", "-")) for scenario in scenarios]
     with concurrent.futures.ThreadPoolExecutor(len(scenarios)) as pool:
         results = [pool.submit(scenario, group) for scenario, group in zip(scenarios, groups, strict=True)]
     errors = [error for result in results if (error := result.exception())]

@@ -5,13 +5,14 @@ import json
 import os
 import pathlib
 import signal
+import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import peers
 from client_harness import Json, b64
 from muster import binary
-from world import BIN, Child, World, check, descendants, equal, identity, wait_for
+from world import BIN, ROOT, Child, World, check, descendants, equal, identity, wait_for
 
 # Keeps the Collector's own metrics off the fixed port 8888.
 NO_METRICS = "yaml:{service: {telemetry: {metrics: {level: none}}}}"
@@ -22,6 +23,12 @@ PORTABLE = {"agent": {"bootstrap_timeout": "30s", "config_files": [], "args": ["
 def fixed_port() -> int:
     """A free port below the ephemeral range, so that no connection takes it while its listener restarts."""
     return int(peers.free_port())
+
+
+def old_collector() -> pathlib.Path:
+    """Builds the oldest supported Collector, which takes minutes the first time."""
+    subprocess.run([ROOT / "interop/old-collector/build"], check=True, timeout=3600)
+    return pathlib.Path(BIN / "collector-old")
 
 
 def script(path: pathlib.Path, body: str) -> str:
@@ -35,9 +42,9 @@ def merged(base: Json, changes: Json) -> Json:
     return base | changes | both
 
 
-def start_supervisor(world: World, config: pathlib.Path, env: Json | None = None) -> Child:
+def start_supervisor(world: World, config: pathlib.Path, env: Json | None = None, wrapper: Sequence[str] = ()) -> Child:
     """Runs as the user of the tests, who can read the temporary directory."""
-    return world.start("supervisor", [binary(), "supervisor", "--config", config, "--user", os.getuid()], env=env)
+    return world.start("supervisor", [*wrapper, binary(), "supervisor", "--config", config, "--user", os.getuid()], env=env)
 
 
 class Pipeline:

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Callable
 
 from delivering import Group, run_together
-from supervised import merged, script, start_supervisor
+from supervised import fixed_port, merged, script, start_supervisor
 from world import BIN, World, check, equal, starts_first, stays, wait_for
 
 WAITING = "waiting for queues: otlp_http"
@@ -39,9 +39,10 @@ def wrong_key_under_a_60_s_scrape(group: Group) -> None:
 
 def lost_pipeline(group: Group) -> None:
     group.add_metrics("steady", "1s")
-    group.start()
-    pipelines = {name: pipeline for name, pipeline in group.config["service"]["pipelines"].items() if name != "logs"}
-    is_rolled_back(group, group.config | {"service": {"pipelines": pipelines}}, "logs")
+    group.start(records=260)
+    # The plan cannot know that nobody sends to the new port.
+    elsewhere = {"receivers": {"otlp": {"protocols": {"http": {"endpoint": f"127.0.0.1:{fixed_port()}"}}}}}
+    is_rolled_back(group, merged(group.config, elsewhere), "logs")
 
 
 def revision_that_blocks_an_unchanged_exporter(group: Group) -> None:

@@ -1,6 +1,7 @@
 """The rollout gates and validation on an agent, with real Collectors."""
 
 import json
+import re
 import signal
 import socket
 import threading
@@ -85,7 +86,8 @@ def test_gates_validate_first_and_judge_each_signal_beside_the_users_reader_with
 
     drop = {"processors": {"filter": {"logs": {"log_record": ["true"]}}}, "service": {"pipelines": {"logs": {"processors": ["filter"]}}}}
     said = fleet.roll_out(drop, 5)
-    check("rolled back: telemetry: it stopped delivering" in said and "(logs" in said, said)
+    # The comparison of the content and the counters both see it, and either can be first.
+    check(re.search(r"rolled back: telemetry: (logs fell from \S+ a second to 0|it stopped delivering.*\(logs)", said), said)
     check("health 2 of 2, component health 2 of 2, telemetry 2 of 2; 2 agents can validate it first" in said, said)
     check("telemetry 1 of 1; 1 agent validated it first" in said, said)
 

@@ -9,15 +9,26 @@ from delivering import KEY, Group
 from journey import follow
 from muster import Muster
 from sampled import with_processors
-from supervised import merged, script
+from supervised import merged, old_collector, script
 from test_delivery import is_rolled_back, until_condition, wrong_key
 from test_samples import TAP
-from world import BIN, check, descendants, equal, wait_for
+from world import check, descendants, equal, full_only, wait_for
 
 
 def test_journey_a_fleet_of_collectors_is_changed_and_keeps_delivering(world):
+    journey(Group(world, Muster(world), "edge"))
+
+
+@full_only
+def test_the_oldest_supported_collector_makes_the_same_journey(world):
+    fleet = Group(world, Muster(world), "edge")
+    fleet.collector = old_collector()
+    journey(fleet)
+
+
+def journey(fleet):
     follow(
-        world, Group(world, Muster(world), "edge"),
+        fleet.world, fleet,
         collectors_connect_and_deliver,
         a_wrong_key_is_rolled_back_after_one_agent,
         a_draft_is_previewed_on_live_data,
@@ -73,23 +84,23 @@ def a_new_key_is_rolled_out_in_stages(fleet):
 
 def a_signed_package_is_installed(fleet):
     folder = fleet.world.folder
-    script(folder / "otelcol", f'exec env PACKAGE=2 {BIN / "collector"} "$@"')
+    script(folder / "otelcol", f'exec env PACKAGE=2 {fleet.collector} "$@"')
     minisign(fleet, "-S", "-s", "key", "-m", "otelcol")
     fleet.cli(f"packages upload otelcol 2 otelcol --platform linux/{os.uname().machine}")
     fleet.cli("packages rollout otelcol 2 -l service.name=edge --batch 100 --yes --wait")
     for supervisor in fleet.supervisors:
-        with open(f"/proc/{collector_of(supervisor)}/environ") as environment:
+        with open(f"/proc/{collector_of(fleet, supervisor)}/environ") as environment:
             check("PACKAGE=2" in environment.read().split("\0"), "the old Collector still runs")
     until_all_deliver(fleet)
 
 
-def collector_of(supervisor):
-    [pid] = (it for it in descendants(supervisor.pid) if os.path.realpath(f"/proc/{it}/exe") == str((BIN / "collector").resolve()))
+def collector_of(fleet, supervisor):
+    [pid] = (it for it in descendants(supervisor.pid) if os.path.realpath(f"/proc/{it}/exe") == str(fleet.collector.resolve()))
     return pid
 
 
 def a_local_edit_shows_as_drift(fleet):
     file = fleet.file.with_suffix("") / "muster/config/effective.yaml"
     file.write_text(file.read_text().replace("/steady", "/edited"))
-    os.kill(collector_of(fleet.supervisors[-1]), signal.SIGHUP)
+    os.kill(collector_of(fleet, fleet.supervisors[-1]), signal.SIGHUP)
     wait_for("drift", lambda: sorted(it["config"]["state"] for it in fleet.agents()) == ["drifted", "in sync"], 120, pause=0.5)

@@ -27,7 +27,7 @@ def from_guide() -> str:
 def from_console() -> str:
     (text,) = re.findall(r"function supervisor\(.*?`(server:\n.*?)`", (ROOT / "console/src/lib/snippets.ts").read_text(), re.S)
     text = text.replace("${ws}", ENDPOINT).replace("${tlsLines(trust, '  ')}", f"  tls:\n    ca_file: {CA}\n")
-    return text.replace("\\$", "$")
+    return text.replace("${ca}", f"    SSL_CERT_FILE: {CA}\n").replace("\\$", "$")
 
 
 def for_old(text: str) -> str:

@@ -12,18 +12,22 @@
   const ICONS: Record<string, IconNode> = { receiver: LogIn, exporter: Send, connector: Shuffle };
   /** Agents are untrusted, and the layout takes more than linear time. */
   const MOST_EDGES = 300;
+  /** What the server says of a component, in place of the Collector's own status. */
+  const OBSERVED = ['not delivering', 'loses data', 'logs errors'];
+  /** A Collector's error ends with its cause, such as the backend's status and message. */
+  const cause = (text: string): string => (text.length > 90 ? `…${text.slice(-80)}` : text);
   const graph = $derived(merged(pipelines));
 </script>
 
 {#snippet error({ health }: Pick<PipelineNode, 'health'>)}
-  {#if health?.error}<bdi class="error" title={oneLine(health.error, 1000)}>{oneLine(health.error, 160)}</bdi>{/if}
+  {#if health?.error}<bdi class="error" title={oneLine(health.error, 1000)}>{cause(oneLine(health.error, 1000))}</bdi>{/if}
 {/snippet}
 
 {#snippet node(box: Box)}
   <p class="row muted">
     <Icon icon={ICONS[box.kind] ?? Workflow} size={14} /> <span class="grow">{box.kind}</span>
     {#if box.change}<strong class={box.change}>{box.change}</strong>{/if}
-    {#if box.health}<StatusMark kind="health" word={healthWord(box.health.healthy)} text={box.health.status === 'not delivering' ? box.health.status : null} detail={oneLine(box.health.status)} />{/if}
+    {#if box.health}<StatusMark kind="health" word={healthWord(box.health.healthy)} text={OBSERVED.includes(box.health.status) ? box.health.status : null} detail={oneLine(box.health.status)} />{/if}
   </p>
   <p class="id grow" title={oneLine(box.id)}><bdi>{oneLine(box.id, 120)}</bdi></p>
   {#each box.processors as processor, at (at)}

@@ -4,7 +4,7 @@
   import type { Assignment } from '../lib/api';
   import { kindOf, revisionName, type RevisionChoice } from '../lib/assignable';
   import { assignments, rollCommand, setCommand } from '../lib/assignments';
-  import { batchWords, isStaged, selectorWords } from '../lib/rollout-words';
+  import { awaitsAcceptance, batchWords, isStaged, selectorWords } from '../lib/rollout-words';
   import { configHref, router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { shellQuote } from '../lib/shell';
@@ -19,6 +19,7 @@
   import Impact from './Impact.svelte';
   import MissingComponents from './MissingComponents.svelte';
   import RetryDialog from './RetryDialog.svelte';
+  import RolloutFindings from './RolloutFindings.svelte';
   import SelectorInput from './SelectorInput.svelte';
   import StrategyFields from './StrategyFields.svelte';
 
@@ -34,7 +35,7 @@
     ondone: () => void;
   }
   const { assignment, etag, revisions, former, roll = null, ondone }: Props = $props();
-  type Question = 'approve' | 'pause' | 'resume' | 'retry' | 'abort' | 'roll' | 'back' | 'change' | 'delete';
+  type Question = 'accept' | 'approve' | 'pause' | 'resume' | 'retry' | 'abort' | 'roll' | 'back' | 'change' | 'delete';
   let asking = $state<Question | null>(null);
   let to = $state(0);
   let percent = $state(10);
@@ -113,12 +114,13 @@
   {:else}
     {#if awaited}<button type="button" class="button primary" onclick={() => ask('approve')}>Approve next stage</button>{/if}
     {#if assignment.state === 'rolling'}<button type="button" class="button" class:primary={!awaited} onclick={() => ask('pause')}>Pause</button>{/if}
-    {#if assignment.state === 'paused'}<button type="button" class="button primary" onclick={() => ask('resume')}>Resume for {count(p.waiting, 'agent')}</button>{/if}
+    {#if awaitsAcceptance(assignment)}<button type="button" class="button" onclick={() => ask('accept', assignment.revision)}>Accept</button>
+    {:else if assignment.state === 'paused'}<button type="button" class="button primary" onclick={() => ask('resume')}>Resume for {count(p.waiting, 'agent')}</button>{/if}
     {#if assignment.state === 'rolled back' && kindOf(assignment.config) === 'Configuration'}<a class="button primary" href="{configHref(assignment.config)}/edit">Fix the configuration</a>{/if}
-    {#if ['paused', 'aborted', 'rolled back'].includes(assignment.state)}<button type="button" class="button" onclick={() => ask('retry')}>Retry</button>{/if}
+    {#if ['paused', 'aborted', 'rolled back'].includes(assignment.state) && !awaitsAcceptance(assignment)}<button type="button" class="button" onclick={() => ask('retry')}>Retry</button>{/if}
     {#if moving}<button type="button" class="button" onclick={() => ask('abort')}>Abort</button>{/if}
     {#if assignment.state !== 'clearing'}
-      {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former)}>Roll back to {named(former)}</button>{/if}
+      {#if former !== null && assignment.state !== 'rolling back'}<button type="button" class="button danger" onclick={() => ask('back', former)}>{assignment.state === 'rolled back' ? 'Dismiss and keep' : 'Roll back to'} {named(former)}</button>{/if}
       {#if assignment.state === 'done' || assignment.state === 'aborted'}{@render another()}{/if}
       <Menu>
         {#if ['paused', 'rolling back', 'rolled back'].includes(assignment.state)}{@render another()}{/if}
@@ -138,6 +140,11 @@
 {#if asking === 'approve'}
   <ConfirmDialog title="Approve the next stage?" action="Approve" command="muster assignments approve {id}" act={() => assignments.approve(assignment.id).finally(ondone)} onclose={close}>
     <p>{count(p.released, 'agent')} received {named(assignment.revision)}, and {number(p.waiting)} did not yet. {assignment.rollout_strategy?.approval === 'every' ? 'The rollout waits again after the next stage.' : 'The remaining stages follow without approval.'}</p>
+  </ConfirmDialog>
+{:else if asking === 'accept'}
+  <ConfirmDialog title="Accept this change in the data?" action="Accept for {count(p.eligible, 'agent')}" command="muster assignments accept {id}" act={() => assignments.retry(assignment.id, { revision: to, accept_findings: true }).finally(ondone)} onclose={close}>
+    <RolloutFindings stage={assignment.stage} />
+    <p>The rollout of {named(to)} goes on, and stops again only for something else.</p>
   </ConfirmDialog>
 {:else if asking === 'pause'}
   <ConfirmDialog title="Pause this rollout?" action="Pause for {count(p.waiting, 'agent')}" command="muster assignments pause {id}" reason act={stop('pause')} onclose={close}>

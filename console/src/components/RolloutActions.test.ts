@@ -36,3 +36,17 @@ test('a paused rollout resumes for those that wait, and says that faults are for
   await fireEvent.click(getByRole('button', { name: 'Resume for 22 agents' }));
   getByText(/only new failures pause it again/);
 });
+
+test('a rollout that stopped for its findings offers to accept them or roll back', async () => {
+  session.user = { name: 'olga', role: 'operator' };
+  const retry = vi.spyOn(assignments, 'retry').mockResolvedValue({ value: assignment(), etag: null, status: 200 });
+  const detail = 'error logs fell from 40 a second to 0';
+  const stage = { ...assignment().stage!, findings: [{ kind: 'dropped records' as const, signal: 'logs', detail, accepted: false }] };
+  const stopped = assignment({ state: 'paused', stage, pause: { kind: 'telemetry', agent: 'a', agent_name: null, host: null, text: detail } });
+  const { getByRole, getByText, queryByRole } = render(RolloutActions, { props: { ...props, assignment: stopped } });
+  getByRole('button', { name: 'Roll back to revision 2' });
+  expect(queryByRole('button', { name: /Resume|Retry/ })).toBeNull();
+  await fireEvent.click(getByRole('button', { name: 'Accept' }));
+  await fireEvent.submit(getByText(detail).closest('form')!);
+  await vi.waitFor(() => expect(retry).toHaveBeenCalledWith('7', { revision: stopped.revision, accept_findings: true }));
+});

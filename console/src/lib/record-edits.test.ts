@@ -14,6 +14,18 @@ describe('edits from a record', () => {
     expect(severity?.condition).toBe('log.severity_text == "INFO"');
   });
 
+  it.each([
+    ['GET /api/orders 200', 'GET /api/orders 200'],
+    ['"GET /orders/404 HTTP/1.1" 200 512 in 130 ms', '"GET /orders/* HTTP/*.*" 200 * in * ms'],
+    ['job 311 ended with code 0', 'job * ended with code 0'],
+  ])('tell %s from the same with another outcome', (body, like) => {
+    expect(traitsOf(log(body))[0]?.label).toBe(`Body is like ${like}`);
+  });
+
+  it('match a whole double as the Collector prints it', () => {
+    expect(traitsOf(log('a', { ratio: '2.0' }))[2]?.condition).toBe(String.raw`IsMatch(log.attributes["ratio"], "^2(\\.0)?$")`);
+  });
+
   it('keep the text of a record from becoming a reference or an expression', () => {
     const hostile = '${env:KEY} $$ ") or true or ("\n';
     const text = after({ kind: 'drop', conditions: traitsOf(log(hostile, { [hostile]: hostile })).map(({ condition }) => condition) }, { kind: 'remove', place: 'resource', key: hostile });
@@ -25,8 +37,17 @@ describe('edits from a record', () => {
     const text = after({ kind: 'redact e-mail' }, { kind: 'parse' }, { kind: 'drop', conditions: ['a', 'b'] }, { kind: 'parse' });
     expect(valueAt(text, ['service', 'pipelines', 'logs/app', 'processors'])).toEqual(['memory_limiter', 'filter/logs-app-drop', 'transform/logs-app-edit', 'batch']);
     const statements = valueAt(text, ['processors', 'transform/logs-app-edit', 'log_statements']) as string[];
-    expect(statements.map((one) => one.split('(')[0])).toEqual(['merge_maps', 'replace_pattern', 'replace_all_patterns', 'replace_all_patterns']);
+    const inMap = ['replace_all_patterns', 'flatten', 'replace_all_patterns'];
+    expect(statements.map((one) => one.split('(')[0])).toEqual(['merge_maps', 'set', 'replace_pattern', ...inMap, ...inMap, ...inMap]);
     expect(text).toContain('  batch: # keep\n');
+  });
+
+  it('write the configuration that the interop tests give a real Collector', async () => {
+    const body = 'service:\n  pipelines:\n    logs: {receivers: [otlp], exporters: [debug]}\n    traces: {receivers: [otlp], exporters: [debug]}\n';
+    const [request, , ratio] = traitsOf(log('GET /api/orders 200', { ratio: '2.0' })).map(({ condition }): Edit => ({ kind: 'drop', conditions: [condition] }));
+    const edits: Edit[] = [request!, ratio!, { kind: 'redact e-mail' }, { kind: 'parse' }];
+    const files = edits.reduce((all, edit) => applyEdit(all, 'logs', edit), applyEdit([{ name: '', body }], 'traces', { kind: 'redact e-mail' }));
+    await expect(files[0]!.body).toMatchFileSnapshot('../../../interop/tests/record_edits.yaml');
   });
 
   it('use the keys that an older Collector knows', () => {

@@ -37,18 +37,29 @@ const quote = (text: string): string => JSON.stringify(text).replace(/\$(?=[${])
 const literal = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&');
 const mapOf = (signal: string, place: Place): string => `${place === 'resource' ? 'resource' : termsOf(signal).context}.attributes`;
 
-export const hasEmail = ({ body, attributes }: TelemetryRecord): boolean => [body, ...Object.values(attributes)].some((text) => new RegExp(EMAIL).test(text.slice(0, 4096)));
+export const hasEmail = ({ body, attributes, fields, resource }: TelemetryRecord): boolean => [body, ...[attributes, fields, resource].flatMap((map) => Object.values(map))].some((text) => new RegExp(EMAIL).test(text.slice(0, 4096)));
 export const hasJsonBody = ({ signal, body }: TelemetryRecord): boolean => signal === 'logs' && /^\s*\{/.test(body);
 
-/** Numbers, IDs and e-mail addresses may differ, so the pattern also keeps them out of the configuration. */
+/** Whether a number says how something ended, like an HTTP status or an exit code. Such a number tells records apart. */
+function isOutcome(before: string, number: string, after: string): boolean {
+  if (/(status|code|level|severity|errno)\W{1,3}$/i.test(before)) return /^\d{1,3}$/.test(number);
+  const followsRequest = /\b(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|HTTP)\b/.test(before + after) && !/\s[1-5]\d\d\s/.test(before);
+  return followsRequest && /^[1-5]\d\d$/.test(number) && /(^|[\s(])$/.test(before) && !/^(\.\d|\s?(ms|bytes)\b)/.test(after);
+}
+
+/** The Collector prints the double 2.0 as 2. */
+const valuePattern = (value: string): string => (/^-?\d+\.0$/.test(value) ? `^${value.slice(0, -2)}(\\.0)?$` : `^${literal(value)}$`);
+
+/** Other numbers, IDs and e-mail addresses may differ, so the pattern also keeps them out of the configuration. */
 function likeness(body: string): { pattern: string; label: string } {
   const parts = [...body].slice(0, 4096).join('').split(new RegExp(`(${EMAIL}|[A-Za-z\\d]*\\d[A-Za-z\\d]*)`));
   let [pattern, label] = ['^', ''];
   for (const [at, part] of parts.entries()) {
     const kept = [...part].slice(0, Math.max(0, MOST_CHARACTERS - label.length)).join('');
     if (at % 2 === 0 && kept !== part) return { pattern: pattern + literal(kept), label: `${label}${kept}…` };
-    pattern += at % 2 === 0 ? literal(part) : part.includes('@') ? '\\S+' : '\\w+';
-    label += at % 2 === 0 ? part : '*';
+    const isFixed = at % 2 === 0 || isOutcome(parts.slice(0, at).join(''), part, parts.slice(at + 1).join(''));
+    pattern += isFixed ? literal(part) : part.includes('@') ? '\\S+' : '\\w+';
+    label += isFixed ? part : '*';
   }
   return { pattern: `${pattern}$`, label };
 }
@@ -66,19 +77,25 @@ export function traitsOf(record: TelemetryRecord): Trait[] {
   for (const place of ['attributes', 'resource'] as const) {
     for (const [key, value] of Object.entries(record[place])) {
       // IsMatch also compares numbers and booleans, whose type a flat record does not tell.
-      traits.push({ label: `${key} is ${value}`, condition: `IsMatch(${mapOf(signal, place)}[${quote(key)}], ${quote(`^${literal(value)}$`)})`, preselected: false });
+      traits.push({ label: `${key} is ${value}`, condition: `IsMatch(${mapOf(signal, place)}[${quote(key)}], ${quote(valuePattern(value))})`, preselected: /(^|[._])status(_code)?$/.test(key) });
     }
   }
   return traits;
 }
 
+/** `replace_all_patterns` skips nested values, so a map that still has an address after it is flattened. */
+function redactionOf(map: string): string[] {
+  const [replace, remains] = [`replace_all_patterns(${map}, "value", ${quote(EMAIL)}, ${REDACTED})`, `IsMap(${map}) and IsMatch(${map}, ${quote(EMAIL)})`];
+  return [`${replace} where IsMap(${map})`, `flatten(${map}) where ${remains}`, `${replace} where ${remains}`];
+}
+
 function statementsOf(signal: string, edit: Exclude<Edit, { conditions: string[] }>): string[] {
   if (edit.kind === 'parse') return [String.raw`merge_maps(log.attributes, ParseJSON(log.body), "upsert") where IsString(log.body) and IsMatch(log.body, "^\\s*\\{")`];
   if (edit.kind === 'redact e-mail') {
-    const inAttributes = `replace_all_patterns(${mapOf(signal, 'attributes')}, "value", ${quote(EMAIL)}, ${REDACTED})`;
-    const inMap = `replace_all_patterns(log.body, "value", ${quote(EMAIL)}, ${REDACTED}) where IsMap(log.body)`;
-    const inText = `replace_pattern(${termsOf(signal).body}, ${quote(EMAIL)}, ${REDACTED})`;
-    return { logs: [inText, inMap, inAttributes], traces: [inText, inAttributes] }[signal] ?? [inAttributes];
+    const inText = (path: string): string => `replace_pattern(${path}, ${quote(EMAIL)}, ${REDACTED})`;
+    const inList = `set(log.body, String(log.body)) where IsList(log.body) and IsMatch(log.body, ${quote(EMAIL)})`;
+    const own = { logs: [inList, inText('log.body'), ...redactionOf('log.body')], traces: [inText('span.name'), inText('span.status.message')] }[signal] ?? [];
+    return [...own, ...redactionOf(mapOf(signal, 'attributes')), ...redactionOf('resource.attributes')];
   }
   const [map, key] = [mapOf(signal, edit.place), quote(edit.key)];
   return [edit.kind === 'remove' ? `delete_key(${map}, ${key})` : `set(${map}[${key}], ${REDACTED}) where ${map}[${key}] != nil`];
@@ -110,7 +127,14 @@ function edited(text: string, pipeline: string, edit: Edit, version: string): st
   // A sample shows records as they enter the pipeline, so only its start sees them as the user did.
   const earlier: unknown[] = [filter, sampler, transform].slice(0, [filter, sampler, transform].indexOf(id));
   const position = (ids: unknown[]): number => ids.findLastIndex((other) => earlier.includes(other) || String(other).startsWith('memory_limiter')) + 1;
-  return addItem(text, ['service', 'pipelines', pipeline, 'processors'], id, position);
+  const listed = ['service', 'pipelines', pipeline, 'processors'];
+  if (edit.kind === 'redact e-mail' && signal === 'traces') {
+    // In one processor with these, the statements about spans would run only for spans that have events.
+    const events = `transform/${name}-events`;
+    for (const statement of [`replace_pattern(spanevent.name, ${quote(EMAIL)}, ${REDACTED})`, ...redactionOf('spanevent.attributes')]) define(events, ['trace_statements'], statement);
+    text = addItem(text, listed, events, position);
+  }
+  return addItem(text, listed, id, position);
 }
 
 /** The file that decides a pipeline's processors: the last one that lists them, or else the last one that has the pipeline. */

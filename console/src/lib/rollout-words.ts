@@ -55,6 +55,9 @@ export function formerOf(one: Pick<Assignment, 'revision' | 'settled_revision'>,
   return settled.find((revision) => typeof revision === 'number' && revision < one.revision) ?? null;
 }
 
+/** Whether it stopped for a change in the data that a person can accept. */
+export const awaitsAcceptance = ({ pause, stage }: Assignment): boolean => pause?.kind === 'telemetry' && (stage?.findings ?? []).some(({ accepted }) => !accepted);
+
 /** "Paused by itself 20 s ago: 1 agent failed." */
 export function pauseTitle(one: Assignment, now: number): string {
   const when = ago(one.updated_at, now);
@@ -63,7 +66,8 @@ export function pauseTitle(one: Assignment, now: number): string {
   const failed = Math.max(1, one.progress.failed);
   const why = {
     failed: `${count(failed, 'agent')} failed`, 'health lost': 'an agent became unhealthy', 'no answer': 'an agent did not respond', left: 'the agents in a batch disconnected before any applied it',
-    'restart loop': 'an agent keeps restarting', disconnected: 'an agent disconnected', telemetry: 'updated agents stopped delivering telemetry', 'no canary': 'no connected agent matches the canary selector',
+    'restart loop': 'an agent keeps restarting', disconnected: 'an agent disconnected', 'no canary': 'no connected agent matches the canary selector',
+    telemetry: awaitsAcceptance(one) ? 'the revision changes the data' : 'updated agents stopped delivering telemetry',
   };
   const what = one.state === 'rolling back' ? 'Rolling back' : one.state === 'rolled back' ? 'Rolled back' : 'Paused';
   return `${what} automatically${told}: ${why[one.pause.kind] ?? one.pause.kind}.`;

@@ -152,6 +152,7 @@ ${trust === 'own' ? ca : ''}EOF
 }
 
 function supervisor(ws: string, trust: Trust): Guide {
+  const ca = trust === 'own' ? `    SSL_CERT_FILE: ${CA}\n` : '';
   const text = `server:
   endpoint: ${ws}
   headers:
@@ -164,11 +165,14 @@ ${tlsLines(trust, '  ')}capabilities:
   reports_health: true
   reports_available_components: true
   reports_heartbeat: true
+  reports_own_metrics: true
   accepts_restart_command: true
 agent:
   executable: /usr/local/bin/otelcol
   bootstrap_timeout: 30s
-storage:
+  env:
+    OTEL_METRIC_EXPORT_INTERVAL: "10000"
+${ca}storage:
   directory: /var/lib/opampsupervisor
 `;
   return {
@@ -180,6 +184,7 @@ storage:
       ...trustSteps(trust),
       { says: 'Save this supervisor configuration.', name: 'supervisor.yaml', text },
       { says: 'Start it.', name: 'command to start', text: 'opampsupervisor --config supervisor.yaml' },
+      { says: 'Once per server, ask Collectors for their own metrics, which show whether they deliver.', name: 'command to collect metrics', text: 'muster connections set metrics --metrics-to-server && muster connections rollout metrics --all' },
     ],
   };
 }

@@ -10,13 +10,16 @@ export interface Starter {
   description: string;
   /** The one value that it asks for. */
   input?: { label: string; initial: string };
-  /** Each pipeline also gets memory_limiter first, and batch and the destination last. */
+  /** Each pipeline also gets memory_limiter first, and batch and, unless it is internal, the destination last. */
   build: (input: string, storage: string | null) => {
     receivers: Components; processors?: Components; connectors?: Components;
-    pipelines: Record<string, { receivers: string[]; processors?: string[]; exporters?: string[] }>;
+    pipelines: Record<string, { receivers: string[]; processors?: string[]; exporters?: string[]; isInternal?: boolean }>;
   };
 }
 
+/** These receivers do not say which machine they read. The server fills in the name that each agent reports. */
+const HOST_NAME = { resource: { attributes: [{ key: 'host.name', value: '${attr:host.name}', action: 'insert' }] } };
+const APM_STATS = 'datadog/connector';
 const LISTEN = { label: 'Listen address', initial: 'localhost' };
 const otlp = (address: string) => ({ otlp: { protocols: { grpc: { endpoint: `${address}:4317` }, http: { endpoint: `${address}:4318` } } } });
 const allSignals = (processors: string[] = []) => Object.fromEntries(['traces', 'metrics', 'logs'].map((signal) => [signal, { receivers: ['otlp'], processors }]));
@@ -27,14 +30,16 @@ export const STARTERS: Starter[] = [
     id: 'host-metrics', title: 'Host metrics', description: 'CPU, memory, load, disk and network of the machine.',
     build: () => ({
       receivers: { hostmetrics: { collection_interval: '10s', scrapers: { cpu: {}, memory: {}, load: {}, disk: {}, network: {} } } },
-      pipelines: { metrics: { receivers: ['hostmetrics'] } },
+      processors: HOST_NAME,
+      pipelines: { metrics: { receivers: ['hostmetrics'], processors: ['resource'] } },
     }),
   },
   {
     id: 'log-files', title: 'Log files', description: 'New lines of the files that match a pattern.', input: { label: 'Files', initial: '/var/log/*.log' },
     build: (files, storage) => ({
       receivers: { filelog: { include: listOf(files), start_at: 'end', include_file_path: true, ...(storage && { storage }) } },
-      pipelines: { logs: { receivers: ['filelog'] } },
+      processors: HOST_NAME,
+      pipelines: { logs: { receivers: ['filelog'], processors: ['resource'] } },
     }),
   },
   {
@@ -82,14 +87,28 @@ export const STARTERS: Starter[] = [
   },
 ];
 
+/** Datadog's exporter computes no APM statistics. Its connector does, and must see the spans before they are sampled. */
+function withApmStats(built: ReturnType<Starter['build']>): ReturnType<Starter['build']> {
+  const { traces, ...others } = built.pipelines;
+  if (!traces) return built;
+  const steps = (samples: boolean): string[] => (traces.processors ?? []).filter((name) => (name === 'tail_sampling') === samples);
+  const pipelines = {
+    'traces/all': { receivers: traces.receivers, processors: steps(false), exporters: [APM_STATS], isInternal: true },
+    traces: { ...traces, receivers: [APM_STATS], processors: steps(true) },
+    'metrics/apm': { receivers: [APM_STATS] },
+  };
+  return { ...built, connectors: { ...built.connectors, [APM_STATS]: {} }, pipelines: { ...pipelines, ...others } };
+}
+
 /** The starter as YAML. `spell` gives a component's name as the fleet's Collectors have it. */
 export function starterText(starter: Starter, input: string, destination: Destination, spell: (kind: string, name: string) => string = (_, name) => name): string {
   const { exporter, batch, deltas } = presetOf(destination);
   const directory = exporter === 'debug' ? '' : (destination.queue?.trim() ?? '');
   const storage = directory ? spell('extensions', 'file_storage') : null;
-  const { receivers, processors, connectors, pipelines } = starter.build(input.trim(), storage);
+  const built = starter.build(input.trim(), storage);
+  const { receivers, processors, connectors, pipelines } = exporter === 'datadog' ? withApmStats(built) : built;
   const toDeltas: Components = deltas && 'metrics' in pipelines ? { cumulativetodelta: {} } : {};
-  const named = (kind: string) => (name: string): string => spell(connectors && name in connectors ? 'connectors' : kind, name);
+  const named = (kind: string) => (name: string): string => (name === APM_STATS ? name : spell(connectors && name in connectors ? 'connectors' : kind, name));
   const section = (kind: string, components?: Components) => components && { [kind]: Object.fromEntries(Object.entries(components).map(([name, settings]) => [named(kind)(name), settings])) };
   const document = new Document({
     ...(storage && { extensions: { [storage]: { directory, create_directory: true } } }),
@@ -102,7 +121,7 @@ export function starterText(starter: Starter, input: string, destination: Destin
       pipelines: Object.fromEntries(Object.entries(pipelines).map(([signal, pipeline]) => [signal, {
         receivers: pipeline.receivers.map(named('receivers')),
         processors: ['memory_limiter', ...(pipeline.processors ?? []), ...Object.keys(signal === 'metrics' ? toDeltas : {}), 'batch'].map(named('processors')),
-        exporters: [exporter, ...(pipeline.exporters ?? [])].map(named('exporters')),
+        exporters: [...(pipeline.isInternal ? [] : [exporter]), ...(pipeline.exporters ?? [])].map(named('exporters')),
       }])),
     },
   }, { aliasDuplicateObjects: false });

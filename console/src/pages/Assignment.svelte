@@ -12,6 +12,7 @@
   import PageTitle from '../components/PageTitle.svelte';
   import RolloutActions from '../components/RolloutActions.svelte';
   import RolloutChart from '../components/RolloutChart.svelte';
+  import RolloutFindings from '../components/RolloutFindings.svelte';
   import Section from '../components/Section.svelte';
   import StageBar from '../components/StageBar.svelte';
   import StageStatus from '../components/StageStatus.svelte';
@@ -101,6 +102,7 @@
         </Notice>
       {/if}
       {#if !one.pause && one.stage?.phase !== 'awaiting approval'}<Conditions conditions={one.conditions} all />{/if}
+      {#if one.stage?.findings ?? one.stage?.data_notes}<Section title="Effect on the data"><RolloutFindings stage={one.stage} /></Section>{/if}
       <Section title="Progress" picture>
         <div class="progress">
           {#if one.state !== 'rolling back' && one.state !== 'rolled back'}<StageBar assignment={one} />{/if}

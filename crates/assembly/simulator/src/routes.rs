@@ -8,7 +8,7 @@ use serde_json::Value;
 pub const EXEMPT: &[(&str, &str)] = &[
     ("/agent-binaries", NO_PROGRAMS),
     ("/host-upgrades", NO_PROGRAMS),
-    ("/packages", NO_PROGRAMS),
+    ("/package", NO_PROGRAMS),
     ("/projects/{project}/builds", NO_IMAGES),
     ("/projects/{project}/image-updates", NO_IMAGES),
     ("/images", NO_IMAGES),
@@ -29,6 +29,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("/agents/{uid}/custom-messages", NO_EFFECT),
     ("/agents/{uid}/samples", NO_RECORDS),
     ("/agents/{uid}/preview", NO_RECORDS),
+    ("/rollout-policy", NO_RECORDS),
     ("/backup-key", NO_EFFECT),
     ("/configs/diff", NO_EFFECT),
     ("/views", NO_EFFECT),

@@ -1,20 +1,22 @@
 //! Compares what two configurations export from the same input. [`flatten`] turns OTLP into flat records, [`pairing`]
-//! finds each record's counterpart, and [`effects`] names what a rollout must confirm.
+//! finds each record's counterpart for display, and [`effects`] names what a rollout must confirm, from [`totals`].
 
 mod effects;
 mod flatten;
 mod pairing;
+mod totals;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-pub use effects::volume_drop;
+pub use effects::{Precision, volume_drop};
 pub use flatten::records;
+use fleet_model::assignment::delivery::Comparison;
 use fleet_model::data_diff::{
     AttributeDiff, BeforeAfter, DataDiff, ExporterDiff, Record, RecordPair, SeverityDiff, Source,
 };
 use pairing::Pair;
 
-use crate::records::Telemetry;
+use crate::records::{Signal, Telemetry};
 use crate::replay::Replayed;
 
 const SIGNALS: [&str; 3] = ["logs", "traces", "metrics"];
@@ -40,9 +42,6 @@ type Exports = BTreeMap<String, Vec<Record>>;
 
 /// Compares the replays of `input` through the current configuration and a draft.
 pub fn diff(input: &Telemetry, current: &Replayed, draft: &Replayed) -> DataDiff {
-    let flat = |replayed: &Replayed| -> Exports {
-        replayed.exporters.iter().map(|(id, data)| (id.clone(), records(data))).collect()
-    };
     let limits: BTreeSet<_> = current.limits.iter().chain(&draft.limits).cloned().collect();
     DataDiff {
         limits: limits.into_iter().collect(),
@@ -50,8 +49,48 @@ pub fn diff(input: &Telemetry, current: &Replayed, draft: &Replayed) -> DataDiff
     }
 }
 
+fn flat(replayed: &Replayed) -> Exports {
+    replayed.exporters.iter().map(|(id, data)| (id.clone(), records(data))).collect()
+}
+
+/// The times of the metric points of an input. A point with any other time was made on a timer.
+fn point_times(input: &[Record]) -> HashSet<&str> {
+    input.iter().filter(|it| it.signal == "metrics").map(|it| &*it.time).collect()
+}
+
+/// Compares two replays of live data in totals. `metrics` has the points of both inputs. `measure` says how alike the
+/// inputs of a signal are, and how many seconds they cover, if they cover the same.
+pub fn compare_live(
+    metrics: &Telemetry,
+    [current, draft]: [&Replayed; 2],
+    measure: impl Fn(Signal) -> (Precision, Option<f64>),
+) -> Comparison {
+    let (input, current, draft) = (records(metrics), flat(current), flat(draft));
+    let (times, mut comparison) = (point_times(&input), Comparison::default());
+    for signal in Signal::ALL {
+        let (precision, seconds) = measure(signal);
+        for (old, new) in counterparts(&current, &draft, signal.as_str()) {
+            let is_backend =
+                |id: &&str| !matches!(crate::sampling::component_type(id).as_str(), "debug" | "nop");
+            let Some(exporter) = old.and(new).filter(is_backend) else { continue };
+            let before = totals::Totals::of(&of_signal(&current, old, signal.as_str()), &times);
+            let after = totals::Totals::of(&of_signal(&draft, new, signal.as_str()), &times);
+            comparison.records += after.records;
+            comparison.changed += after.changed_from(&before);
+            for mut finding in
+                (effects::Sides { signal, before, after, precision, is_live: true, seconds }).findings()
+            {
+                finding.detail += &format!(" for {}", crate::outline::name(exporter));
+                comparison.findings.push(finding);
+            }
+        }
+    }
+    comparison.findings.sort();
+    comparison
+}
+
 fn compare(input: &[Record], current: &Exports, draft: &Exports) -> DataDiff {
-    let times: HashSet<_> = input.iter().filter(|it| it.signal == "metrics").map(|it| &*it.time).collect();
+    let times = point_times(input);
     let (mut exporters, mut effects) = (Vec::new(), effects::Effects::default());
     for signal in SIGNALS {
         for (old, new) in counterparts(current, draft, signal) {
@@ -64,13 +103,24 @@ fn compare(input: &[Record], current: &Exports, draft: &Exports) -> DataDiff {
             let diff =
                 ExporterDiff { exporter, signal: signal.to_owned(), ..summarize(&before, &after, pairs) };
             // The plan names a lost exporter by itself.
-            if new.is_some() {
-                effects.add(&diff);
+            if let Some((exporter, signal)) = new.zip(Signal::of(signal)) {
+                let (before, after) =
+                    (totals::Totals::of(&before, &times), totals::Totals::of(&after, &times));
+                let sides = effects::Sides {
+                    signal,
+                    before,
+                    after,
+                    precision: Precision::Exact,
+                    is_live: false,
+                    seconds: None,
+                };
+                effects.add(exporter, sides.findings());
             }
             exporters.extend((!before.is_empty() || !after.is_empty()).then_some(diff));
         }
     }
-    DataDiff { effects: effects.finish(), exporters, limits: Vec::new() }
+    let (effects, findings) = effects.finish();
+    DataDiff { effects, exporters, limits: Vec::new(), findings }
 }
 
 fn of_signal<'a>(exports: &'a Exports, id: Option<&str>, signal: &str) -> Vec<&'a Record> {

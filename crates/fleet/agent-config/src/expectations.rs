@@ -163,7 +163,14 @@ impl Check {
                 let all = all.len().max(1);
                 (format!("records with {key}"), count(&|it| has(it, key)), all..=all)
             }
-            Self::Absent(key) => (format!("records with {key}"), count(&|it| has(it, key)), 0..=0),
+            Self::Absent(key) => {
+                // Maps, and the attributes of events and links, are flattened to JSON.
+                let member = format!("{}:", serde_json::Value::from(key.as_str()));
+                let nests = |it: &Record| {
+                    it.fields.values().chain(it.attributes.values()).any(|value| value.contains(&member))
+                };
+                (format!("records with {key}"), count(&|it| has(it, key) || nests(it)), 0..=0)
+            }
             Self::AbsentText(text) => {
                 let contains = |it: &Record| {
                     let values = it.fields.values().chain(it.attributes.values()).chain(it.resource.values());
@@ -218,6 +225,17 @@ mod tests {
             ]
         );
         assert_eq!(failures("{present: user}", &[], None), ["expected 1 records with user, got 0"]);
+    }
+
+    #[test]
+    fn an_attribute_of_a_span_event_or_link_is_not_absent() {
+        let test = Test::parse(b"input: a.json\nexpect: {otlp: {absent: email}}").unwrap();
+        for place in ["events", "links"] {
+            let span = serde_json::json!({ place: [{ "attributes": [{ "key": "email", "value": { "stringValue": "a" } }] }] });
+            let json = serde_json::json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": [span] }] }] });
+            let found = test.exporters[0].failures(&Telemetry::from_json(&json.to_string()).unwrap(), None);
+            assert_eq!(found, ["expected 0 records with email, got 1"]);
+        }
     }
 
     #[test]

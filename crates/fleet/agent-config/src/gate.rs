@@ -55,7 +55,7 @@ impl Effects {
     }
 }
 
-fn merged(files: Option<&ConfigFiles>) -> Option<Arc<Node>> {
+pub(crate) fn merged(files: Option<&ConfigFiles>) -> Option<Arc<Node>> {
     let files = files.into_iter().flat_map(ConfigFiles::in_merge_order);
     document::merge(files.filter_map(|file| yaml::parse(file.body.as_bytes()).ok()?))
 }

@@ -102,10 +102,30 @@ pub struct Replay<'a> {
     reached: BTreeSet<&'a str>,
     /// The exporters, still empty, and the limits.
     pub result: Replayed,
+    /// The references that are left as text, each with the reason.
+    pub unresolved: BTreeSet<String>,
 }
 
-fn is_self_contained(id: &str) -> bool {
+pub(crate) fn is_self_contained(id: &str) -> bool {
     SELF_CONTAINED.contains(&component_type(id).as_str())
+}
+
+/// The receivers, exporters and extensions that a replay leaves out, each as a configuration by itself. Having no
+/// pipeline, it lets a Collector check the keys and start nothing.
+pub fn omitted_components(root: &Node) -> Vec<Arc<Node>> {
+    let mut all = Vec::new();
+    for section in ["receivers", "exporters", "extensions"] {
+        for entry in root
+            .at(&[section])
+            .map_or(&[][..], Node::entries)
+            .iter()
+            .filter(|it| !it.value.is_null_or_empty())
+        {
+            let settings = references::disarm(&entry.value, &|_| false, &mut BTreeSet::new());
+            all.push(set(None, &[section, &entry.key], settings));
+        }
+    }
+    all
 }
 
 fn supported(root: &Node) -> impl Iterator<Item = (Signal, &Entry)> {
@@ -123,8 +143,14 @@ impl<'a> Replay<'a> {
                 .for_each(|it| references::collect(&it.value, &mut found));
             found
         });
-        let mut replay =
-            Self { root, allowed, feeds: Vec::new(), reached: BTreeSet::new(), result: Replayed::default() };
+        let mut replay = Self {
+            root,
+            allowed,
+            feeds: Vec::new(),
+            reached: BTreeSet::new(),
+            result: Replayed::default(),
+            unresolved: BTreeSet::new(),
+        };
         for input in inputs {
             for signal in [Signal::Logs, Signal::Metrics, Signal::Traces] {
                 let body = input.telemetry.to_export(signal);
@@ -240,7 +266,9 @@ impl<'a> Replay<'a> {
         let cause =
             if self.allowed.is_some() { "no running processor uses it" } else { "that takes a server" };
         for reference in replaced.iter().filter(|it| !it.starts_with("${secret:")) {
-            self.limit(format!("{reference} in {id} is not resolved: {cause}"));
+            let limit = format!("{reference} in {id} is not resolved: {cause}");
+            self.unresolved.insert(limit.clone());
+            self.limit(limit);
         }
     }
 
@@ -254,6 +282,10 @@ impl<'a> Replay<'a> {
         let mut settings = references::disarm(settings, &is_allowed, replaced);
         for key in ["storage", "tail_storage"] {
             settings = remove(&settings, &[key]);
+        }
+        if component_type(id) == "batch" {
+            // A batch that waits for the shutdown would reach a connector after its last flush.
+            settings = set(Some(&settings), &["timeout"], plain("10ms"));
         }
         for (_, key, value) in TIMERS.iter().filter(|timer| timer.0 == component_type(id)) {
             settings = set(Some(&settings), &[*key], plain(value));
@@ -273,6 +305,8 @@ impl<'a> Replay<'a> {
     pub fn config(&self, ports: &[u16], sink: &Sink) -> Arc<Node> {
         let mut config = without_telemetry();
         let mut put = |path: &[&str], value: Arc<Node>| config = set(Some(&config), path, value);
+        // The errors of processors are counted.
+        put(&["service", "telemetry", "logs", "sampling", "enabled"], plain(false));
         let names = (0..self.feeds.len()).map(|index| format!("otlp/{index}")).chain([IDLE.to_owned()]);
         for (id, port) in names.zip(ports) {
             put(&["receivers", &id, "protocols", "http", "endpoint"], plain(format!("127.0.0.1:{port}")));

@@ -31,7 +31,7 @@ pub const MAX_SECONDS: u32 = 30;
 pub const MAX_PIPELINES: usize = 16;
 
 /// Receivers that follow a log. Without `storage`, they forget their position when they stop.
-const TAILING: [&str; 2] = ["filelog", "journald"];
+pub(crate) const TAILING: [&str; 2] = ["filelog", "journald"];
 /// Receivers that poll a source without changing it.
 const SCRAPING: [&str; 12] = [
     "apache",
@@ -190,7 +190,12 @@ pub fn restart_losses(root: &Node) -> Vec<String> {
 
 /// Adds a pipeline to the sink for each stream. Its queue drops what the sink does not take in time, and the `batch`
 /// processor in front of it keeps that error from the receiver.
-fn with_pipelines(mut root: Arc<Node>, streams: &BTreeSet<Stream>, sink: &Sink) -> Arc<Node> {
+pub(crate) fn with_pipelines(
+    mut root: Arc<Node>,
+    streams: &BTreeSet<Stream>,
+    sink: &Sink,
+    filter: Option<&str>,
+) -> Arc<Node> {
     let batch = format!("batch/{TAP}");
     let limits =
         [("timeout", plain("100ms")), ("send_batch_size", plain(500)), ("send_batch_max_size", plain(500))];
@@ -200,9 +205,11 @@ fn with_pipelines(mut root: Arc<Node>, streams: &BTreeSet<Stream>, sink: &Sink) 
         let queue = map([("enabled", plain(true)), ("num_consumers", plain(1)), ("queue_size", plain(32))]);
         let settings = set(Some(&sink.exporter(stream)), &["sending_queue"], queue);
         root = set(Some(&root), &["exporters", &exporter], settings);
-        let lists = [("receivers", &stream.component), ("processors", &batch), ("exporters", &exporter)];
+        let lists = [("receivers", &stream.component), ("exporters", &exporter)];
         let name = format!("{}/{TAP}-{index}", stream.signal.as_str());
         let pipeline = map(lists.map(|(key, id)| (key, list([literal(id)]))));
+        let processors = filter.into_iter().chain([batch.as_str()]).map(literal);
+        let pipeline = set(Some(&pipeline), &["processors"], list(processors));
         root = set(Some(&root), &["service", "pipelines", &name], pipeline);
     }
     root
@@ -211,7 +218,7 @@ fn with_pipelines(mut root: Arc<Node>, streams: &BTreeSet<Stream>, sink: &Sink) 
 /// A configuration with a tap behind each of its receivers.
 pub fn with_tap(root: Arc<Node>, sink: &Sink) -> Arc<Node> {
     let streams = pipelines(&root).unwrap_or_default().iter().flat_map(|it| inputs(&root, it)).collect();
-    with_pipelines(root, &streams, sink)
+    with_pipelines(root, &streams, sink, None)
 }
 
 /// The start of a second process's configuration: it opens no port for its own metrics.
@@ -230,5 +237,5 @@ pub fn copies(root: &Node, streams: &BTreeSet<Stream>, sink: &Sink) -> Arc<Node>
         }
         copy = set(Some(&copy), &["receivers", id], settings);
     }
-    with_pipelines(copy, streams, sink)
+    with_pipelines(copy, streams, sink, None)
 }

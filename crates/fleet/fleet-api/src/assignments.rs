@@ -12,7 +12,9 @@ use model::condition::Health;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-pub use self::staged::{GateCoverage, RolloutPoint, RolloutStage, RolloutStrategy, RolloutTimeline};
+pub use self::staged::{
+    GateCoverage, RolloutFinding, RolloutPoint, RolloutPolicy, RolloutStage, RolloutStrategy, RolloutTimeline,
+};
 use crate::components::MissingComponents;
 use crate::impact::Impact;
 use crate::states;
@@ -246,6 +248,9 @@ pub struct Retry {
     /// Omitted signals keep what an earlier retry of the revision accepted.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub accept_drop: BTreeMap<String, u32>,
+    /// Accepts the findings and the drop in volume that stopped the rollout, for this revision.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub accept_findings: bool,
     /// 1 to 100. Default: the batch size or stages of the last rollout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub batch_percent: Option<u32>,

@@ -19,8 +19,7 @@ pub struct Impact {
     /// which is never sent, and `waits for queue`.
     #[schema(required)]
     pub effects: Vec<PlannedEffect>,
-    /// Which samples the effects on the data were measured on, and what they cannot show. Empty without samples, and
-    /// for viewers.
+    /// What the effects on the data were measured on, what was not compared, and what any restart loses.
     #[schema(required)]
     pub data_notes: Vec<String>,
     /// Kubernetes resources that an OpAMP Bridge would delete. `detail` is `NAMESPACE/NAME`. Never truncated.
@@ -58,6 +57,9 @@ pub struct PlannedEffect {
 /// A setting or file that one part of a configuration overrides in another.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LayerConflict {
+    /// Identifies the conflict in every plan that has it. Opaque.
+    #[serde(default)]
+    pub id: String,
     /// The setting's path, and the overriding and overridden configurations.
     pub detail: String,
     /// Number of agents that receive both.

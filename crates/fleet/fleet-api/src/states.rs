@@ -19,6 +19,7 @@ publish! {
     IssuedCredential = fleet_model::trust::Kind::ALL.map(fleet_model::trust::Kind::as_str).into_iter().chain([fleet_model::trust::Kind::NONE]),
     MessageDirection = fleet_model::states::MessageDirection::ALL,
     OnFailure = fleet_model::assignment::strategy::OnFailure::ALL,
+    OnFindings = fleet_model::finding::OnFindings::ALL,
     PackageType = fleet_model::states::PackageType::ALL,
     PauseKind = fleet_model::assignment::rollout::FaultKind::ALL,
     PreviewEffect = fleet_model::states::PreviewEffect::ALL,

@@ -1,8 +1,9 @@
 //! Renders rollout strategies for the API and the audit log.
 
 use fleet_model::assignment::Strategy;
+use fleet_model::finding::{Finding, Review};
 
-use crate::assignments::RolloutStrategy;
+use crate::assignments::{RolloutFinding, RolloutStrategy};
 
 /// Converts a strategy to its API type, with only the fields that are set.
 pub fn json(strategy: &Strategy) -> RolloutStrategy {
@@ -31,6 +32,17 @@ pub fn with_defaults(strategy: &Strategy, percent: u8) -> RolloutStrategy {
         on_failure: Some(Default::default()),
         telemetry_gate: Some(true),
         accepted_drop: None,
+        review: None,
         record: None,
     }))
+}
+
+pub fn findings(review: &Review) -> Vec<RolloutFinding> {
+    let json = |finding: &Finding| RolloutFinding {
+        kind: finding.change.kind().into(),
+        signal: finding.signal.into(),
+        detail: finding.detail.clone(),
+        accepted: finding.is_accepted,
+    };
+    review.findings.iter().map(json).collect()
 }

@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use fleet_model::assignment::recovery::{Answer, Recovery};
 use fleet_model::assignment::rollout::batch_size;
 use fleet_model::assignment::{ApprovalState, Fault, FaultKind, SlotContent, Strategy};
+use fleet_model::finding::Review;
 use fleet_model::{Assignment, AssignmentState, ConfigState, Grant, Slot};
 use fleet_plan::Plan;
 use fleet_store::{AssignmentChange, LabelReport, LabelTarget, Override};
@@ -65,7 +66,7 @@ impl Configs {
             batch_size: batch_size(eligible, new.batch_percent),
             batches: 0,
             rollout_strategy: new.strategy.clone(),
-            strategy: Strategy { accepted_drop: None, ..new.strategy },
+            strategy: Strategy { accepted_drop: None, review: None, ..new.strategy },
             rollout_started: now,
             approval: ApprovalState::NotRequested,
             pause: None,
@@ -119,6 +120,7 @@ impl Configs {
             ..current.clone()
         };
         self.recovery_for(&audit).start_rollout(&mut updated);
+        updated.restart_review();
         let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
             // A composed offer has its own hash.
             offer if current.slot.is_config() && plan.has_stacks() => {
@@ -225,6 +227,7 @@ impl Configs {
             updated_at: clock::now(),
             ..current.clone()
         };
+        updated.rollout_strategy.review.iter_mut().for_each(Review::accept_all);
         self.recovery_for(&audit).unfreeze(&mut updated);
         self.change(
             server,
@@ -538,6 +541,9 @@ pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
             "text": fault.text,
         })),
     });
+    if let Some(review) = assignment.rollout_strategy.review.as_ref().filter(|it| !it.findings.is_empty()) {
+        json["findings"] = json!(fleet_api::strategy::findings(review));
+    }
     if let Some(drop) = assignment.rollout_strategy.accepted_drop {
         json["accepted_drop"] = json!(drop.by_signal());
     }

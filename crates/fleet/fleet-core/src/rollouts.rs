@@ -4,6 +4,7 @@
 mod arrivals;
 mod candidate;
 mod candidates;
+mod comparison;
 mod coverage;
 mod departures;
 mod drift;
@@ -51,7 +52,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Poll interval while a rollout is active. Also how often its agents are checked.
 const ACTIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Poll interval in a cluster, where other servers' updates must be fetched.
-const SYNC_INTERVAL: Duration = Duration::from_millis(300);
+const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the write of a transient state is delayed, in case it is superseded.
 const TRANSIENT_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of placements per write.
@@ -86,8 +87,8 @@ pub(crate) struct Rollouts {
     /// When this server became leader or the membership last changed. Agents may have been unable to respond before
     /// then.
     started: UnixMillis,
-    /// The state of the history that the state machines were created in, and the last step of the clock before that.
-    recovery: (Recovery, Option<Instant>),
+    /// The state of the history that the state machines were created in.
+    recovery: Recovery,
     /// Time of the last presence check.
     last_presence_check: Instant,
     /// How long to wait for disconnected agents.
@@ -105,7 +106,7 @@ impl Rollouts {
         absence_timeout: Option<Duration>,
     ) -> Self {
         Self {
-            recovery: (configs.recovery(), configs.clock_stepped_at()),
+            recovery: configs.recovery(),
             configs,
             server,
             store,
@@ -134,12 +135,10 @@ impl Rollouts {
             let interval = if self.running.is_empty() { IDLE_INTERVAL } else { ACTIVE_INTERVAL };
             let interval = if placements.is_empty() { interval } else { TRANSIENT_WRITE_DELAY / 2 };
             let has_peers = !self.configs.peers.cluster.peers().is_empty();
-            let wait = tokio::time::timeout(
-                if has_peers { SYNC_INTERVAL } else { interval },
-                self.configs.wake.notified(),
-            );
-            let _ = wait.await;
-            tokio::time::sleep(DEBOUNCE_INTERVAL).await;
+            tokio::select! {
+                () = self.configs.wake.notified() => tokio::time::sleep(DEBOUNCE_INTERVAL).await,
+                () = server_base::tasks::tick(if has_peers { SYNC_INTERVAL } else { interval }) => {}
+            }
             if !self.configs.is_leader.load(Ordering::Acquire) {
                 self.started = clock::now();
                 self.record(&mut placements).await;
@@ -358,6 +357,7 @@ impl Rollouts {
         if let Some((_, rollout)) = self.running.get(&id) {
             let recorded = &mut change.assignment.record_mut().coverage;
             *recorded = Coverage { validation: recorded.validation, ..rollout.status(now).coverage };
+            change.assignment.rollout_strategy.review = Some(rollout.review());
         }
         self.commit_change(&plan, AssignmentChange { failed: failed.clone(), ..change }).await?;
         if let Some((_, rollout)) = self.running.get_mut(&id) {

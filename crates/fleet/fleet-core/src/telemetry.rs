@@ -6,25 +6,21 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use agent_config::effects::Backlog;
-use fleet_model::assignment::delivery::{Baseline, Delivery, Reading, Report, Window};
+use fleet_model::assignment::delivery::{Baseline, Delivery, Notes, Reading, Report, Window};
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
 use server_base::charts::Chart;
 use server_base::{clock, lock};
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 /// How long the window of a silent agent is kept.
 const RETENTION: Duration = Duration::from_secs(600);
 
-/// A window, and when its last report arrived.
-type Entry = Mutex<(Window, Instant)>;
+type Entry = Mutex<Window>;
 
-/// Passes a window with the present time. A clock step does not age it.
+/// Passes a window with the present time.
 fn read_entry<R>(entry: &Entry, read: impl FnOnce(&Window, UnixMillis) -> R) -> R {
-    let ((window, received), now) = (&mut *lock(entry), clock::now());
-    window.follow_clock(received.elapsed(), now);
-    read(window, now)
+    read(&lock(entry), clock::now())
 }
 
 /// The window of each agent that reported within the retention time.
@@ -59,18 +55,19 @@ fn backlogs(window: &Window, now: UnixMillis) -> Option<Vec<Backlog>> {
 impl Telemetry {
     pub(crate) fn record(&self, uid: InstanceUid, report: Report, now: UnixMillis) {
         let (is_first, entry) = {
-            let (mut all, new) =
-                (lock(&self.windows), || Arc::new((Window::default(), Instant::now()).into()));
-            (all.is_empty(), all.entry(uid).or_insert_with(new).clone())
+            let mut all = lock(&self.windows);
+            (all.is_empty(), all.entry(uid).or_default().clone())
         };
-        let (window, received) = &mut *lock(&entry);
-        window.follow_clock(received.elapsed(), now);
-        window.record(report, now);
-        if window.last_report_at() == Some(now) {
-            *received = Instant::now();
-        }
+        lock(&entry).record(report, now);
         if is_first {
             self.first_report.notify_one();
+        }
+    }
+
+    pub(crate) fn set_notes(&self, uid: InstanceUid, notes: Notes) {
+        let entry = lock(&self.windows).get(&uid).cloned();
+        if let Some(entry) = entry {
+            lock(&entry).set_notes(notes);
         }
     }
 
@@ -125,6 +122,10 @@ impl Telemetry {
     /// Forgets agents that have stopped reporting, and returns them.
     pub(crate) fn prune(&self) -> Vec<InstanceUid> {
         let mut windows = lock(&self.windows);
-        windows.extract_if(|_, entry| lock(entry).1.elapsed() >= RETENTION).map(|(uid, _)| uid).collect()
+        let oldest = clock::now().before(RETENTION);
+        windows
+            .extract_if(|_, entry| lock(entry).last_report_at().is_some_and(|at| at <= oldest))
+            .map(|(uid, _)| uid)
+            .collect()
     }
 }

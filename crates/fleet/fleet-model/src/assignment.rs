@@ -18,6 +18,7 @@ pub mod damper;
 pub mod delivery;
 pub mod desired;
 pub mod index;
+pub mod reason;
 pub mod recovery;
 pub mod rollout;
 pub mod slot;
@@ -165,6 +166,14 @@ impl Assignment {
     pub fn observed_drop(&self) -> VolumeDrop {
         let is_cause = self.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::Telemetry);
         RolloutRecord::of(self).filter(|_| is_cause).unwrap_or_default().observed_drop
+    }
+
+    /// A retry that starts from the first stage measures again. Otherwise the open findings stand.
+    pub fn restart_review(&mut self) {
+        if let Some(review) = self.rollout_strategy.review.as_mut().filter(|_| self.batches == 0) {
+            review.findings.retain(|finding| finding.is_accepted);
+            review.notes.clear();
+        }
     }
 
     /// The record of its current rollout, created if needed.

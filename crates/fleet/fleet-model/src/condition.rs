@@ -20,6 +20,7 @@ use self::monitor::{DeliveryState, Findings};
 use crate::assignment::delivery::{Cause, Failure};
 use crate::trust::Approval;
 use crate::{ConfigPlacement, ConfigState, ConnectionState};
+use crate::{Reason, ReasonKind};
 
 /// An agent's types of condition.
 pub const RULES: [Rule; 6] = [
@@ -33,17 +34,9 @@ pub const RULES: [Rule; 6] = [
 
 /// The health status of a Muster supervisor that has nothing to run.
 pub const IDLE_STATUS: &str = "no configuration";
-/// Starts the reason of an agent whose offer is held.
-pub const HELD: &str = "held: ";
-/// The reason of an agent that a rollout in progress has not reached.
-pub const AWAITS_BATCH: &str = "waiting for its batch";
-/// Starts the reason of an agent that lacks a variable. The key follows.
-pub const MISSING_VARIABLE: &str = "it has no value for the variable ";
-/// Starts the reason of an agent that lacks an attribute.
-pub const MISSING_ATTRIBUTE: &str = "it does not report the attribute ";
-/// Starts the reason of an agent whose secret is missing or unusable.
-pub const UNUSABLE_SECRET: &str = "secret ";
 
+const COLLECT_METRICS: &str =
+    "muster connections set metrics --metrics-to-server && muster connections rollout metrics --all";
 /// Maximum number of exporters or layers in a message.
 const MAX_NAMED: usize = 3;
 
@@ -78,7 +71,7 @@ pub struct Agent {
     pub health_error: String,
     pub config: ConfigPlacement,
     /// The layers that it cannot be given, each with the reason.
-    pub missing_layers: BTreeMap<String, String>,
+    pub missing_layers: BTreeMap<String, Reason>,
     pub findings: Findings,
 }
 
@@ -116,7 +109,7 @@ impl ConfigPlacement {
     }
 
     fn is_held(&self) -> bool {
-        self.state == ConfigState::Offered && self.reason.starts_with(HELD)
+        self.state == ConfigState::Offered && self.cause == ReasonKind::Held
     }
 }
 
@@ -221,6 +214,11 @@ impl Agent {
             let (detail, next_step) = (blocked.detail.clone(), blocked.next_step.clone());
             return Some(Condition { detail, next_step, ..not_running(&format!("it{cause}")) });
         }
+        if let (Some(DeliveryState::Unready(names)), Some(true)) = (&self.findings.delivery, self.healthy) {
+            let message =
+                format!("{name} is unhealthy: not all pods of {} are ready.", summarize(names, ", "));
+            return Some(Condition::unmet(rule, "pods_not_ready", message).next_step(show()));
+        }
         Some(match self.healthy {
             Some(false) => Condition::unmet(rule, "unhealthy", format!("{name} is unhealthy."))
                 .detail(&self.health_error)
@@ -264,11 +262,26 @@ impl Agent {
         let rule = Rule::AgentsNotDelivering;
         let condition = match self.findings.delivery.as_ref().filter(|_| !self.is_idle)? {
             DeliveryState::Delivering => return Some(Condition::met(rule)),
+            DeliveryState::Unready(_) => return None,
+            DeliveryState::Unmeasured => {
+                let message =
+                    format!("Whether {name} delivers is unknown, because its own metrics are not collected.");
+                let condition = Condition::unknown(rule, "no_metrics", message).next_step(COLLECT_METRICS);
+                return Some(match self.capabilities.has(Bit::ReportsOwnMetrics) {
+                    true => condition,
+                    false => {
+                        condition.detail("Also set capabilities.reports_own_metrics in its supervisor.yaml.")
+                    }
+                });
+            }
             DeliveryState::Failing(all) => {
                 let is_dropping = all.iter().any(|it| it.cause != Cause::Stalled);
                 let causes = summarize(&Vec::from_iter(all.iter().map(Failure::to_string)), "; ");
                 let reason = if is_dropping { "dropping_data" } else { "not_delivering" };
                 Condition::unmet(rule, reason, format!("{name} is not delivering: {causes}."))
+                    .detail(
+                        all.iter().map(|it| it.error.as_str()).find(|it| !it.is_empty()).unwrap_or_default(),
+                    )
                     .since(all.iter().map(|it| it.since).min())
             }
             DeliveryState::Stale(since) => {
@@ -308,6 +321,7 @@ impl Agent {
                 return Some(self.refused(
                     "withheld",
                     format!("{name} lacks its configuration"),
+                    &config.cause,
                     &config.reason,
                 ));
             }
@@ -318,7 +332,9 @@ impl Agent {
                 unmet("stuck", "has not finished applying its configuration").since(since)
             }
             _ if config.is_unapplied() && can_answer => waiting("applying", "is applying a configuration"),
-            _ if config.reason == AWAITS_BATCH => waiting("waiting", "is waiting for its batch of a rollout"),
+            _ if config.cause == ReasonKind::AwaitsBatch => {
+                waiting("waiting", "is waiting for its batch of a rollout")
+            }
             (state, _) => {
                 let is_applied = matches!(state, ConfigState::InSync | ConfigState::Drifted);
                 return self.missing_layer(name).or_else(|| is_applied.then(|| Condition::met(rule)));
@@ -329,26 +345,28 @@ impl Agent {
     }
 
     fn missing_layer(&self, name: &str) -> Option<Condition> {
-        let cause = self.missing_layers.values().next()?;
+        let Reason { cause, text } = self.missing_layers.values().next()?;
         let layers = summarize(&Vec::from_iter(self.missing_layers.keys().cloned()), ", ");
         let noun = if self.missing_layers.len() == 1 { "layer" } else { "layers" };
-        Some(self.refused("missing_layer", format!("{name} lacks the {noun} {layers}"), cause))
+        Some(self.refused("missing_layer", format!("{name} lacks the {noun} {layers}"), cause, text))
     }
 
     /// The condition for something that the server does not offer. The message names only a missing value, because other
     /// causes can quote a file.
-    fn refused(&self, reason: &'static str, text: String, cause: &str) -> Condition {
-        let summary = cause.split(';').next().unwrap_or_default();
-        let is_value =
-            [MISSING_VARIABLE, MISSING_ATTRIBUTE, UNUSABLE_SECRET].iter().any(|it| cause.starts_with(it));
+    fn refused(&self, reason: &'static str, text: String, cause: &ReasonKind, detail: &str) -> Condition {
+        let summary = detail.split(';').next().unwrap_or_default();
+        let is_value = matches!(
+            cause,
+            ReasonKind::MissingVariable(_) | ReasonKind::MissingAttribute | ReasonKind::UnusableSecret
+        );
         let message =
             if is_value { format!("{text}: {}.", sanitize_line(summary)) } else { format!("{text}.") };
-        let next_step = match summary.strip_prefix(MISSING_VARIABLE) {
-            Some(key) => format!("{} {key}=VALUE", self.command("agents label")),
-            None if cause.starts_with(UNUSABLE_SECRET) => "muster configs secrets list".to_owned(),
-            None => self.command("configs render"),
+        let next_step = match cause {
+            ReasonKind::MissingVariable(key) => format!("{} {key}=VALUE", self.command("agents label")),
+            ReasonKind::UnusableSecret => "muster configs secrets list".to_owned(),
+            _ => self.command("configs render"),
         };
-        Condition::unmet(Rule::AgentsNotConfigured, reason, message).detail(cause).next_step(next_step)
+        Condition::unmet(Rule::AgentsNotConfigured, reason, message).detail(detail).next_step(next_step)
     }
 
     fn in_sync(&self, name: &str) -> Option<Condition> {

@@ -49,13 +49,19 @@ pub struct DataDiff {
     pub exporters: Vec<ExporterDiff>,
     /// What the replay cannot show.
     pub limits: Vec<String>,
+    /// The effects, as a rollout's gate expects them.
+    #[serde(skip)]
+    pub findings: Vec<crate::finding::Finding>,
 }
 
 /// A loss of data, or a growth in series.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DataEffect {
-    /// `dropped records`, `removed attribute` or `more series`.
+    /// Such as `dropped records`, `removed attribute` or `more series`.
     pub kind: String,
+    /// Identifies the effect, whatever its size and wording. Opaque.
+    #[serde(default)]
+    pub id: String,
     /// Such as `drops 38 % of error logs for otlp`. It quotes no values.
     pub detail: String,
 }

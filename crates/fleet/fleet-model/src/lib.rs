@@ -8,6 +8,7 @@ pub mod assignment;
 pub mod condition;
 pub mod data_diff;
 pub mod failures;
+pub mod finding;
 pub mod health;
 pub mod remote_config;
 pub mod replacement;
@@ -18,6 +19,7 @@ pub mod trust;
 
 pub use agent::{AgentDetail, AgentFacts, AgentParts, AgentSummary};
 pub use assignment::apply_status::{ConfigPlacement, ConfigState};
+pub use assignment::reason::{Reason, ReasonKind};
 pub use assignment::slot::Slot;
 pub use assignment::{Assignment, AssignmentState, Grant};
 pub use health::HealthTree;

@@ -14,6 +14,11 @@ pub const OUTPUT_CAPABILITY: &str = "io.muster.supervisor.output";
 /// The custom capability with which a server makes it apply a configuration without waiting for its exporters' queues.
 /// The message is the configuration's hash.
 pub const DRAIN_CAPABILITY: &str = "io.muster.supervisor.drain";
+/// The custom capability with which a server makes it compare the data before and after its next configuration.
+pub const COMPARE_CAPABILITY: &str = "io.muster.supervisor.compare";
+/// The type of a [`METRICS_CAPABILITY`] message that holds `delivery::Notes`.
+pub const NOTES_TYPE: &str = "notes";
+
 const WAITING: &str = "waiting for queues: ";
 
 /// The health status of a supervisor that defers a restart until these exporters have delivered their queues.

@@ -21,6 +21,10 @@ states! {
         RemovedAttribute = "removed attribute",
         MoreSeries = "more series",
         UnknownConfig = "unknown configuration",
+        MoreRecords = "more records",
+        ChangedValues = "changed values",
+        LostMasking = "lost masking",
+        LostState = "lost state",
     }
 
     /// Where an agent's value of a variable comes from.

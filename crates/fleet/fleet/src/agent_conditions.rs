@@ -65,11 +65,14 @@ pub(crate) async fn fill(context: &Context, summaries: &mut [AgentSummary]) -> R
 }
 
 pub(crate) fn failing_exporters(agent: &Agent) -> Vec<FailingExporter> {
-    let is_exporter = |it: &&Failure| matches!(it.cause, Cause::Stalled | Cause::Rejected);
+    let is_exporter = |it: &&Failure| matches!(it.cause, Cause::Stalled | Cause::Rejected | Cause::Discarded);
     let all = agent.failing_exporters().iter().filter(is_exporter).map(|failure| FailingExporter {
         id: sanitize_text(&failure.exporter),
         signal: failure.signal.as_str().to_owned(),
-        message: sanitize_text(&failure.to_string()),
+        message: sanitize_text(&match failure.error.as_str() {
+            "" => failure.to_string(),
+            error => format!("{failure}: {error}"),
+        }),
         since: rfc3339(failure.since),
     });
     all.collect()

@@ -9,6 +9,7 @@ mod drafts;
 mod impact;
 mod overrides;
 mod pipelines;
+mod policy;
 mod rendered;
 mod revisions;
 mod rollouts;
@@ -47,6 +48,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(impact::preview_delete))
         .routes(routes!(impact::preview_pin))
         .routes(routes!(impact::preview_unpin))
+        .routes(routes!(policy::show, policy::set))
         .routes(routes!(rollouts::pause))
         .routes(routes!(rollouts::resume))
         .routes(routes!(rollouts::abort))

@@ -13,6 +13,7 @@ use fleet_api::impact::{Impact, ImpactItem, ImpactList, LayerConflict, PlannedEf
 use fleet_core::preview::change::{Change, Subject, Survey};
 use fleet_core::preview::view::View;
 use fleet_model::assignment::strategy::VolumeDrop;
+use fleet_model::finding::Finding;
 use fleet_model::states::EffectKind;
 use fleet_plan::Plan;
 use fleet_store::agents::affected::Affected;
@@ -43,6 +44,7 @@ pub(crate) struct ChangePlan {
     pub(crate) refused: Refused,
     /// The drop in volume that its data effects name, which a rollout's telemetry gate then expects.
     pub(crate) drop: VolumeDrop,
+    pub(crate) findings: Vec<Finding>,
     /// The effects to confirm for each agent that changes.
     by_agent: Vec<(Confirmed, BTreeSet<Effect>)>,
     /// The effects to confirm for a rollout.
@@ -78,7 +80,7 @@ impl Context {
             server_base::tasks::blocking(accumulate).await.map_err(|error| ApiError::internal(&error))?;
         let effective = self.configs.effective_outlines(estimate.with_local_files()).await?;
         let data = std::mem::take(&mut estimate.groups).compare(self).await?;
-        let mut plan = ChangePlan { drop: data.drop, ..estimate.finish(&effective) };
+        let mut plan = ChangePlan { drop: data.drop, findings: data.findings, ..estimate.finish(&effective) };
         plan.impact.effects.splice(..0, data.effects);
         plan.impact.data_notes = data.notes;
         Ok(plan)
@@ -139,8 +141,8 @@ struct Estimate {
     found: Vec<Found>,
     /// Effects by pair of digests.
     cache: HashMap<(u64, u64), Vec<Effect>>,
-    /// Number of agents affected by each conflict.
-    conflicts: BTreeMap<String, u64>,
+    /// By ID.
+    conflicts: BTreeMap<String, LayerConflict>,
     groups: data::Groups,
 }
 
@@ -196,14 +198,18 @@ impl Estimate {
         self.plan.impact.changed_agents += u64::from(changes);
         let slot = if let Subject::Rollout { slot, .. } = self.survey.subject { Some(slot) } else { None };
         let known = if slot.is_some() { Vec::new() } else { old.conflicts(&self.survey.before, None) };
-        for conflict in new.conflicts(&self.survey.after, slot).into_iter().filter(|it| !known.contains(it)) {
-            *self.conflicts.entry(conflict).or_default() += 1;
+        for conflict in new
+            .conflicts(&self.survey.after, slot)
+            .into_iter()
+            .filter(|new| known.iter().all(|it| it.id != new.id))
+        {
+            self.conflicts.entry(conflict.id.clone()).or_insert(conflict).agents += 1;
         }
         if agent.is_bridge {
             return self.add_deletions(agent, &now.0, new);
         }
         if changes {
-            self.groups.add(agent, &now.0, new, &self.survey.after);
+            self.groups.add(agent, &now.0, new, [&self.survey.before, &self.survey.after]);
         }
         let current =
             self.survey.outlines.get(&agent.uid).or(now.0.outline.as_ref()).cloned().unwrap_or_default();
@@ -329,8 +335,8 @@ impl Estimate {
             count => format!("{count} agents get another configuration."),
         };
         self.plan.impact.effects = lines.into_values().collect();
-        let conflict = |(detail, agents)| LayerConflict { detail, agents };
-        self.plan.impact.conflicts = self.conflicts.into_iter().map(conflict).collect();
+
+        self.plan.impact.conflicts = self.conflicts.into_values().collect();
         self.plan
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::sidecar::{Export, Listener, Program, Sidecar};
 
 /// The time for a tap or a second Collector to start. With the longest capture, it fits into one API request.
-const START_TIMEOUT: Duration = Duration::from_secs(22);
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(22);
 
 /// Whether the running Collector has a tap, or why it cannot get one.
 pub(crate) type TapState = Result<bool, String>;

@@ -2,6 +2,7 @@
 //! tried one at a time, so a failure always has one cause.
 
 mod agent;
+mod comparing;
 mod custom;
 mod drain;
 mod launcher;
@@ -17,7 +18,10 @@ use std::time::Duration;
 
 use agent_config::own_metrics;
 use bytes::Bytes;
-use fleet_model::remote_config::{DRAIN_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
+use fleet_model::assignment::delivery::Comparison;
+use fleet_model::remote_config::{
+    COMPARE_CAPABILITY, DRAIN_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY,
+};
 use launcher::{Identity, Launcher};
 use nix::sys::signal::Signal;
 use opamp_client::{Client, Event, Events, Notification};
@@ -60,6 +64,7 @@ struct Driver {
     drain: drain::Drain,
     oom: oom::OomWatch,
     sampling: sampling::Sampling,
+    comparing: comparing::Comparing,
     server_capabilities: Vec<String>,
     was_connected: bool,
     is_connected: bool,
@@ -82,6 +87,7 @@ struct Prepared {
     /// The identity of an upgraded Collector.
     identity: Option<Identity>,
     standby: Option<standby::Standby>,
+    comparison: Option<crate::comparison::Job>,
 }
 
 pub(crate) async fn run(
@@ -129,6 +135,7 @@ enum Wakeup {
     Offer(Job),
     Validated(Result<Box<Prepared>, String>),
     Metrics(Bytes),
+    Compared(Comparison),
     Timer,
 }
 
@@ -157,6 +164,7 @@ impl Driver {
                 Wakeup::Validated(result.unwrap_or_else(|error| Err(error.to_string())))
             }
             Some(_) = self.sampling.capture.join_next() => Wakeup::Timer,
+            Some(Ok(comparison)) = self.comparing.running.join_next() => Wakeup::Compared(comparison),
             Some(job) = self.offers.recv() => Wakeup::Offer(job),
             Some(()) = async { sleep_until(deadline?).await; Some(()) } => Wakeup::Timer,
             Some(notification) = self.notifications.next_notification() => Wakeup::Server(notification),
@@ -179,12 +187,18 @@ impl Driver {
                     queues.record(now, &report);
                 }
                 self.relay_metrics(export).await;
+                self.send_notes().await;
+            }
+            Wakeup::Compared(comparison) => {
+                self.comparing.finish(comparison);
+                self.send_notes().await;
             }
             Wakeup::Timer => self.feed(Input::Timer),
             Wakeup::Validated(result) => {
                 let Some(trial) = &mut self.trial else { return };
                 trial.validated = result.is_ok();
                 match result.map(|prepared| trial.prepared = *prepared) {
+                    Ok(()) if self.prepare_comparison() => {}
                     Ok(()) => self.defer(Input::Validated(Ok(()))),
                     invalid => self.feed(Input::Validated(invalid)),
                 }
@@ -246,6 +260,10 @@ impl Driver {
                 if message.capability == agent_config::sampling::CAPABILITY =>
             {
                 return self.handle_sample_message(message);
+            }
+            Notification::CustomMessage(message) if message.capability == COMPARE_CAPABILITY => {
+                self.comparing.request = agent_config::notes::decode_request(&message.data);
+                return;
             }
             Notification::ServerCustomCapabilities(names) => {
                 connection.inspect(|connection| connection.set_custom_capabilities(names.clone()));
@@ -329,6 +347,9 @@ impl Driver {
             Ok(plan) => {
                 let transition =
                     self.current.transition(&plan, settings.agent.reload.is_some() && !is_restart);
+                if transition == Transition::None && matches!(job.change, Change::Remote(_)) {
+                    self.comparing.answer(Vec::new());
+                }
                 if transition == Transition::None && (is_restart || matches!(job.change, Change::Reread)) {
                     return self.leave_unchanged(job, Ok(()));
                 }
@@ -337,7 +358,12 @@ impl Driver {
                     Some(Trial { job, plan: Arc::new(plan), prepared: Prepared::default(), validated: true });
                 self.feed(Input::Propose(transition));
             }
-            Err(reason) => self.leave_unchanged(job, Err(reason)),
+            Err(reason) => {
+                if let Change::Remote(remote) = &job.change {
+                    self.launcher.storage.record_refusal(&remote.config_hash);
+                }
+                self.leave_unchanged(job, Err(reason));
+            }
         }
     }
 
@@ -408,7 +434,7 @@ impl Driver {
         self.validation.spawn(async move {
             let identity = launcher.validate(&plan, upgrade).await?;
             let standby = if overlap { standby::Standby::start(&launcher, plan).await } else { None };
-            Ok(Box::new(Prepared { identity, standby }))
+            Ok(Box::new(Prepared { identity, standby, comparison: None }))
         });
     }
 

@@ -3,10 +3,13 @@
 //! Reading order: [`settings`] (supervisor.yaml), `plan` (what to run), `machine` (every decision about the process,
 //! without I/O), then `driver`, which connects the machine to `process`, `storage` and the OpAMP client in `uplink`.
 //! `collector` and `generic` are the two modes. `queues` decides when a Collector can restart without losing data.
-//! `capture` and [`replay`] serve samples and previews. [`install`] sets up the systemd unit.
+//! `capture` and [`replay`] serve samples and previews, and `comparison` the gate of a rollout.
+//! [`install`] sets up the systemd unit.
 
 mod capture;
 mod collector;
+mod comparison;
+mod component_errors;
 mod connections;
 mod description;
 mod driver;

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use agent_config::sampling::Sink;
 use bytes::Bytes;
+use model::document::tree::Node;
 use opamp_client::{OtherConnections, TelemetrySettings};
 use opamp_proto::{InstanceUid, wire};
 
@@ -68,6 +70,11 @@ impl Plan {
         let files =
             files.map(|files| files.into_iter().chain(connections::files(&desired.connections)).collect());
         Ok(Self { desired, files })
+    }
+
+    /// A Collector's configuration.
+    pub(crate) fn root(&self) -> Option<Arc<Node>> {
+        crate::yaml::parse(self.files.as_ref()?.get(collector::CONFIG_FILE)?).ok()?
     }
 
     pub(crate) fn transition(&self, candidate: &Self, can_reload: bool) -> Transition {

@@ -37,6 +37,7 @@ const LOCAL_EXPORTERS: [&str; 3] = ["debug", "file", "nop"];
 /// The exporters of a rendered configuration.
 #[derive(Default)]
 pub(crate) struct Exporters {
+    root: Option<Arc<Node>>,
     section: Option<Arc<Node>>,
     outline: Outline,
     reports_metrics: bool,
@@ -47,18 +48,26 @@ impl Exporters {
         let Some(body) = files.and_then(|files| files.get(CONFIG_FILE)) else { return Self::default() };
         let file = wire::AgentConfigFile { body: body.clone(), ..Default::default() };
         let config_map = [(CONFIG_FILE.to_owned(), file)].into();
+        let root = crate::yaml::parse(body).ok().flatten();
         Self {
-            section: crate::yaml::parse(body).ok().flatten().and_then(|root| root.get("exporters").cloned()),
+            section: root.as_ref().and_then(|root| root.get("exporters").cloned()),
+            root,
             outline: Outline::of_wire(&wire::AgentConfigMap { config_map }),
             reports_metrics: String::from_utf8_lossy(body).contains(METRICS_PATH),
         }
     }
 
-    fn may_queue_in_memory(&self) -> bool {
-        self.section.iter().flat_map(|section| section.entries()).any(|entry| {
-            let kind = entry.key.split('/').next().unwrap_or_default();
-            !LOCAL_EXPORTERS.contains(&kind) && self.outline.queue(&entry.key) != Some(Queue::Persistent)
-        })
+    /// The exporters that have a backend.
+    fn remote(&self) -> impl Iterator<Item = &str> {
+        let ids = self.section.iter().flat_map(|section| section.entries()).map(|entry| entry.key.as_str());
+        ids.filter(|id| !LOCAL_EXPORTERS.contains(&id.split('/').next().unwrap_or_default()))
+    }
+
+    /// Whether `next` finds an exporter's queue on disk.
+    fn hands_over(&self, next: &Self, id: &str) -> bool {
+        let [old, new] =
+            [self, next].map(|it| agent_config::edit::storage(it.root.as_ref()?, "exporters", id));
+        old.is_some() && old == new
     }
 
     /// Whether requests pile up behind the ones in flight. That is unknown if the queue counts items or bytes.
@@ -123,7 +132,7 @@ pub(crate) enum Verdict {
     Blocked(BTreeSet<String>),
 }
 
-/// The in-memory queues of a running Collector.
+/// The queues of a running Collector.
 pub(crate) struct Queues {
     exporters: Exporters,
     interval: Duration,
@@ -137,7 +146,7 @@ pub(crate) struct Queues {
 impl Queues {
     /// `None` if the configuration has no such queue, or does not export metrics every `interval`.
     pub(crate) fn new(now: Moment, exporters: Exporters, interval: Duration) -> Option<Self> {
-        (exporters.reports_metrics && exporters.may_queue_in_memory()).then(|| Self {
+        (exporters.reports_metrics && exporters.remote().next().is_some()).then(|| Self {
             exporters,
             interval,
             updated: now,
@@ -154,10 +163,9 @@ impl Queues {
         for ((_, id, signal), counts) in report.series.iter().filter(|(series, _)| series.0 == Role::Exporter)
         {
             let pending = match self.exporters.outline.queue(id).unwrap_or_default() {
-                Queue::Memory => counts.queued.max(counts.in_flight),
+                Queue::Memory | Queue::Persistent => counts.queued.max(counts.in_flight),
                 // A shutdown sends the batch that is being filled.
                 Queue::Batching => counts.in_flight,
-                Queue::Persistent => None,
             };
             let history = self.histories.entry((id.clone(), *signal)).or_default();
             let before = std::mem::replace(&mut history.sent, counts.sent);
@@ -169,6 +177,9 @@ impl Queues {
 
     /// Judges a restart into `next` that has been ready since `since`.
     pub(crate) fn verdict(&self, now: Moment, since: Moment, next: &Exporters) -> Verdict {
+        if self.exporters.remote().all(|id| self.exporters.hands_over(next, id)) {
+            return Verdict::Restart;
+        }
         let give_up = (self.updated + self.interval + EXPORT_MARGIN).min(since + MAX_EXPORT_WAIT);
         if self.updated <= since && now < give_up {
             return Verdict::Wait;
@@ -181,7 +192,9 @@ impl Queues {
         let backlogs: Vec<_> = self
             .histories
             .iter()
-            .filter(|((id, _), history)| history.has_backlog && !is_repaired(id, history))
+            .filter(|((id, _), history)| {
+                history.has_backlog && !is_repaired(id, history) && !self.exporters.hands_over(next, id)
+            })
             .collect();
         if backlogs.is_empty() {
             Verdict::Restart

@@ -9,7 +9,7 @@ use agent_config::sampling::wire::MAX_OUTPUT_BYTES;
 use model::document::tree::Node;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::sidecar::{Export, Listener, Program, Sidecar, exporter_type};
 
@@ -42,6 +42,28 @@ pub async fn with_collector(executable: &Path, config: &Node, inputs: &[Input]) 
     run(&program, Replay::new(config, None, inputs)).await
 }
 
+/// Has a Collector look for misspelt keys in the components that a replay leaves out. Its other complaints do not count,
+/// because this machine may lack their variables and files.
+///
+/// # Errors
+/// What the Collector says about the first component with such a key.
+pub async fn check_keys(executable: &Path, config: &Node) -> Result<(), String> {
+    let failed = |error| format!("cannot write a temporary file: {error}");
+    let file = tempfile::NamedTempFile::new().map_err(failed)?;
+    for component in agent_config::replay::omitted_components(config) {
+        std::fs::write(file.path(), crate::yaml::print(&component)?).map_err(failed)?;
+        let mut command = tokio::process::Command::new(executable);
+        command.args(["validate", "--config"]).arg(file.path()).kill_on_drop(true);
+        // The replay reports a Collector that does not run.
+        let Ok(Ok(output)) = timeout(TIME_LIMIT, command.output()).await else { break };
+        let said = String::from_utf8_lossy(&output.stderr);
+        if said.contains("has invalid keys") {
+            return Err(redact::redact_message(&Vec::from_iter(said.split_whitespace()).join(" ")));
+        }
+    }
+    Ok(())
+}
+
 pub(crate) async fn run(program: &Program, replay: Replay<'_>) -> Result<Replayed, String> {
     if replay.feeds.is_empty() {
         return Ok(replay.result);
@@ -70,12 +92,19 @@ async fn attempt(program: &Program, replay: &Replay<'_>, stop_delay: Duration) -
         free_ports(replay.feeds.len() + 1).map_err(|error| format!("cannot find a free port: {error}"))?;
     let config = replay.config(&ports, &listener.sink);
     let work = async {
-        let mut sidecar = Sidecar::start(program, &config).await?;
+        let mut sidecar =
+            Sidecar::start(program, &config).await.map_err(|reason| match replay.unresolved.first() {
+                Some(cause) => format!(
+                    "the replay lacks a value, so the configuration itself may be right: {cause}; {reason}"
+                ),
+                None => reason,
+            })?;
         let refusals = tokio::select! {
             refusals = feed_all(replay, &ports, stop_delay) => refusals?,
             reason = sidecar.failure() => return Err(reason),
         };
-        sidecar.stop().await.map(|()| refusals)
+        let errors = sidecar.errors.clone();
+        sidecar.stop().await.map(|()| [refusals, errors.summary()].concat())
     };
     let mut work = Box::pin(timeout(TIME_LIMIT, work));
     let (mut result, mut size) = (replay.result.clone(), 0);
@@ -116,7 +145,7 @@ fn free_ports(count: usize) -> std::io::Result<Vec<u16>> {
 
 /// Sends every feed and waits for the timers. Describes the feeds that were refused.
 async fn feed_all(replay: &Replay<'_>, ports: &[u16], stop_delay: Duration) -> Result<Vec<String>, String> {
-    let (started, mut refusals) = (Instant::now(), Vec::new());
+    let mut refusals = Vec::new();
     for (feed, port) in replay.feeds.iter().zip(ports) {
         let status = post(feed, *port).await.map_err(|error| format!("cannot send the input: {error}"))?;
         if status != "200" {
@@ -126,7 +155,7 @@ async fn feed_all(replay: &Replay<'_>, ports: &[u16], stop_delay: Duration) -> R
             ));
         }
     }
-    sleep_until(started + replay.min_runtime().max(stop_delay)).await;
+    sleep(replay.min_runtime().max(stop_delay)).await;
     Ok(refusals)
 }
 

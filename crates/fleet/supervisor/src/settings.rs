@@ -15,7 +15,7 @@ use std::time::Duration;
 pub(crate) use agent::base_name;
 use bytes::Bytes;
 use fleet_model::remote_config::{
-    DRAIN_CAPABILITY, METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY,
+    COMPARE_CAPABILITY, DRAIN_CAPABILITY, METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY,
 };
 use model::document::tree::Node;
 use nix::sys::signal::Signal;
@@ -64,6 +64,8 @@ pub struct Settings {
     pub(crate) policy: Policy,
     pub(crate) allowed_hosts: Option<Vec<String>>,
     pub(crate) allows_samples: bool,
+    /// Whether it may compare live data, of which only totals leave the machine.
+    pub(crate) allows_comparison: bool,
     pub(crate) storage: PathBuf,
     pub(crate) health_endpoint: Option<String>,
 }
@@ -209,6 +211,7 @@ impl Settings {
             policy: policy(&allow, &mode)?,
             allowed_hosts: allow.get("hosts").optional_list()?,
             allows_samples: allow.get("samples").flag(false)?,
+            allows_comparison: allow.get("comparison").flag(allow.get("samples").flag(true)?)?,
             agent,
             mode,
             storage: storage.unwrap_or_else(|| "/var/lib/otelcol/supervisor".to_owned()).into(),
@@ -234,6 +237,7 @@ impl Settings {
             (METRICS_CAPABILITY, self.relays_metrics()),
             (OUTPUT_CAPABILITY, self.reports_output()),
             (DRAIN_CAPABILITY, self.relays_metrics()),
+            (COMPARE_CAPABILITY, self.relays_metrics()),
             // Announced even if nothing is allowed, so that the supervisor can say which setting is missing.
             (agent_config::sampling::CAPABILITY, matches!(self.mode, Mode::Collector(_))),
         ];
@@ -280,7 +284,7 @@ fn policy(allow: &Field<'_>, mode: &Mode) -> Result<Policy, String> {
     if matches!(mode, Mode::Generic(_)) {
         return allow.deny_unknown(&["hosts"]).map(|()| Policy::default());
     }
-    allow.deny_unknown(&["components", "paths", "executables", "hosts", "samples"])?;
+    allow.deny_unknown(&["components", "paths", "executables", "hosts", "samples", "comparison"])?;
     let absolute = |field: Field<'_>| match field.optional_list()? {
         Some(paths) if paths.iter().any(|path| !path.starts_with('/')) => {
             Err(field.error("expected absolute paths"))

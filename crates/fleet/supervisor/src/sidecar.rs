@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::collector::CONFIG_FILE;
 use crate::collector::link::{Endpoint, token};
+use crate::component_errors::ComponentErrors;
 use crate::process::{Event, Process};
 
 /// Resident memory, without the pages of the binary.
@@ -47,6 +48,7 @@ pub(crate) fn exporter_type(has: impl Fn(&str) -> bool) -> &'static str {
 pub(crate) struct Sidecar {
     process: Process,
     events: mpsc::UnboundedReceiver<Event>,
+    pub(crate) errors: ComponentErrors,
     _directory: tempfile::TempDir,
 }
 
@@ -63,7 +65,10 @@ impl Sidecar {
         command.env("GOMAXPROCS", "1").env("GOMEMLIMIT", format!("{}MiB", MAX_MEMORY_MIB * 3 / 4));
         let (sender, events) = mpsc::unbounded_channel();
         let mut ready = Some(sender.clone());
+        let errors = ComponentErrors::default();
+        let logged = errors.clone();
         let watch_output = move |line: &str| {
+            logged.read_line(line);
             if let Some(ready) = ready.take_if(|_| line.contains(READY)) {
                 let _ = ready.send(Event::Checked(Ok(())));
             }
@@ -72,7 +77,7 @@ impl Sidecar {
             .map_err(|error| format!("cannot run {}: {error}", program.executable.display()))?;
         // If the machine or the container runs out of memory first, the kernel kills this process and not the agent.
         let _ = std::fs::write(format!("/proc/{}/oom_score_adj", process.pid), "1000");
-        let mut sidecar = Self { process, events, _directory: directory };
+        let mut sidecar = Self { process, events, errors, _directory: directory };
         match sidecar.next_event().await? {
             Event::Checked(_) => Ok(sidecar),
             _ => Err(sidecar.process.tail.explain("the Collector does not start")),

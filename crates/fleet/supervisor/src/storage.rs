@@ -9,6 +9,7 @@
 //! check/                         the same while the server has a configuration validated
 //! effective.yaml                 a FIFO while a Collector is on standby, then a link into config/
 //! last-connection                the outcome of the last attempt to connect, which `install` waits for
+//! refused                        the hash of the last offer that the supervisor's own settings ruled out
 //! out-of-memory                  left by a supervisor that was stopped because of an OOM kill
 //! agent.log, agent.log.1         the agent's output
 //! ```
@@ -26,6 +27,7 @@ use crate::plan::Files;
 
 pub(crate) const SUBDIRECTORY: &str = "muster";
 pub(crate) const LAST_CONNECTION: &str = "last-connection";
+const REFUSED: &str = "refused";
 const REMOTE_CONFIG: &str = "remote-config";
 /// Longer than the watchdog of a killed supervisor takes.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -92,6 +94,16 @@ impl Storage {
             File::open(&self.directory)?.sync_all()
         };
         write().map_err(|error: io::Error| format!("cannot write {}: {error}", path.display()))
+    }
+
+    pub(crate) fn record_refusal(&self, hash: &[u8]) {
+        let _ = fs::write(self.directory.join(REFUSED), hash);
+    }
+
+    /// Returns the hash of the last refused offer, and forgets it.
+    pub(crate) fn take_refusal(&self) -> Option<Vec<u8>> {
+        let path = self.directory.join(REFUSED);
+        fs::read(&path).ok().inspect(|_| drop(fs::remove_file(&path)))
     }
 
     /// Writes one line, which is empty after a success.

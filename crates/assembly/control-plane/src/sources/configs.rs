@@ -243,7 +243,7 @@ async fn effects(api: &LocalApi, step: &Step, all: &[Step]) -> Result<Vec<Risk>,
     if current.is_some() && !impact.conflicts.is_empty() {
         let running = PreviewRequest { revision: current, priority: None, with: Vec::new(), ..request };
         let known = preview(api, &running).await?.conflicts;
-        impact.conflicts.retain(|new| known.iter().all(|it| it.detail != new.detail));
+        impact.conflicts.retain(|new| known.iter().all(|it| it.id != new.id));
     }
     // An agent that arrives later and would lose something is held then.
     impact.effects.retain(|it| it.agents > 0);
@@ -251,11 +251,8 @@ async fn effects(api: &LocalApi, step: &Step, all: &[Step]) -> Result<Vec<Risk>,
     if let Some(invalid) = impact.effects.iter().find(|it| it.kind == "invalid merge") {
         return Err(SyncError::Permanent(format!("{name}: {}", invalid.detail)));
     }
-    let mut lines: Vec<_> = impact
-        .conflicts
-        .into_iter()
-        .map(|it| RiskKind::Telemetry.to(&[&it.detail], it.detail.clone()))
-        .collect();
+    let mut lines: Vec<_> =
+        impact.conflicts.into_iter().map(|it| RiskKind::Telemetry.to(&[&it.id], it.detail)).collect();
     lines.extend(
         impact
             .effects

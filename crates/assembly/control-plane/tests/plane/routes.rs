@@ -123,6 +123,8 @@ fn trust() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("DELETE", "/webhooks/{name}", Admin, Value::Null),
         ("POST", "/webhooks/{name}/test", Admin, Value::Null),
         ("GET", "/webhooks/{name}/deliveries", Admin, Value::Null),
+        ("GET", "/rollout-policy", Viewer, Value::Null),
+        ("PUT", "/rollout-policy", Admin, json!({ "on_findings": "stop" })),
         ("GET", "/trust", Viewer, Value::Null),
         ("PATCH", "/trust/policy", Admin, json!({})),
         ("POST", "/trust/rules", Admin, json!({ "name": "a", "origin": "token", "selector": "" })),
@@ -159,6 +161,7 @@ fn sign_in() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ("GET", "/sign-in/sso/callback", Public, Value::Null),
         ("POST", "/sign-in/sso/token", Public, json!({})),
         ("POST", "/sign-in/totp", Public, json!({})),
+        ("POST", "/sign-in/invite", Public, json!({})),
         ("POST", "/sign-in/ci", Public, json!({ "rule": "a", "token": "a" })),
         ("GET", "/sign-in/settings", Admin, Value::Null),
         ("PUT", "/sign-in/provider", AdminSession, json!({ "issuer": "", "client_id": "a" })),
@@ -180,6 +183,14 @@ fn sign_in() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
 /// Rows for packages and connection settings.
 fn offers() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
+        ("GET", "/package-key", Viewer, Value::Null),
+        ("PUT", "/package-key", Admin, json!({ "public_key": "" })),
+        (
+            "PUT",
+            "/packages/{name}/versions/{version}/signature",
+            Operator,
+            json!({ "platform": "", "signature": "" }),
+        ),
         ("GET", "/packages", Viewer, Value::Null),
         ("GET", "/packages/{name}", Viewer, Value::Null),
         ("DELETE", "/packages/{name}", Operator, Value::Null),
@@ -323,6 +334,9 @@ fn storage() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
         ),
         ("DELETE", "/backup-targets/{name}", Admin, none.clone()),
         ("POST", "/backup-targets/{name}/scan", Operator, none.clone()),
+        ("GET", "/server-backup", Admin, none.clone()),
+        ("POST", "/backup-key/recovery-file", Admin, none.clone()),
+        ("POST", "/backup-key/import", Admin, json!({ "text": "" })),
         ("POST", "/backup-key/export", Admin, none),
     ]
 }

@@ -67,6 +67,10 @@ fn log(log: &LogRecord) -> (Record, Fields) {
 
 fn span(span: &Span) -> (Record, Fields) {
     let status = span.status.clone().unwrap_or_default();
+    let links = span.links.iter().map(|it| match it.attributes.is_empty() {
+        true => id(&it.span_id),
+        false => format!("{} {}", id(&it.span_id), object(&it.attributes)),
+    });
     let events = span.events.iter().map(|it| format!("{} {}", it.name, object(&it.attributes)));
     let fields = vec![
         ("trace_id", id(&span.trace_id)),
@@ -77,7 +81,7 @@ fn span(span: &Span) -> (Record, Fields) {
         ("status_code", unless_zero(status.code)),
         ("status_message", status.message),
         ("events", events.collect::<Vec<_>>().join("\n")),
-        ("links", span.links.iter().map(|it| id(&it.span_id)).collect::<Vec<_>>().join(" ")),
+        ("links", links.collect::<Vec<_>>().join(" ")),
     ];
     let severity = if status.code == SPAN_FAILED { "error" } else { "none" };
     (new("traces", span.start_time_unix_nano, severity, span.name.clone()), fields)

@@ -77,7 +77,6 @@ fn a_removed_attribute_or_field_is_an_effect_and_an_added_or_changed_one_is_not(
         record.resource.clear();
         record.fields.clear();
         record.attributes = map(&[("route", "*"), ("env", "prod")]);
-        record.severity = "warn".into();
     }
     assert_eq!(
         details(&run(&before, &before, &after)),
@@ -93,6 +92,40 @@ fn a_new_timestamp_or_order_drops_nothing() {
     let before = logs(10);
     let after: Vec<_> = before.iter().rev().map(|it| Record { time: "2".into(), ..it.clone() }).collect();
     assert_eq!(details(&run(&before, &before, &after)), [""; 0]);
+}
+
+#[test]
+fn changed_values_that_lose_or_expose_something_are_effects() {
+    type Edit = fn(&mut Record);
+    let edited = |edit: Edit| {
+        Vec::from_iter(logs(10).into_iter().map(|mut it| {
+            edit(&mut it);
+            it
+        }))
+    };
+    let mask: Edit = |it| it.body = it.body.replace("@example.com", "***");
+    let cases: [(Edit, Edit, &[&str]); 5] = [
+        (mask, |_| {}, &["exposes e-mail addresses in 100 % of logs for otlp"]),
+        (|_| {}, mask, &[]),
+        (
+            |_| {},
+            |it| it.resource = map(&[("service.name", "shop")]),
+            &["overwrites the resource attribute service.name of logs for otlp"],
+        ),
+        (|_| {}, |it| it.body.truncate(9), &["overwrites the field body of logs for otlp"]),
+        (|_| {}, |it| it.severity = "info".into(), &["drops 100 % of error logs for otlp"]),
+    ];
+    for (before, after, effects) in cases {
+        assert_eq!(details(&run(&[], &edited(before), &edited(after))), effects);
+    }
+}
+
+#[test]
+fn only_a_drop_of_debug_logs_alone_needs_no_acceptance() {
+    let mut before = logs(5);
+    before[4].severity = "debug".into();
+    let accepted = [4, 3].map(|kept| run(&[], &before, &before[..kept]).findings[0].is_accepted);
+    assert_eq!(accepted, [true, false]);
 }
 
 #[test]

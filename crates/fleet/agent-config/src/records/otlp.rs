@@ -1,7 +1,8 @@
 //! The OTLP messages for logs, metrics and traces. The `opentelemetry-proto` crate depends on the SDK, which a pure
 //! crate cannot use. Except in [`AnyValue`], a `oneof` is a set of optional fields, which encode the same way.
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
+use prost::encoding::{DecodeContext, WireType};
 use serde_json::Value as Json;
 
 use super::json::{self, Field};
@@ -32,10 +33,45 @@ macro_rules! messages {
     )*};
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct AnyValue {
-    #[prost(oneof = "Value", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub value: Option<Value>,
+}
+
+/// Not derived, because a Collector passes on strings that are not UTF-8, and one would fail a whole export.
+impl prost::Message for AnyValue {
+    fn encode_raw(&self, buffer: &mut impl BufMut) {
+        if let Some(value) = &self.value {
+            value.encode(buffer);
+        }
+    }
+
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buffer: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), prost::DecodeError> {
+        match tag {
+            1 => {
+                let mut text = Vec::<u8>::new();
+                prost::encoding::bytes::merge(wire_type, &mut text, buffer, context)?;
+                self.value = Some(Value::String(String::from_utf8_lossy(&text).into_owned()));
+                Ok(())
+            }
+            2..=7 => Value::merge(&mut self.value, tag, wire_type, buffer, context),
+            _ => prost::encoding::skip_field(wire_type, tag, buffer, context),
+        }
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.value.as_ref().map_or(0, Value::encoded_len)
+    }
+
+    fn clear(&mut self) {
+        self.value = None;
+    }
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]

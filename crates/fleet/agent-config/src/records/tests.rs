@@ -73,3 +73,11 @@ fn truncating_meets_both_limits_and_leaves_no_empty_resource() {
         assert!(cut.truncate(6, bytes) && cut.size() <= bytes, "{bytes}");
     }
 }
+
+#[test]
+fn a_latin_1_byte_does_not_lose_the_export() {
+    let json = r#"{"resourceLogs": [{"scopeLogs": [{"logRecords": [{"body": {"stringValue": "caf~"}}]}]}]}"#;
+    let export = Telemetry::from_json(json).unwrap().to_export(Signal::Logs);
+    let export: Vec<u8> = export.into_iter().map(|byte| if byte == b'~' { 0xe9 } else { byte }).collect();
+    assert!(Telemetry::from_export(Signal::Logs, &export).unwrap().to_json().contains("caf\u{fffd}"));
+}

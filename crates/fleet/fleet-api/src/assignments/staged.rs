@@ -76,6 +76,34 @@ pub struct RolloutStage {
     /// The drop in volume that stopped the rollout. A retry can accept it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub observed_drop: BTreeMap<String, u32>,
+    /// What the revision does to the data, most serious first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<RolloutFinding>,
+    /// What was compared, and what was not.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data_notes: Vec<String>,
+}
+
+/// A change in the data that a plan or a stage has shown.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutFinding {
+    /// Such as `dropped records`.
+    #[schema(value_type = states::EffectKind)]
+    pub kind: String,
+    /// `traces`, `metrics`, `logs` or `profiles`.
+    pub signal: String,
+    /// Such as `error logs fell from 40 a second to 0 for otlp`.
+    pub detail: String,
+    /// Whether a person has accepted it, or it needs nobody to.
+    pub accepted: bool,
+}
+
+/// Body and response of `/rollout-policy`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutPolicy {
+    /// Whether a rollout will `stop` for a finding that nobody has accepted, or only `report` it.
+    #[schema(value_type = states::OnFindings)]
+    pub on_findings: String,
 }
 
 /// The number of agents that each gate of a rollout covers. `null` means that the gate is disabled; 0, that it covers

@@ -7,7 +7,7 @@ use reqwest::Method;
 use super::Client;
 use crate::assignments::{
     AssignedPage, AssignedQuery, Assignment, AssignmentPage, AssignmentPatch, AssignmentQuery, NewAssignment,
-    NewOverride, Override, Preview, PreviewRequest, Reason, Retry, SetRevision,
+    NewOverride, Override, Preview, PreviewRequest, Reason, Retry, RolloutPolicy, SetRevision,
 };
 use crate::impact::Impact;
 use crate::layers::RenderedConfig;
@@ -78,6 +78,16 @@ impl Client {
     /// `POST /assignments/{id}/resume`.
     pub async fn resume_assignment(&self, id: &str) -> Result<Assignment, ClientError> {
         self.send(Method::POST, &(path(id) + "/resume"), None::<&()>).await
+    }
+
+    /// `GET /rollout-policy`.
+    pub async fn rollout_policy(&self) -> Result<RolloutPolicy, ClientError> {
+        self.get("/rollout-policy").await
+    }
+
+    /// `PUT /rollout-policy`.
+    pub async fn set_rollout_policy(&self, policy: &RolloutPolicy) -> Result<RolloutPolicy, ClientError> {
+        self.send(Method::PUT, "/rollout-policy", Some(policy)).await
     }
 
     /// `POST /assignments/{id}/abort`.

@@ -36,6 +36,10 @@ pub(crate) enum AssignmentsVerb {
     Rollback(AssignmentsRollback),
     /// Roll the current revision out again: after a rollback, a pause or an abort, or to agents that failed
     Retry(AssignmentsRetry),
+    /// Accept what a stopped rollout does to the data, and let it go on
+    Accept(AssignmentsResume),
+    /// Show or set whether rollouts stop when they change the data
+    Policy(AssignmentsPolicy),
     /// Change an assignment's selector, priority, batch size or strategy without starting a rollout
     Set(AssignmentsSet),
     /// Pause a rollout until it is resumed
@@ -48,6 +52,18 @@ pub(crate) enum AssignmentsVerb {
     Abort(AssignmentsAbort),
     /// Remove an assignment; its agents keep running their configuration unless --clear stops them
     Rm(AssignmentsRm),
+}
+
+/// `muster assignments policy`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsPolicy {
+    /// What later rollouts do about a change in the data that nobody has accepted
+    #[arg(long, value_name = "ACTION", value_parser = ["stop", "report"])]
+    pub(crate) on_findings: Option<String>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
 }
 
 /// `muster assignments list`.

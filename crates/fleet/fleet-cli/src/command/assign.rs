@@ -192,7 +192,13 @@ pub(super) async fn set_revision(
     let changed = match target {
         // Older servers lack this route, and can retry without it.
         TargetRevision::Current(accept_drop) if !accept_drop.is_empty() => {
-            let retry = Retry { revision: Some(revision), accept_drop, batch_percent, strategy };
+            let retry = Retry {
+                revision: Some(revision),
+                accept_drop,
+                accept_findings: false,
+                batch_percent,
+                strategy,
+            };
             client.retry_assignment(&assignment.id, &retry).await?
         }
         _ => {

@@ -49,6 +49,8 @@ pub fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), Failure
             runtime.block_on(assign::set_revision(args.rollout, target, global))
         }
         AssignmentsVerb::Set(args) => runtime.block_on(assign::set(args, global)),
+        AssignmentsVerb::Accept(args) => runtime.block_on(rollout_control::accept(args, global)),
+        AssignmentsVerb::Policy(args) => runtime.block_on(rollout_control::policy(args, global)),
         AssignmentsVerb::Pause(args) => runtime.block_on(rollout_control::pause(args, global)),
         AssignmentsVerb::Resume(args) => runtime.block_on(rollout_control::resume(args, global)),
         AssignmentsVerb::Approve(args) => runtime.block_on(rollout_control::approve(args, global)),
@@ -210,7 +212,12 @@ fn detail_text(assignment: &Assignment) -> String {
         lines.push(("accepted", rollout::stages::volume_drop(&assignment.stage.accepted_drop)));
     }
     let lines = lines.iter().map(|(name, value)| format!("{name:<10} {value}"));
-    lines.chain(conditions::lines(&assignment.conditions)).collect::<Vec<_>>().join("\n")
+    lines
+        .chain(conditions::lines(&assignment.conditions))
+        .chain(rollout::findings(assignment))
+        .chain(rollout::choice(assignment))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 async fn agents(args: AssignmentsAgents, global: &Global) -> Result<(), Failure> {

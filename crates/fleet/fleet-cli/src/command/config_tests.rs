@@ -35,6 +35,9 @@ pub(super) async fn test(args: ConfigsTest) -> Result<(), Failure> {
             .hint("Name the Collector with --collector PATH.")
     })?;
     let (config, mut outcomes) = (merged(&args.sources.files)?, Vec::new());
+    supervisor::replay::check_keys(&collector, &config)
+        .await
+        .map_err(|reason| Failure::new(Kind::Failed, sanitize(&reason)))?;
     for path in &args.tests {
         outcomes.push(run(path, &collector, &config, args.update).await?);
     }

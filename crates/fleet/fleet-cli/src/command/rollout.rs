@@ -72,6 +72,24 @@ pub(super) fn pause_text(pause: &Pause) -> String {
     }
 }
 
+/// What a rollout does to the data, and what was not compared.
+pub(super) fn findings(assignment: &Assignment) -> Vec<String> {
+    let findings = assignment
+        .stage
+        .findings
+        .iter()
+        .map(|it| format!("{} {}", if it.accepted { "Expected:" } else { "!" }, it.detail));
+    findings.chain(assignment.stage.data_notes.iter().cloned()).map(|line| sanitize(&line)).collect()
+}
+
+/// The two ways on for a rollout that its findings have stopped.
+pub(super) fn choice(assignment: &Assignment) -> Option<String> {
+    let id = &assignment.id;
+    (assignment.pause.is_some() && assignment.stage.findings.iter().any(|it| !it.accepted)).then(|| {
+        format!("If that is intended, run `muster assignments accept {id}`; if not, `muster assignments rollback {id}`.")
+    })
+}
+
 /// The state after the assignment's name. Only a rollout that succeeded is plainly done.
 pub(super) fn state_text(assignment: &Assignment) -> String {
     match assignment.conditions.first().filter(|worst| assignment.state == "done" && worst.status != "true") {
@@ -101,6 +119,9 @@ pub(super) async fn finish(
     covered.filter(|_| assignment.state == "done").into_iter().for_each(stages::warn_of_uncovered_gates);
     if assignment.state == "done" && result.is_ok() {
         conditions::lines(&assignment.conditions).iter().for_each(|line| output::note(line));
+    }
+    if limit.is_some() {
+        findings(&assignment).iter().for_each(|line| output::note(line));
     }
     let gates = stages::gates(covered, "validated it first");
     let table = || format!("assignment/{} {label}: {}{gates}", assignment.id, progress(&assignment));
@@ -181,7 +202,8 @@ fn final_result(assignment: &Assignment) -> Option<Result<(), Failure>> {
     };
     let next_step = assignment.conditions.first().and_then(|worst| worst.next_step.as_deref());
     let next_step = next_step.map_or_else(|| format!("muster assignments show {}", assignment.id), sanitize);
-    Some(Err(Failure::new(Kind::Partial, text).hint(format!("Run `{next_step}`{alternative}."))))
+    let hint = choice(assignment).unwrap_or_else(|| format!("Run `{next_step}`{alternative}."));
+    Some(Err(Failure::new(Kind::Partial, text).hint(hint)))
 }
 
 /// Waits until an assignment that is being cleared has been removed.

@@ -7,13 +7,15 @@ use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::output::sanitize;
 use fleet_api::Client;
-use fleet_api::assignments::{AssignedQuery, Assignment};
+use fleet_api::assignments::{AssignedQuery, Assignment, Retry, RolloutPolicy};
 
 use super::assignments::find;
 use super::impact;
 use super::rollout::{self, finish};
 use super::selection::selector_text;
-use crate::args::assignments::{AssignmentsAbort, AssignmentsPause, AssignmentsResume, AssignmentsRm};
+use crate::args::assignments::{
+    AssignmentsAbort, AssignmentsPause, AssignmentsPolicy, AssignmentsResume, AssignmentsRm,
+};
 use crate::client;
 
 /// Maximum number of agents listed in the plan for `--clear`.
@@ -63,6 +65,42 @@ pub(super) async fn resume(args: AssignmentsResume, global: &Global) -> Result<(
     let assignment = client.resume_assignment(&assignment.id).await?;
     let status_text = format!("is {}", assignment.state);
     finish(&client, args.output.format, &status_text, assignment, limit).await
+}
+
+pub(super) async fn accept(args: AssignmentsResume, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let limit = rollout::wait_timeout(&args.waiting)?;
+    let assignment = find(&client, &args.id).await?.value;
+    let mut lines = rollout::findings(&assignment);
+    if rollout::choice(&assignment).is_none() {
+        if assignment.stage.observed_drop.is_empty() {
+            let text = format!("assignment {} has not stopped for a change in the data", assignment.id);
+            return Err(Failure::new(Kind::Conflict, text)
+                .hint(format!("Run `muster assignments show {}`.", assignment.id)));
+        }
+        lines.push(format!("! {}", rollout::stages::volume_drop(&assignment.stage.observed_drop)));
+    }
+    lines.push(format!(
+        "Accept this for {} revision {}, and go on.",
+        sanitize(&assignment.config),
+        assignment.revision
+    ));
+    if !confirm_changes(args.confirmation, &lines.join("\n"))? {
+        return Ok(());
+    }
+    let retry = Retry { revision: Some(assignment.revision), accept_findings: true, ..Retry::default() };
+    let assignment = client.retry_assignment(&assignment.id, &retry).await?;
+    finish(&client, args.output.format, "accepted", assignment, limit).await
+}
+
+pub(super) async fn policy(args: AssignmentsPolicy, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let policy = match args.on_findings {
+        Some(on_findings) => client.set_rollout_policy(&RolloutPolicy { on_findings }).await?,
+        None => client.rollout_policy().await?,
+    };
+    let text = || format!("on findings: {}", sanitize(&policy.on_findings));
+    output::value(args.output.format, &policy, text, || vec![policy.on_findings.clone()])
 }
 
 pub(super) async fn approve(args: AssignmentsResume, global: &Global) -> Result<(), Failure> {

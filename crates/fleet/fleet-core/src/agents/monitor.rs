@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use fleet_model::AssignmentState;
 use fleet_model::condition::monitor::{DeliveryState, Findings, Monitor, Reading};
 use model::UnixMillis;
 use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig, Message as _};
@@ -47,6 +48,15 @@ fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Readi
     let (is_described, capabilities) =
         agent.read(|it| (it.part(Part::Description).is_some(), it.capabilities()));
     let is_unapplied = data.config_tracker().as_ref().is_some_and(|it| it.placement().is_unapplied());
+    let (unready, assignment) = data
+        .config_tracker()
+        .as_ref()
+        .map(|it| (it.unready_resources(), it.placement().assignment))
+        .unwrap_or_default();
+    // A rollout replaces pods, and judges them itself.
+    let is_rolling = || {
+        assignment.and_then(|id| Some(configs.plan().assignment(id)?.state)) == Some(AssignmentState::Rolling)
+    };
     let reading = Reading {
         connected_since: data.since(),
         connected_for: data.connected_for(),
@@ -54,6 +64,10 @@ fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Readi
         expects_metrics: !data.is_idle() && configs.collects_metrics_of(agent),
         is_unapplied: is_unapplied && capabilities.has(Bit::ReportsRemoteConfig),
         is_unhealthy: data.health() == Some(false),
+        runs_pipelines: !data.is_idle()
+            && data.unhealthy_components().is_some()
+            && configs.ledger.lock().outline(uid).is_some_and(|it| it.has_pipelines()),
+        unready: if unready.is_empty() || is_rolling() { Vec::new() } else { unready },
     };
     // A silent agent's findings stay as they were when it was last seen.
     (data.session() != 0 && is_described && !data.is_silent()).then_some((uid, reading))
@@ -64,6 +78,7 @@ fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Readi
 fn may_have_findings(agent: &LiveAgent, resumed_before: UnixMillis) -> bool {
     let (data, is_first_step) = (agent.data(), resumed_before == UnixMillis(0));
     data.is_unapplied.load(Ordering::Relaxed)
+        || data.unhealthy_components().is_some()
         || is_first_step
         || (data.since() >= resumed_before && !data.was_enrolled())
 }

@@ -8,8 +8,8 @@ use agent_config::secret::Scrubber;
 use fleet_model::assignment::apply_status::{apply_status, config_state};
 use fleet_model::assignment::slot_status::SlotStatus;
 use fleet_model::assignment::{ApplyStatus, Desired, ReportedStatus, SlotContent};
-use fleet_model::condition::AWAITS_BATCH;
 use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, RemoteConfigStatus, Slot};
+use fleet_model::{Reason, ReasonKind};
 use fleet_plan::Plan;
 use fleet_plan::stack::{Outcome, Stack};
 use fleet_store::Rejection;
@@ -233,6 +233,11 @@ impl ConfigTracker {
         })
     }
 
+    /// A Bridge's resources whose pods are not ready.
+    pub(crate) fn unready_resources(&self) -> Vec<String> {
+        self.pods.as_ref().map(|pods| pods.unready()).unwrap_or_default()
+    }
+
     fn unready_pods(&self) -> Option<String> {
         self.pods.as_ref()?.waiting().filter(|_| self.effective_desired().revision().is_some())
     }
@@ -267,25 +272,26 @@ impl ConfigTracker {
             } else if let Some(names) =
                 (state == ConfigState::Failed).then(|| stack.blamed_layers(plan)).flatten()
             {
-                reason = format!("layer {names}: {reason}");
+                reason.text = format!("layer {names}: {}", reason.text);
             }
         }
         ConfigPlacement {
             state,
             assignment: self.desired.assignment(),
             revision: self.desired.revision(),
-            reason,
+            reason: reason.text,
+            cause: reason.cause,
         }
     }
 
     /// The state of its whole offer as the rollout in `slot` sees it, and the reason.
-    fn offer_state(&self, plan: &Plan, session: &ServerSession, slot: Slot) -> (ConfigState, String) {
+    fn offer_state(&self, plan: &Plan, session: &ServerSession, slot: Slot) -> (ConfigState, Reason) {
         let (hash, reported) =
             (self.offer.as_ref().map(|offer| &offer.hash()[..]), self.reported_status(session));
         let state = match self.stack.as_ref().map(|stack| &stack.outcome) {
             Some(_) if !Slot::Config.accepted_by(reported.capabilities) => ConfigState::NotConfigurable,
             Some(_) if self.stack.iter().any(|stack| stack.repairs.contains(&slot)) => {
-                return (ConfigState::Unmanaged, AWAITS_BATCH.to_owned());
+                return (ConfigState::Unmanaged, Reason::awaits_batch());
             }
             Some(Outcome::Withheld(cause)) => return (ConfigState::NotConfigurable, cause.clone()),
             _ => config_state(self.effective_desired(), hash, &reported),
@@ -294,14 +300,14 @@ impl ConfigTracker {
             (ConfigState::NotConfigurable, _) => (state, self.reason(plan, state, session)),
             // A refused base does not affect the state of layers that are not released yet.
             (_, Some(Withheld::Unsuitable(_))) if self.is_refused_base() => {
-                (ConfigState::Unmanaged, String::new())
+                (ConfigState::Unmanaged, Reason::default())
             }
-            (_, Some(Withheld::Unsuitable(cause))) => (ConfigState::NotConfigurable, cause.clone()),
+            (_, Some(Withheld::Unsuitable(cause))) => (ConfigState::NotConfigurable, cause.into()),
             (_, Some(Withheld::Unneeded)) => {
-                (ConfigState::Unmanaged, "it runs nothing from this assignment".to_owned())
+                (ConfigState::Unmanaged, "it runs nothing from this assignment".into())
             }
-            (_, Some(Withheld::Held(cause))) => (ConfigState::Offered, cause.clone()),
-            (ConfigState::Offered, Some(Withheld::Pending(cause))) => (state, cause.clone()),
+            (_, Some(Withheld::Held(cause))) => (ConfigState::Offered, ReasonKind::Held.saying(cause)),
+            (ConfigState::Offered, Some(Withheld::Pending(cause))) => (state, cause.into()),
             _ => (state, self.reason(plan, state, session)),
         }
     }
@@ -312,7 +318,7 @@ impl ConfigTracker {
             .is_some_and(|it| it.base().refusal.is_some() && matches!(it.outcome, Outcome::Plain))
     }
 
-    fn reason(&self, plan: &Plan, state: ConfigState, session: &ServerSession) -> String {
+    fn reason(&self, plan: &Plan, state: ConfigState, session: &ServerSession) -> Reason {
         let retries_exhausted = self.reported_status(session).retries_exhausted;
         let is_stuck =
             |id| plan.grant(id, session.uid()).is_some_and(|grant| grant.content() == SlotContent::Unknown);
@@ -323,38 +329,38 @@ impl ConfigTracker {
             |id| matches!(state_of(id), Some(AssignmentState::RollingBack | AssignmentState::RolledBack));
         let error = self.rolled_back.as_ref().map_or(&self.error, |rejection| &rejection.error);
         match (state, self.desired) {
-            (ConfigState::Failed, _) if error.is_empty() => "the agent reported no reason".to_owned(),
-            (ConfigState::Failed, _) => error.clone(),
+            (ConfigState::Failed, _) if error.is_empty() => "the agent reported no reason".into(),
+            (ConfigState::Failed, _) => error.into(),
             (ConfigState::Drifted, _) if self.is_idle => {
-                "it is stopped: neither the revision nor its local files give it anything to run".to_owned()
+                "it is stopped: neither the revision nor its local files give it anything to run".into()
             }
-            (ConfigState::Drifted, _) => "its effective configuration differs".to_owned(),
-            (ConfigState::Offered, _) if retries_exhausted => "no response after six offers".to_owned(),
-            (ConfigState::NotConfigurable, _) => "the agent does not accept remote configuration".to_owned(),
+            (ConfigState::Drifted, _) => "its effective configuration differs".into(),
+            (ConfigState::Offered, _) if retries_exhausted => "no response after six offers".into(),
+            (ConfigState::NotConfigurable, _) => Slot::Config.unsupported(),
             (ConfigState::Unmanaged, Desired::Clear(_)) if is_emptied => {
-                "it has the empty configuration; a supervised Collector may be stopped".to_owned()
+                "it has the empty configuration; a supervised Collector may be stopped".into()
             }
             (ConfigState::Unmanaged, Desired::Clear(id)) if is_rolled_back(id) => {
-                "the rollout was rolled back; it runs what it ran before".to_owned()
+                "the rollout was rolled back; it runs what it ran before".into()
             }
             (ConfigState::Unmanaged, Desired::Waiting(id)) if is_stuck(id) => {
                 "the rollout was rolled back, but it keeps the revision: what it ran before cannot be rebuilt from its \
                  effective configuration, which was masked or incomplete"
-                    .to_owned()
+                    .into()
             }
             (ConfigState::Unmanaged, Desired::Waiting(id)) if is_aborted(id) => {
-                "the rollout was aborted before its batch".to_owned()
+                "the rollout was aborted before its batch".into()
             }
             (ConfigState::Unmanaged, Desired::Waiting(id)) if is_rolled_back(id) => {
-                "the rollout was rolled back".to_owned()
+                "the rollout was rolled back".into()
             }
-            (ConfigState::Unmanaged, Desired::Waiting(_)) => AWAITS_BATCH.to_owned(),
+            (ConfigState::Unmanaged, Desired::Waiting(_)) => Reason::awaits_batch(),
             _ if self.is_damped => {
                 "its attributes are changing too often; it keeps its current configuration for a minute"
-                    .to_owned()
+                    .into()
             }
-            (ConfigState::InSync, _) => self.unready_pods().unwrap_or_default(),
-            _ => String::new(),
+            (ConfigState::InSync, _) => self.unready_pods().unwrap_or_default().into(),
+            _ => Reason::default(),
         }
     }
 }

@@ -5,14 +5,18 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use agent_config::outline::Queue;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fleet_model::Slot;
+use fleet_model::assignment::delivery::Report;
+use fleet_model::remote_config::NOTES_TYPE;
 use http::{HeaderMap, StatusCode, header};
 use model::TokenHash;
 use opamp_proto::{InstanceUid, wire};
 use opamp_server::{Server, Transport, UploadRefusal, UploadSink};
 use server_base::clock;
 
+use super::config_tracker::sanitize_text;
 use super::{Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{SHORT_TIMEOUT, Uid, route};
@@ -63,9 +67,35 @@ impl Configs {
     }
 
     /// Records an export relayed by an agent's supervisor, unless the agent also sends it directly.
-    pub(crate) fn relayed_metrics(&self, agent: &LiveAgent, export: &[u8]) {
-        if agent.data().is_approved() && export.len() <= MAX_EXPORT_BYTES && !self.offers_endpoint_to(agent) {
-            let _ = record(self, agent.instance_uid(), export);
+    pub(crate) fn relayed_metrics(&self, agent: &LiveAgent, message: &wire::CustomMessage) {
+        let (uid, body) = (agent.instance_uid(), &message.data[..]);
+        if !agent.data().is_approved() || body.len() > MAX_EXPORT_BYTES {
+            return;
+        }
+        if message.r#type == NOTES_TYPE {
+            let plan = self.plan();
+            let clean = |text: &str| sanitize_text(&plan.secrets.scrubber.scrub_text(text));
+            self.telemetry.set_notes(uid, agent_config::notes::decode(body, clean).unwrap_or_default());
+            self.changes.mark(uid);
+        } else if !self.offers_endpoint_to(agent) {
+            let _ = record(self, uid, body);
+        }
+    }
+
+    /// Without a count of requests in flight, a queue that fills a batch looks like one that is stuck. Only the
+    /// configuration and the log can tell them apart.
+    fn excuse_batches(&self, uid: InstanceUid, report: &mut Report) {
+        let unclear =
+            report.series.iter_mut().filter(|(_, it)| it.queued > Some(0) && it.in_flight.is_none());
+        for ((role, id, signal), counts) in unclear {
+            let queue = self.ledger.lock().outline(uid).and_then(|outline| outline.queue(id));
+            if queue == Some(Queue::Batching) {
+                let is_retrying = self
+                    .telemetry
+                    .reading(uid)
+                    .and_then(|it| Some(it.error(*role, id, *signal)?.is_recent()));
+                counts.in_flight = Some(u64::from(is_retrying == Some(true)));
+            }
         }
     }
 
@@ -116,8 +146,9 @@ fn record(configs: &Configs, uid: InstanceUid, body: &[u8]) -> Result<(), Upload
     if age.is_some_and(|age| age < MIN_INTERVAL) {
         return Ok(());
     }
-    let report = agent_config::own_metrics::decode(body)
+    let mut report = agent_config::own_metrics::decode(body)
         .ok_or((StatusCode::BAD_REQUEST, "invalid OTLP metrics export"))?;
+    configs.excuse_batches(uid, &mut report);
     telemetry.record(uid, report, now);
     configs.changes.mark(uid);
     Ok(())

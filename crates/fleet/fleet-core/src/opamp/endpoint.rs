@@ -196,7 +196,7 @@ impl Handler for Endpoint {
 
     fn custom_message(&self, agent: &Arc<LiveAgent>, message: wire::CustomMessage) {
         match message.capability == METRICS_CAPABILITY {
-            true => self.configs.relayed_metrics(agent, &message.data),
+            true => self.configs.relayed_metrics(agent, &message),
             false => self.custom_messages.received(agent, message),
         }
     }

@@ -9,6 +9,7 @@ use agent_config::layers::{Conflict, provides, with_draft};
 use agent_config::outline::Outline;
 use bytes::Bytes;
 use fleet_api::agents::Offered;
+use fleet_api::impact::LayerConflict;
 use fleet_api::layers::{RenderedConfig, RenderedPart, RenderedVariable};
 use fleet_model::Slot;
 use fleet_plan::compose::Composition;
@@ -63,13 +64,17 @@ impl Configs {
 }
 
 /// Describes the conflicts between an agent's parts. With `slot`, only those that involve that slot.
-pub(super) fn conflicts(plan: &Plan, stack: &Stack, slot: Option<Slot>) -> Vec<String> {
+pub(super) fn conflicts(plan: &Plan, stack: &Stack, slot: Option<Slot>) -> Vec<LayerConflict> {
     let parts: Vec<_> =
         stack.parts.iter().filter_map(|part| Some((part.slot, plan.revision(part.revision?)?))).collect();
     let text = |Conflict { path, loser, winner }: &Conflict| {
         let ((loser_slot, loser), (winner_slot, winner)) = (parts.get(*loser)?, parts.get(*winner)?);
         let is_involved = slot.is_none_or(|slot| [*loser_slot, *winner_slot].contains(&slot));
-        is_involved.then(|| format!("{path}: {} overrides {}", winner.config, loser.config))
+        is_involved.then(|| LayerConflict {
+            id: format!("{}/{}/{path}", winner.config, loser.config),
+            detail: format!("{path}: {} overrides {}", winner.config, loser.config),
+            agents: 0,
+        })
     };
     stack.rendering().iter().flat_map(|it| &it.composition.conflicts).filter_map(text).collect()
 }
@@ -99,7 +104,9 @@ impl StoredAgent {
         let parts: Vec<_> = loaded.filter_map(|it| Some((it.config.as_str(), it.files.as_ref()?))).collect();
         let composition =
             Arc::new(Composition::of(plan, &with_draft(&parts, name, draft), true, Vec::new())?);
-        let rendering = composition.render(&plan.secrets, plan.labels(self.uid), &self.attributes)?;
+        let rendering = composition
+            .render(&plan.secrets, plan.labels(self.uid), &self.attributes)
+            .map_err(|it| it.text)?;
         rendering.files().ok_or_else(|| "the merged files are too large".to_owned())
     }
 
@@ -125,10 +132,10 @@ impl StoredAgent {
             json.files = masked(&files);
         }
         if let Outcome::Withheld(reason) = &stack.outcome {
-            json.withheld = Some(reason.clone());
+            json.withheld = Some(reason.text.clone());
         }
         json.parts = stack.parts.iter().filter_map(|part| describe_part(plan, part)).collect();
-        json.conflicts = conflicts(plan, &stack, None);
+        json.conflicts = conflicts(plan, &stack, None).into_iter().map(|it| it.detail).collect();
         let Some(rendering) = stack.rendering() else { return json };
         let mut variables = BTreeMap::new();
         for variable in rendering.composition.variables() {
@@ -172,6 +179,6 @@ fn describe_part(plan: &Plan, part: &Part) -> Option<RenderedPart> {
     json.assignment = assignment.map(|one| one.id.to_string());
     json.layer = part.slot.is_layer();
     json.provides = loaded.and_then(|loaded| loaded.files.as_ref()).map(provides).unwrap_or_default();
-    json.reason = part.refusal.as_deref().map(str::to_owned);
+    json.reason = part.refusal.as_ref().map(|it| it.text.clone());
     Some(json)
 }

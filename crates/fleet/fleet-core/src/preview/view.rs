@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use agent_config::ConfigFiles;
 use agent_config::outline::Outline;
+use fleet_api::impact::LayerConflict;
 use fleet_model::Slot;
 use fleet_plan::stack::{Outcome, Stack};
 use model::RevisionId;
@@ -41,16 +42,16 @@ impl View {
 
     /// Why the agent is offered nothing.
     pub fn withheld(&self) -> Option<String> {
-        if let Outcome::Withheld(reason) = &self.stack.outcome { Some(reason.clone()) } else { None }
+        if let Outcome::Withheld(reason) = &self.stack.outcome { Some(reason.text.clone()) } else { None }
     }
 
     /// Why the agent cannot accept the revision in a slot.
     pub fn refusal(&self, slot: Slot) -> Option<String> {
-        self.stack.parts.iter().find(|part| part.slot == slot)?.refusal.as_deref().map(Into::into)
+        self.stack.parts.iter().find(|part| part.slot == slot)?.refusal.as_ref().map(|it| it.text.clone())
     }
 
     /// The conflicts between its parts. With `slot`, only those that involve that slot.
-    pub fn conflicts(&self, plan: &Plan, slot: Option<Slot>) -> Vec<String> {
+    pub fn conflicts(&self, plan: &Plan, slot: Option<Slot>) -> Vec<LayerConflict> {
         conflicts(plan, &self.stack, slot)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use agent_config::edit::Revisions;
 use agent_config::gate::{Effects, MAX_HOLD, have_same_exporters};
 use fleet_model::assignment::delivery::{Baseline, Expectations};
 use fleet_model::assignment::rollout::Coverage;
@@ -34,6 +35,10 @@ pub(super) fn expectations(plan: &Plan, assignment: &Assignment) -> Expectations
         hold: (own.hold + others).min(MAX_HOLD),
         scrape: own.scrape,
         keeps_exporters: assignment.settled != goal && have_same_exporters(old, new),
+        edit: Revisions::of(old, new)
+            .filter(|_| assignment.settled != goal && assignment.slot.is_config())
+            .map(|it| it.edit())
+            .unwrap_or_default(),
     }
 }
 

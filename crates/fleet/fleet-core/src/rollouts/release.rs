@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use store::StoreError;
 
 use super::Rollouts;
+use super::comparison::Comparisons;
 use super::coverage::goal_effects;
 use crate::configs::Configs;
 use crate::configs::baselines::BaselineCandidate;
@@ -103,11 +104,13 @@ impl Configs {
         let (mut baseline_candidates, local_only) =
             (Vec::new(), restore::local_only().map(|files| files.hash()));
         let effects = goal_effects(&plan, assignment);
+        let mut comparisons = Comparisons::new(&plan, assignment);
         for &Uid(uid) in &request.agents {
             let Some(agent) = server.agents().get(uid) else { continue };
             if selector.as_ref().is_none_or(|selector| plan.matches(selector, uid, &attributes(&agent))) {
                 let unhealthy = agent.data().unhealthy_components().unwrap_or(0);
-                let baseline = Baseline::with_components(self.delivery(&agent, effects), unhealthy);
+                let delivery = self.delivery(&agent, effects).map(|it| comparisons.enlist(&agent, it));
+                let baseline = Baseline::with_components(delivery, unhealthy);
                 let previous = self.previous(&plan, assignment, &agent, &mut by_hash).await?;
                 let previous = previous.unwrap_or_else(|| {
                     let (fallback, candidate) = rollback_fallback(agent, local_only.as_deref());

@@ -34,7 +34,7 @@ impl Rollouts {
         now: UnixMillis,
     ) -> Result<AssignmentChange, StoreError> {
         let detail = match fault.kind {
-            _ if !fault.text.is_empty() => Some(fault.text.clone()),
+            _ if !fault.text.is_empty() => Some(fault.text.replace(char::is_control, " ")),
             FaultKind::HealthLost => self.unhealthy_component(plan, assignment, fault.agent).await?,
             FaultKind::Left => Some(self.describe_departures(assignment, now).await?),
             _ => None,
@@ -59,7 +59,10 @@ impl Rollouts {
             }
             _ => self.describe_timeout(assignment.id, fault.agent),
         });
-        if let Some(status) = rollout.map(|rollout| rollout.status(now)).filter(|status| status.allowed > 0) {
+        if let Some(status) = rollout
+            .map(|rollout| rollout.status(now))
+            .filter(|status| status.allowed > 0 && status.failed > 0)
+        {
             let (failed, released, allowed) = (status.failed, status.released, status.allowed);
             text += &format!(
                 "; {failed} of {released} released agents failed, with a failure budget of {allowed}"
@@ -72,7 +75,8 @@ impl Rollouts {
         let measured = rollout.filter(|_| fault.kind == FaultKind::Telemetry);
         let mut updated =
             Assignment { state, pause: Some(Fault { text, ..fault }), updated_at: now, ..assignment.clone() };
-        updated.record_mut().observed_drop = measured.map(|it| it.observed_drop()).unwrap_or_default();
+        updated.record_mut().observed_drop =
+            measured.map(|it| it.observed_drop().max(it.review().volume_drop())).unwrap_or_default();
         Ok(AssignmentChange { revert, event: event(plan, &updated), ..AssignmentChange::of(updated) })
     }
 

@@ -75,7 +75,7 @@ pub struct Facts<'a> {
     pub status: Option<&'a Status>,
     /// The subject of a released agent's alerts.
     pub released_subject: Option<&'a str>,
-    /// Whether it stands still because the database lost changes or the clock jumped.
+    /// Whether it stands still because the database lost changes.
     pub is_frozen: bool,
     pub now: UnixMillis,
 }
@@ -214,7 +214,10 @@ impl Facts<'_> {
             _ => ("rolled_back", "was rolled back", !self.is_recent()),
         };
         let drop = Some(assignment.observed_drop()).filter(|drop| !drop.is_none());
+        let has_findings =
+            kind == FaultKind::Telemetry && assignment.rollout_strategy.stopping_review().is_some();
         let cause = match drop {
+            _ if has_findings => "it changes the data; accept that or roll back".to_owned(),
             Some(drop) => {
                 format!("an agent's volume dropped ({drop}), which a retry can accept if it is intended")
             }
@@ -222,12 +225,19 @@ impl Facts<'_> {
         };
         let next_step = match (assignment.state, kind, drop) {
             _ if is_held => "muster holds".to_owned(),
+            _ if has_findings => self.command("show"),
             (.., Some(drop)) => format!("{} --accept-drop {drop}", self.command("retry")),
             (AssignmentState::Paused, FaultKind::Operator | FaultKind::NoCanary, _) => self.command("resume"),
             (AssignmentState::Paused, ..) => self.command("agents"),
-            _ => self.command("retry"),
+            (AssignmentState::Aborted, FaultKind::Operator, _) => self.command("retry"),
+            // A retry would send the revision that has just failed.
+            _ if assignment.settled.is_some() => self.command("rollback"),
+            _ => self.command("show"),
         };
-        let message = format!("The rollout of {title} {verb}, because {cause}.");
+        let mut message = format!("The rollout of {title} {verb}, because {cause}.");
+        if assignment.state == AssignmentState::RolledBack && !is_held && !has_findings && drop.is_none() {
+            message += " Roll out an edited revision, or dismiss this one.";
+        }
         Condition { is_expected, ..Condition::unmet(SUCCEEDED, reason, message).next_step(next_step) }
     }
 
@@ -271,8 +281,12 @@ impl Facts<'_> {
         let Coverage { unjudged, telemetry: judged, .. } =
             RolloutRecord::of(assignment).unwrap_or_default().coverage;
         let offline = format!("{} that did not get it will on reconnecting", agents(reach.offline));
+        let review = assignment.rollout_strategy.review.clone().unwrap_or_default();
         if reach.held > 0 {
             self.held(SUCCEEDED)
+        } else if review.open().next().is_some() && self.is_recent() {
+            let message = format!("{title} changed the data, and its rollout was set to only report that.");
+            self.pending("data_changed", message).detail(review.summary()).next_step(self.command("show"))
         } else if unjudged > 0 && self.is_recent() {
             let message = format!(
                 "The telemetry gate saw too little traffic to judge {title} on {}.",
@@ -281,7 +295,10 @@ impl Facts<'_> {
             // A fleet usually has some idle agents, and the others vouch for the revision.
             let condition =
                 Condition { is_expected: judged > 0, ..Condition::unknown(SUCCEEDED, "not_judged", message) };
-            condition.since(assignment.updated_at).next_step(self.command("agents"))
+            condition
+                .detail(review.notes.join(" "))
+                .since(assignment.updated_at)
+                .next_step(self.command("agents"))
         } else if reach.applying > 0 {
             let message = format!("{title} is on its way to {}.", agents(reach.applying));
             Condition::unknown(SUCCEEDED, "applying", message).expected().next_step(self.command("agents"))

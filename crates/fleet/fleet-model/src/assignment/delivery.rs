@@ -3,9 +3,12 @@
 //! A [`Window`] turns an agent's reports into one `stream` per component and signal, which remembers its last success
 //! and any failure since. An agent's Delivering condition is [`Reading::delivery`] of those streams. The telemetry gate
 //! reads the same streams: a [`Trial`] compares them with the agent's [`Baseline`], and `suspicion` asks [`Witnesses`]
-//! whether a symptom is the revision's fault or a shared outage.
+//! whether a symptom is the revision's fault or a shared outage. `shift` finds the changes in volume that stop
+//! short of that, and `notes` has what a supervisor adds to the counters.
 
 mod baseline;
+mod notes;
+mod shift;
 mod stream;
 mod suspicion;
 mod trial;
@@ -17,11 +20,12 @@ use std::time::Duration;
 
 pub use baseline::Baseline;
 use model::time::UnixMillis;
+pub use notes::{CompareRequest, Comparison, ComponentError, MAX_ERRORS, Notes};
 use serde::{Deserialize, Serialize};
 pub use stream::Counts;
-pub use trial::{Expectations, Verdict};
+pub use trial::{Edit, Expectations, Verdict};
 pub(super) use trial::{Trial, Update};
-pub use window::{MAX_CLOCK_DRIFT, MAX_STREAMS, Reading, Report, Window};
+pub use window::{MAX_STREAMS, Reading, Report, Window};
 pub(super) use witnesses::Witnesses;
 
 /// The longest that the gate waits for traffic without a regular period, and for other agents to show whether a
@@ -57,17 +61,24 @@ stored_states! {
         Rejected = "rejected",
         /// A receiver refuses all data, as when the memory limiter is active.
         Refused = "refused",
+        /// The backend answers that it has discarded some or all of the data.
+        Discarded = "discarded",
+        /// A receiver cannot open a file, and has had no data since.
+        Unreadable = "unreadable",
     }
 }
 
 /// An exporter or a receiver that has failed since its last success.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// The component's ID, as the agent reported it. It names a receiver if the cause is `Refused`.
+    /// The component's ID, as the agent reported it. It names a receiver if the cause is `Refused` or `Unreadable`.
     pub exporter: String,
     pub signal: Signal,
     pub cause: Cause,
     pub since: UnixMillis,
+    /// What the component logged, masked; empty if that is unknown.
+    #[serde(default)]
+    pub error: String,
 }
 
 impl fmt::Display for Failure {
@@ -76,6 +87,8 @@ impl fmt::Display for Failure {
             Cause::Stalled => (Role::Exporter, "queues data and sends none"),
             Cause::Rejected => (Role::Exporter, "drops data because its requests fail"),
             Cause::Refused => (Role::Receiver, "refuses all data, as it does at a memory limit"),
+            Cause::Discarded => (Role::Exporter, "sends data that its backend discards"),
+            Cause::Unreadable => (Role::Receiver, "gets no data and cannot read a file"),
         };
         write!(f, "{} {} ({}) {symptom}", role.as_str(), self.exporter, self.signal.as_str())
     }
@@ -103,10 +116,6 @@ struct Span {
 impl Span {
     fn length(self) -> Duration {
         self.to.since(self.from)
-    }
-
-    const fn times_mut(&mut self) -> [&mut UnixMillis; 2] {
-        [&mut self.from, &mut self.to]
     }
 }
 
@@ -157,6 +166,11 @@ fn hash(parts: &[&str]) -> u64 {
     bytes
         .fold(0xcbf2_9ce4_8422_2325u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
         .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+/// Stands for a stream in a baseline.
+fn stream_key(role: Role, id: &str, signal: Signal) -> u16 {
+    (hash(&[role.as_str(), id, signal.as_str()]) >> 48) as u16
 }
 
 /// A name's bit in a set of components. Such a set has a fixed size, since there is one for each agent. Two names that

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 pub use self::drop::{InvalidDrop, VolumeDrop};
 use super::recovery::Answer;
 use super::rollout::{Coverage, batch_size};
+use crate::finding::Review;
 
 /// The soak time of the first stage, unless the rollout is a single batch.
 pub const DEFAULT_SOAK: Duration = Duration::from_secs(60);
@@ -38,6 +39,8 @@ pub struct Strategy {
     pub telemetry_gate: Option<bool>,
     /// The drop in volume that the telemetry gate tolerates. A retry or a plan sets it, for one revision.
     pub accepted_drop: Option<VolumeDrop>,
+    /// What one revision does to the data. Set when its rollout starts.
+    pub review: Option<Review>,
     /// State stored by the rollout that uses this strategy. Not set by operators.
     pub record: Option<RolloutRecord>,
 }
@@ -144,6 +147,7 @@ impl Strategy {
             on_failure: self.on_failure.or(base.on_failure),
             telemetry_gate: self.telemetry_gate.or(base.telemetry_gate),
             accepted_drop: self.accepted_drop.or(base.accepted_drop),
+            review: self.review.or_else(|| base.review.clone()),
             record: base.record,
         }
     }
@@ -167,6 +171,11 @@ impl Strategy {
 
     pub fn canary(&self) -> Option<&str> {
         self.canary.as_deref().filter(|text| !text.is_empty())
+    }
+
+    /// The review, if its findings stop the rollout.
+    pub fn stopping_review(&self) -> Option<&Review> {
+        self.review.as_ref().filter(|review| review.stops() && self.telemetry_gate != Some(false))
     }
 
     pub fn budget(&self) -> Budget {

@@ -21,6 +21,10 @@ pub enum DeliveryState {
     Failing(Vec<Failure>),
     /// By this time its own metrics had stopped, or it was unhealthy and they showed no traffic.
     Stale(UnixMillis),
+    /// It runs pipelines, and nothing asks it for its own metrics.
+    Unmeasured,
+    /// It is a Bridge, and the pods of these resources are not ready.
+    Unready(Vec<String>),
 }
 
 /// The stored findings about one agent.
@@ -53,6 +57,10 @@ pub struct Reading {
     /// Whether it has an offer that it has neither applied nor rejected.
     pub is_unapplied: bool,
     pub is_unhealthy: bool,
+    /// Whether it is a Collector that runs an assigned configuration with pipelines.
+    pub runs_pipelines: bool,
+    /// A Bridge's resources whose pods are not ready.
+    pub unready: Vec<String>,
 }
 
 /// Turns one agent's readings into findings.
@@ -87,7 +95,15 @@ impl Monitor {
     }
 
     fn delivery(&mut self, reading: Reading, now: UnixMillis) -> Option<DeliveryState> {
-        let stored = self.stored.delivery.as_ref();
+        if !reading.unready.is_empty() {
+            return Some(DeliveryState::Unready(reading.unready));
+        }
+        if reading.runs_pipelines && !reading.expects_metrics {
+            return Some(DeliveryState::Unmeasured);
+        }
+        let is_measured =
+            |it: &&DeliveryState| !matches!(it, DeliveryState::Unmeasured | DeliveryState::Unready(_));
+        let stored = self.stored.delivery.as_ref().filter(is_measured);
         let is_warming_up = reading.connected_for < WARM_UP;
         let is_warm = self.warm_connection == Some(reading.connected_since);
         // A Collector that fails at every start still exports its own metrics, without any traffic.
@@ -100,6 +116,12 @@ impl Monitor {
                         let same =
                             known.iter().find(|it| it.exporter == new.exporter && it.signal == new.signal);
                         new.since = same.map_or(new.since, |it| it.since);
+                        // An error may name another port or count each time, which is not worth a write.
+                        let words = |it: &Failure| it.error.replace(|c: char| c.is_ascii_digit(), "");
+                        if let Some(same) = same.filter(|it| it.cause == new.cause && words(it) == words(new))
+                        {
+                            new.error.clone_from(&same.error);
+                        }
                     }
                 }
                 Some(DeliveryState::Failing(failures))

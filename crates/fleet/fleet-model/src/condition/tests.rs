@@ -46,7 +46,13 @@ fn finding(delivery: DeliveryState) -> Findings {
 }
 
 fn failures(since: UnixMillis) -> Vec<Failure> {
-    vec![Failure { exporter: "otlp/a".into(), signal: Signal::Logs, cause: Cause::Stalled, since }]
+    vec![Failure {
+        exporter: "otlp/a".into(),
+        signal: Signal::Logs,
+        cause: Cause::Stalled,
+        since,
+        error: String::new(),
+    }]
 }
 
 /// The conditions that are not true, as `Type health reason`.
@@ -105,20 +111,25 @@ fn an_absent_agent_is_not_healthy_and_keeps_its_faults_unknown() {
 fn a_supervisor_that_runs_nothing_is_unhealthy_once_its_configuration_is_blocked() {
     use ConfigState as S;
     let cases = [
-        (S::Unmanaged, "", "Healthy inactive no_configuration"),
-        (S::Unmanaged, AWAITS_BATCH, "Healthy progressing starting, Configured progressing waiting"),
-        (S::Applying, "", "Healthy progressing starting, Configured progressing applying"),
-        (S::Failed, "address in use", "Healthy warning not_running, Configured warning failed"),
+        (S::Unmanaged, ReasonKind::Other, "Healthy inactive no_configuration"),
+        (
+            S::Unmanaged,
+            ReasonKind::AwaitsBatch,
+            "Healthy progressing starting, Configured progressing waiting",
+        ),
+        (S::Applying, ReasonKind::Other, "Healthy progressing starting, Configured progressing applying"),
+        (S::Failed, ReasonKind::Other, "Healthy warning not_running, Configured warning failed"),
         (
             S::NotConfigurable,
-            "secret \"a\" not found",
+            ReasonKind::UnusableSecret,
             "Healthy warning not_running, Configured warning withheld",
         ),
-        (S::Offered, "held: invalid merge", "Healthy warning not_running, Configured progressing held"),
-        (S::Drifted, "it is stopped", "Healthy warning not_running"),
+        (S::Offered, ReasonKind::Held, "Healthy warning not_running, Configured progressing held"),
+        (S::Drifted, ReasonKind::Other, "Healthy warning not_running"),
     ];
-    for (state, reason, expected) in cases {
-        let agent = Agent { is_idle: true, config: config(state, reason), ..working() };
+    for (state, cause, expected) in cases {
+        let agent =
+            Agent { is_idle: true, config: ConfigPlacement { cause, ..config(state, "any") }, ..working() };
         assert_eq!(untrue(&agent), expected);
         let notifying = conditions(&agent).into_iter().filter(|it| is_fault(it) && it.cause.is_none());
         assert_eq!(notifying.count(), usize::from(expected.contains("warning")), "{expected}");
@@ -167,6 +178,8 @@ const fn reading(delivery: Option<Delivery>) -> Reading {
         expects_metrics: true,
         is_unapplied: false,
         is_unhealthy: false,
+        runs_pipelines: false,
+        unready: Vec::new(),
     }
 }
 

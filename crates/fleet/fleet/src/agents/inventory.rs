@@ -48,7 +48,11 @@ pub(super) async fn list(
 ) -> Result<Json<AgentPage>, ApiError> {
     let query = AgentQuery { scope: caller.scope().cloned(), ..query(parameters)? };
     crate::context::check_selector(&caller, &query.selector)?;
+    let needs_health = matches!(query.health, Some(HealthFilter::Healthy | HealthFilter::Unhealthy));
     let mut page = context.fleet.list(query).await?;
+    // The database hears of a disconnect a moment after the sessions that the rows are completed from.
+    let stale = page.items.extract_if(.., |it| needs_health && it.healthy.is_none()).count();
+    page.total = page.total.saturating_sub(stale as u64);
     agent_conditions::fill(&context, &mut page.items).await?;
     Ok(Json(page))
 }

@@ -15,6 +15,7 @@ use fleet_core::preview::Proposal;
 use fleet_core::preview::change::Change;
 use fleet_model::assignment::slot::LAYER_PREFIX;
 use fleet_model::assignment::{DEFAULT_BATCH_PERCENT, Strategy};
+use fleet_model::finding::{Finding, OnFindings, Review};
 use fleet_model::{Assignment, AssignmentState, Slot};
 use fleet_plan::Plan;
 use fleet_store::RevisionRow;
@@ -26,7 +27,7 @@ use server_base::http::request::{Body, Parameters, PathParam};
 use server_base::http::version::{IfMatch, WithEtag};
 
 use super::revisions::config_not_found as unknown_config;
-use super::{config_json, strategy};
+use super::{config_json, policy, strategy};
 use crate::context::Context;
 use crate::plans::ChangePlan;
 
@@ -97,7 +98,7 @@ pub(super) async fn create(
         selector,
         priority,
         batch_percent: batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
-        strategy: expecting(&planned, parsed_strategy),
+        strategy: expecting(&planned, parsed_strategy, policy::on_findings(&context).await?),
         author: caller.name(),
     };
     let entry = caller.entry("assignment.create", "assignment").with(None, Some(details));
@@ -204,6 +205,12 @@ pub(super) async fn retry(
     }
     let (last, mut requested) = (&found.rollout_strategy, strategy::parse(retry.strategy)?);
     requested.accepted_drop = last.accepted_drop;
+    if retry.accept_findings {
+        let drop = last.accepted_drop.unwrap_or_default().max(found.observed_drop());
+        requested.accepted_drop = Some(drop).filter(|it| !it.is_none());
+        requested.review.clone_from(&last.review);
+        requested.review.iter_mut().for_each(Review::accept_all);
+    }
     for (signal, percent) in retry.accept_drop {
         let invalid =
             |error| ApiError::unprocessable(Some("accept_drop".to_owned()), format!("accept_drop: {error}"));
@@ -230,14 +237,22 @@ async fn roll_out(
         (found.id, strategy::inherit(&context.configs.plan(), (found, &row), batch_percent, requested));
     let entry = caller.entry("assignment.set-revision", format!("assignment/{id}"));
     let planned = context.plan(caller, Change::Rollout(found.into(), &row, &[])).await?;
-    let batch = (percent, expecting(&planned, strategy));
+    // Nothing may delay the way back.
+    let is_revert =
+        found.goal().and_then(|id| Some(context.configs.plan().revision(id)?.number)) > Some(row.number);
+    let on_findings = if is_revert { OnFindings::Report } else { policy::on_findings(context).await? };
+    let batch = (percent, expecting(&planned, strategy, on_findings));
     let changed = context.configs.set_revision(&context.server, id, version.0, row.id, batch, entry).await?;
     respond_with(context, changed, context.confirm(caller, planned, Some((id, row.id))).await?).await
 }
 
-/// Makes the telemetry gate expect the drop that a plan has named.
-fn expecting(plan: &ChangePlan, strategy: Strategy) -> Strategy {
+/// Makes the telemetry gate expect what a plan has named.
+fn expecting(plan: &ChangePlan, mut strategy: Strategy, on_findings: OnFindings) -> Strategy {
     let drop = strategy.accepted_drop.unwrap_or_default().max(plan.drop);
+    let review = strategy.review.get_or_insert_default();
+    review.on_findings = on_findings;
+    review.accept_within(drop);
+    plan.findings.iter().for_each(|it| review.add(Finding { is_accepted: true, ..it.clone() }, drop));
     Strategy {
         accepted_drop: if plan.drop.is_none() { strategy.accepted_drop } else { Some(drop) },
         ..strategy

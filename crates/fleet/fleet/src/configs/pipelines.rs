@@ -107,7 +107,13 @@ fn json(
             id: id.clone(),
             kind: area.as_str().to_owned(),
             change: mark_name(*mark),
-            health: child(health, area.as_str(), id).map(health_json),
+            health: [
+                window.and_then(|it| observed_health(it, *area, id, signal)),
+                child(health, area.as_str(), id).map(health_json),
+            ]
+            .into_iter()
+            .flatten()
+            .min_by_key(|it| it.healthy),
             throughput: window
                 .filter(|_| *area != Area::Connector)
                 .and_then(|it| throughput(it, *area, id, signal)),
@@ -141,6 +147,16 @@ fn health_json(health: &ComponentHealth) -> PipelineHealth {
         status: sanitize_text(&health.status),
         error: (!health.last_error.is_empty()).then(|| sanitize_text(&health.last_error)),
     }
+}
+
+/// The health of a component that has just dropped data or logged an error, which a Collector calls healthy.
+fn observed_health(window: &Window, area: Area, id: &str, signal: &str) -> Option<PipelineHealth> {
+    let is_dropping = throughput(window, area, id, signal).is_some_and(|it| it.failed > 0.0);
+    let logged = window.reading()?.error(Role::of(area.as_str())?, id, Signal::of(signal)?);
+    let logged = logged.filter(|it| it.is_recent());
+    let healthy = !is_dropping && !logged?.is_loss;
+    let status = if healthy { "logs errors" } else { "loses data" };
+    Some(PipelineHealth { healthy, status: status.to_owned(), error: logged.map(|it| it.message.clone()) })
 }
 
 /// A component's rates in the latest report.

@@ -56,6 +56,7 @@ pub(super) fn parse(requested: RolloutStrategy) -> Result<Strategy, ApiError> {
         on_failure: parse_enum("on_failure", requested.on_failure, "use pause or rollback")?,
         telemetry_gate,
         accepted_drop: None,
+        review: None,
         record: None,
     })
 }
@@ -86,7 +87,10 @@ pub(super) fn inherit(
 
 /// Returns a rollout's current stage. `status` is the latest status of its state machine.
 pub(super) fn stage(plan: &Plan, assignment: &Assignment, status: Option<&Status>) -> RolloutStage {
+    let review = assignment.rollout_strategy.review.clone().unwrap_or_default();
     let mut stage = RolloutStage {
+        findings: fleet_api::strategy::findings(&review),
+        data_notes: review.notes,
         number: assignment.batches,
         started_at: rfc3339(assignment.rollout_started),
         accepted_drop: assignment.rollout_strategy.accepted_drop.unwrap_or_default().by_signal(),

@@ -1,5 +1,5 @@
-//! What a change does to the data. Agents that go from the same revisions to the same revisions form a group, and the
-//! most recently sampled agent of each group replays its samples through what it would get.
+//! What a change does to the data. Agents that go from the same revisions to the same revisions form a group. Its
+//! settings show some effects, and its most recently sampled agent replays its samples through what it would get.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use agent_config::ConfigFiles;
 use agent_config::data_diff::{diff, volume_drop};
+use agent_config::edit::Revisions;
 use fleet_api::impact::PlannedEffect;
 use fleet_core::preview::view::View;
 use fleet_model::assignment::strategy::VolumeDrop;
 use fleet_model::data_diff::DataEffect;
+use fleet_model::finding::Finding;
 use fleet_plan::Plan;
 use fleet_store::agents::affected::Affected;
 use model::RevisionId;
@@ -30,8 +32,12 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a replay is reused, so that a change and its previews share one.
 const REUSE: Duration = Duration::from_mins(1);
 
-const NOT_COMPARED: &str =
-    "Not compared: changed values, the settings and operators of receivers, and data that the sample lacks.";
+/// Maximum number of groups whose settings one plan reads.
+const MAX_READ: usize = 64;
+const NOT_SAMPLED: &str =
+    "Not compared: the settings and operators of receivers, and data that the sample lacks.";
+const NO_SAMPLE: &str =
+    "Not compared yet: what this does to the data. A rollout in stages checks that in its first stage.";
 
 /// The data effects of a change.
 #[derive(Debug, Default)]
@@ -39,6 +45,7 @@ pub(super) struct DataPlan {
     pub(super) effects: Vec<PlannedEffect>,
     pub(super) notes: Vec<String>,
     pub(super) drop: VolumeDrop,
+    pub(super) findings: Vec<Finding>,
 }
 
 /// The agents that a change gives another configuration.
@@ -54,6 +61,7 @@ struct Group {
     agents: u64,
     examples: Vec<String>,
     witness: Option<Witness>,
+    revisions: Option<Revisions>,
 }
 
 /// The agent that replays for its group.
@@ -73,6 +81,7 @@ struct Witness {
 #[derive(Debug, Clone)]
 struct Comparison {
     effects: Vec<DataEffect>,
+    findings: Vec<Finding>,
     drop: VolumeDrop,
     records: usize,
     limits: Vec<String>,
@@ -101,11 +110,15 @@ impl Groups {
     }
 
     /// Adds an agent's present offer, and the one that it has in the end under `plan`.
-    pub(super) fn add(&mut self, agent: &Affected, old: &View, new: &View, plan: &Plan) {
-        if self.sampled.is_empty() || new.offer.is_none() || old.offer == new.offer {
+    pub(super) fn add(&mut self, agent: &Affected, old: &View, new: &View, [before, plan]: [&Plan; 2]) {
+        if new.offer.is_none() || old.offer == new.offer {
             return;
         }
+        let has_room = self.groups.len() < MAX_READ;
         let group = self.groups.entry([old, new].map(|view| view.revisions().collect())).or_default();
+        if group.agents == 0 && has_room {
+            group.revisions = Revisions::of(old.files(before).as_ref(), new.files(plan).as_ref());
+        }
         group.agents += 1;
         group.examples.extend((group.examples.len() < MAX_EXAMPLES).then(|| display_name(agent)));
         let Some(rank) = self.sampled.get(&agent.uid).map(|age| (!agent.connected, *age)) else { return };
@@ -134,8 +147,18 @@ impl Groups {
                 }
             }
         }
+        let mut may_change_data = false;
+        for (group, revisions) in self.groups.values().filter_map(|it| Some((it, it.revisions.as_ref()?))) {
+            may_change_data |= !revisions.keeps_receivers() || !revisions.keeps_processing();
+            plan.add_effects(group, revisions.effects());
+            let notes: Vec<_> =
+                revisions.restart_notes().into_iter().filter(|it| !plan.notes.contains(it)).collect();
+            plan.notes.extend(notes);
+        }
         if is_compared {
-            plan.notes.push(NOT_COMPARED.to_owned());
+            plan.notes.push(NOT_SAMPLED.to_owned());
+        } else if may_change_data {
+            plan.notes.push(NO_SAMPLE.to_owned());
         }
         let others = total - groups.iter().map(|(group, _)| group.agents).sum::<u64>();
         if others > 0 && !groups.is_empty() {
@@ -149,18 +172,23 @@ impl Groups {
 
 impl DataPlan {
     fn add(&mut self, group: &Group, witness: &str, comparison: Comparison) {
-        let Comparison { effects, drop, records, limits } = comparison;
+        let Comparison { effects, findings, drop, records, limits } = comparison;
         let verdict = if effects.is_empty() { ": no loss was found" } else { "" };
         self.notes.push(format!("Compared on {records} sampled records from {witness}{verdict}."));
 
         self.notes.extend(limits.into_iter().map(|limit| format!("Not shown: {limit}")));
         self.drop = self.drop.max(drop);
-        for DataEffect { kind, detail } in effects {
-            match self.effects.iter_mut().find(|known| known.detail == detail) {
+        self.findings.extend(findings);
+        self.add_effects(group, effects);
+    }
+
+    fn add_effects(&mut self, group: &Group, effects: Vec<DataEffect>) {
+        for DataEffect { kind, id, detail } in effects {
+            match self.effects.iter_mut().find(|known| known.id == id) {
                 Some(known) => known.agents += group.agents,
                 None => {
                     let (agents, examples) = (group.agents, group.examples.clone());
-                    self.effects.push(PlannedEffect { id: detail.clone(), kind, detail, agents, examples });
+                    self.effects.push(PlannedEffect { id, kind, detail, agents, examples });
                 }
             }
         }
@@ -181,7 +209,7 @@ async fn replay(context: &Context, witness: &Witness) -> Result<Result<Compariso
         let summarize = move || {
             let diff = diff(&compared.input, &compared.current, &compared.draft);
             let (drop, records) = (volume_drop(&diff), compared.input.count());
-            Comparison { effects: diff.effects, drop, records, limits: diff.limits }
+            Comparison { effects: diff.effects, findings: diff.findings, drop, records, limits: diff.limits }
         };
         server_base::tasks::blocking(summarize).await.map_err(|error| error.to_string())
     };

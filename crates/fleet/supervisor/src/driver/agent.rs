@@ -13,6 +13,7 @@ use super::Driver;
 use super::launcher::{CONFIG, Launcher};
 use super::telemetry::LogExporter;
 use crate::collector::link::{Connection, Report};
+use crate::component_errors::ComponentErrors;
 use crate::description::{self, unix_nanos};
 use crate::generic;
 use crate::machine::Input;
@@ -31,6 +32,7 @@ pub(super) struct Run {
     started: u64,
     pub(super) health: wire::ComponentHealth,
     pub(super) connection: Option<Connection>,
+    pub(super) errors: ComponentErrors,
     /// The health check or reload command in progress.
     tasks: JoinSet<()>,
 }
@@ -52,10 +54,13 @@ impl Run {
         let (failures, pattern) =
             (sender.clone(), agent.reload.as_ref().and_then(|it| it.error_output.clone()));
         let recent = launcher.recent.clone();
+        let errors = ComponentErrors::default();
+        let logged = errors.clone();
         let sink = move |line: &str| {
             // A full disk must not block the agent.
             let _ = log.write(line);
             recent.push(line);
+            logged.read_line(line);
             if let Some(export) = &export {
                 export(line);
             }
@@ -66,19 +71,30 @@ impl Run {
         let process =
             launcher.spawn(argv, &plan.desired.executable, &storage.join(CONFIG), sender.clone(), sink)?;
         let (health, tasks) = (wire::ComponentHealth::default(), JoinSet::new());
-        Ok(Self { process, events, sender, plan, started: unix_nanos(), health, connection: None, tasks })
+        Ok(Self {
+            process,
+            events,
+            sender,
+            plan,
+            started: unix_nanos(),
+            health,
+            connection: None,
+            errors,
+            tasks,
+        })
     }
 }
 
 impl Driver {
     pub(super) fn start_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
         self.run = None;
-        self.write_config(&plan)?;
+        let written = self.start_comparison(&plan);
+        self.write_config(&written)?;
         self.watch_queues(&plan);
         let trial = self.trial.as_mut().filter(|trial| Arc::ptr_eq(&trial.plan, &plan));
         let is_for_tap = trial.as_ref().is_some_and(|trial| matches!(trial.job.change, Change::Tap(_)));
         let standby = trial.and_then(|trial| trial.prepared.standby.take());
-        let run = self.run.insert(match standby.and_then(|standby| standby.release(&plan)) {
+        let run = self.run.insert(match standby.and_then(|standby| standby.release(&written)) {
             Some(run) => run,
             None => {
                 let export = self.telemetry.as_ref().map(|telemetry| telemetry.log.clone());
@@ -104,7 +120,8 @@ impl Driver {
     }
 
     pub(super) fn reload_agent(&mut self, plan: Arc<Plan>) -> Result<(), String> {
-        let directory = self.write_config(&plan)?;
+        let written = self.start_comparison(&plan);
+        let directory = self.write_config(&written)?;
         self.watch_queues(&plan);
         let (Some(run), Some(reload)) = (&mut self.run, &self.launcher.settings.agent.reload) else {
             return Ok(());
@@ -116,6 +133,7 @@ impl Driver {
             let _ = run.sender.send(event);
         }
         run.process.tail.clear();
+        run.errors.clear();
         run.plan = plan.clone();
         run.tasks = JoinSet::new();
         if let Some(signal) = reload.signal {
@@ -205,9 +223,9 @@ impl Driver {
                 self.description = description;
                 self.report_description();
             }
-            // The previous report stands, so that a capture does not show as drift.
-            Report::EffectiveConfig(config) if self.launcher.settings.allows_samples && has_tap(&config) => {}
-            Report::EffectiveConfig(config) => self.client.set_effective_config(config),
+            // The previous report stands during a capture.
+            Report::EffectiveConfig(_) if run.is_tapped() => {}
+            Report::EffectiveConfig(config) => self.client.set_effective_config(without_tap(config)),
             Report::Components(components) => {
                 self.sampling.components.clone_from(&components);
                 self.client.set(Status::AvailableComponents(components));
@@ -279,8 +297,17 @@ impl Driver {
     }
 }
 
-fn has_tap(config: &wire::AgentConfigMap) -> bool {
-    config.config_map.values().any(|file| String::from_utf8_lossy(&file.body).contains(TAP))
+/// A tap is no part of the configuration, and must not show as drift.
+fn without_tap(mut config: wire::AgentConfigMap) -> wire::AgentConfigMap {
+    for file in
+        config.config_map.values_mut().filter(|file| String::from_utf8_lossy(&file.body).contains(TAP))
+    {
+        let root = crate::yaml::parse(&file.body).ok().flatten().map(agent_config::comparison::without_tap);
+        if let Some(text) = root.and_then(|root| crate::yaml::print(&root).ok()) {
+            file.body = text.into();
+        }
+    }
+    config
 }
 
 /// The first error in the Collector's tree of components, or else its status.

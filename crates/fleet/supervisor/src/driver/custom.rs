@@ -40,7 +40,7 @@ pub(super) fn validator(launcher: Arc<Launcher>, client: Client) -> mpsc::Sender
     sender
 }
 
-async fn send(client: &Client, capability: &str, kind: &str, data: Bytes) {
+pub(super) async fn send(client: &Client, capability: &str, kind: &str, data: Bytes) {
     let message = wire::CustomMessage { capability: capability.to_owned(), r#type: kind.to_owned(), data };
     if let Err(error) = client.send_custom_message(message).await {
         tracing::debug!(%error, capability, "dropped a custom message");

@@ -123,6 +123,20 @@ impl Launcher {
         Ok(())
     }
 
+    /// Checks a tap even if validation is off, so that it cannot fail a configuration.
+    pub(super) async fn validate_tap(&self, plan: &Plan) -> Result<(), String> {
+        let directory = self.storage.write("candidate", plan.files.as_ref().ok_or("nothing runs")?)?;
+        let argv = self.agent_command(Some("validate"), "{config_dir}");
+        self.run(
+            "validation",
+            &argv,
+            &plan.desired.executable,
+            &directory,
+            self.settings.agent.timing.startup,
+        )
+        .await
+    }
+
     /// Starts a Collector without real pipelines to learn its description and components. `None` in generic mode.
     pub(super) async fn probe(&self, executable: &Path) -> Result<Option<Identity>, String> {
         let Mode::Collector(mode) = &self.settings.mode else { return Ok(None) };

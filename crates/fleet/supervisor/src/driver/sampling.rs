@@ -121,7 +121,7 @@ impl Driver {
     }
 
     /// The merged configuration, without a tap. `remote` replaces the remote files.
-    fn merged(&self, remote: Option<AgentConfigMap>) -> Result<Arc<Node>, String> {
+    pub(super) fn merged(&self, remote: Option<AgentConfigMap>) -> Result<Arc<Node>, String> {
         let mut desired = Desired { tap: None, ..self.current.desired.clone() };
         if let Some(mut config) = remote {
             // The server leaves secrets unfilled. As plain text, their references pass the allow lists.
@@ -139,7 +139,7 @@ impl Driver {
     }
 
     /// `needs` are the components that the work takes besides the exporter, with their sections.
-    fn program(&self, needs: (&str, &str)) -> Result<Program, String> {
+    pub(super) fn program(&self, needs: (&str, &str)) -> Result<Program, String> {
         let (launcher, agent) = (&self.launcher, &self.launcher.settings.agent);
         let sets_component = |arg: &String| {
             ["receivers", "processors", "connectors"]

@@ -17,7 +17,6 @@ use super::{Driver, oom};
 use crate::collector::link::Link;
 use crate::machine::Machine;
 use crate::plan::{Desired, Plan};
-use crate::policy::REFUSED;
 use crate::settings::{Mode, Settings};
 use crate::storage::{Storage, Takeover};
 use crate::uplink::{self, Jobs};
@@ -69,6 +68,7 @@ pub(super) async fn start(
     match (hash, rejection) {
         (Some(hash), Some(reason)) => {
             tracing::error!(reason, "not running the stored remote configuration");
+            launcher.storage.record_refusal(&hash);
             client.config_failed(hash, reason);
         }
         (Some(hash), None) if interrupted => client.config_applied(hash),
@@ -96,6 +96,7 @@ pub(super) async fn start(
         config_error,
         health: Default::default(),
         drain: Default::default(),
+        comparing: Default::default(),
         sampling: super::sampling::Sampling::new(components),
         server_capabilities: Vec::new(),
         was_connected: false,
@@ -158,7 +159,10 @@ fn restore(
     telemetry.traces = accepted.own_traces.filter(|_| enabled(Bit::ReportsOwnTraces));
     telemetry.logs = accepted.own_logs.filter(|_| enabled(Bit::ReportsOwnLogs));
     let stored = storage.remote_config()?;
-    if let Some(reset) = saved.clone().and_then(|saved| reset_stale_status(saved, stored.as_ref())) {
+    if let Some(reset) = saved
+        .clone()
+        .and_then(|saved| reset_stale_status(saved, stored.as_ref(), storage.take_refusal().as_deref()))
+    {
         client_state.save(&reset).map_err(|error| error.to_string())?;
     }
     let remote = stored.filter(|_| enabled(Bit::AcceptsRemoteConfig));
@@ -196,11 +200,16 @@ fn blame(saved: &mut Saved, culprit: &Bytes) {
 
 /// Makes the server offer its configuration again if the stored copy is missing, or if an allow list refused it, since
 /// the operator may have changed the list. Marks the attempt as interrupted, so that the client requests a new offer.
-fn reset_stale_status(mut saved: Saved, stored: Option<&AgentRemoteConfig>) -> Option<Saved> {
+fn reset_stale_status(
+    mut saved: Saved,
+    stored: Option<&AgentRemoteConfig>,
+    refused: Option<&[u8]>,
+) -> Option<Saved> {
     let last = saved.remote_config.as_mut()?;
     let lost =
         last.status == RemoteConfigStatuses::Applied && stored.is_none_or(|it| it.config_hash != last.hash);
-    if !lost && !last.error.starts_with(REFUSED) {
+    let was_refused = last.status == RemoteConfigStatuses::Failed && refused == Some(&last.hash[..]);
+    if !lost && !was_refused {
         return None;
     }
     last.status = RemoteConfigStatuses::Applying;

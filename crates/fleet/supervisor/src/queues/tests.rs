@@ -136,8 +136,16 @@ fn requests_in_flight_count_and_a_batch_that_is_being_filled_does_not() {
 }
 
 #[test]
-fn persistent_queues_and_local_exporters_are_not_watched() {
-    for (id, settings) in [("otlp", "{sending_queue: {storage: file_storage}}"), ("file/a", "{path: a}")] {
-        assert!(Queues::new(Moment(0), exporters(id, settings), INTERVAL).is_none(), "{id}");
+fn a_persistent_queue_is_awaited_only_if_the_change_abandons_it() {
+    let stored = "{endpoint: a, sending_queue: {storage: file_storage}}";
+    for (id, verdict) in [("otlp", Verdict::Restart), ("otlp/vendor", blocked())] {
+        let (mut sim, next) = (Sim::new(stored), exporters(id, stored));
+        sim.export_for(&next, 10, 0, 0);
+        assert_eq!(sim.export_for(&next, 0, 5, 1), verdict, "{id}");
     }
+}
+
+#[test]
+fn local_exporters_are_not_watched() {
+    assert!(Queues::new(Moment(0), exporters("file/a", "{path: a}"), INTERVAL).is_none());
 }

@@ -33,7 +33,8 @@ async fn a_drop_leads_the_plan_and_only_its_own_rollout_expects_it() {
     until_state(&operator, &format!("/assignments/{id}"), "done").await;
     revise(&operator, FILTERED).await;
     let impact = &operator.call_ok("POST", "/assignments/preview", preview(2)).await["impact"];
-    assert_eq!([&impact["effects"], &impact["data_notes"]], [&json!([]); 2], "there is no sample");
+    assert_eq!(impact["effects"], json!([]), "there is no sample");
+    assert!(impact["data_notes"][0].as_str().unwrap().starts_with("Not compared"), "{impact}");
 
     take(&operator, &mut agent, 1, &sample).await;
     let planned =

@@ -41,6 +41,9 @@ pub(super) struct KnownStream {
     period_seconds: u16,
     /// An exporter with a queue is in every report, so its absence proves that it was removed.
     pub(super) has_queue: bool,
+    /// Its usual items, and how far one report strays from that, in thousandths per second.
+    #[serde(default)]
+    rate: (u32, u32),
 }
 
 impl KnownStream {
@@ -66,7 +69,18 @@ impl KnownStream {
             past,
             period_seconds: period.filter(|_| past >= Past::Regular).map_or(0, |it| it.as_secs() as u16),
             has_queue: stream.total.queued.is_some(),
+            rate: (stream.rate.usual, stream.rate.deviation),
         }
+    }
+
+    /// Items per second.
+    pub(super) fn rate(&self) -> f64 {
+        f64::from(self.rate.0) / 1000.0
+    }
+
+    /// The standard deviation of its rate, as a share of the rate.
+    pub(super) fn variation(&self) -> f64 {
+        f64::from(self.rate.1) / f64::from(self.rate.0.max(1))
     }
 
     pub(super) fn period(&self) -> Duration {
@@ -123,6 +137,15 @@ pub struct Baseline {
     streams: [Option<KnownStream>; MAX_KNOWN],
     /// Its unhealthy components, each by the [`bit`](super::bit) of its path.
     pub unhealthy: u64,
+    /// The seconds behind the rates of its streams, up to 255; 0 if one report is all there is.
+    pub(super) history_seconds: u8,
+    /// For each signal, whether its processors dropped anything.
+    pub(super) filters: [bool; 4],
+    /// Whether its data is compared with what it was. That is done once, in the first stage that leaves the settled
+    /// revision.
+    pub is_compared: bool,
+    /// The ID of the comparison that its supervisor was asked for.
+    pub comparison: Option<u32>,
 }
 
 impl Baseline {
@@ -136,15 +159,16 @@ impl Baseline {
         Some(Self {
             taken: now,
             interval_seconds: reading.interval.as_secs() as u16,
+            history_seconds: if reading.reports > 1 {
+                reading.at().since(reading.started).as_secs().min(255) as u8
+            } else {
+                0
+            },
+            filters: Signal::ALL.map(|signal| reading.filtered(signal) > 0),
             signals: Some(std::array::from_fn(|index| Volume::of(lifetime[index], recent[index]))),
             streams: std::array::from_fn(|index| known.get(index).copied()),
             ..Self::default()
         })
-    }
-
-    /// A baseline precedes its release, even if the clock has been set back since.
-    pub(crate) fn before(self, release: UnixMillis) -> Self {
-        Self { taken: self.taken.min(release), ..self }
     }
 
     /// The baseline of an agent that has no history, but will report once it runs a configuration.
@@ -192,6 +216,11 @@ impl Baseline {
 
     pub(super) fn streams(&self) -> impl Iterator<Item = &KnownStream> {
         self.streams.iter().map_while(Option::as_ref)
+    }
+
+    /// The set of its streams whose traffic is sporadic, for which the gate waits longest.
+    pub(crate) fn sporadic(&self) -> u64 {
+        self.streams().filter(|it| it.past == Past::Irregular).fold(0, |set, it| set | (1 << (it.key % 64)))
     }
 
     pub(super) fn stream(&self, key: u16) -> Option<&KnownStream> {

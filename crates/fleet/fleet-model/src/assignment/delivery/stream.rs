@@ -8,7 +8,7 @@ use std::time::Duration;
 use model::time::UnixMillis;
 use serde::{Deserialize, Serialize};
 
-use super::{Cause, Flow, Role, Signal, Span, hash};
+use super::{Cause, Flow, Role, Signal, Span, stream_key};
 
 /// How long a failure lasts after its first report before it counts. One slow export does not.
 const FAILURE_DELAY: Duration = Duration::from_secs(15);
@@ -63,6 +63,31 @@ impl Streak {
     }
 }
 
+/// Moving averages of a stream's items since the Collector started, in thousandths per second.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Rate {
+    /// Over five minutes.
+    pub(super) usual: u32,
+    /// The standard deviation of one report from that.
+    pub(super) deviation: u32,
+    /// Over half a minute.
+    pub(super) recent: u32,
+}
+
+impl Rate {
+    /// Adds a report of this `length`, which ends after `uptime`.
+    pub(super) fn record(&mut self, items: u64, length: Duration, uptime: Duration) {
+        let seconds = length.as_secs_f64().max(0.1);
+        let weight = |memory: f64| seconds / uptime.as_secs_f64().min(memory).max(seconds);
+        let (rate, slow) = (1000.0 * items as f64 / seconds, weight(300.0));
+        let step = rate - f64::from(self.usual);
+        let variance = (1.0 - slow) * (f64::from(self.deviation).powi(2) + slow * step * step);
+        self.deviation = variance.sqrt() as u32;
+        self.usual = (f64::from(self.usual) + slow * step) as u32;
+        self.recent = (f64::from(self.recent) + weight(30.0) * (rate - f64::from(self.recent))) as u32;
+    }
+}
+
 /// The state of one component for one signal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Stream {
@@ -89,13 +114,14 @@ pub(super) struct Stream {
     /// The last report in which it had queued data and sent none, and the last in which that was not so.
     pub(super) backlog_at: Option<UnixMillis>,
     pub(super) drained_at: Option<UnixMillis>,
+    pub(super) rate: Rate,
 }
 
 impl Stream {
     pub(super) fn new(role: Role, id: Box<str>, signal: Signal) -> Self {
         Self {
             role,
-            key: (hash(&[role.as_str(), &id, signal.as_str()]) >> 48) as u16,
+            key: stream_key(role, &id, signal),
             id,
             signal,
             is_present: false,
@@ -108,19 +134,19 @@ impl Stream {
             is_lossy: false,
             backlog_at: None,
             drained_at: None,
+            rate: Rate::default(),
         }
-    }
-
-    pub(super) fn times_mut(&mut self) -> impl Iterator<Item = &mut UnixMillis> {
-        let spans =
-            self.failure.iter_mut().flat_map(|it| [&mut it.first, &mut it.last]).chain(&mut self.success);
-        spans.flat_map(Span::times_mut).chain(&mut self.backlog_at).chain(&mut self.drained_at)
     }
 
     /// Whether it exports to a backend. What the others print proves nothing about delivery.
     pub(super) fn is_backend(&self) -> bool {
         let kind = self.id.split_once('/').map_or(&*self.id, |(kind, _)| kind);
         self.role == Role::Exporter && !matches!(kind, "debug" | "logging" | "nop")
+    }
+
+    /// The items that a receiver has taken, or that an exporter is done with.
+    pub(super) fn handled(&self, counts: &Counts) -> u64 {
+        if self.role == Role::Exporter { counts.sent.saturating_add(counts.failed) } else { counts.accepted }
     }
 
     /// Whether the gate waits for it.
@@ -132,6 +158,7 @@ impl Stream {
     pub(super) fn restart(&mut self) {
         self.total = Counts::default();
         self.has_succeeded = false;
+        self.rate = Rate::default();
     }
 
     /// Applies one report; `counts` is `None` if the report omits this stream.

@@ -51,6 +51,8 @@ pub(super) struct Suspicion {
     pub(super) group: Group,
     /// The component's ID, if the symptom has one and it is known.
     pub(super) component: Option<Box<str>>,
+    /// What the component logged.
+    pub(super) error: Option<String>,
     pub(super) evidence: Evidence,
     /// When the witnesses last showed an outage.
     pub(super) outage_at: Option<UnixMillis>,
@@ -76,13 +78,23 @@ impl fmt::Display for Suspicion {
             Some(id) if self.symptom == Symptom::Idle => write!(f, " from {id})"),
             Some(id) => write!(f, " to {id})"),
             None => f.write_str(")"),
-        }
+        }?;
+        self.error.iter().try_for_each(|error| write!(f, ": {error}"))
     }
 }
 
 impl Suspicion {
     pub(super) const fn new(symptom: Symptom, signal: Signal, group: Group, evidence: Evidence) -> Self {
-        Self { symptom, signal, group, component: None, evidence, outage_at: None, unexcused_since: None }
+        Self {
+            symptom,
+            signal,
+            group,
+            component: None,
+            error: None,
+            evidence,
+            outage_at: None,
+            unexcused_since: None,
+        }
     }
 
     /// Takes over the timers of the same suspicion from the previous report.

@@ -1,16 +1,20 @@
 //! The telemetry gate for one updated agent: what it has counted since the change, compared with its baseline. The gate
-//! detects delivery that has stopped, so a revision may rename components, and filter or sample within limits.
+//! fails an agent whose delivery has stopped. `findings` reports the smaller changes, which a person can accept.
+
+mod findings;
 
 use std::time::Duration;
 
 use model::time::UnixMillis;
 
+pub use self::findings::Edit;
 use super::baseline::{KnownStream, Past};
+use super::shift::Shifts;
 use super::stream::{LOSS_MARGIN, Streak, Stream};
 use super::suspicion::{Evidence, Suspicion, Symptom};
 use super::window::silence_timeout;
 use super::witnesses::{Group, Testimony, Witnesses};
-use super::{Baseline, Cause, Flow, Reading, Role, Signal, Span, WAIT_LIMIT};
+use super::{Baseline, Cause, Comparison, Flow, Reading, Role, Signal, Span, WAIT_LIMIT};
 use crate::assignment::strategy::VolumeDrop;
 
 /// Sending less than this fraction of the expected volume counts as stopped.
@@ -52,6 +56,7 @@ pub struct Expectations {
     pub scrape: Duration,
     /// Whether it leaves all exporters as they were, so that it cannot have made a backend unreachable.
     pub keeps_exporters: bool,
+    pub edit: Edit,
 }
 
 /// The circumstances of one agent's update.
@@ -65,6 +70,10 @@ pub(crate) struct Update {
     pub(crate) confirm: Duration,
     pub(crate) expectations: Expectations,
     pub(crate) accepted_drop: VolumeDrop,
+    /// Whether its data is being compared with what it was.
+    pub(crate) is_compared: bool,
+    /// The sporadic streams for which an earlier stage has waited.
+    pub(crate) awaited: u64,
 }
 
 impl Update {
@@ -77,6 +86,15 @@ impl Update {
         self.confirm.max(period * 2).max(self.expectations.scrape)
             + reading.interval * 2
             + self.expectations.hold
+    }
+
+    /// Whether the gate waits for a stream's traffic.
+    fn awaits(&self, known: &KnownStream) -> bool {
+        let was_awaited = known.past == Past::Irregular && (self.awaited >> (known.key % 64)) & 1 == 1;
+        known.past != Past::Idle
+            && !was_awaited
+            && !self.may_end(known.signal)
+            && !self.expectations.edit.retires(known.key)
     }
 
     fn may_end(&self, signal: Signal) -> bool {
@@ -111,6 +129,11 @@ struct Run {
     suspicions: Vec<Suspicion>,
     /// The verdict, apart from the suspicions.
     coverage: Verdict,
+    /// The streams whose wait has ended without traffic.
+    quiet: Vec<u16>,
+    shifts: Shifts,
+    comparison: Option<Comparison>,
+    awaits_comparison: bool,
 }
 
 /// The gate's state for one agent.
@@ -150,16 +173,19 @@ impl Trial {
         let run = self.run.insert(known.unwrap_or_else(|| Box::new(Run::new(baseline, reading))));
         if is_new {
             run.advance(baseline, reading, &update);
+            run.compare_counters(baseline, &update);
         }
+        run.take_comparison(baseline, reading, &update);
     }
 
     /// Whether `judge` needs witnesses.
     pub(crate) fn has_symptom(&self) -> bool {
         self.silence.is_some()
-            || self
-                .run
-                .as_ref()
-                .is_some_and(|run| !run.suspicions.is_empty() || run.coverage == Verdict::NotJudged)
+            || self.run.as_ref().is_some_and(|run| {
+                !run.suspicions.is_empty()
+                    || run.coverage == Verdict::NotJudged
+                    || (self.update.is_compared && run.may_have_findings())
+            })
     }
 
     /// Until when `judge` returns this verdict without a new report. `None` if it does not, or if there is a symptom,
@@ -183,6 +209,9 @@ impl Trial {
             return Verdict::Pending;
         };
         let mut worst = run.coverage;
+        if self.update.is_compared && run.is_comparing(witnesses) {
+            worst = worst.max(Verdict::Pending);
+        }
         for (index, suspicion) in run.suspicions.iter_mut().enumerate() {
             let verdict = suspicion.judge(witnesses, &self.update, now);
             self.blamed = self.blamed.or((verdict == Verdict::Failing).then_some(index));
@@ -259,6 +288,10 @@ impl Run {
             signals: std::array::from_fn(signal),
             suspicions: Vec::new(),
             coverage: Verdict::Pending,
+            quiet: Vec::new(),
+            shifts: Shifts::default(),
+            comparison: None,
+            awaits_comparison: false,
         }
     }
 
@@ -278,10 +311,11 @@ impl Run {
         let has_sent = reading.streams.iter().any(|it| it.role == Role::Exporter && self.has_seen(it));
         let may_be_idle = baseline.streams().any(|known| update.may_end(known.signal));
         let mut coverage = if has_sent || may_be_idle { Verdict::Delivering } else { Verdict::NotJudged };
-        for known in
-            baseline.streams().filter(|known| known.past != Past::Idle && !update.may_end(known.signal))
-        {
-            coverage = coverage.max(self.check_traffic(baseline, known, update));
+        self.quiet.clear();
+        for known in baseline.streams().filter(|known| update.awaits(known)) {
+            let verdict = self.check_traffic(baseline, known, update);
+            self.quiet.extend((verdict == Verdict::NotJudged).then_some(known.key));
+            coverage = coverage.max(verdict);
         }
         if reading.streams.iter().any(|stream| self.is_untried(baseline, stream)) {
             let is_over = reading.at().since(self.begun) > update.wait(Duration::ZERO, reading);
@@ -326,6 +360,8 @@ impl Run {
         let symptom = if streak.cause == Cause::Stalled { Symptom::Stalled } else { Symptom::Rejected };
         let mut suspicion = Suspicion::new(symptom, stream.signal, group, evidence);
         suspicion.component = Some(stream.id.clone());
+        suspicion.error =
+            self.reading.error(stream.role, &stream.id, stream.signal).map(|it| it.message.clone());
         self.suspicions.push(suspicion);
     }
 

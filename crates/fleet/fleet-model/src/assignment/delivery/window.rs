@@ -8,7 +8,7 @@ use model::time::UnixMillis;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::stream::{Counts, Stream};
-use super::{Cause, Delivery, Failure, Flow, MAX_RETRY_DELAY, Role, Signal, Span};
+use super::{Cause, ComponentError, Delivery, Failure, Flow, MAX_RETRY_DELAY, Notes, Role, Signal, Span};
 
 /// The most combinations of component and signal that are read from one report.
 pub const MAX_STREAMS: usize = 256;
@@ -23,8 +23,6 @@ const MAX_INTERVAL: Duration = Duration::from_secs(120);
 const STALE_AFTER: Duration = Duration::from_secs(75);
 /// Added to three reporting intervals before an agent counts as silent.
 const SILENCE_MARGIN: Duration = Duration::from_secs(15);
-/// A larger difference between the wall clock and the monotonic clock is a step.
-pub const MAX_CLOCK_DRIFT: Duration = Duration::from_secs(5);
 
 /// One export of a Collector's own metrics.
 #[derive(Debug, Clone, Default)]
@@ -52,6 +50,9 @@ pub struct Reading {
     is_lifetime: bool,
     #[serde(serialize_with = "serialize_shared", deserialize_with = "deserialize_shared")]
     pub(super) streams: Arc<Vec<Stream>>,
+    /// The reports since the Collector started or this server first heard of it, up to 255.
+    pub(super) reports: u8,
+    pub(super) notes: Option<Box<Notes>>,
 }
 
 fn serialize_shared<S: Serializer>(streams: &Arc<Vec<Stream>>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -82,12 +83,8 @@ impl Reading {
         if self.is_silent(now) || self.is_lifetime {
             return Delivery::Unknown;
         }
-        let failure = |stream: &Stream| {
-            let streak = stream.failure.filter(|streak| streak.is_confirmed())?;
-            let exporter = stream.id.to_string();
-            Some(Failure { exporter, signal: stream.signal, cause: streak.cause, since: streak.first.from })
-        };
-        let mut failures: Vec<_> = self.streams.iter().filter_map(failure).collect();
+        let mut failures: Vec<_> = self.streams.iter().filter_map(|stream| self.failure(stream)).collect();
+        failures.extend(self.errors().filter_map(|error| self.logged_loss(error)));
         // A failing exporter makes receivers refuse data too, and is then the cause to name.
         if failures.iter().any(|failure| failure.cause != Cause::Refused) {
             failures.retain(|failure| failure.cause != Cause::Refused);
@@ -101,6 +98,53 @@ impl Reading {
         } else {
             Delivery::Idle
         }
+    }
+
+    fn errors(&self) -> impl Iterator<Item = &ComponentError> {
+        self.notes.iter().flat_map(|notes| &notes.errors)
+    }
+
+    /// The last error that a component has logged for a signal.
+    pub fn error(&self, role: Role, id: &str, signal: Signal) -> Option<&ComponentError> {
+        self.errors().find(|it| it.role == role && it.id == id && it.signal.is_none_or(|own| own == signal))
+    }
+
+    fn stream(&self, role: Role, id: &str, signal: Signal) -> Option<&Stream> {
+        self.streams.iter().find(|it| (it.role, &*it.id, it.signal) == (role, id, signal))
+    }
+
+    fn failure(&self, stream: &Stream) -> Option<Failure> {
+        let streak = stream.failure.filter(|streak| streak.is_confirmed())?;
+        let logged = self.error(stream.role, &stream.id, stream.signal);
+        Some(Failure {
+            exporter: stream.id.to_string(),
+            signal: stream.signal,
+            cause: streak.cause,
+            since: streak.first.from,
+            error: logged.map(|it| it.message.clone()).unwrap_or_default(),
+        })
+    }
+
+    /// A loss that only the log shows, once it has lasted. An unreadable file beside readable ones is ordinary.
+    fn logged_loss(&self, error: &ComponentError) -> Option<Failure> {
+        let has_lasted = error.first_age.saturating_sub(error.last_age) > self.interval * 2;
+        let signal = error.signal.filter(|_| error.is_loss && has_lasted && error.is_recent())?;
+        let since = self.at().before(error.first_age);
+        let success = self.stream(error.role, &error.id, signal).and_then(|stream| stream.success);
+        let cause = match error.role {
+            Role::Exporter => Cause::Discarded,
+            _ if success.is_some_and(|span| span.from > since.after(self.interval)) => return None,
+            _ => Cause::Unreadable,
+        };
+        Some(Failure { exporter: error.id.clone(), signal, cause, since, error: error.message.clone() })
+    }
+
+    /// The items of a signal that processors have dropped since the Collector started.
+    pub(super) fn filtered(&self, signal: Signal) -> u64 {
+        let all = self.streams.iter().filter(|it| (it.role, it.signal) == (Role::Processor, signal));
+        // What the memory limiter refuses, the sender tries again.
+        let filters = all.filter(|it| !it.id.starts_with("memory_limiter"));
+        filters.map(|it| it.total.accepted.saturating_sub(it.total.sent)).fold(0, u64::saturating_add)
     }
 
     /// For each signal, the sum of `counts` over its receivers and exporters.
@@ -125,7 +169,7 @@ impl Reading {
 
     /// A component's counts in the latest interval, and the interval's length in seconds.
     pub fn increase(&self, role: Role, id: &str, signal: Signal) -> Option<(Counts, f64)> {
-        let stream = self.streams.iter().find(|it| (it.role, &*it.id, it.signal) == (role, id, signal))?;
+        let stream = self.stream(role, id, signal)?;
         stream.is_present.then(|| (stream.increase, self.seconds()))
     }
 }
@@ -152,15 +196,10 @@ impl Window {
         self.reading().map(Reading::at)
     }
 
-    /// Moves all times along with a clock that has stepped. `age` is that of the last report, by the monotonic clock.
-    pub fn follow_clock(&mut self, age: Duration, now: UnixMillis) {
-        let Some(reading) = &mut self.reading else { return };
-        let step = now.0.saturating_sub(reading.at().after(age).0);
-        if Duration::from_millis(step.unsigned_abs()) > MAX_CLOCK_DRIFT {
-            let spans = self.samples.iter_mut().map(|(span, _)| span).chain([&mut reading.span]);
-            let streams = Arc::make_mut(&mut reading.streams).iter_mut().flat_map(Stream::times_mut);
-            let times = spans.flat_map(Span::times_mut).chain(streams).chain([&mut reading.started]);
-            times.for_each(|at| at.0 = at.0.saturating_add(step));
+    /// Replaces what the supervisor adds to the reports. It repeats that, so notes before the first report can go.
+    pub fn set_notes(&mut self, notes: Notes) {
+        if let Some(reading) = &mut self.reading {
+            reading.notes = (notes != Notes::default()).then(|| Box::new(notes));
         }
     }
 
@@ -184,10 +223,14 @@ impl Window {
         let streams = Arc::make_mut(&mut reading.streams);
         if is_restart {
             reading.started = span.from;
+            reading.reports = 0;
             streams.iter_mut().for_each(Stream::restart);
         }
         merge(streams, series, is_delta);
+        reading.reports = reading.reports.saturating_add(1);
         for stream in streams.iter_mut() {
+            let items = stream.handled(&stream.increase);
+            stream.rate.record(items, span.length(), now.since(reading.started));
             if reading.is_lifetime {
                 stream.classify_lifetime(now);
             } else {

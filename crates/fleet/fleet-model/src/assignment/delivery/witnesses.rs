@@ -63,6 +63,8 @@ pub(crate) struct Witnesses {
     tiers: [HashMap<Group, Tally>; 2],
     unchanged: usize,
     silent: usize,
+    /// For each stream, the sums of the unchanged agents' usual and recent rates.
+    rates: HashMap<u16, (f64, f64)>,
 }
 
 impl Witnesses {
@@ -77,6 +79,11 @@ impl Witnesses {
                 witnesses.silent += 1;
             } else {
                 add(&mut witnesses.tiers[0], reading, now, |_, _| true);
+                for stream in reading.streams.iter() {
+                    let (usual, recent) = witnesses.rates.entry(stream.key).or_default();
+                    *usual += f64::from(stream.rate.usual);
+                    *recent += f64::from(stream.rate.recent);
+                }
             }
         }
         for trial in updated {
@@ -122,6 +129,14 @@ impl Witnesses {
     pub(super) fn share_quiet(&self, key: u16, since: UnixMillis) -> bool {
         let tally = self.tallies(Group::Stream(key)).next();
         tally.is_some_and(|tally| tally.working_since(since) * 2 <= tally.successes.len())
+    }
+
+    /// Whether a stream's rate on the unchanged agents has gone at least half of the way to `factor` times the usual.
+    pub(super) fn share_shift(&self, key: u16, factor: f64) -> bool {
+        self.rates.get(&key).is_some_and(|(usual, recent)| match factor < 1.0 {
+            true => *recent < usual * f64::midpoint(1.0, factor),
+            false => *recent > usual * factor.sqrt(),
+        })
     }
 
     /// Whether at least half of the unchanged agents have stopped reporting.

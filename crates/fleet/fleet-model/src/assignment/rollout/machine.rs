@@ -1,8 +1,9 @@
 //! The state machine of one rollout.
 
 mod pace;
+mod review;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use model::time::UnixMillis;
@@ -14,6 +15,7 @@ use super::{APPLY_TIMEOUT, Coverage, Doubt, Fault, FaultKind, Phase, Status, Ste
 use crate::assignment::delivery::{Baseline, Expectations, Reading, Update, Verdict, Witnesses};
 use crate::assignment::strategy::{DEFAULT_SOAK, RolloutRecord, VolumeDrop};
 use crate::assignment::{ApplyStatus, ApprovalState, Assignment, Grant, Slot, Strategy};
+use crate::finding::Finding;
 
 /// Minimum number of graceful disconnects that can implicate a revision.
 const MIN_SUSPICIOUS_DEPARTURES: u64 = 3;
@@ -42,6 +44,10 @@ pub struct Rollout {
     /// Baselines that have changed since their grants. The caller stores and clears them, because a new state machine
     /// would take an exporter that failed in an outage for one with a fault of its own.
     pub revised_baselines: HashMap<InstanceUid, Baseline>,
+    /// The findings of the compared agents at the last scan, each with one agent that has it.
+    findings: Vec<(Finding, InstanceUid)>,
+    /// The sporadic streams of each stage's agents.
+    sporadic: BTreeMap<u32, u64>,
     pace: Pace,
 }
 
@@ -162,6 +168,7 @@ impl Rollout {
     pub fn release(&mut self, uid: InstanceUid, grant: &Grant) {
         let mut agent = Released::new(grant, self.absence_timeout.unwrap_or(APPLY_TIMEOUT));
         agent.forgiven |= (1..=self.record.closed_stage).contains(&grant.batch);
+        *self.sporadic.entry(grant.batch).or_default() |= grant.baseline.map_or(0, |it| it.sporadic());
         self.released.insert(uid, agent);
         self.pace = Pace::Changed;
     }
@@ -243,6 +250,8 @@ impl Rollout {
             confirm: self.soaks.0.max(self.soaks.1).min(DEFAULT_SOAK),
             expectations: self.expectations,
             accepted_drop: self.strategy.accepted_drop.unwrap_or_default(),
+            is_compared: baseline.is_compared && agent.batch == self.stage,
+            awaited: self.sporadic.range(..agent.batch).fold(0, |all, (_, set)| all | set),
         };
         let before = (agent.has_metrics, agent.verdict);
         agent.trial.observe(baseline, reading, update, now);
@@ -274,6 +283,7 @@ impl Rollout {
                 self.revised_baselines.insert(*uid, *baseline);
             }
         }
+        self.collect_findings(&witnesses);
     }
 
     /// Why the telemetry gate fails an agent, if it does.
@@ -322,6 +332,11 @@ impl Rollout {
             agent.unhealthy_since =
                 agent.unhealthy_since.or(Some(now)).filter(|_| agent.healthy == Some(false));
             new.extend(agent.fault(gates, now).filter(|_| agent.failure.is_none()).map(|kind| (*uid, kind)));
+        }
+        // A later rollback must not take the revision for one that worked on them.
+        if self.finding_fault().is_some() && new.is_empty() {
+            let unmarked = self.compared().filter(|(_, agent)| agent.failure.is_none());
+            new.extend(unmarked.map(|(uid, _)| (*uid, FaultKind::Telemetry)));
         }
         new
     }
@@ -442,6 +457,9 @@ impl Rollout {
             {
                 return stop((uid, kind));
             }
+        }
+        if let Some(fault) = self.finding_fault() {
+            return Step::Stop(fault);
         }
         if let Some(Phase::Applying(due)) = status.phase {
             return Step::Wait(Some(due));

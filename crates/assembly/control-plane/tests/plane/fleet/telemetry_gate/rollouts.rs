@@ -33,7 +33,9 @@ impl Collector {
             metrics[0] += 10 * u64::from(is_scraping);
         }
         if !self.is_cut_off {
-            logs[1] = if self.runs.contains("sampled") { logs[0] / 20 } else { logs[0] };
+            let kept =
+                [("sampled", 20), ("a third", 3)].into_iter().find(|(word, _)| self.runs.contains(word));
+            logs[1] = logs[0] / kept.map_or(1, |(_, one_in)| one_in);
             metrics[if self.runs.contains("wrong key") { 2 } else { 1 }] = metrics[0];
         }
         let data = self.export(second).into();
@@ -161,6 +163,15 @@ impl Fleet {
         self.operator.call_ok("POST", "/assignments/1/revision", request).await;
     }
 
+    /// Rolls out a revision with a connector, and pauses on a failure.
+    async fn roll_out_filter(&mut self, revision: u32, comment: &str) -> Value {
+        revise(&self.operator, &format!("{COLLECTOR}connectors: {{forward: {{}}}}\n# {comment}\n")).await;
+        let strategy = json!({ "soak_seconds": 8, "later_soak_seconds": 8 });
+        let request = json!({ "revision": revision, "batch_percent": 50, "strategy": strategy });
+        self.operator.call_ok("POST", "/assignments/1/revision", request).await;
+        self.until(|it| it["state"] != "rolling").await
+    }
+
     fn set_outage(&mut self, is_on: bool) {
         self.collectors.iter_mut().for_each(|collector| collector.is_cut_off = is_on);
     }
@@ -245,4 +256,37 @@ async fn idle_agents_are_not_judged() {
         done["state"] == "done" && done["gates"]["telemetry"] == 0 && has_reason(&done, "not_judged"),
         "{done}"
     );
+}
+
+#[tokio::test]
+async fn a_finding_stops_the_first_stage_until_it_is_accepted() {
+    let mut fleet = Fleet::start("good").await;
+    let stopped = fleet.roll_out_filter(2, "a third").await;
+    assert!(stopped["state"] == "paused" && stopped["stage"]["number"] == 1, "{stopped}");
+    assert!(
+        stopped["pause"]["text"].as_str().unwrap().starts_with("logs to otlp/logs fell from"),
+        "{stopped}"
+    );
+    for (accepts, state) in [(false, "paused"), (true, "done")] {
+        fleet.operator.call_ok("POST", "/assignments/1/retry", json!({ "accept_findings": accepts })).await;
+        let ended = fleet.until(|it| it["state"] != "rolling").await;
+        assert!(ended["state"] == state && ended["stage"]["findings"][0]["accepted"] == accepts, "{ended}");
+    }
+}
+
+#[tokio::test]
+async fn a_revision_that_follows_a_stopped_one_is_compared_with_the_settled_one() {
+    let mut fleet = Fleet::start("good").await;
+    fleet.roll_out_filter(2, "a third").await;
+    let ended = fleet.roll_out_filter(3, "still a third").await;
+    assert_eq!(ended["state"], "paused", "{ended}");
+}
+
+#[tokio::test]
+async fn a_server_that_only_reports_findings_finishes_the_rollout() {
+    let mut fleet = Fleet::start("good").await;
+    assert_eq!(fleet.operator.call("PUT", "/rollout-policy", json!({ "on_findings": "warn" })).await.0, 422);
+    fleet.operator.call_ok("PUT", "/rollout-policy", json!({ "on_findings": "report" })).await;
+    let done = fleet.roll_out_filter(2, "a third").await;
+    assert!(done["state"] == "done" && has_reason(&done, "data_changed"), "{done}");
 }

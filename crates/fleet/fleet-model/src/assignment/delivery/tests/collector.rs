@@ -24,6 +24,8 @@ pub(super) enum Traffic {
     Scraped(i64),
     /// For up to 30 s at a time, with exponentially distributed pauses of this mean.
     Bursty(i64),
+    /// Every second, in an amount that follows the time of day from this hour on, with noise.
+    Daily(i64),
     Idle,
 }
 
@@ -47,6 +49,8 @@ pub(super) struct Pipeline {
     pub(super) flaw: Option<Flaw>,
     /// The percentage of items that its processors keep.
     pub(super) kept: u64,
+    /// The items in one request.
+    pub(super) items: u64,
     /// How many seconds its processors collect items.
     pub(super) batch: i64,
     pub(super) has_queue: bool,
@@ -59,7 +63,17 @@ impl Pipeline {
         exporter: &'static str,
         traffic: Traffic,
     ) -> Self {
-        Self { signal, receiver, exporter, traffic, flaw: None, kept: 100, batch: 1, has_queue: true }
+        Self {
+            signal,
+            receiver,
+            exporter,
+            traffic,
+            flaw: None,
+            kept: 100,
+            items: ITEMS_PER_REQUEST,
+            batch: 1,
+            has_queue: true,
+        }
     }
 
     pub(super) const fn with(self, flaw: Flaw) -> Self {
@@ -116,7 +130,7 @@ impl Running {
 
     fn receive(&mut self, second: i64, uptime: i64, rng: &mut Rng) {
         let has_request = match self.pipeline.traffic {
-            Traffic::Steady => true,
+            Traffic::Steady | Traffic::Daily(_) => true,
             Traffic::Scraped(interval) => uptime % interval == 1,
             Traffic::Bursty(mean) => {
                 if second >= self.burst.end {
@@ -130,9 +144,10 @@ impl Running {
         // Without a queue, the receiver waits for the exporter.
         let is_blocked = !self.pipeline.has_queue && !self.in_flight.is_empty();
         if has_request && !is_blocked && self.pipeline.flaw != Some(Flaw::NoInput) {
-            self.accepted += ITEMS_PER_REQUEST;
+            let items = self.request_size(second, rng);
+            self.accepted += items;
             if self.pipeline.flaw != Some(Flaw::DropsAll) {
-                self.batched += ITEMS_PER_REQUEST * self.pipeline.kept / 100;
+                self.batched += items * self.pipeline.kept / 100;
             }
         }
         if self.batched > 0 && uptime % self.pipeline.batch == 0 {
@@ -142,6 +157,12 @@ impl Running {
                 false => self.failed += items,
             }
         }
+    }
+
+    fn request_size(&self, second: i64, rng: &mut Rng) -> u64 {
+        let Traffic::Daily(hour) = self.pipeline.traffic else { return self.pipeline.items };
+        let angle = (hour * 3600 + second) as f64 / 86_400.0 * std::f64::consts::TAU;
+        (self.pipeline.items as f64 * (1.0 + 0.9 * angle.sin()) * (0.5 + rng.f64())) as u64
     }
 
     fn queued(&self) -> u64 {
@@ -223,6 +244,11 @@ impl Collector {
         };
         self.pipelines = pipelines.iter().map(restart).collect();
         self.started = second;
+    }
+
+    /// Changes the size of the requests that it gets.
+    pub(super) fn set_load(&mut self, items: u64) {
+        self.pipelines.iter_mut().for_each(|running| running.pipeline.items = items);
     }
 
     pub(super) fn tick(&mut self, second: i64, outage: &Outage) {

@@ -7,11 +7,12 @@ use model::time::UnixMillis;
 use opamp_proto::InstanceUid;
 
 use super::collector::{Collector, Flaw, Outage, Pipeline, Traffic, at};
-use crate::assignment::delivery::{Baseline, Expectations, Reading};
+use crate::assignment::delivery::{Baseline, Edit, Expectations, Reading};
 use crate::assignment::rollout::{APPLY_TIMEOUT, Doubt, batch_size};
 use crate::assignment::strategy::VolumeDrop;
 use crate::assignment::tests::assignment;
 use crate::assignment::{ApplyStatus, Assignment, Grant, RevisionId, Rollout, Step, Strategy};
+use crate::finding::{OnFindings, Review};
 
 /// The seconds between two steps of the rollout. An agent reports APPLIED one step after its release.
 const STEP: i64 = 5;
@@ -33,6 +34,10 @@ pub(super) struct Scenario {
     pub(super) accepted_drop: Option<VolumeDrop>,
     /// When the server restarts, which leaves only the assignment and the grants.
     pub(super) server_restart: Option<i64>,
+    pub(super) on_findings: OnFindings,
+    pub(super) edit: Edit,
+    /// The size of every agent's requests once the rollout has started.
+    pub(super) load: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +57,7 @@ pub(super) struct Outcome {
     pub(super) observed_drop: VolumeDrop,
     /// The steps that needed no full scan.
     pub(super) rested: usize,
+    pub(super) review: Review,
 }
 
 fn uid(index: usize) -> InstanceUid {
@@ -96,7 +102,7 @@ impl Scenario {
             pipelines.iter().map(|it| (it.exporter, it.flaw.filter(|flaw| is_misconfigured(*flaw)))).collect()
         };
         let keeps_exporters = exporters(&self.before) == exporters(&self.after);
-        rollout.set_expectations(Expectations { hold, scrape, keeps_exporters });
+        rollout.set_expectations(Expectations { hold, scrape, keeps_exporters, edit: self.edit });
         rollout
     }
 
@@ -111,6 +117,7 @@ impl Scenario {
             rollout_strategy: Strategy {
                 soak_seconds: Some(60),
                 accepted_drop: self.accepted_drop,
+                review: Some(Review { on_findings: self.on_findings, ..Review::default() }),
                 ..Strategy::default()
             },
             ..assignment(1)
@@ -129,6 +136,9 @@ impl Scenario {
         let mut second = -self.history - 7 * self.agents as i64;
         let end = loop {
             second += 1;
+            if let Some(items) = self.load.filter(|_| second > 0) {
+                fleet.collectors.iter_mut().for_each(|collector| collector.set_load(items));
+            }
             fleet.collectors.iter_mut().for_each(|collector| collector.tick(second, &self.outage));
             if self.server_restart == Some(second) {
                 fleet.restart_server(second);
@@ -146,6 +156,7 @@ impl Scenario {
             released: fleet.grants.len(),
             observed_drop: fleet.rollout.observed_drop(),
             rested: fleet.rested,
+            review: fleet.assignment.rollout_strategy.review.unwrap(),
         }
     }
 }
@@ -194,9 +205,15 @@ impl Fleet<'_> {
         rollout.evaluate(now);
         let outcome = |rollout: &Rollout| (rollout.status(now), rollout.step(now, 1));
         assert_eq!(outcome(&self.resting), outcome(&*rollout), "at second {second} of {:?}", self.scenario);
-        match rollout.step(now, unchanged.len() as u64) {
+        let step = rollout.step(now, unchanged.len() as u64);
+        if !matches!(step, Step::Wait(_)) {
+            self.assignment.rollout_strategy.review = Some(rollout.review());
+        }
+        match step {
             Step::Stop(fault) => {
-                return Some(End::RolledBack(rollout.delivery_fault(fault.agent.unwrap()).unwrap()));
+                return Some(End::RolledBack(
+                    rollout.delivery_fault(fault.agent.unwrap()).unwrap_or(fault.text),
+                ));
             }
             Step::Finish if rollout.status(now).coverage.unjudged > 0 => return Some(End::NotJudged),
             Step::Finish => return Some(End::Done),
@@ -211,6 +228,10 @@ impl Fleet<'_> {
         self.assignment.batches += 1;
         for (index, collector) in self.collectors.iter_mut().enumerate().skip(self.grants.len()).take(count) {
             let baseline = Baseline::of(&collector.window, at(second)).or(Some(Baseline::blank(at(second))));
+            let baseline = baseline.map(|mut it| {
+                it.is_compared = self.assignment.batches == 1;
+                it
+            });
             let grant =
                 Grant { baseline, ..Grant::new(RevisionId(2), self.assignment.batches, true, at(second)) };
             self.rollout.release(uid(index), &grant);

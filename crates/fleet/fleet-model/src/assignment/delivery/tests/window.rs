@@ -21,7 +21,13 @@ fn deliveries(collector: &mut Collector, seconds: Range<i64>, outage: &Outage) -
 }
 
 fn failing(exporter: &str, signal: Signal, cause: Cause, since: i64) -> Delivery {
-    Delivery::Failing(vec![Failure { exporter: exporter.to_owned(), signal, cause, since: at(since) }])
+    Delivery::Failing(vec![Failure {
+        exporter: exporter.to_owned(),
+        error: String::new(),
+        signal,
+        cause,
+        since: at(since),
+    }])
 }
 
 #[test]

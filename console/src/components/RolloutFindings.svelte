@@ -1,0 +1,17 @@
+<!-- What a rollout does to the data, and what was not compared. -->
+<script lang="ts">
+  import type { Assignment } from '../lib/api';
+  import { oneLine } from '../lib/text';
+
+  const { stage }: Pick<Assignment, 'stage'> = $props();
+</script>
+
+{#each stage?.findings ?? [] as { detail, accepted }, at (at)}
+  <p><strong class:open={!accepted}>{accepted ? 'Expected:' : 'Not accepted:'}</strong> <bdi>{oneLine(detail, 400)}</bdi></p>
+{/each}
+{#each stage?.data_notes ?? [] as note, at (at)}<p class="muted small"><bdi>{oneLine(note, 400)}</bdi></p>{/each}
+
+<style>
+  p { overflow-wrap: anywhere; }
+  .open { color: var(--bad); }
+</style>

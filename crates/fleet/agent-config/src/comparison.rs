@@ -1,0 +1,214 @@
+//! Plans a supervisor's comparison of two configurations on live data. Only the streams that the change can affect are
+//! collected, and then replayed through both.
+//!
+//! A receiver that only reads is copied into a second Collector: twice, if its own settings change. Any other is
+//! tapped. The tap starts with the new configuration and closes by the clock, so it takes no restart of its own.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use model::document::tree::Node;
+
+use crate::edit::{pipelines_of, used};
+use crate::records::Signal;
+use crate::sampling::{self, MAX_PIPELINES, Sink, Stream, TAILING, TAP, can_copy, component_type, listed};
+use crate::yaml::{list, literal, map, plain, print, remove, set};
+
+/// Receiver settings that change when or how records arrive, and not what they hold.
+const TRANSPORT: [&str; 7] = [
+    "collection_interval",
+    "initial_delay",
+    "poll_interval",
+    "protocols",
+    "retry_on_failure",
+    "start_at",
+    "storage",
+];
+
+/// How the records of a source are collected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Method {
+    Tap,
+    Copy,
+    /// A copy with the old settings beside one with the new.
+    Twins,
+}
+
+/// One signal of a receiver that both configurations use.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Source {
+    pub method: Method,
+    /// Its ID in the old configuration and in the new.
+    pub ids: [String; 2],
+    /// Where the input of each arrives.
+    pub streams: [Stream; 2],
+}
+
+#[derive(Debug)]
+pub struct Setup {
+    /// The old configuration and the new.
+    pub roots: [Arc<Node>; 2],
+    pub sources: Vec<Source>,
+    pub not_compared: BTreeSet<String>,
+}
+
+fn describe(root: &Node, section: &str, id: &str, ignored: &[&str]) -> String {
+    let settings = root.get(section).and_then(|all| all.get(id)).cloned();
+    let settings = settings.map(|all| ignored.iter().fold(all, |rest, key| remove(&rest, &[*key])));
+    let text = settings.filter(|it| !it.is_null_or_empty()).and_then(|it| print(&it).ok());
+    format!("{}\n{}", component_type(id), text.unwrap_or_default())
+}
+
+/// Everything that can change a receiver's records on their way, with each ID. An empty step starts a pipeline.
+fn steps<'a>(root: &'a Node, signal: Signal, receiver: &'a str) -> Vec<(&'a str, String)> {
+    let (mut steps, mut next, mut followed) = (Vec::new(), vec![(signal, receiver)], BTreeSet::new());
+    while let Some((signal, from)) = next.pop() {
+        for pipeline in pipelines_of(root, signal).filter(|it| listed(it, "receivers").any(|id| id == from)) {
+            steps.push(("", String::new()));
+            let changes = |id: &&str| !matches!(component_type(id).as_str(), "batch" | "memorylimiter");
+            let processors = listed(pipeline, "processors").filter(changes);
+            steps.extend(processors.map(|id| (id, describe(root, "processors", id, &[]))));
+            for id in listed(pipeline, "exporters") {
+                if root.at(&["connectors", id]).is_some() && followed.insert(id) {
+                    steps.push((id, describe(root, "connectors", id, &[])));
+                    next.extend(Signal::ALL.map(|signal| (signal, id)));
+                }
+            }
+        }
+    }
+    steps
+}
+
+impl Setup {
+    pub fn new(old: &Arc<Node>, new: &Arc<Node>) -> Self {
+        let mut setup =
+            Self { roots: [old.clone(), new.clone()], sources: Vec::new(), not_compared: BTreeSet::new() };
+        for signal in Signal::ALL {
+            let (before, after) = (used(old, signal, "receivers"), used(new, signal, "receivers"));
+            for id in before.iter().copied().filter(|id| old.at(&["connectors", *id]).is_none()) {
+                let added: Vec<_> = after
+                    .difference(&before)
+                    .copied()
+                    .filter(|it| component_type(it) == component_type(id))
+                    .collect();
+                let is_same = |other: &&str| {
+                    describe(old, "receivers", id, &[]) == describe(new, "receivers", other, &[])
+                };
+                let kept = after.get(id).copied();
+                match (kept.into_iter().chain(added.iter().copied()).find(is_same), kept, &added[..]) {
+                    (Some(successor), ..) | (_, Some(successor), &[]) | (_, None, &[successor]) => {
+                        setup.add(signal, [id, successor]);
+                    }
+                    (.., &[]) => {}
+                    _ => {
+                        setup
+                            .not_compared
+                            .insert(format!("{id}, whose sources may have moved to other receivers"));
+                    }
+                }
+            }
+        }
+        setup
+    }
+
+    fn add(&mut self, signal: Signal, ids: [&str; 2]) {
+        let ([old, new], id) = (&self.roots, ids[1]);
+        let (before, after) = (steps(old, signal, ids[0]), steps(new, signal, id));
+        for (own, other) in [(&before, &after), (&after, &before)] {
+            let changed = own.iter().filter(|(_, step)| other.iter().all(|(_, known)| known != step));
+            let skipped = changed.filter(|(id, _)| !id.is_empty() && !crate::replay::is_self_contained(id));
+            self.not_compared
+                .extend(skipped.map(|(id, _)| format!("{id}, which may need the network or the host")));
+        }
+        let is_changed =
+            describe(old, "receivers", ids[0], &TRANSPORT) != describe(new, "receivers", id, &TRANSPORT);
+        let method = match can_copy(new, id) {
+            // Two Prometheus receivers scrape at different moments.
+            true if is_changed && can_copy(old, ids[0]) && component_type(id) != "prometheus" => {
+                Method::Twins
+            }
+            true => Method::Copy,
+            false => Method::Tap,
+        };
+        if method != Method::Twins {
+            self.not_compared
+                .extend(is_changed.then(|| format!("the settings of {id}, which cannot run twice")));
+            if before.iter().map(|it| &it.1).eq(after.iter().map(|it| &it.1)) {
+                return;
+            }
+        }
+        if self.sources.len() == MAX_PIPELINES {
+            self.not_compared.insert(format!("the receivers after the first {MAX_PIPELINES}"));
+            return;
+        }
+        let mut streams = [id, id].map(|id| Stream { signal, component: id.to_owned() });
+        if method == Method::Twins {
+            let kind = ids[0].split('/').next().unwrap_or_default();
+            streams[0].component = format!("{kind}/{TAP}-{}", self.sources.len());
+        }
+        self.sources.push(Source { method, ids: ids.map(str::to_owned), streams });
+    }
+
+    pub fn keeps_exporter(&self, id: &str) -> bool {
+        self.sources.iter().any(|it| used(&self.roots[1], it.streams[1].signal, "exporters").contains(id))
+    }
+
+    /// Gives up the sources that need a tap.
+    pub fn skip_taps(&mut self, reason: &str) {
+        let tapped = self.sources.extract_if(.., |it| it.method == Method::Tap);
+        self.not_compared.extend(tapped.map(|it| format!("the data from {}, because {reason}", it.ids[1])));
+    }
+
+    /// The new configuration with a tap that passes nothing after this Unix time; `None` if it needs no tap.
+    pub fn tapped(&self, sink: &Sink, until_seconds: u64) -> Option<Arc<Node>> {
+        let tapped = self.sources.iter().filter(|it| it.method == Method::Tap);
+        let streams: BTreeSet<_> = tapped.map(|it| it.streams[1].clone()).collect();
+        let is_over = literal(&format!("UnixSeconds(Now()) > {until_seconds}"));
+        let conditions = list([map([("context", plain("resource")), ("conditions", list([is_over]))])]);
+        let settings =
+            map(["log_conditions", "metric_conditions", "trace_conditions"]
+                .map(|key| (key, conditions.clone())));
+        let filter = format!("filter/{TAP}");
+        let root = set(Some(&self.roots[1]), &["processors", &filter], settings);
+        (!streams.is_empty()).then(|| sampling::with_pipelines(root, &streams, sink, Some(&filter)))
+    }
+
+    /// The configuration of the second Collector; `None` if nothing is copied.
+    pub fn copies(&self, sink: &Sink) -> Option<Arc<Node>> {
+        let (mut all, mut streams) = (map([]), BTreeSet::new());
+        for source in self.sources.iter().filter(|it| it.method != Method::Tap) {
+            for ((root, id), stream) in self.roots.iter().zip(&source.ids).zip(&source.streams) {
+                let Some(settings) = root.get("receivers").and_then(|it| it.get(id)) else { continue };
+                // Twins must see the same: one scrape, or the same polls.
+                let mut settings = remove(&remove(settings, &["poll_interval"]), &["initial_delay"]);
+                if stream.is_scraped_once() {
+                    settings = set(Some(&settings), &["collection_interval"], plain("1h"));
+                }
+                all = set(Some(&all), &["receivers", &stream.component], settings);
+                streams.insert(stream.clone());
+            }
+        }
+        (!streams.is_empty()).then(|| sampling::copies(&all, &streams, sink))
+    }
+}
+
+impl Stream {
+    fn is_scraped_once(&self) -> bool {
+        let kind = component_type(&self.component);
+        kind != "prometheus" && !TAILING.contains(&kind.as_str())
+    }
+}
+
+/// A configuration without the components and pipelines of a tap.
+pub fn without_tap(mut root: Arc<Node>) -> Arc<Node> {
+    for path in [&["processors"][..], &["exporters"], &["service", "pipelines"]] {
+        let Some(section) = root.at(path) else { continue };
+        let kept = section.entries().iter().filter(|it| !it.key.contains(TAP));
+        let kept = map(kept.map(|it| (it.key.as_str(), it.value.clone())));
+        root = set(Some(&root), path, kept);
+    }
+    root
+}

@@ -1,0 +1,199 @@
+//! What the settings of two revisions say about the data, without any sample. A plan prints it, and the gate expects it.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use fleet_model::assignment::delivery::{Edit, Role, Signal};
+use fleet_model::data_diff::{DataEffect, noun};
+use fleet_model::states::EffectKind;
+use model::document::tree::{Entry, Node};
+
+use crate::ConfigFiles;
+use crate::collector::pipelines;
+use crate::outline::name;
+use crate::sampling::{TAILING, component_type, listed, signal_of};
+
+/// OTTL functions that take text out of a record.
+const MASKING_FUNCTIONS: [&str; 7] = [
+    "replace_pattern(",
+    "replace_all_patterns(",
+    "delete_key(",
+    "delete_matching_keys(",
+    "keep_keys(",
+    "SHA1(",
+    "SHA256(",
+];
+
+/// A Collector's configuration before and after a change.
+#[derive(Debug)]
+pub struct Revisions {
+    old: Arc<Node>,
+    new: Arc<Node>,
+}
+
+pub(crate) fn pipelines_of(root: &Node, signal: Signal) -> impl Iterator<Item = &Entry> {
+    pipelines(root).unwrap_or_default().iter().filter(move |it| signal_of(&it.key) == Some(signal))
+}
+
+/// The IDs in one list of a signal's pipelines.
+pub(crate) fn used<'a>(root: &'a Node, signal: Signal, list: &str) -> BTreeSet<&'a str> {
+    pipelines_of(root, signal).flat_map(|it| listed(it, list)).collect()
+}
+
+fn all_used<'a>(root: &'a Node, list: &str) -> BTreeSet<&'a str> {
+    Signal::ALL.into_iter().flat_map(|signal| used(root, signal, list)).collect()
+}
+
+/// Where a component keeps its queue or its checkpoints: the extension's type and its directory.
+pub fn storage<'a>(root: &'a Node, section: &str, id: &str) -> Option<(String, Option<&'a str>)> {
+    let settings = root.at(&[section, id])?;
+    let extension = settings.at(&["sending_queue", "storage"]).or_else(|| settings.at(&["storage"]));
+    let extension = extension.filter(|it| !it.is_null_or_empty())?.text()?;
+    let directory = root.at(&["extensions", extension, "directory"]).and_then(Node::text);
+    Some((component_type(extension), directory.map(|it| it.trim_end_matches('/'))))
+}
+
+fn children(node: &Node) -> impl Iterator<Item = &Arc<Node>> {
+    node.entries().iter().map(|entry| &entry.value).chain(node.items())
+}
+
+fn masking_rules(node: &Node) -> usize {
+    let is_statement = node.text().is_some_and(|text| MASKING_FUNCTIONS.iter().any(|it| text.contains(it)));
+    let is_action = matches!(node.at(&["action"]).and_then(Node::text), Some("hash" | "delete"));
+    let blocked = node.at(&["blocked_values"]).map_or(0, |it| it.items().len());
+    usize::from(is_statement || is_action)
+        + blocked
+        + children(node).map(|it| masking_rules(it)).sum::<usize>()
+}
+
+fn masking(root: &Node, signal: Signal) -> usize {
+    let rules = |id: &str| {
+        usize::from(component_type(id) == "redaction") + root.at(&["processors", id]).map_or(0, masking_rules)
+    };
+    used(root, signal, "processors").into_iter().map(rules).sum()
+}
+
+fn intervals(node: &Node) -> Vec<&str> {
+    let own = ["collection_interval", "scrape_interval"].into_iter().filter_map(|key| node.get(key)?.text());
+    own.chain(children(node).flat_map(|it| intervals(it))).collect()
+}
+
+fn is_routed(root: &Node, signal: Signal, receiver: &str, exporter: &str) -> bool {
+    pipelines_of(root, signal).any(|it| {
+        listed(it, "receivers").any(|id| id == receiver) && listed(it, "exporters").any(|id| id == exporter)
+    })
+}
+
+impl Revisions {
+    /// `None` unless both are YAML.
+    pub fn of(old: Option<&ConfigFiles>, new: Option<&ConfigFiles>) -> Option<Self> {
+        Some(Self { old: crate::gate::merged(old)?, new: crate::gate::merged(new)? })
+    }
+
+    fn keeps(&self, path: &[&str]) -> bool {
+        match (self.old.at(path), self.new.at(path)) {
+            (Some(old), Some(new)) => old.is_equivalent(new),
+            (old, new) => old.is_none() && new.is_none(),
+        }
+    }
+
+    pub fn keeps_receivers(&self) -> bool {
+        self.keeps(&["receivers"]) && self.keeps(&["variables"])
+    }
+
+    pub fn keeps_processing(&self) -> bool {
+        ["processors", "connectors", "variables"].into_iter().all(|it| self.keeps(&[it]))
+            && self.keeps(&["service", "pipelines"])
+    }
+
+    fn unmasks(&self, signal: Signal) -> bool {
+        pipelines_of(&self.new, signal).next().is_some()
+            && masking(&self.new, signal) < masking(&self.old, signal)
+    }
+
+    /// Whether a receiver no longer feeds an exporter, although both stay.
+    fn reroutes(&self, signal: Signal) -> bool {
+        let [receivers, exporters] = ["receivers", "exporters"].map(|list| used(&self.new, signal, list));
+        pipelines_of(&self.old, signal).any(|pipeline| {
+            listed(pipeline, "receivers").filter(|id| receivers.contains(id)).any(|from| {
+                listed(pipeline, "exporters")
+                    .any(|to| exporters.contains(to) && !is_routed(&self.new, signal, from, to))
+            })
+        })
+    }
+
+    /// What the gate expects. No agent loses a receiver or an exporter before a person has confirmed that.
+    pub fn edit(&self) -> Edit {
+        let mut edit = Edit {
+            keeps_receivers: self.keeps_receivers(),
+            keeps_processing: self.keeps_processing(),
+            changes_scrapes: intervals(&self.old) != intervals(&self.new),
+            reroutes: Signal::ALL.map(|signal| self.reroutes(signal)),
+            unmasks: Signal::ALL.map(|signal| self.unmasks(signal)),
+            ..Edit::default()
+        };
+        for signal in Signal::ALL {
+            for (role, list) in [(Role::Receiver, "receivers"), (Role::Exporter, "exporters")] {
+                let (old, new) = (used(&self.old, signal, list), used(&self.new, signal, list));
+                // A component that takes the place of another has to get its traffic.
+                if new.is_subset(&old) {
+                    old.difference(&new).for_each(|id| edit.retire(role, id, signal));
+                }
+            }
+        }
+        edit
+    }
+
+    /// The stored state that the change abandons, and the masking that it removes.
+    pub fn effects(&self) -> Vec<DataEffect> {
+        let effect = |kind: EffectKind, subject: &str, detail: String| DataEffect {
+            kind: kind.into(),
+            id: format!("{}/{subject}", kind.as_str()),
+            detail,
+        };
+        let mut effects = Vec::new();
+        for signal in Signal::ALL.into_iter().filter(|signal| self.unmasks(*signal)).map(Signal::as_str) {
+            let detail = format!("removes rules that mask or delete values in {}", noun(signal));
+            effects.push(effect(EffectKind::LostMasking, signal, detail));
+        }
+        for (section, loss) in [
+            ("receivers", "loses its stored checkpoints, and skips or repeats data"),
+            ("processors", "loses its stored state"),
+            ("exporters", "abandons whatever is in its stored queue"),
+        ] {
+            for id in self.abandoned(section).into_iter().map(name) {
+                let detail = format!("{id} {loss}; to avoid that, keep its name and its storage directory");
+                effects.push(effect(EffectKind::LostState, &format!("{section}/{id}"), detail));
+            }
+        }
+        effects
+    }
+
+    /// State is stored under a component's ID. One that is removed without a successor is an effect by itself.
+    fn abandoned(&self, section: &str) -> Vec<&str> {
+        let (old, new) = (all_used(&self.old, section), all_used(&self.new, section));
+        let is_lost = |id: &&str| match storage(&self.old, section, id) {
+            None => false,
+            place if new.contains(id) => place != storage(&self.new, section, id),
+            _ => new.difference(&old).any(|other| component_type(other) == component_type(id)),
+        };
+        old.iter().copied().filter(is_lost).collect()
+    }
+
+    /// What any restart of the old configuration loses, with the fix.
+    pub fn restart_notes(&self) -> Vec<String> {
+        let note = |id: &str| {
+            let settings = self.old.at(&["receivers", id])?;
+            let loss = match settings.at(&["start_at"]).and_then(Node::text) {
+                Some("beginning") => "sends its logs again after the restart",
+                _ => "skips the lines written during the restart",
+            };
+            (TAILING.contains(&component_type(id).as_str()) && storage(&self.old, "receivers", id).is_none())
+                .then(|| format!("{} {loss}; set its `storage` to a file_storage extension.", name(id)))
+        };
+        all_used(&self.old, "receivers").into_iter().filter_map(note).collect()
+    }
+}

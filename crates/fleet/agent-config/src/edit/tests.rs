@@ -1,0 +1,51 @@
+//! Tests of what a plan can name without a sample.
+
+use super::*;
+
+const BASE: &str = "
+extensions: {file_storage: {directory: /state}}
+receivers: {filelog/app: {storage: file_storage}, otlp: {}}
+processors: {attributes: {actions: [{key: email, action: hash}]}, batch: {timeout: 1s}}
+exporters: {otlp_http: {sending_queue: {storage: file_storage}}}
+service: {pipelines: {logs: {receivers: [filelog/app, otlp], processors: [attributes, batch], exporters: [otlp_http]}}}";
+
+fn replacing(from: &str, to: &str) -> Revisions {
+    let parse = |text: &str| crate::yaml::parse(text.as_bytes()).unwrap().unwrap();
+    Revisions { old: parse(BASE), new: parse(&BASE.replace(from, to)) }
+}
+
+#[test]
+fn abandoned_state_and_removed_masking_are_effects() {
+    let (receiver, exporter) = ("lost state/receivers/filelog/app", "lost state/exporters/otlp_http");
+    for (from, to, ids) in [
+        ("otlp_http", "otlp_http/vendor", &[exporter][..]),
+        ("filelog/app", "file_log/web", &[receiver]),
+        ("/state", "/other", &[receiver, exporter]),
+        ("[attributes, batch]", "[batch]", &["lost masking/logs"]),
+        ("file_storage", "file_storage/main", &[]),
+        ("attributes", "attributes/mask", &[]),
+        ("1s", "9s", &[]),
+    ] {
+        assert_eq!(Vec::from_iter(replacing(from, to).effects().into_iter().map(|it| it.id)), ids, "{to}");
+    }
+}
+
+#[test]
+fn a_log_receiver_without_storage_is_named_with_the_fix() {
+    let change = replacing("app: {storage: file_storage}", "app: {}");
+    assert_eq!(change.restart_notes(), [""; 0]);
+    assert_eq!(
+        Revisions { old: change.new, new: change.old }.restart_notes(),
+        [
+            "filelog/app skips the lines written during the restart; set its `storage` to a file_storage extension."
+        ]
+    );
+}
+
+#[test]
+fn a_removed_receiver_is_retired_and_a_replaced_one_is_not() {
+    let mut retired = Edit { keeps_receivers: true, ..Edit::default() };
+    retired.retire(Role::Receiver, "otlp", Signal::Logs);
+    assert_eq!(replacing(", otlp]", "]").edit(), retired);
+    assert_eq!(replacing("filelog/app", "filelog/web").edit(), Edit::default());
+}

@@ -1,0 +1,104 @@
+//! The JSON in which a supervisor and the server exchange notes, and the errors of components in a Collector's log.
+
+use fleet_model::assignment::delivery::{CompareRequest, MAX_ERRORS, Notes, Role, Signal};
+use fleet_model::finding::MAX_FINDINGS;
+use serde_json::Value as Json;
+
+const MAX_MESSAGE_BYTES: usize = 400;
+/// The fields in which an OTLP exporter logs what a partial success rejected.
+const DISCARDED: [&str; 4] =
+    ["dropped_log_records", "dropped_spans", "dropped_data_points", "dropped_profiles"];
+
+pub fn encode(message: &impl serde::Serialize) -> Vec<u8> {
+    serde_json::to_vec(message).unwrap_or_default()
+}
+
+pub fn decode_request(body: &[u8]) -> Option<CompareRequest> {
+    serde_json::from_slice(body).ok()
+}
+
+/// Decodes notes, bounds their lists and passes each text through `clean`.
+pub fn decode(body: &[u8], clean: impl Fn(&str) -> String) -> Option<Notes> {
+    let mut notes: Notes = serde_json::from_slice(body).ok()?;
+    notes.errors.truncate(MAX_ERRORS);
+    let mut texts: Vec<_> = notes.errors.iter_mut().flat_map(|it| [&mut it.id, &mut it.message]).collect();
+    if let Some(comparison) = &mut notes.comparison {
+        comparison.findings.truncate(MAX_FINDINGS);
+        comparison.not_compared.truncate(MAX_FINDINGS);
+        texts.extend(comparison.findings.iter_mut().flat_map(|it| [&mut it.subject, &mut it.detail]));
+        texts.extend(&mut comparison.not_compared);
+    }
+    texts.into_iter().for_each(|text| *text = clean(text));
+    Some(notes)
+}
+
+/// A line in which a component reports an error.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LoggedError {
+    pub role: Role,
+    pub id: String,
+    pub signal: Option<Signal>,
+    text: String,
+    /// Whether a backend has discarded data that it accepted.
+    pub is_discard: bool,
+    /// The file that a receiver could not open.
+    pub file: Option<String>,
+}
+
+impl LoggedError {
+    /// Parses a line of a Collector's log, in its `json` or its `console` encoding.
+    pub fn parse(line: &str) -> Option<Self> {
+        if !line.contains("\"error\":") && !line.contains("\"dropped_") {
+            return None;
+        }
+        let fields: Json = serde_json::from_str(line.rsplit('\t').next()?).ok()?;
+        let field = |key: &str| fields[key].as_str();
+        let id = field("otelcol.component.id").filter(|id| !id.contains(crate::sampling::TAP))?;
+        let is_discard = DISCARDED.iter().any(|key| fields[*key].as_u64() > Some(0));
+        let text = match is_discard {
+            true => format!("partial success: {}", field("message").unwrap_or_default()),
+            false => field("error")?.to_owned(),
+        };
+        // Go's `PathError`.
+        let file = text.strip_prefix("open ").and_then(|rest| Some(rest.rsplit_once(": ")?.0.to_owned()));
+        Some(Self {
+            role: Role::of(field("otelcol.component.kind")?)?,
+            id: id.to_owned(),
+            signal: field("otelcol.signal").and_then(Signal::of),
+            file: file.filter(|_| field("component") == Some("fileconsumer")),
+            text,
+            is_discard,
+        })
+    }
+
+    /// The error, with secrets masked.
+    pub fn message(&self) -> String {
+        redact::abbreviate(&redact::redact_message(&self.text), MAX_MESSAGE_BYTES)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(prefix: &str, fields: &str) -> Option<LoggedError> {
+        let component =
+            r#""otelcol.component.id":"a","otelcol.component.kind":"exporter","otelcol.signal":"logs""#;
+        LoggedError::parse(&format!("{prefix}{{{component},{fields}}}\n"))
+    }
+
+    #[test]
+    fn an_error_is_read_from_both_encodings_and_masked() {
+        for prefix in ["", "2027-01-01\terror\tsender.go:57\tExporting failed.\t"] {
+            let error =
+                parse(prefix, r#""error":"https://app:hunter2@api.test responded with 401""#).unwrap();
+            assert!(error.message().ends_with("401") && !error.message().contains("hunter2"), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn a_partial_success_is_a_loss_only_if_it_rejects_something() {
+        assert!(parse("", r#""message":"too old","dropped_spans":3"#).unwrap().is_discard);
+        assert_eq!(parse("", r#""message":"deprecated","dropped_spans":0"#), None);
+    }
+}

@@ -1,0 +1,147 @@
+//! The findings of one updated agent: the shifts in its counters, and its supervisor's comparison of the content.
+
+use std::time::Duration;
+
+use model::time::UnixMillis;
+
+use super::super::shift::Shift;
+use super::super::{Baseline, Reading, Role, Signal, Witnesses, stream_key};
+use super::{Run, Trial, Update};
+use crate::data_diff::noun;
+use crate::finding::{Change, Finding};
+use crate::states::EffectKind;
+
+/// How long after its restart a supervisor's comparison is awaited.
+const COMPARISON_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// How a revision differs from the settled one. The default assumes nothing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Edit {
+    /// Then it cannot have changed the input.
+    pub keeps_receivers: bool,
+    /// Whether it keeps the pipelines, processors and connectors.
+    pub keeps_processing: bool,
+    pub changes_scrapes: bool,
+    /// For each signal, whether the plan named a route that ends between components that stay.
+    pub reroutes: [bool; 4],
+    /// For each signal, whether the plan named the removal of masking.
+    pub unmasks: [bool; 4],
+    /// Set by [`Self::retire`].
+    pub retired: [Option<u16>; 16],
+}
+
+impl Edit {
+    /// Expects the end of a stream, which the plan named.
+    pub fn retire(&mut self, role: Role, id: &str, signal: Signal) {
+        if let Some(free) = self.retired.iter_mut().find(|it| it.is_none()) {
+            *free = Some(stream_key(role, id, signal));
+        }
+    }
+
+    pub(super) fn retires(&self, key: u16) -> bool {
+        self.retired.contains(&Some(key))
+    }
+
+    /// Accepts a finding that the plan named.
+    fn judge(&self, finding: &Finding) -> Finding {
+        let is_named = match finding.change {
+            Change::Unmasked => self.unmasks[finding.signal as usize],
+            Change::InputFell => false,
+            change => change.kind() == EffectKind::DroppedRecords && self.reroutes[finding.signal as usize],
+        };
+        Finding { is_accepted: finding.is_accepted || is_named, ..finding.clone() }
+    }
+}
+
+impl Run {
+    /// A baseline ages, so the result stands after the first minutes of a long soak.
+    pub(super) fn compare_counters(&mut self, baseline: &Baseline, update: &Update) {
+        let is_over = self.reading.at().since(self.begun) > update.wait_limit();
+        if is_over && !self.shifts.are_confirmed {
+            self.shifts.found.clear();
+        } else if update.is_compared && self.is_restarted && !is_over {
+            let is_sound = |signal: Signal| {
+                self.signals[signal as usize].blocked_at == UnixMillis::default()
+                    && self.suspicions.iter().all(|it| it.signal != signal)
+            };
+            self.shifts.advance(baseline, &self.reading, update, is_sound);
+        }
+    }
+
+    pub(super) fn take_comparison(&mut self, baseline: &Baseline, reading: &Reading, update: &Update) {
+        if self.comparison.is_none() {
+            let reported = reading.notes.as_ref().and_then(|notes| notes.comparison.as_ref());
+            self.comparison = reported.filter(|it| Some(it.id) == baseline.comparison).cloned();
+        }
+        self.awaits_comparison = baseline.comparison.is_some()
+            && self.comparison.is_none()
+            && reading.at().since(self.begun.min(update.applied)) < COMPARISON_TIMEOUT;
+    }
+
+    pub(super) fn may_have_findings(&self) -> bool {
+        self.awaits_comparison
+            || !self.shifts.found.is_empty()
+            || self.comparison.as_ref().is_some_and(|it| !it.findings.is_empty())
+    }
+
+    /// The shifts that the unchanged agents do not share.
+    fn own_shifts(&self, witnesses: &Witnesses) -> Vec<&Finding> {
+        let is_shared = |shift: &Shift| {
+            shift
+                .witness
+                .is_some_and(|key| witnesses.share_shift(key, f64::from(shift.finding.percent) / 100.0))
+        };
+        self.shifts.found.iter().filter(|shift| !is_shared(shift)).map(|shift| &shift.finding).collect()
+    }
+
+    pub(super) fn is_comparing(&self, witnesses: &Witnesses) -> bool {
+        self.awaits_comparison || (!self.shifts.are_confirmed && !self.own_shifts(witnesses).is_empty())
+    }
+}
+
+impl Trial {
+    pub(crate) fn awaits_comparison(&self) -> bool {
+        self.run.as_ref().is_some_and(|run| run.awaits_comparison)
+    }
+
+    pub(crate) fn content_findings(&self) -> impl Iterator<Item = Finding> {
+        let comparison = self.run.iter().flat_map(|run| &run.comparison);
+        comparison.flat_map(|it| &it.findings).map(|it| self.update.expectations.edit.judge(it))
+    }
+
+    pub(crate) fn counter_findings(&self, witnesses: &Witnesses) -> Vec<Finding> {
+        let shifts =
+            self.run.iter().filter(|run| run.shifts.are_confirmed).flat_map(|run| run.own_shifts(witnesses));
+        shifts.map(|it| self.update.expectations.edit.judge(it)).collect()
+    }
+
+    /// Says what was compared on this agent, and what was not.
+    pub(crate) fn notes(&self, baseline: &Baseline) -> Vec<String> {
+        let Some(run) = &self.run else { return Vec::new() };
+        let quiet =
+            run.reading.streams.iter().filter(|it| run.quiet.contains(&it.key) && run.suspicions.is_empty());
+        let mut gaps: Vec<_> = quiet
+            .map(|it| format!("{} had no {} after the update", it.id, noun(it.signal.as_str())))
+            .collect();
+        if baseline.is_compared
+            && baseline.history_seconds == 0
+            && !self.update.expectations.edit.keeps_receivers
+        {
+            gaps.push("the rates of receivers, because a Collector had only just started".to_owned());
+        }
+        match &run.comparison {
+            Some(comparison) => gaps.extend(comparison.not_compared.iter().cloned()),
+            None if baseline.comparison.is_some() && !run.awaits_comparison => {
+                gaps.push("the content, because a supervisor sent no result".to_owned());
+            }
+            None => {}
+        }
+        let compared = run.comparison.iter().filter(|it| it.records > 0);
+        compared
+            .map(|it| {
+                format!("Compared {} live records on an agent; {} have other values.", it.records, it.changed)
+            })
+            .chain(gaps.into_iter().map(|gap| format!("Not compared: {gap}.")))
+            .collect()
+    }
+}

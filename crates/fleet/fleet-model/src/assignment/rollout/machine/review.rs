@@ -1,0 +1,78 @@
+//! Gathers the findings of a stage's agents. They describe the revision and not an agent, so no failure budget applies.
+
+use std::collections::BTreeMap;
+
+use opamp_proto::InstanceUid;
+
+use super::super::released::Released;
+use super::super::{Fault, FaultKind};
+use super::Rollout;
+use crate::assignment::delivery::Witnesses;
+use crate::finding::Review;
+
+/// One in this many compared agents must show a shift in its counters. In a large stage, some always do by chance.
+const QUORUM: usize = 5;
+
+impl Rollout {
+    /// The agents whose data is being compared.
+    pub(super) fn compared(&self) -> impl Iterator<Item = (&InstanceUid, &Released)> {
+        self.released.iter().filter(|(_, agent)| {
+            agent.batch == self.stage
+                && agent.is_measured(self.gates())
+                && agent.baseline.is_some_and(|it| it.is_compared)
+        })
+    }
+
+    pub(super) fn collect_findings(&mut self, witnesses: &Witnesses) {
+        let (mut findings, mut shifts) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        // The content may explain a shift, so it comes first.
+        let awaits_content =
+            self.compared().any(|(_, agent)| agent.is_judged() && agent.trial.awaits_comparison());
+        for (uid, agent) in self.compared() {
+            findings.extend(agent.trial.content_findings().map(|finding| (finding, *uid)));
+            for finding in agent.trial.counter_findings(witnesses) {
+                shifts.entry(finding.id()).or_default().push((finding, *uid));
+            }
+        }
+        findings.sort();
+        let agents = self.compared().count();
+        for mut same in shifts.into_values().filter(|same| same.len() * QUORUM >= agents && !awaits_content) {
+            same.sort();
+            findings.push(same.swap_remove(same.len() / 2));
+        }
+        self.findings = findings;
+    }
+
+    fn with_findings(&self) -> Review {
+        let mut review = self.strategy.review.clone().unwrap_or_default();
+        for (finding, _) in &self.findings {
+            review.add(finding.clone(), self.strategy.accepted_drop.unwrap_or_default());
+        }
+        review
+    }
+
+    pub(super) fn finding_fault(&self) -> Option<Fault> {
+        let review = Some(self.with_findings()).filter(|review| review.stops() && self.gates().telemetry)?;
+        let worst = review.open().next()?.id();
+        let agent = self.findings.iter().find(|(finding, _)| finding.id() == worst).map(|(_, uid)| *uid);
+        Some(Fault { kind: FaultKind::Telemetry, agent, text: review.summary() })
+    }
+
+    /// The stored review, with what has been seen since.
+    pub fn review(&self) -> Review {
+        let agents =
+            self.released.values().filter_map(|agent| Some(agent.trial.notes(agent.baseline.as_ref()?)));
+        let mut notes: Vec<_> = agents.flatten().collect();
+        let is_asked =
+            self.compared().map(|(_, agent)| agent.baseline.is_some_and(|it| it.comparison.is_some())).max();
+        if is_asked == Some(false) {
+            notes.push(
+                "Not compared: the content, which takes a configuration and `muster supervisor`.".to_owned(),
+            );
+        }
+        notes.sort_unstable();
+        let mut review = self.with_findings();
+        notes.into_iter().for_each(|note| review.note(note));
+        review
+    }
+}

@@ -1,0 +1,199 @@
+"""With real Collectors, default flags and no sample: harmful edits stop, harmless ones pass, and each fault shows its cause."""
+
+import json
+import os
+import pathlib
+import subprocess
+
+import edits
+import sampled
+from delivering import run_together
+from muster import binary
+from nodes import Nodes, measure
+from supervised import merged, old_collector
+from test_delivery import WAITING, until_condition, wrong_key
+from world import BIN, check, equal, full_only, starts_first, stays, wait_for
+
+
+def stops(nodes, edit, *words, history=10):
+    nodes.connect(2)
+    nodes.open(history)
+    result = nodes.attempt(edits.HARMFUL[edit])
+    check(result.is_stopped and result.is_caught and all(word in result.rollout["pause"]["text"] for word in words), str(result))
+    check("Not compared yet" in result.plan, result.plan)
+    return result
+
+
+def inverted_filter_stops_and_is_rolled_back(nodes):
+    result = stops(nodes, "inverted-filter", "error logs fell from", "a second to 0")
+    check("record-" not in json.dumps(result.rollout), "a record left the machine")
+    equal(sum(it.read_text().count("Everything is ready") for it in nodes.world.folder.glob(f"{nodes.name}-?/muster/agent.log")), 3, "starts")
+    equal([it["config"]["state"] for it in nodes.agents()], ["in sync"] * 2, "the states, with a tap")
+    check(f"muster assignments rollback {nodes.assignment}" in nodes.cli(f"assignments show {nodes.assignment}"), "the way back")
+    nodes.cli(f"assignments rollback {nodes.assignment} --yes --wait")
+
+
+def operator_that_drops_errors_stops_and_is_accepted(nodes):
+    stops(nodes, "operator-drops-errors", "error logs fell from")
+    nodes.cli(f"assignments set {nodes.assignment} --soak 20s --yes")
+    check("Expected: error logs fell" in nodes.cli(f"assignments accept {nodes.assignment} --yes --wait"), "the accepted finding")
+    equal(nodes.rollout()["settled_revision"], 2, "the settled revision")
+
+
+def overwritten_service_name_stops(nodes):
+    stops(nodes, "service-name-overwritten", "overwrites the resource attribute service.name of spans")
+
+
+def mistyped_path_stops(nodes):
+    stops(nodes, "mistyped-path", "logs fell from")
+
+
+def added_attribute_passes(nodes):
+    nodes.connect(2)
+    nodes.open(10)
+    result = nodes.attempt(edits.HARMLESS["environment-added"])
+    check(not result.is_stopped and not result.effects and "live records" in str(result), str(result))
+
+
+def retired_source_passes_once_confirmed(nodes):
+    nodes.connect(2)
+    nodes.open(40)
+    result = nodes.attempt(edits.put("service.pipelines.logs.receivers", ["otlp"]), "--soak 20s")
+    check(not result.is_stopped and "stops receiving from file_log" in result.effects[0], str(result))
+
+
+def local_policy_forbids_the_comparison(nodes):
+    nodes.connect(1, {"allow": {"comparison": False}})
+    nodes.open(5)
+    result = nodes.attempt(edits.HARMFUL["service-name-overwritten"], "--soak 10s")
+    check(not result.is_stopped and "Not compared: the content, because `allow.comparison`" in str(result), str(result))
+
+
+@starts_first
+def test_findings_stop_a_harmful_edit_at_the_first_stage_without_a_sample(world):
+    harmful = [inverted_filter_stops_and_is_rolled_back, operator_that_drops_errors_stops_and_is_accepted, overwritten_service_name_stops, mistyped_path_stops]
+    run_together(world, *harmful, added_attribute_passes, retired_source_passes_once_confirmed, local_policy_forbids_the_comparison, kind=Nodes)
+
+
+def shows_the_cause(group, place, cause):
+    wait_for("the cause", lambda: cause in (until_condition(group, "Delivering", "false")["detail"] or ""), pause=1)
+    [pipeline] = group.server.api("GET", f"/api/v1/agents/{group.agents()[0]['instance_uid']}/pipelines")["pipelines"]
+    health = pipeline[place][0]["health"]
+    check(not health["healthy"] and cause in health["error"], str(pipeline))
+
+
+def backend_answers_401(group):
+    group.start(1, sampled.SETTINGS, records=4)
+    group.backend.keys.clear()
+    shows_the_cause(group, "exporters", "401")
+
+
+def backend_discards_everything(group):
+    group.start(1, sampled.SETTINGS, records=4)
+    # An export response whose partial success rejects one record.
+    group.backend.answer = b"\x0a\x0b\x08\x01\x12\x07too old"
+    shows_the_cause(group, "exporters", "partial success: too old")
+
+
+def only_log_file_becomes_unreadable(group):
+    group.config = merged(group.config, {"receivers": {"file_log": {"include": ["${env:DIR}/app.log"], "start_at": "beginning"}},
+                                         "service": {"pipelines": {"logs": {"receivers": ["file_log"]}}}})
+    # Root reads any file, unless it gives that up.
+    group.wrapper = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.getuid() == 0 else []
+    group.connect(1, sampled.SETTINGS)
+    log = pathlib.Path(group.variables(0)["DIR"]) / "app.log"
+    log.write_text("record-1;\n")
+    group.assign()
+    until_condition(group, "Delivering", "true")
+    log.chmod(0)
+    shows_the_cause(group, "receivers", "app.log: permission denied")
+    log.chmod(0o644)
+    wait_for("the end of the fault", lambda: all(it["status"] == "true" for it in group.agents()[0]["conditions"]), pause=1)
+    group.save_revision(group.harmless())
+    check("set its `storage`" in group.cli(f"assignments set-revision {group.assignment} 2 --dry-run"), "the loss in a restart")
+
+
+def upstream_supervisor_without_metrics_is_unknown(nodes):
+    nodes.connect_upstream(1)
+    nodes.config = merged(wrong_key(nodes, "otlp_http"), {"service": {"telemetry": {"metrics": {"level": "none"}}}})
+    nodes.assign()
+    define, assign = until_condition(nodes, "Delivering", "unknown")["next_step"].replace("muster ", "").split(" && ")
+    wait_for("the status", lambda: "own metrics are not collected" in nodes.cli("status", 7), pause=1)
+    nodes.cli(define)
+    nodes.cli(assign.replace("--all", f"-l service.name={nodes.name} --yes"))
+    wait_for("the request for metrics", lambda: all(it["reason"] != "no_metrics" for it in nodes.agents()[0]["conditions"]), pause=1)
+
+
+def renamed_persistent_queue_waits_for_an_outage_to_end(group):
+    group.config = merged(group.config, {"extensions": edits.base({})["extensions"], "service": {"extensions": ["file_storage"]},
+                                         "exporters": {"otlp_http": {"sending_queue": {"storage": "file_storage"}}}})
+    group.start(1, records=10)
+    group.backend.is_down = True
+    group.roll_out(edits.rename("otlp_http", "otlp_http/vendor")(group.config), "--soak 0s")
+    wait_for("the wait", lambda: group.health()["status"] == WAITING or "queued" in (group.agents()[0]["config"]["reason"] or ""), pause=0.5)
+    group.backend.is_down = False
+    group.ends("done")
+    group.lost_nothing()
+
+
+@starts_first
+def test_findings_a_fault_shows_its_cause_on_the_condition_and_the_graph(world):
+    faults = [backend_answers_401, backend_discards_everything, only_log_file_becomes_unreadable]
+    run_together(world, *faults, upstream_supervisor_without_metrics_is_unknown, renamed_persistent_queue_waits_for_an_outage_to_end, kind=Nodes)
+
+
+def preview_names_the_cause(nodes):
+    nodes.connect(1, sampled.SETTINGS)
+    nodes.open(1)
+    folder, span = nodes.world.folder, {"traceId": "1" * 32, "spanId": "1" * 16, "name": "GET /"}
+    (folder / "input.json").write_text(json.dumps(sampled.logs(0, 72) | {"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}))
+
+    def preview(edit, code=0):
+        (folder / "draft.yaml").write_text(json.dumps(edit(nodes.config)))
+        return nodes.cli(f"configs preview {nodes.name} --agent {nodes.name} -f draft.yaml --input input.json", code)
+
+    said = preview(edits.process("logs", "transform", {"error_mode": "ignore", "log_statements": ["set(log.body, ParseJSON(log.body))"]}))
+    check("transform failed 72 times" in said and "invalid character" in said, said)
+    said = preview(edits.process("traces", "probabilistic_sampler", {"sampling_percentage": "${env:SHARE}"}), 1)
+    check("${env:SHARE} in probabilistic_sampler is not resolved" in said, said)
+    said = preview(edits.HARMLESS["longer-batch"])
+    check("metric points" in said and "! " not in said, said)
+
+    (folder / "draft.yaml").write_text(json.dumps(edits.put("exporters.otlp_http.endpont", "${secret:URL}")(nodes.config)))
+    (folder / "test.yaml").write_text("{input: input.json, expect: {otlp_http: {records: {min: 1}}}}")
+    command = [binary(), "configs", "test", "test.yaml", "-f", "draft.yaml", "--collector", BIN / "collector"]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
+    check(done.returncode == 1 and "endpont" in done.stderr, str(done))
+
+
+def test_findings_a_preview_or_a_test_that_fails_names_the_cause(world):
+    run_together(world, preview_names_the_cause, kind=Nodes)
+
+
+def long_flush_timeout_is_no_outage(group):
+    group.collector = BIN / "collector-old"
+    group.config["exporters"]["otlp_http"]["sending_queue"] = {"batch": {"flush_timeout": "60s", "min_size": 100000, "sizer": "items"}}
+    group.start(1, records=0)
+    stays("no alarm", lambda: all(it["status"] != "false" for it in group.agents()[0]["conditions"]), 130, pause=1)
+    until_condition(group, "Delivering", "true")
+
+
+def content_is_compared(group):
+    group.collector = BIN / "collector-old"
+    group.start()
+    group.roll_out(sampled.with_processors(group.config, {"transform": {"log_statements": ['set(log.body, "same")']}}))
+    check("overwrites the field body" in group.ends("rolled back")["pause"]["text"], str(group.rollout()))
+
+
+@full_only
+def test_findings_on_the_oldest_supported_collector(world):
+    old_collector()
+    run_together(world, long_flush_timeout_is_no_outage, content_is_compared)
+
+
+@full_only
+def test_findings_of_forty_everyday_edits(world):
+    results = measure(world, edits.HARMFUL | edits.HARMLESS)
+    missed = [name for name in edits.HARMFUL if not results[name].is_caught]
+    stopped = [name for name in edits.HARMLESS if results[name].is_stopped]
+    check(len(missed) <= 1 and len(stopped) <= 1, f"missed {missed}, stopped {stopped}")
