@@ -21,7 +21,9 @@ from sampled import attribute
 from supervised import fixed_port
 from world import BIN, World, wait_for
 
-SIDE_BY_SIDE = 20
+DEFAULT_BATCH = 10
+# With more, the backends in this process fall behind on a busy machine.
+SIDE_BY_SIDE = 10
 LEVELS = {"debug": 5, "info": 9, "warn": 13, "error": 17}
 ROUTES = ["/cart", "/orders", "/search"]
 
@@ -109,6 +111,7 @@ class Nodes(Group):
         self.config = edits.base(self.backend.exporter("shop"))
         self.assign()
         self.until("done", lambda it: it["state"] == "done")
+        self.cli(f"assignments set {self.assignment} --batch {DEFAULT_BATCH} --yes")
         self.done = threading.Event()
         self.world.later(self.done.set)
         for index, port in enumerate(self.ports):

@@ -118,7 +118,7 @@ def upstream_supervisor_without_metrics_is_unknown(nodes):
     nodes.config = merged(wrong_key(nodes, "otlp_http"), {"service": {"telemetry": {"metrics": {"level": "none"}}}})
     nodes.assign()
     define, assign = until_condition(nodes, "Delivering", "unknown")["next_step"].replace("muster ", "").split(" && ")
-    wait_for("the status", lambda: "own metrics are not collected" in nodes.cli("status", 7), pause=1)
+    wait_for("the status", lambda: "own metrics are not collected" in nodes.cli("status", 8), pause=1)
     nodes.cli(define)
     nodes.cli(assign.replace("--all", f"-l service.name={nodes.name} --yes"))
     wait_for("the request for metrics", lambda: all(it["reason"] != "no_metrics" for it in nodes.agents()[0]["conditions"]), pause=1)
@@ -139,14 +139,19 @@ def renamed_persistent_queue_waits_for_an_outage_to_end(group):
 @starts_first
 def test_findings_a_fault_shows_its_cause_on_the_condition_and_the_graph(world):
     faults = [backend_answers_401, backend_discards_everything, only_log_file_becomes_unreadable]
-    run_together(world, *faults, upstream_supervisor_without_metrics_is_unknown, renamed_persistent_queue_waits_for_an_outage_to_end, kind=Nodes)
+    run_together(world, *faults, renamed_persistent_queue_waits_for_an_outage_to_end, kind=Nodes)
+
+
+def test_findings_a_collector_without_own_metrics_is_unknown(world):
+    run_together(world, upstream_supervisor_without_metrics_is_unknown, kind=Nodes)
 
 
 def preview_names_the_cause(nodes):
     nodes.connect(1, sampled.SETTINGS)
     nodes.open(1)
     folder, span = nodes.world.folder, {"traceId": "1" * 32, "spanId": "1" * 16, "name": "GET /"}
-    (folder / "input.json").write_text(json.dumps(sampled.logs(0, 72) | {"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}))
+    service = {"attributes": [sampled.attribute("service.name", "shop")]}
+    (folder / "input.json").write_text(json.dumps(sampled.logs(0, 72) | {"resourceSpans": [{"resource": service, "scopeSpans": [{"spans": [span]}]}]}))
 
     def preview(edit, code=0):
         (folder / "draft.yaml").write_text(json.dumps(edit(nodes.config)))
@@ -159,11 +164,12 @@ def preview_names_the_cause(nodes):
     said = preview(edits.HARMLESS["longer-batch"])
     check("metric points" in said and "! " not in said, said)
 
-    (folder / "draft.yaml").write_text(json.dumps(edits.put("exporters.otlp_http.endpont", "${secret:URL}")(nodes.config)))
     (folder / "test.yaml").write_text("{input: input.json, expect: {otlp_http: {records: {min: 1}}}}")
     command = [binary(), "configs", "test", "test.yaml", "-f", "draft.yaml", "--collector", BIN / "collector"]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
-    check(done.returncode == 1 and "endpont" in done.stderr, str(done))
+    for key in ("hedaers", "sending_queue.qeue_size"):
+        (folder / "draft.yaml").write_text(json.dumps(edits.put(f"exporters.otlp_http.{key}", "${secret:KEY}")(nodes.config)))
+        done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
+        check(done.returncode == 1 and key.split(".")[-1] in done.stderr, str(done))
 
 
 def test_findings_a_preview_or_a_test_that_fails_names_the_cause(world):

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use model::document::tree::{Entry, Node};
 
+use crate::check::typos::misspelling;
 use crate::collector::{Area, components, is_template, pipelines};
 use crate::records::{Signal, Telemetry};
 use crate::sampling::{Sink, Stream, component_type, inputs, listed, signal_of, without_telemetry};
@@ -126,6 +127,35 @@ pub fn omitted_components(root: &Node) -> Vec<Arc<Node>> {
         }
     }
     all
+}
+
+/// Describes a likely typo among the keys of an OTLP/HTTP exporter, which Collector 0.164 would silently ignore.
+pub fn misspelt_exporter_key(root: &Node) -> Option<String> {
+    let known = [
+        "auth",
+        "compression",
+        "encoding",
+        "endpoint",
+        "headers",
+        "logs_endpoint",
+        "metrics_endpoint",
+        "proxy_url",
+        "retry_on_failure",
+        "sending_queue",
+        "timeout",
+        "tls",
+        "traces_endpoint",
+    ];
+    let exporters =
+        components(root, Area::Exporter).iter().filter(|it| component_type(&it.key) == "otlphttp");
+    exporters.flat_map(|it| it.value.entries().iter().map(move |setting| (&it.key, &setting.key))).find_map(
+        |(id, key)| {
+            Some(format!(
+                "the exporter {id} has no setting {key:?}; did you mean {}?",
+                misspelling(key, &known)?
+            ))
+        },
+    )
 }
 
 fn supported(root: &Node) -> impl Iterator<Item = (Signal, &Entry)> {

@@ -48,6 +48,7 @@ pub async fn with_collector(executable: &Path, config: &Node, inputs: &[Input]) 
 /// # Errors
 /// What the Collector says about the first component with such a key.
 pub async fn check_keys(executable: &Path, config: &Node) -> Result<(), String> {
+    agent_config::replay::misspelt_exporter_key(config).map_or(Ok(()), Err)?;
     let failed = |error| format!("cannot write a temporary file: {error}");
     let file = tempfile::NamedTempFile::new().map_err(failed)?;
     for component in agent_config::replay::omitted_components(config) {

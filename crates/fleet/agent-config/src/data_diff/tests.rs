@@ -143,7 +143,7 @@ fn points_of_a_connector_are_lost_only_with_their_metric() {
     assert_eq!((details(&diff).len(), &diff.exporters[0].attributes[..]), (0, &[][..]));
     assert_eq!(
         details(&run(&[], &before, &[point("calls", "7", "a")])),
-        ["drops 33 % of metric points for otlp"]
+        ["drops 50 % of metric points for otlp"]
     );
 }
 

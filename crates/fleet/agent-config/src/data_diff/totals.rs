@@ -48,7 +48,8 @@ pub(super) fn has_address(text: &str) -> bool {
 }
 
 pub(super) fn looks_masked(text: &str) -> bool {
-    ["***", "xxx", "XXX", "redacted", "REDACTED", "masked", "MASKED"].iter().any(|mark| text.contains(mark))
+    let text = text.to_ascii_lowercase();
+    ["***", "xxx", "redacted", "masked"].iter().any(|mark| text.contains(mark))
 }
 
 impl<'r> Totals<'r> {
@@ -99,6 +100,11 @@ impl<'r> Totals<'r> {
     /// The number of records whose body and attributes no record of `other` has.
     pub(super) fn changed_from(&self, other: &Self) -> u64 {
         let known: HashSet<_> = other.counted.iter().map(|it| pairing::series(it)).collect();
-        self.counted.iter().filter(|it| !known.contains(&pairing::series(it))).count() as u64
+        // A connector may put an ID of its own process on the points that it makes.
+        let passed = self
+            .counted
+            .iter()
+            .filter(|it| self.metrics.get(&*it.body).is_none_or(|metric| !metric.is_generated));
+        passed.filter(|it| !known.contains(&pairing::series(it))).count() as u64
     }
 }

@@ -232,6 +232,7 @@ impl Facts<'_> {
             (AssignmentState::Aborted, FaultKind::Operator, _) => self.command("retry"),
             // A retry would send the revision that has just failed.
             _ if assignment.settled.is_some() => self.command("rollback"),
+            _ if assignment.state == AssignmentState::RolledBack => self.command("rm"),
             _ => self.command("show"),
         };
         let mut message = format!("The rollout of {title} {verb}, because {cause}.");

@@ -428,3 +428,32 @@ async fn an_offer_that_is_never_answered_is_progress_for_only_five_minutes() {
     until_worst(&operator, "warning unanswered").await;
     agree(&server, &operator, Rule::AgentsNotConfigured, SUBJECT).await;
 }
+
+#[tokio::test]
+async fn a_bridge_whose_pods_are_not_ready_is_unhealthy_outside_a_rollout() {
+    let (_dir, server, operator) = start().await;
+    let mut bridge = Poller::new(&server, 1, "amd64", &[Bit::AcceptsRemoteConfig]);
+    let operator_mode =
+        wire::AnyValue { value: Some(wire::any_value::Value::StringValue("operator".into())) };
+    let mode =
+        wire::KeyValue { key: "opentelemetry.io/opamp.bridge.mode".into(), value: Some(operator_mode) };
+    bridge.state.agent_description.as_mut().unwrap().non_identifying_attributes.push(mode);
+    for (healthy, status, expected) in [(false, "0/2", "pods_not_ready"), (true, "2/2", "healthy")] {
+        let pool = wire::ComponentHealth { healthy, status: status.into(), ..Default::default() };
+        bridge.state.health.as_mut().unwrap().component_health_map = [("default/pool".into(), pool)].into();
+        bridge.poll().await;
+        operator.poll_until(expected, &page(), |agent| worst(agent).ends_with(expected)).await;
+    }
+}
+
+#[tokio::test]
+async fn the_list_of_healthy_agents_never_has_a_disconnected_one() {
+    let (_dir, server, operator) = start().await;
+    let mut socket = server.websocket().await;
+    socket.round_trip(&full_report(1)).await;
+    operator.poll_until("the agent", "/agents?health=healthy", |page| page["total"] == 1).await;
+    drop(socket);
+    let is_gone = |page: &Value| page["items"][0]["state"] != "connected";
+    let page = operator.poll_until("the disconnect", "/agents?health=healthy", is_gone).await;
+    assert_eq!((&page["items"], &page["total"]), (&json!([]), &json!(0)));
+}

@@ -84,7 +84,7 @@ async fn layers_merge_by_priority_and_the_preview_shows_their_conflicts() {
     let shop = deliver(&operator, "layer/shop").await;
     let request = json!({ "config": "layer/audit", "selector": "host.name=host-1", "priority": 1 });
     let preview = operator.call_ok("POST", "/assignments/preview", request.clone()).await;
-    let conflict = json!([{ "detail": "exporters.otlp.endpoint: audit overrides shop", "agents": 1 }]);
+    let conflict = json!([{ "id": "audit/shop/exporters.otlp.endpoint", "detail": "exporters.otlp.endpoint: audit overrides shop", "agents": 1 }]);
     assert_eq!((&preview["impact"]["conflicts"], &preview["gets"]), (&conflict, &json!(1)));
     assign(&operator, request).await;
     let merged = "exporters:\n  otlp:\n    endpoint: audit\nreceivers:\n  shop: null\n";

@@ -168,7 +168,7 @@ async fn a_retry_restarts_a_rollback_and_its_accepted_drop_lasts_for_that_revisi
     set_health(&mut agent, false).await;
     apply(&mut agent).await;
     let condition = until_reason(&operator, ASSIGNMENT, "warning", "rolled_back").await;
-    assert_eq!(condition["next_step"], "muster assignments rollback 1");
+    assert_eq!(condition["next_step"], "muster assignments rm 1");
     set_health(&mut agent, true).await;
 
     for (body, status) in [

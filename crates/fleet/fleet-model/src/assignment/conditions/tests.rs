@@ -63,7 +63,7 @@ fn a_revision_that_is_unproven_or_was_not_judged_is_not_healthy() {
 }
 
 #[test]
-fn a_rollback_names_its_retry_and_needs_attention_for_a_day_but_a_pause_until_it_is_handled() {
+fn a_rollback_names_a_way_on_and_needs_attention_for_a_day_but_a_pause_until_it_is_handled() {
     let stopped = |state, kind| {
         let pause = Some(Fault { kind, agent: None, text: String::new() });
         let mut stopped = Assignment { state, pause, ..assignment(7) };
@@ -78,10 +78,11 @@ fn a_rollback_names_its_retry_and_needs_attention_for_a_day_but_a_pause_until_it
             Inactive,
             "retry 7 --accept-drop logs=96%",
         ),
-        (AssignmentState::RolledBack, FaultKind::HealthLost, Warning, Inactive, "retry 7"),
+        (AssignmentState::RolledBack, FaultKind::HealthLost, Warning, Inactive, "rm 7"),
         (AssignmentState::Paused, FaultKind::Failed, Warning, Warning, "agents 7"),
         (AssignmentState::Paused, FaultKind::Operator, Inactive, Inactive, "resume 7"),
-        (AssignmentState::Aborted, FaultKind::Failed, Inactive, Inactive, "retry 7"),
+        (AssignmentState::Aborted, FaultKind::Failed, Inactive, Inactive, "show 7"),
+        (AssignmentState::Aborted, FaultKind::Operator, Inactive, Inactive, "retry 7"),
     ] {
         let (assignment, reach) = (stopped(state, kind), Reach::default());
         let condition = worst(&assignment, &reach, None, UnixMillis(0));

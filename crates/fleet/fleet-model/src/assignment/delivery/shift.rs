@@ -166,7 +166,11 @@ impl Check<'_> {
         let periods = [self.settled, self.latest];
         let while_busy = usual * (1.0 + variation * variation);
         let ceiling = (usual * GROWTH).max(while_busy * 2.0);
-        if self.settled.items(known.key) >= MIN_ITEMS && periods.iter().all(|it| it.rate(known.key) > ceiling)
+        // Scrapes are uneven by design. For other traffic that is, the past says too little about the next burst.
+        let is_predictable = known.signal == Signal::Metrics || variation < 1.0;
+        if is_predictable
+            && self.settled.items(known.key) >= MIN_ITEMS
+            && periods.iter().all(|it| it.rate(known.key) > ceiling)
         {
             return Some(shift(stream, Change::InputGrew, usual, rate));
         }

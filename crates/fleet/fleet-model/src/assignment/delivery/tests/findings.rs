@@ -81,7 +81,7 @@ fn harmless(seed: u64) -> Scenario {
 
 #[test]
 fn at_most_one_in_a_hundred_good_rollouts_stops_under_bursty_daily_and_idle_traffic() {
-    let first = 10_000;
+    let first = 20_000;
     let ends = (first..first + 1000).map(|seed| (seed, harmless(seed).run().end));
     let stopped: Vec<_> = ends.filter(|(_, end)| !matches!(end, End::Done | End::NotJudged)).collect();
     println!("{} of 1000 stopped: {stopped:?}", stopped.len());
