@@ -61,7 +61,7 @@ def test_mail_reaches_each_recipient_that_works_exactly_once(world):
     for name in ("first", "second"):
         server.api("POST", "/api/v1/webhooks", {"name": name, "url": f"http://{smtp.address}/"})
         server.api("POST", f"/api/v1/webhooks/{name}/test")
-        expected.append(f"[WARNING] Channel failing: webhook/{name}")
+        expected.append(f"[WARNING] Channel failing: webhook/{name} [channel_failing]")
         wait_for(f"the {name} mail", lambda: subjects(works) == expected)
     (condition,) = channel()["conditions"]
     check(condition["status"] == "false" and unknown in condition["detail"] and "No such user" in condition["detail"], condition)

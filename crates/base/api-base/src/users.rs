@@ -21,9 +21,25 @@ pub struct Account {
     /// The generated password; returned only once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
+    /// Returned with a generated password: a link at which the user chooses another one. It works for seven days, until
+    /// the password changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invite_url: Option<String>,
     /// Where its role applies; omitted: everywhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
+}
+
+/// Body of `POST /sign-in/invite`.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AcceptInvite {
+    /// The `user` of the invite link.
+    pub username: String,
+    /// The `invite` of the link.
+    pub code: String,
+    /// The new password, of at least 12 characters.
+    pub password: String,
 }
 
 /// Response of `GET /users`.

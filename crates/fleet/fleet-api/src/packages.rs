@@ -29,6 +29,9 @@ pub struct Package {
     pub assignments: u64,
     /// Most recently created first.
     pub versions: Vec<PackageVersion>,
+    /// After an upload without a signature: BLAKE2b-512 of that file, in hexadecimal, which minisign signs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blake2b: Option<String>,
 }
 
 /// One version of a package.
@@ -71,4 +74,23 @@ pub struct PackageUpload {
     pub signature: Option<String>,
     /// The expected SHA-256 of the body, in hexadecimal.
     pub sha256: Option<String>,
+}
+
+/// Body of `PUT /packages/{name}/versions/{version}/signature`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PackageSignature {
+    /// The platform of the file, as the package lists it.
+    pub platform: String,
+    /// The text of the detached signature, up to 32 KiB.
+    pub signature: String,
+}
+
+/// The key that the console's install command makes a supervisor trust. The server never has its secret half.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PackageKey {
+    /// A minisign public key, or null if none is set.
+    #[schema(required)]
+    pub public_key: Option<String>,
 }

@@ -1,6 +1,7 @@
 //! Packages: uploads and deletion. Assigning and offering them is the rollout engine's job, in `fleet_core::configs`.
 
 pub(crate) mod routes;
+mod signing;
 
 use fleet_model::assignment::slot::PACKAGE_PREFIX;
 use fleet_plan::catalogue::{ANY_PLATFORM, Catalogue};

@@ -29,7 +29,7 @@ fn mask(value: &mut Value) {
                 match (name.as_str(), &mut *value) {
                     ("url", _) if is_webhook => *value = "***".into(),
                     ("value", Value::String(_)) if is_variable => *value = "***".into(),
-                    ("secret" | "ssh_key", Value::String(_)) => *value = "***".into(),
+                    ("secret" | "ssh_key" | "invite_url", Value::String(_)) => *value = "***".into(),
                     ("code" | "verifier" | "otpauth_uri", Value::String(_)) | ("recovery_codes", _) => {
                         *value = "***".into();
                     }

@@ -1,6 +1,7 @@
 //! Routes for sessions, users and API tokens.
 
 mod api_tokens;
+mod invites;
 mod passwords;
 pub(super) mod scope;
 pub(super) mod session;
@@ -15,6 +16,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(session::log_in, session::show, session::log_out))
         .routes(routes!(session::change_password))
+        .routes(routes!(invites::accept))
         .routes(routes!(scope::show))
         .routes(routes!(users::list, users::create))
         .routes(routes!(users::show, users::change, users::delete))

@@ -21,6 +21,7 @@ use tokio::sync::{RwLock, RwLockReadGuard};
 
 use super::backend::{Backend, UPLOADS, remove_abandoned};
 use crate::error_chain;
+use crate::http::outgoing::{self, DOWNLOAD_TIMEOUT};
 use crate::http::problem::ApiError;
 
 /// Directory of the blob files, relative to the blob store.
@@ -54,6 +55,23 @@ pub struct Upload {
     pub sha256: String,
     /// Size in bytes.
     pub size: u64,
+}
+
+impl Upload {
+    /// BLAKE2b-512 of the content, in hexadecimal. A minisign signature covers this hash.
+    pub async fn blake2b(&self) -> Result<String, ApiError> {
+        let path = self.path.to_path_buf();
+        let hash = crate::tasks::blocking(move || -> io::Result<String> {
+            let mut file = std::fs::File::open(path)?;
+            let mut hasher = blake2::Blake2b512::default();
+            let mut buffer = vec![0; 128 << 10];
+            while let count @ 1.. = io::Read::read(&mut file, &mut buffer)? {
+                blake2::Digest::update(&mut hasher, &buffer[..count]);
+            }
+            Ok(hex::encode(blake2::Digest::finalize(hasher)))
+        });
+        hash.await.map_err(|error| ApiError::internal(&error))?.map_err(disk_error)
+    }
 }
 
 /// An upload in progress. It holds no file descriptor between requests. Dropping it deletes the file.
@@ -123,6 +141,24 @@ impl FileBlobs {
     /// Streams a request body of at most `limit` bytes to disk.
     pub async fn receive(&self, request: Request, limit: u64) -> Result<Upload, ApiError> {
         self.begin().await?.append(request, limit).await?.finish().await
+    }
+
+    /// Downloads a file of at most `limit` bytes to disk.
+    pub async fn fetch(&self, url: url::Url, limit: u64) -> Result<Upload, ApiError> {
+        let host = url.host_str().unwrap_or_default().to_owned();
+        let failed = |cause: String| {
+            let detail = format!(
+                "cannot download from {host}: {cause}; check the version and URL, or upload the file"
+            );
+            ApiError::unprocessable(Some("url".to_owned()), detail)
+        };
+        let download = async {
+            let response =
+                outgoing::download(url).await.map_err(|error| failed(outgoing::describe(error)))?;
+            self.receive(Request::new(axum::body::Body::from_stream(response.bytes_stream())), limit).await
+        };
+        let too_slow = |_| failed(format!("it takes longer than {} s", DOWNLOAD_TIMEOUT.as_secs()));
+        tokio::time::timeout(DOWNLOAD_TIMEOUT, download).await.map_err(too_slow)?
     }
 
     /// Starts an upload that can span several requests.
@@ -246,11 +282,11 @@ mod tests {
     async fn a_delete_that_an_evicted_leader_carries_out_late_is_undone() {
         let dir = tempfile::tempdir().unwrap();
         let open = || {
-            Store::open(store::OpenOptions::administer(dir.path().join("db"), "test"), crate::clock::now())
+            Store::open(store::OpenOptions::administer(dir.path().join("db"), "test"), crate::clock::wall())
                 .unwrap()
         };
         let current =
-            Store::open(store::OpenOptions::serve(dir.path().join("db"), "test"), crate::clock::now())
+            Store::open(store::OpenOptions::serve(dir.path().join("db"), "test"), crate::clock::wall())
                 .unwrap();
         let (evicted, blobs) = (open(), FileBlobs::open(Backend::directory(dir.path()), true));
         let upload = async || {

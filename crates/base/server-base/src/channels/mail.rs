@@ -132,10 +132,15 @@ impl Mailer {
         message: &Message,
         link: &str,
     ) -> Result<lettre::Message, lettre::error::Error> {
+        // Mail filters match the rule's ID, which stays when the wording changes.
+        let rule = message.rule.map(|rule| format!(" [{}]", rule.as_str())).unwrap_or_default();
         let builder = lettre::Message::builder()
             .from(self.from.clone())
-            .subject(&message.title)
-            .date(SystemTime::UNIX_EPOCH + Duration::from_millis(delivery.created_at.0.unsigned_abs()))
+            .subject(format!("{}{rule}", message.title))
+            .date(
+                SystemTime::UNIX_EPOCH
+                    + Duration::from_millis(crate::clock::to_wall(delivery.created_at).0.unsigned_abs()),
+            )
             .message_id(Some(format!("<{}@{}>", super::send::message_id(delivery), self.from.email.domain())))
             // Suppresses out-of-office replies (RFC 3834).
             .raw_header(HeaderValue::new(

@@ -1,4 +1,4 @@
-//! The HTTP client for the server's own requests. It follows no redirects.
+//! The HTTP client for the server's own requests. Only a download follows redirects.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,16 +6,25 @@ use std::time::Duration;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// Ends before the connection of the request that waits for the download counts as idle.
+pub(crate) const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(115);
 
 /// Built per request, so that a CA added to the system takes effect without a restart.
 pub(crate) fn client(tls: bool) -> reqwest::Result<reqwest::Client> {
+    builder(tls).redirect(reqwest::redirect::Policy::none()).timeout(TIMEOUT).build()
+}
+
+/// Starts a download. The caller limits its time.
+pub(crate) async fn download(url: url::Url) -> reqwest::Result<reqwest::Response> {
+    let tls = url.scheme() == "https";
+    builder(tls).https_only(tls).connect_timeout(TIMEOUT).build()?.get(url).send().await?.error_for_status()
+}
+
+fn builder(tls: bool) -> reqwest::ClientBuilder {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    let builder = reqwest::Client::builder()
-        .dns_resolver(Resolver)
-        .redirect(reqwest::redirect::Policy::none())
-        .timeout(TIMEOUT);
+    let builder = reqwest::Client::builder().dns_resolver(Resolver);
     // Plain HTTP must work on a machine without CA certificates.
-    if tls { builder } else { builder.tls_certs_only([]) }.build()
+    if tls { builder } else { builder.tls_certs_only([]) }
 }
 
 /// The root cause, without the URL.

@@ -21,11 +21,16 @@ use utoipa_axum::routes;
 use crate::configs::config_name;
 use crate::context::Context;
 
+/// Where an operator may have the server download from. Any other URL could be a service on the server's own network.
+const COLLECTOR_RELEASES: &str =
+    "https://github.com/open-telemetry/opentelemetry-collector-releases/releases/download/";
+
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(list))
         .routes(routes!(show, remove))
         .routes(routes!(upload, remove_version))
+        .merge(super::signing::router())
 }
 
 /// Lists packages.
@@ -50,7 +55,9 @@ async fn show(
 /// Uploads a version's file for one platform, up to 4 GiB. Requires the operator role.
 #[utoipa::path(put, path = "/packages/{name}/versions/{version}", operation_id = "upload_package", tag = "packages",
     params(("name" = String, Path, description = "Package name."),
-        ("version" = String, Path, description = "Package version."), PackageUpload),
+        ("version" = String, Path, description = "Package version."), PackageUpload,
+        ("url" = Option<String>, Query, description = "Download the file from here, within 115 s, and ignore the body. \
+            Requires the admin role, except for the Collector's releases on GitHub.")),
     request_body(content = String, content_type = "application/octet-stream"),
     responses((status = OK, description = "The package, including the file.", body = Package)))]
 async fn upload(
@@ -61,27 +68,32 @@ async fn upload(
     request: axum::extract::Request,
 ) -> Result<Json<Package>, ApiError> {
     caller.require(Role::Operator)?;
-    let parameters = parameters.only(&["platform", "type", "signature", "sha256"])?;
+    let parameters = parameters.only(&["platform", "type", "signature", "sha256", "url"])?;
     let name = config_name(name)?;
     if !is_identifier(&version, 64) {
         let rule =
             "a version has 1 to 64 letters, digits, '.', '_', '+' and '-', and starts with a letter or digit";
         return Err(ApiError::parameter("version", rule));
     }
-    let platform = parameters.parse("platform", "OS/ARCH such as linux/amd64, or any", |text| match text
-        .split_once('/')
-    {
-        Some((os, arch)) => (is_identifier(os, 32) && is_identifier(arch, 32))
-            .then(|| platform(&os.to_ascii_lowercase(), &arch.to_ascii_lowercase())),
-        None => (text == ANY_PLATFORM).then(|| text.to_owned()),
-    })?;
+    let platform = parameters.parse("platform", "OS/ARCH such as linux/amd64, or any", parse_platform)?;
     let addon = parameters.parse("type", "top-level or addon", |text| {
         matches!(text, "top-level" | "addon").then_some(text == "addon")
     })?;
     let signature = parameters.parse("signature", "at most 32 KiB, in base64", |text| {
         BASE64_STANDARD.decode(text).ok().filter(|bytes| bytes.len() <= MAX_SIGNATURE_BYTES)
     })?;
-    let upload = context.blobs.receive(request, MAX_PACKAGE_BYTES).await?;
+    let url = parameters.parse("url", "an http or https URL", |text| {
+        url::Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
+    })?;
+    let upload = match url {
+        Some(url) if caller.role() < Role::Admin && !url.as_str().starts_with(COLLECTOR_RELEASES) => {
+            return Err(ApiError::forbidden(
+                "only an admin can have the server download from this URL; upload the file",
+            ));
+        }
+        Some(url) => context.blobs.fetch(url, MAX_PACKAGE_BYTES).await?,
+        None => context.blobs.receive(request, MAX_PACKAGE_BYTES).await?,
+    };
     if upload.size == 0 {
         return Err(ApiError::unprocessable(Some("file".to_owned()), "the package file is empty"));
     }
@@ -91,6 +103,7 @@ async fn upload(
             format!("checksum mismatch: the file has SHA-256 {}", upload.sha256),
         ));
     }
+    let blake2b = if signature.is_none() { Some(upload.blake2b().await?) } else { None };
     let file = fleet_store::PackageFile {
         addon: addon
             .unwrap_or_else(|| context.configs.plan().catalogue.package(&name).any(|row| row.file.addon)),
@@ -102,7 +115,7 @@ async fn upload(
         signature: signature.unwrap_or_default(),
     };
     super::add(&context, file, upload, caller.entry("package.upload", format!("package/{name}"))).await?;
-    find(&context.configs.plan(), &name)
+    Ok(Json(Package { blake2b, ..find(&context.configs.plan(), &name)?.0 }))
 }
 
 /// Deletes a package that is not assigned, with all its versions. Requires the operator role.
@@ -135,6 +148,14 @@ async fn remove_version(
     Ok(StatusCode::NO_CONTENT)
 }
 
+pub(super) fn parse_platform(text: &str) -> Option<String> {
+    match text.split_once('/') {
+        Some((os, arch)) => (is_identifier(os, 32) && is_identifier(arch, 32))
+            .then(|| platform(&os.to_ascii_lowercase(), &arch.to_ascii_lowercase())),
+        None => (text == ANY_PLATFORM).then(|| text.to_owned()),
+    }
+}
+
 fn is_identifier(text: &str, max: usize) -> bool {
     text.len() <= max
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())
@@ -153,6 +174,7 @@ fn packages(plan: &Plan) -> impl Iterator<Item = Package> {
             r#type: if first.file.addon { PackageType::Addon } else { PackageType::TopLevel }.into(),
             assignments: plan.assignments().iter().filter(|one| one.config == first.package).count() as u64,
             versions: builds.chunk_by(|a, b| a.row.revision == b.row.revision).map(version).collect(),
+            blake2b: None,
         }
     })
 }

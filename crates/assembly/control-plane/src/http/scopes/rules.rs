@@ -39,6 +39,7 @@ pub(super) const RULES: &[(&str, &str, Rule)] = &[
     ("GET", "/sign-in/sso/start", Open),
     ("POST", "/sign-in/sso/token", Open),
     ("POST", "/sign-in/totp", Open),
+    ("POST", "/sign-in/invite", Open),
     ("GET", "/sources", Unscoped),
     ("GET PUT DELETE", "/sources/{name}", Unscoped),
     ("POST", "/sources/{name}/approve", Unscoped),

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use model::{TokenHash, UnixMillis};
+use model::{TokenHash, UnixMillis, WallTime};
 use store::{Actor, ActorKind, AuditEntry, Expected, NewSession, UserChange};
 use zeroize::Zeroizing;
 
@@ -82,7 +82,7 @@ pub async fn begin_session(
     let secret = SessionSecret::generate().map_err(|error| ApiError::internal(&error))?;
     let lifetime = if want_token { TOKEN_LIFETIME } else { CONSOLE_LIFETIME };
     let created_at = clock::now();
-    let expires_at = created_at.after(lifetime);
+    let expires_at = clock::wall().after(lifetime);
     let csrf_hash = TokenHash::of(&secret.csrf());
     let session = NewSession { hash: secret.hash(), user: user.id, csrf_hash, created_at, expires_at };
     context.store.create_session(session, login_audit_entry(client, &user, created_at)).await?;
@@ -99,7 +99,7 @@ pub async fn begin_session(
 }
 
 /// Builds the audit entry for a login, which has no `Caller` yet.
-fn login_audit_entry(client: Client, user: &model::User, at: UnixMillis) -> AuditEntry {
+pub(super) fn login_audit_entry(client: Client, user: &model::User, at: UnixMillis) -> AuditEntry {
     AuditEntry {
         at,
         actor: Actor { kind: ActorKind::User, name: user.name.clone() },
@@ -182,7 +182,7 @@ pub(super) async fn show(caller: Caller) -> Json<Session> {
         user: User { name: caller.user_name().to_owned(), role: caller.role().as_str().to_owned() },
         csrf: caller.presented().secret().csrf(),
         // An API token without expiry reports the latest representable time.
-        expires_at: rfc3339(expiry.unwrap_or(UnixMillis(i64::MAX))),
+        expires_at: rfc3339(expiry.unwrap_or(WallTime(i64::MAX))),
         token: None,
     })
 }

@@ -28,7 +28,7 @@ pub(super) async fn list(
 ) -> Result<Json<AccountList>, ApiError> {
     caller.require(Role::Admin)?;
     let users = context.store.users().await?;
-    Ok(Json(AccountList { items: users.into_iter().map(|user| user_to_api(user, None)).collect() }))
+    Ok(Json(AccountList { items: users.into_iter().map(|user| user_to_api(&context, user, None)).collect() }))
 }
 
 /// Shows a user. Requires the admin role.
@@ -42,7 +42,7 @@ pub(super) async fn show(
 ) -> Result<WithEtag<Json<Account>>, ApiError> {
     caller.require(Role::Admin)?;
     let user = context.store.user_by_name(name).await?.ok_or_else(user_not_found)?;
-    Ok(WithEtag(user.version, Json(user_to_api(user, None))))
+    Ok(WithEtag(user.version, Json(user_to_api(&context, user, None))))
 }
 
 /// Creates a user. Requires an admin login session.
@@ -73,7 +73,7 @@ pub(super) async fn create(
     let new = NewUser { name, role, scope, password_hash, created_at: clock::now() };
     let user = context.store.create_user(new, entry).await?;
     tracing::info!(user = %user.name, by = %caller.name(), "user {} created", user.name);
-    Ok((StatusCode::CREATED, WithEtag(user.version, Json(user_to_api(user, generated_password)))))
+    Ok((StatusCode::CREATED, WithEtag(user.version, Json(user_to_api(&context, user, generated_password)))))
 }
 
 /// Updates a user. Requires an admin login session; an API token can only disable.
@@ -123,7 +123,7 @@ pub(super) async fn change(
     let user = changed.map_err(map_missing_user)?;
     context.notify_access_changed();
     tracing::info!(user = %user.name, by = %caller.name(), "user {} updated", user.name);
-    Ok(WithEtag(user.version, Json(user_to_api(user, generated_password))))
+    Ok(WithEtag(user.version, Json(user_to_api(&context, user, generated_password))))
 }
 
 /// Removes a user. Sessions, API tokens, unused join tokens and CI rules end, and Git sources and silences are
@@ -204,7 +204,8 @@ pub(super) fn parse_role(field: &str, text: &str) -> Result<Role, ApiError> {
     text.parse().map_err(unprocessable)
 }
 
-fn user_to_api(user: User, password: Option<String>) -> Account {
+fn user_to_api(context: &Context, user: User, password: Option<String>) -> Account {
+    let invite_url = password.is_some().then(|| super::invites::link(context, &user));
     let User { id: _, name, role, scope, password_hash: _, created_at, disabled_at, version: _ } = user;
     Account {
         name,
@@ -212,6 +213,7 @@ fn user_to_api(user: User, password: Option<String>) -> Account {
         created_at: rfc3339(created_at),
         disabled: disabled_at.is_some(),
         password,
+        invite_url,
         scope: scope.as_ref().map(scope_to_api),
     }
 }
