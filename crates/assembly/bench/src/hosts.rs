@@ -1,6 +1,7 @@
 //! `muster bench hosts`: a server with a thousand simulated hosts. Measures the cost of an idle host, the time for all
 //! hosts to join, the cost of a deployment, and the time to push a change to all hosts.
 
+pub(super) mod demo;
 pub(super) mod growth;
 mod machine;
 mod sim;
@@ -305,7 +306,8 @@ impl Bench {
                     // Spread metrics reports evenly, as with hosts that started at random times.
                     let offset = METRICS_INTERVAL * (index as u32 + 1) / total;
                     let facts = machine::facts(&name, mesh.then_some(first + index as u32));
-                    let host = join_and_connect(&target, &facts, &token, counters.clone(), offset).await?;
+                    let host =
+                        join_and_connect(&target, &facts, &token, counters.clone(), offset, None).await?;
                     running.spawn(host.run());
                 }
             });
@@ -324,12 +326,13 @@ async fn join_and_connect(
     token: &str,
     counters: Arc<HostCounters>,
     offset: Duration,
+    engine: Option<demo::Engine>,
 ) -> anyhow::Result<SimHost> {
     let request = serde_json::to_string(&machine::join(facts, token))?;
     let response = Connection::open(target.clone()).await?.request("POST", JOIN_PATH, &request).await?;
     let joined: JoinResponse = serde_json::from_slice(&response)?;
     let target = target.as_host(CONNECT_PATH, joined.host_token.expose());
-    SimHost::connect(&target, machine::hello(facts), counters, offset).await
+    SimHost::connect(&target, machine::hello(facts), counters, offset, engine).await
 }
 
 async fn wait_for(noun: &str, count: &AtomicU64, goal: u64) -> anyhow::Result<()> {

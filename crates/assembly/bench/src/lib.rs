@@ -43,6 +43,8 @@ use process::Process;
 use server::Server;
 use target::Target;
 
+pub use self::hosts::demo::run_demo_host;
+
 /// Measure what agents cost a server
 #[derive(Debug, clap::Args)]
 pub struct Args {

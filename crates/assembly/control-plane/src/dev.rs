@@ -1,6 +1,7 @@
-//! The routes that only `muster dev` serves: the one-time login link and the demo's bad rollout. No setting or stored
+//! The routes that only `muster dev` serves: the one-time login link and the demo's changes. No setting or stored
 //! data turns them on, and they are not part of the published API.
 
+pub mod app;
 pub mod demo;
 
 use std::net::Ipv4Addr;
@@ -12,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router, middleware};
 use fleet_api::assignments::Assignment;
+use hosting_api::services::Deployment;
 use model::{Role, TokenHash};
 use opamp_proto::InstanceUid;
 use serde::{Deserialize, Serialize};
@@ -39,6 +41,7 @@ struct Shared {
     link: Mutex<Option<TokenHash>>,
     /// The simulated agents of this process.
     fleet: OnceLock<Vec<InstanceUid>>,
+    app_host: OnceLock<app::Host>,
     /// Keeps two requests from starting two rollouts.
     rollout: tokio::sync::Mutex<()>,
 }
@@ -55,6 +58,17 @@ struct Demo {
     agents: usize,
     /// Their assignment, unless it was deleted or retargeted.
     assignment: Option<Assignment>,
+    /// The change to preview.
+    draft: &'static str,
+    /// Absent without a host.
+    app: Option<DemoApp>,
+}
+
+#[derive(Serialize)]
+struct DemoApp {
+    project: &'static str,
+    simulated: bool,
+    deployed: bool,
 }
 
 impl Dev {
@@ -80,11 +94,17 @@ impl Dev {
         let _ = self.0.fleet.set(agents);
     }
 
+    /// Offers the app.
+    pub fn offer_app(&self, host: app::Host) {
+        let _ = self.0.app_host.set(host);
+    }
+
     pub(crate) fn router(&self, context: &Context) -> Router {
         let _ = self.0.context.set(context.clone());
         Router::new()
             .route(&format!("{BASE}/dev/login"), post(log_in))
             .route(&format!("{BASE}/dev/demo"), get(show_demo))
+            .route(&format!("{BASE}/dev/demo/app"), post(deploy_app))
             .route(&format!("{BASE}{}", demo::BAD_ROLLOUT_PATH), post(roll_out))
             .layer(Extension(self.clone()))
             .layer(middleware::from_fn(add_security_headers))
@@ -124,9 +144,34 @@ async fn show_demo(
     caller: Caller,
 ) -> Result<Json<Demo>, ApiError> {
     let agents = dev.0.fleet.get().map_or(0, Vec::len);
-    let client = client_of(&context, &caller)?;
+    let client: fleet_api::Client = client_of(&context, &caller)?;
     let assignment = demo::FLEET.assignment(&client).await.map_err(DemoError::from)?;
-    Ok(Json(Demo { agents, assignment }))
+    let deployed = app::is_deployed(&client_of::<hosting_api::Client>(&context, &caller)?)
+        .await
+        .map_err(DemoError::from)?;
+    let app = dev.0.app_host.get().map(|host| DemoApp {
+        project: app::PROJECT,
+        simulated: matches!(host, app::Host::Simulated),
+        deployed,
+    });
+    Ok(Json(Demo { agents, assignment, draft: demo::DRAFT, app }))
+}
+
+async fn deploy_app(
+    State(context): State<Context>,
+    Extension(dev): Extension<Dev>,
+    caller: Caller,
+) -> Result<Json<Option<Deployment>>, ApiError> {
+    caller.require(Role::Operator)?;
+    let host = dev.0.app_host.get().ok_or_else(|| ApiError::conflict("this server has no demo host"))?;
+    host.load_image()
+        .await
+        .map_err(|reason| ApiError::conflict(format!("cannot create the app's image: {reason}")))?;
+    Ok(Json(
+        app::deploy_next(&client_of::<hosting_api::Client>(&context, &caller)?)
+            .await
+            .map_err(DemoError::from)?,
+    ))
 }
 
 async fn roll_out(
@@ -138,13 +183,13 @@ async fn roll_out(
     let Some(agents) = dev.0.fleet.get() else {
         return Err(ApiError::conflict("this server has no demo fleet; start muster dev without --no-demo"));
     };
-    let client = client_of(&context, &caller)?;
+    let client: fleet_api::Client = client_of(&context, &caller)?;
     let _guard = dev.0.rollout.lock().await;
     Ok(Json(demo::roll_out_bad_revision(&client, agents).await?))
 }
 
 /// The demo uses the ordinary routes as the caller, so that plans, gates and the audit log treat it like any change.
-fn client_of(context: &Context, caller: &Caller) -> Result<fleet_api::Client, DemoError> {
+fn client_of<C: From<api_base::Client>>(context: &Context, caller: &Caller) -> Result<C, DemoError> {
     let token = caller.presented().secret().as_str().to_owned();
     Ok(api_base::Client::new(&context.info.public_url, &api_base::Trust::System, Some(token))?.into())
 }

@@ -11,6 +11,8 @@ mod fleet;
 #[cfg_attr(not(target_os = "linux"), path = "dev/host_unsupported.rs")]
 mod host;
 mod login;
+mod samples;
+mod shop;
 #[cfg(target_os = "linux")]
 mod tls_proxy;
 mod traffic;
@@ -24,7 +26,7 @@ use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};
 use cli_base::output;
 use cli_base::runtime::stop_signal;
-use control_plane::dev::{Dev, demo};
+use control_plane::dev::{Dev, app, demo};
 use control_plane::{Addresses, Config, RawConfig};
 use tokio::sync::watch;
 
@@ -38,8 +40,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Runs the server with its demo, or the subcommand.
 pub(crate) fn run(args: DevArgs, global: &Global) -> Result<(), Failure> {
-    if let Some(DevVerb::BadRollout(connection)) = &args.verb {
-        return bad_rollout::run(connection, global);
+    match &args.verb {
+        Some(DevVerb::BadRollout(connection)) => return bad_rollout::run(connection, global),
+        Some(DevVerb::Shop) => return cli_base::runtime::runtime()?.block_on(shop::serve()),
+        None => {}
     }
     // Each demo agent would log its connection.
     logging::start_with(args.common.log_format, global.debug, ",opamp_client=warn");
@@ -66,6 +70,7 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
         data_dir: args.data_dir.clone(),
         with_agent,
         with_fleet: with_agent && !args.no_demo_fleet,
+        with_app: !args.no_demo_host,
     };
     let (ready_tx, ready_rx) = tokio::sync::oneshot::channel();
     let trial = tokio::spawn(async move {
@@ -100,6 +105,7 @@ struct Trial {
     data_dir: PathBuf,
     with_agent: bool,
     with_fleet: bool,
+    with_app: bool,
 }
 
 impl Trial {
@@ -109,11 +115,12 @@ impl Trial {
         let mut lines = vec![self.banner.clone()];
         let mut has_fleet = false;
         if let Some(client) = login.client.clone().filter(|_| self.with_fleet && dev.is_some()) {
+            let app = self.start_app(client.clone().into(), host.as_ref()).await;
             let client = fleet_api::Client::from(client);
             let collector = self.start_collector(&client, &stopped).await;
             let fleet = self.start_fleet(&client, &stopped).await;
             has_fleet = fleet.is_ok();
-            for (name, result) in [("demo", fleet), ("collector", collector)] {
+            for (name, result) in [("demo", fleet), ("collector", collector), ("app", app)] {
                 lines.push(format!("{name:10}{}", result.unwrap_or_else(|error| format!("none: {error:#}"))));
             }
         }
@@ -178,6 +185,23 @@ impl Trial {
         let dir = self.data_dir.join(demo::COLLECTOR.name);
         collector::start(&executable, (&self.addresses.opamp, &token), &dir, stopped.clone())?;
         Ok(format!("{}, as the agent {}", executable.display(), demo::COLLECTOR.name))
+    }
+
+    /// Returns the text for the banner.
+    async fn start_app(
+        &self,
+        client: hosting_api::Client,
+        host: Option<&host::Options>,
+    ) -> anyhow::Result<String> {
+        anyhow::ensure!(self.with_app, "disabled by --no-demo-host");
+        if let Some(options) = host {
+            shop::end_simulation(&client).await?;
+            self.dev.offer_app(host::app_host(options));
+            return Ok(format!("{}, which the console's first page deploys to this machine", app::PROJECT));
+        }
+        shop::simulate(&client).await?;
+        self.dev.offer_app(app::Host::Simulated);
+        Ok(format!("{}, on a simulated host", app::PROJECT))
     }
 
     /// Assigns a group its configuration, and returns its enrolment token, which is saved for later runs.

@@ -19,6 +19,7 @@ use host_proto::report::Outcome;
 use host_proto::{DesiredState, Frame, Moment, ToServer};
 use tokio::time::Instant;
 
+use super::demo::Engine;
 use super::machine;
 use super::websocket::{HostSocket, Received};
 use crate::target::Target;
@@ -52,6 +53,8 @@ pub(super) struct SimHost {
     ingress: Option<IngressStatus>,
     metrics_seq: u64,
     next_metrics: Instant,
+    /// Without one, every replica runs.
+    engine: Option<Engine>,
 }
 
 impl SimHost {
@@ -61,8 +64,11 @@ impl SimHost {
         hello: Hello,
         counters: Arc<HostCounters>,
         offset: Duration,
+        engine: Option<Engine>,
     ) -> anyhow::Result<Self> {
         let socket = HostSocket::open(target).await?;
+        let hello =
+            Hello { time_at: if engine.is_some() { super::demo::now() } else { hello.time_at }, ..hello };
         let started = Instant::now();
         let session =
             Session::new(Settings { session_secret: None, has_previous_token: false, position: None }, 1);
@@ -77,6 +83,7 @@ impl SimHost {
             ingress: None,
             metrics_seq: 0,
             next_metrics,
+            engine,
         };
         host.handle(Input::Start).await?;
         host.handle(Input::Connected).await?;
@@ -158,15 +165,23 @@ impl SimHost {
                     bail!("the server rejected the host: {reason}")
                 }
                 Output::Abort | Output::Stopped => bail!("the session ended"),
-                Output::Connect(_) | Output::PersistSecret(_) | Output::Request(_) | Output::Event(_) => {}
+                Output::Request(request) => {
+                    if let Some(answer) = self.engine.as_ref().and_then(|engine| engine.answer(*request)) {
+                        self.session.handle(now, Input::Send(Box::new(answer)));
+                    }
+                }
+                Output::Connect(_) | Output::PersistSecret(_) | Output::Event(_) => {}
             }
         }
         Ok(())
     }
 
-    /// Reports every replica as running immediately.
+    /// Reports every replica immediately.
     fn apply(&mut self, state: Box<DesiredState>) {
-        let replicas: Vec<_> = state.replicas.iter().map(machine::running).collect();
+        let replicas: Vec<_> = match &mut self.engine {
+            Some(engine) => state.replicas.iter().map(|spec| engine.run(spec)).collect(),
+            None => state.replicas.iter().map(machine::running).collect(),
+        };
         let before = self.state.as_ref().map_or(&[][..], |before| &before.replicas);
         let removed = before.iter().map(|it| &it.replica_id);
         let removed = removed.filter(|id| state.replicas.iter().all(|it| it.replica_id != **id));
@@ -238,7 +253,7 @@ impl SimHost {
         Metrics {
             seq: n,
             mesh: self.state.as_ref().filter(|it| it.mesh.is_some()).map(|it| healthy_mesh(it, n)),
-            at: machine::NOW.to_owned(),
+            at: if self.engine.is_some() { super::demo::now() } else { machine::NOW.to_owned() },
             host: HostMetrics {
                 cpu_busy_us: 7_654_321 * n,
                 cpu_total_us: 60_000_000 * n,

@@ -28,6 +28,9 @@ const MAX_POLLS: usize = 200;
 /// The bad revision's only change. It is valid, and an agent that runs it stays healthy.
 const BAD_EDIT: (&str, &str) = ("https://traces.example:4318", "https://traces.invalid:4318");
 
+/// The change that the demo previews. It masks addresses and drops health checks, and by mistake an error as well.
+pub const DRAFT: &str = include_str!("draft.yaml");
+
 /// The simulated agents.
 pub const FLEET: Group = Group {
     name: "simulated-collector",

@@ -36,7 +36,7 @@ pub(crate) struct DevArgs {
     /// Start only one unconfigured agent, without the simulated Collectors and the installed one
     #[arg(long, env = "MUSTER_NO_DEMO_FLEET")]
     pub(super) no_demo_fleet: bool,
-    /// Do not add this machine as a host, even if it has a container engine (DOCKER_HOST or the default socket)
+    /// Add no host: neither this machine with its container engine (DOCKER_HOST or the default socket), nor a simulated one
     #[arg(long, env = "MUSTER_NO_DEMO_HOST")]
     pub(super) no_demo_host: bool,
     #[command(flatten)]
@@ -50,4 +50,7 @@ pub(super) enum DevVerb {
     ///
     /// Uses the running `muster dev`, whichever context is current. Exits with 0 once the revision is rolled back.
     BadRollout(Box<Connection>),
+    /// Run the demo's app, inside its container
+    #[command(hide = true)]
+    Shop,
 }

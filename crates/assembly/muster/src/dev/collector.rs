@@ -47,6 +47,7 @@ pub(super) fn start(
             "run_as": nix::unistd::geteuid().to_string(),
             "description": { "identifying_attributes": { "service.name": COLLECTOR.name } },
         },
+        "allow": { "samples": true },
         "storage": { "directory": literal(&dir.join("storage")) },
     });
     let (settings_file, log_file) = (dir.join("supervisor.yaml"), dir.join("supervisor.log"));

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use agent_config::own_metrics;
+use agent_config::{own_metrics, sampling};
 use control_plane::dev::demo::FLEET;
 use fleet_model::remote_config::METRICS_CAPABILITY;
-use opamp_client::{Client, Event, Events, RemoteConfig};
+use opamp_client::{Client, Event, Events, Notification, RemoteConfig};
 use opamp_proto::InstanceUid;
 use opamp_proto::hash::sha256;
-use opamp_proto::wire::CustomMessage;
+use opamp_proto::wire::{AgentConfigMap, CustomMessage};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -48,11 +48,12 @@ pub(super) async fn start(
             .instance_uid(uid)
             .bearer_token(token)
             .health(traffic.health())
-            .effective_config(built_in)
+            .effective_config(built_in.clone())
             .accept_remote_config()
-            .custom_capabilities([METRICS_CAPABILITY]);
+            .custom_capabilities([METRICS_CAPABILITY, sampling::CAPABILITY]);
         let (client, events) = builder.start().await?;
-        let agent = Agent { client, traffic, seed: seed[16], starting: Some(starting.clone()) };
+        let agent =
+            Agent { client, traffic, running: built_in, seed: seed[16], starting: Some(starting.clone()) };
         tokio::spawn(agent.run(events, stopped.clone()));
         uids.push(uid);
     }
@@ -66,6 +67,7 @@ pub(super) async fn start(
 struct Agent {
     client: Client,
     traffic: Traffic,
+    running: AgentConfigMap,
     seed: u8,
     starting: Option<mpsc::Sender<()>>,
 }
@@ -79,16 +81,19 @@ impl Agent {
             tokio::select! {
                 _ = stopped.changed() => break,
                 _ = reports.tick(), if is_connected => self.report().await,
-                event = events.next() => match event {
-                    Some(Event::RemoteConfig(offer)) => {
+                event = events.next_notification() => match event {
+                    Some(Notification::Event(Event::RemoteConfig(offer))) => {
                         self.apply(offer);
                         reports.reset_at(Instant::now() + REPORT_INTERVAL / 4);
                     }
-                    Some(Event::Connected { .. }) => {
+                    Some(Notification::Event(Event::Connected { .. })) => {
                         is_connected = true;
                         reports.reset_at(Instant::now() + REPORT_INTERVAL / 2);
                     }
-                    Some(Event::Disconnected { .. }) => is_connected = false,
+                    Some(Notification::Event(Event::Disconnected { .. })) => is_connected = false,
+                    Some(Notification::CustomMessage(message)) if message.capability == sampling::CAPABILITY => {
+                        tokio::spawn(super::samples::answer(self.client.clone(), self.running.clone(), message));
+                    }
                     Some(_) => {}
                     None => return,
                 },
@@ -105,6 +110,7 @@ impl Agent {
         }
         let effective = if offered.config_map.is_empty() { config(FLEET.config) } else { offered };
         self.traffic = Traffic::new(&effective, self.seed, now_nanos());
+        self.running = effective.clone();
         self.client.set_effective_config(effective);
         self.client.set_health(self.traffic.health());
         self.client.config_applied(hash);

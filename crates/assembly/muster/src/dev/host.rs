@@ -5,7 +5,10 @@ use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
+use bollard::query_parameters::CreateImageOptions;
 use cli_base::output;
+use control_plane::dev::app;
+use futures_util::TryStreamExt as _;
 pub(super) use host_agent::Options;
 use host_agent::{Identity, JoinOptions};
 use host_proto::Secret;
@@ -37,6 +40,44 @@ pub(super) fn options(data_dir: &Path) -> Result<Options, String> {
         docker,
         ..defaults
     }))
+}
+
+/// Creates the image of the demo's app when it is asked for.
+pub(super) fn app_host(options: &Options) -> app::Host {
+    let socket = options.docker.to_string_lossy().into_owned();
+    let (sender, mut requests) = tokio::sync::mpsc::channel(1);
+    let host = app::Host::Docker(sender);
+    tokio::spawn(async move {
+        while let Some(answer) = requests.recv().await {
+            let _ = answer.send(import_image(&socket).await.map_err(|error| format!("{error:#}")));
+        }
+    });
+    host
+}
+
+/// This binary is static, so it makes an image without a registry.
+async fn import_image(socket: &str) -> anyhow::Result<()> {
+    const TIMEOUT_SECONDS: u64 = 300;
+    let docker = bollard::Docker::connect_with_unix(socket, TIMEOUT_SECONDS, bollard::API_DEFAULT_VERSION)?;
+    let docker = docker.negotiate_version().await?;
+    if docker.inspect_image(app::IMAGE).await.is_ok() {
+        return Ok(());
+    }
+    let archive = tokio::task::spawn_blocking(|| {
+        let mut archive = tar::Builder::new(Vec::new());
+        archive.mode(tar::HeaderMode::Deterministic);
+        archive.sparse(false);
+        archive.append_path_with_name("/proc/self/exe", "muster")?;
+        archive.into_inner()
+    });
+    let body = bollard::body_full(archive.await??.into());
+    let options = CreateImageOptions {
+        from_src: Some("-".to_owned()),
+        repo: Some(app::IMAGE.to_owned()),
+        ..Default::default()
+    };
+    docker.create_image(Some(options), Some(body), None).try_collect::<Vec<_>>().await?;
+    Ok(())
 }
 
 /// Returns a tmpfs directory that is unique to the data directory.

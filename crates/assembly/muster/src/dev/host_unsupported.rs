@@ -11,6 +11,10 @@ pub(super) fn options(_data_dir: &Path) -> Result<Options, String> {
     Err("hosts must run Linux".to_owned())
 }
 
+pub(super) fn app_host(options: &Options) -> control_plane::dev::app::Host {
+    match *options {}
+}
+
 pub(super) async fn run(
     options: Options,
     _server: SocketAddr,

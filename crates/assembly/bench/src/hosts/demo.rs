@@ -1,0 +1,119 @@
+//! The simulated host of `muster dev` on a machine without Docker. Its replicas can crash, and they have logs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use host_proto::desired::{DesiredRun, ReplicaSpec};
+use host_proto::id::ReplicaId;
+use host_proto::message::{LogLine, LogLines, LogStream, LogsResult};
+use host_proto::report::{ReplicaReport, ReplicaState};
+use host_proto::{Frame, ToAgent, ToServer};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::machine;
+use crate::target::Target;
+
+/// Enough restarts to count as a crash loop.
+const CRASHES: u64 = 5;
+
+/// What a replica prints when it starts. After an error it exits.
+type Program = fn(&ReplicaSpec) -> Result<String, String>;
+
+/// Joins a server on this machine as a simulated host, and runs until the connection ends.
+pub async fn run_demo_host(url: &str, name: &str, join_token: &str, program: Program) -> anyhow::Result<()> {
+    let target = Target::new(url, None, None, false)?;
+    let mut facts = machine::facts(name, None);
+    "Simulated by muster dev".clone_into(&mut facts.os_release);
+    let engine = Engine { program, logs: BTreeMap::new() };
+    let host =
+        super::join_and_connect(&target, &facts, join_token, Arc::default(), Duration::ZERO, Some(engine));
+    Err(host.await?.run().await)
+}
+
+pub(super) fn now() -> String {
+    OffsetDateTime::now_utc().format(&Rfc3339).unwrap_or_default()
+}
+
+pub(super) struct Engine {
+    program: Program,
+    /// The first report of each replica, and its output.
+    logs: BTreeMap<ReplicaId, (ReplicaReport, Vec<LogLine>)>,
+}
+
+impl Engine {
+    pub(super) fn run(&mut self, spec: &ReplicaSpec) -> ReplicaReport {
+        if spec.desired != DesiredRun::Running {
+            return ReplicaReport { state: ReplicaState::Exited, ..machine::running(spec) };
+        }
+        let (report, _) =
+            self.logs.entry(spec.replica_id.clone()).or_insert_with(|| start(self.program, spec));
+        ReplicaReport {
+            spec_hash: spec.spec_hash.clone(),
+            release_id: spec.release_id.clone(),
+            ..report.clone()
+        }
+    }
+
+    /// Answers requests for logs.
+    pub(super) fn answer(&self, request: Frame<ToAgent>) -> Option<Frame<ToServer>> {
+        match request.body {
+            ToAgent::LogsQuery(query) => {
+                let mut lines = self.lines(
+                    |it| query.replica_ids.contains(&it.replica_id),
+                    query.since_us,
+                    query.contains.as_deref(),
+                );
+                lines.retain(|line| query.until_us.is_none_or(|until| line.ts_us < until));
+                let result =
+                    LogsResult { query_id: query.query_id, seq: 0, lines, eof: true, truncated_reason: None };
+                Some(Frame::response(request.id, ToServer::LogsResult(result)))
+            }
+            ToAgent::LogsSubscribe(query) => {
+                let is_wanted = |it: &ReplicaReport| {
+                    query.replica_ids.contains(&it.replica_id)
+                        || query.service_id.as_ref() == Some(&it.service_id)
+                };
+                let lines = self.lines(is_wanted, query.since_us, query.contains.as_deref());
+                let batch = LogLines { subscription_id: query.subscription_id, seq: 0, lines, dropped: 0 };
+                Some(Frame::notification(ToServer::LogLines(batch)))
+            }
+            _ => None,
+        }
+    }
+
+    fn lines(
+        &self,
+        is_wanted: impl Fn(&ReplicaReport) -> bool,
+        since_us: Option<u64>,
+        part: Option<&str>,
+    ) -> Vec<LogLine> {
+        let all = self.logs.values().filter(|(report, _)| is_wanted(report)).flat_map(|(_, lines)| lines);
+        let matching =
+            all.filter(|line| line.text.as_ref().is_some_and(|text| text.contains(part.unwrap_or_default())));
+        matching.filter(|line| Some(line.ts_us) >= since_us).cloned().collect()
+    }
+}
+
+fn start(program: Program, spec: &ReplicaSpec) -> (ReplicaReport, Vec<LogLine>) {
+    let mut report = ReplicaReport { started_at: Some(now()), ..machine::running(spec) };
+    let output = program(spec).unwrap_or_else(|output| {
+        report.state = ReplicaState::Restarting;
+        report.exit_code = Some(1);
+        report.restarts = CRASHES;
+        report.last_log_lines = output.lines().map(str::to_owned).collect();
+        output
+    });
+    let started_us =
+        u64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1000).unwrap_or_default();
+    let lines = output.lines().zip(started_us..).map(|(text, ts_us)| LogLine {
+        ts_us,
+        replica_id: spec.replica_id.clone(),
+        stream: LogStream::Out,
+        text: Some(text.to_owned()),
+        b64: None,
+        partial: false,
+    });
+    (report, lines.collect())
+}
