@@ -27,7 +27,7 @@ UNFLAGGED = (
     ("XDG_CONFIG_HOME HOME", "CLI", "See `MUSTER_CONFIG_DIR`. `HOME` also expands `~` in the paths of Compose files."),
     ("MUSTER_ID_TOKEN", "`muster login --ci`", "The [CI job's OIDC token](../../guide/access.md#ci-jobs)"),
     ("ACTIONS_ID_TOKEN_REQUEST_URL ACTIONS_ID_TOKEN_REQUEST_TOKEN", "The same", "Where GitHub Actions provides that token"),
-    ("BROWSER", "`muster login --sso`", "The program that opens a URL. Defaults to `open` on macOS and `xdg-open` elsewhere."),
+    ("BROWSER", "`muster login --sso`, `muster open`", "The program that opens a URL. Defaults to `open` on macOS and `xdg-open` elsewhere."),
     ("DISPLAY WAYLAND_DISPLAY SSH_CONNECTION", "The same", "Without a display or over SSH, the URL is printed instead"),
     ("NO_COLOR", "All", "Disables colours in logs and in `muster logs`"),
     ("RUST_LOG", "Server, host agent, supervisor", "Log filter, such as `warn` or `debug`"),

@@ -14,14 +14,18 @@ RELEASES = (FIXTURES / "releases").read_text().split()
 Json = dict[str, Any]
 
 
+def help_text(*words: str) -> str:
+    return subprocess.run(["muster", *words], executable=binary(), env={"COLUMNS": "1000"}, capture_output=True, text=True, check=True).stdout
+
+
 def help_pages(flag: str, *command: str) -> Iterator[tuple[str, str]]:
     """The name and help text of a command and of all its subcommands. `flag` is `-h` or `--help`."""
     argv = ["muster", *command]
-    text = subprocess.run([*argv, flag], executable=binary(), env={"COLUMNS": "1000"}, capture_output=True, text=True, check=True).stdout
+    text = help_text(*command, flag)
+    if not command:
+        # The program's own help lists only some commands. Before `help all`, the long form listed every one.
+        text = help_text("help", "all") if "muster help all" in text else help_text("--help")
     yield " ".join(argv), text
-    if not command and flag == "-h":
-        # The short help of the program itself describes only some commands.
-        text = next(help_pages("--help"))[1]
     for subcommand in re.findall(r"^  ([a-z][a-z-]*) ", text.partition("\nOptions:")[0], re.MULTILINE):
         if subcommand != "help":
             yield from help_pages(flag, *command, subcommand)

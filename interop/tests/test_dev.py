@@ -1,12 +1,16 @@
-"""The demo of `muster dev`: its bad rollout, and the real Collector that it supervises."""
+"""The demo of `muster dev`: its bad rollout, its preview, the real Collector that it supervises, and daily commands on its app."""
 
+import contextlib
 import json
 import os
+import pty
+import re
 import signal
 import subprocess
+import termios
 
 from muster import binary
-from world import BIN, check, descendants, equal, full_only, identity, wait_for
+from world import BIN, ROOT, check, descendants, equal, full_only, identity, wait_for
 
 
 class Dev:
@@ -17,17 +21,31 @@ class Dev:
         (self.home / "otelcol-contrib").symlink_to(BIN / "collector")
         path = f"{self.home}:{os.environ['PATH']}"
         self.env = {"HOME": str(self.home), "XDG_CONFIG_HOME": str(self.home / "config"), "PATH": path}
+        # No such socket, so the host is a simulated one and never this machine.
+        self.env["DOCKER_HOST"] = f"unix://{self.home}/none"
         self.start()
 
     def start(self):
-        command = [binary(), "dev", "--no-demo-host", "--listen", "127.0.0.1:0", "--opamp-listen", "127.0.0.1:0"]
+        command = [binary(), "dev", "--listen", "127.0.0.1:0", "--opamp-listen", "127.0.0.1:0"]
         self.child = self.world.start("dev", command, cwd=self.home, env=self.env)
         self.child.line("Ctrl-C stops")
 
     def run(self, *words, code=0):
-        ran = subprocess.run([binary(), *words], env=self.env, capture_output=True, text=True, timeout=200, check=False)
+        ran = subprocess.run([binary(), *words], env=self.env, cwd=self.home, capture_output=True, text=True, timeout=200, check=False)
         equal(ran.returncode, code, f"the exit code of {words}, which printed {ran.stdout}{ran.stderr}")
         return ran.stdout + ran.stderr if code else ran.stdout
+
+    def on_terminal(self, *words):
+        """The lines that a command prints to a terminal of 80 columns."""
+        reader, terminal = pty.openpty()
+        termios.tcsetwinsize(terminal, (24, 80))
+        printed = b""
+        with subprocess.Popen([binary(), *words], env=self.env, stdout=terminal), contextlib.suppress(OSError):
+            os.close(terminal)
+            while chunk := os.read(reader, 4096):
+                printed += chunk
+        os.close(reader)
+        return printed.decode().splitlines()
 
     def json(self, *words):
         return json.loads(self.run(*words, "-o", "json"))
@@ -96,3 +114,58 @@ def test_dev_refuses_the_bad_rollout_if_a_real_agent_matches(world):
     said = dev.run("dev", "bad-rollout", code=1)
     check(f"agent {real[0]['instance_uid']} matches the demo's assignment but is not simulated" in said, said)
     equal(dev.json("configs", "show", "simulated-collector")["revision"], 1, "the latest revision")
+
+
+def test_dev_recorded_preview_equals_that_of_a_real_collector(world):
+    dev = Dev(world)
+    dev.settled("simulated-collector", 36)
+    dev.run("agents", "sample", "sim-eu-west-01", "--pipeline", "logs", "--yes")
+    preview = ("configs", "preview", "simulated-collector", "--agent", "sim-eu-west-01", "-f")
+    draft = dev.home / "collector.yaml"
+    draft.write_text((ROOT / "crates/assembly/control-plane/src/dev/draft.yaml").read_text())
+    live = dev.json(*preview, draft)
+    (dev.home / "otelcol-contrib").unlink()
+    recorded = dev.json(*preview, draft)
+    equal(["recorded" in json.dumps(it.pop("limits")) for it in (live, recorded)], [False, True], "the labels")
+    check("/health-foods" in json.dumps(live), live)
+    equal(recorded, live, "the recorded diff")
+    draft.write_text(draft.read_text().replace("/health", "/cart"))
+    check("otelcol-contrib" in dev.run(*preview, draft, code=1), "another draft gets no recording")
+
+
+def test_dev_daily_commands_work_as_people_guess_them(world):
+    dev = Dev(world)
+
+    def run(line):
+        return dev.run(*line.split())
+
+    run("deployments show 1 --wait")
+    check("no project is given" in dev.run("restart", "--yes", code=2), "outside a project")
+    (dev.home / "compose.yaml").write_text("name: demo-shop\nservices: {web: {image: unused}}")
+    run("env set GREETING=a=b --yes")
+    equal(run("env get GREETING"), "a=b\n", "the variable")
+    run("restart web --yes")
+    run("rollback --yes")
+    equal(run("env demo-shop -o name"), "", "the variables after a rollback, which skips the restart")
+    check("prices in EUR" in run("logs web"), "the log")
+    for line, replicas in (("stop", 0), ("start demo-shop", 1), ("scale web 0", 0)):
+        run(f"{line} --yes")
+        equal(dev.json("status", "demo-shop/web")["wanted"], replicas, line)
+    check(run("open").endswith("/projects/demo-shop\n"), "without a domain, the console opens")
+    equal([dev.json(noun, "ls", "demo-shop")["items"] for noun in ("backups", "domains")], [[], []], "its backups and domains")
+
+    for command, age in (("agent ls", ""), ("audit", "s ago"), ("history", "s ago")):
+        lines = dev.on_terminal(*command.split())
+        check(max(map(len, lines)) <= 80 and age in lines[1], lines)
+    short = next(line for line in dev.on_terminal("agents") if "sim-eu-west-01" in line).split()[-1]
+    equal((len(short) < 36, dev.json("agents", "show", short)["host"]), (True, "sim-eu-west-01"), "a short ID")
+    check(re.search(r"T\d\d:\d\d:\d\dZ +[-\w]{36}$", run("agents ls"), re.MULTILINE), "a pipe gets times and whole IDs")
+
+    (dev.home / "collector.yaml").write_text((ROOT / "crates/assembly/control-plane/src/dev/draft.yaml").read_text())
+    run("configs apply simulated-collector -f collector.yaml")
+    run("rollout set-revision simulated-collector 2 --soak 0s --telemetry-gate off --approval first --yes")
+    wait_for("the first stage", lambda: run("approve -o name").startswith("rollout:"))
+    run("approve simulated-collector --yes")
+    wait_for("the rollout", lambda: dev.json("rollout", "status", "simulated-collector")["state"] == "done")
+    run("rollback simulated-collector --yes")
+    dev.settled("simulated-collector", 36)

@@ -8,15 +8,17 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use cli_base::args::{
-    Connection, Global, LoginArgs, WhoamiArgs, access, alerts, cluster, contexts, holds, parse_count,
-    sign_in, webhooks,
+    ConfirmFlags, Connection, Global, LoginArgs, Output, WhoamiArgs, access, alerts, cluster, contexts,
+    holds, parse_count, sign_in, webhooks,
 };
 use fleet_cli::args::certificates;
-use hosting_cli::args::{builds, images, ingress, jobs, mesh, sources, streams, telemetry, volumes};
+use hosting_cli::args::{builds, daily, images, ingress, jobs, mesh, sources, streams, telemetry, volumes};
 
 use crate::dev::DevArgs;
 use crate::logging::LogFormat;
 
+mod examples;
+mod guesses;
 mod help;
 mod spellings;
 pub(crate) mod supervisor;
@@ -45,21 +47,17 @@ impl Cli {
     /// Parses the command line. Exits on `--help` and usage errors.
     pub(crate) fn read() -> Self {
         let words: Vec<_> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-        let lists_all = words.iter().any(|word| word == "--help" || word == "help");
-        let matches = Self::command_with_help(lists_all)
-            .try_get_matches()
-            .unwrap_or_else(|error| spellings::explain(error, &Self::full_command(), &words).exit());
-        Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+        let parsed = match words.get(1..).is_some_and(|rest| rest == ["help", "all"]) {
+            true => help::all(Self::full_command()).try_get_matches_from(["muster", "-h"]),
+            false => Self::full_command().try_get_matches().or_else(|error| guesses::retry(error, &words)),
+        };
+        parsed.and_then(|matches| Self::from_arg_matches(&matches)).unwrap_or_else(|error| error.exit())
     }
 
-    /// The complete command definition, with grouped help.
+    /// The complete command definition.
     pub(crate) fn full_command() -> clap::Command {
-        Self::command_with_help(true)
-    }
-
-    fn command_with_help(lists_all: bool) -> clap::Command {
         let command = with_negative_numbers(cli_base::args::with_trimmed_lists(Self::command()));
-        help::grouped(spellings::with_synonyms(command), lists_all)
+        help::everyday(examples::add(spellings::with_synonyms(command), ""))
     }
 }
 
@@ -100,7 +98,7 @@ pub(crate) enum Command {
     /// Manage agents' connection settings and telemetry destinations, and rotate tokens
     #[command(subcommand)]
     Connections(ConnectionsVerb),
-    /// Assign configurations to agents and control their rollouts (also: rollouts)
+    /// Assign configurations to agents and control their rollouts
     Assignments(AssignmentsArgs),
     /// Label agents in bulk
     Labels(LabelsArgs),
@@ -138,6 +136,20 @@ pub(crate) enum Command {
     Ps(ServicesList),
     /// Show service logs
     Logs(LogsArgs),
+    /// Restart a service, or all services of a project
+    Restart(ServicesAction),
+    /// Set replica counts until the Compose files are next deployed
+    Scale(ServicesScale),
+    /// Return a project, service or configuration to its previous version
+    Rollback(daily::RollbackArgs),
+    /// List and change a project's variables
+    Env(daily::EnvArgs),
+    /// Open an app or the console in the browser
+    Open(daily::OpenArgs),
+    /// Back up and restore the data of apps
+    Backups(daily::BackupsArgs),
+    /// List everything that waits for a person, or let one item go ahead
+    Approve(ApproveArgs),
     /// Manage project secrets (for agents, see muster configs secrets)
     Secrets(SecretsArgs),
     /// Manage registry credentials
@@ -184,10 +196,12 @@ pub(crate) enum Command {
     Audit(access::AuditArgs),
     /// Run maintenance tasks on the database and data directory
     Admin(AdminArgs),
-    /// Back up the database, packages and images
+    /// Back up the server's database, packages and images
     Backup(operations::BackupArgs),
-    /// Restore a backup into a new data directory or an empty PostgreSQL database
+    /// Restore a server's backup into a new data directory or an empty PostgreSQL database
     Restore(operations::RestoreArgs),
+    /// Bring back a lost server and its projects from the off-site bucket
+    Recover(Box<crate::command::recover::RecoverArgs>),
     /// Diagnose a server on this machine
     Doctor(operations::DoctorArgs),
     /// Remove the server, the supervisor or the host agent from this machine, and keep its data
@@ -202,7 +216,7 @@ pub(crate) enum Command {
     /// For bash, in ~/.bashrc: source <(muster completion bash)
     Completion(CompletionArgs),
     /// Print the version
-    Version,
+    Version(Output),
 }
 
 /// `muster server`.
@@ -314,6 +328,22 @@ pub(crate) struct CommonArgs {
     /// Log format
     #[arg(long, env = "MUSTER_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log_format: LogFormat,
+}
+
+/// `muster approve`.
+#[derive(Debug, Args)]
+pub(crate) struct ApproveArgs {
+    /// An ID from the list, or the name of what waits [default: print the list]
+    pub(crate) id: Option<String>,
+    /// Refuse it instead: discard the hold, abort the rollout or deployment, or reject the agent
+    #[arg(long, requires = "id")]
+    pub(crate) reject: bool,
+    #[command(flatten)]
+    pub(crate) confirmation: ConfirmFlags,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
 }
 
 /// `muster admin`.

@@ -6,6 +6,7 @@ mod admin;
 pub(crate) mod agent;
 mod archive;
 mod doctor;
+pub(crate) mod recover;
 mod supervisor;
 #[cfg(target_os = "linux")]
 mod uninstall;
@@ -43,6 +44,8 @@ pub(crate) fn completion(args: &CompletionArgs) -> Result<(), Failure> {
 }
 
 /// `muster version`.
-pub(crate) fn version() -> Result<(), Failure> {
-    output::line(&format!("muster {}", env!("CARGO_PKG_VERSION")))
+pub(crate) fn version(format: cli_base::args::Format) -> Result<(), Failure> {
+    let version = env!("CARGO_PKG_VERSION");
+    let value = serde_json::json!({ "version": version });
+    output::value(format, &value, || format!("muster {version}"), || vec![version.to_owned()])
 }

@@ -2,6 +2,7 @@
 //! `cli` (all commands and flags) and `cli_base::failure` (exit codes). The operator commands are implemented in
 //! `cli-base`, `fleet-cli` and `hosting-cli`.
 
+mod across_products;
 mod cli;
 mod command;
 mod completion;
@@ -14,7 +15,7 @@ mod server;
 
 use std::process::ExitCode;
 
-use cli::{Cli, Command};
+use cli::{Cli, Command, ServicesArgs};
 use cli_base::failure::{Failure, Kind};
 
 /// Uses less memory than the system allocator for many small sessions, and is no slower.
@@ -63,6 +64,13 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Services(args) => hosting_cli::command::services(args, global),
         Command::Ps(args) => hosting_cli::command::ps(&args, global),
         Command::Logs(args) => hosting_cli::command::logs(&args, global),
+        Command::Restart(args) => hosting_cli::command::services(ServicesArgs::restart(args), global),
+        Command::Scale(args) => hosting_cli::command::services(ServicesArgs::scale(args), global),
+        Command::Rollback(args) => across_products::rollback(args, global),
+        Command::Approve(args) => across_products::approve(&args, global),
+        Command::Env(args) => hosting_cli::command::env(args, global),
+        Command::Open(args) => hosting_cli::command::open(&args, global),
+        Command::Backups(args) => hosting_cli::command::backups(args, global),
         Command::Secrets(args) => hosting_cli::command::secrets(args, global),
         Command::Domains(args) => hosting_cli::command::domains(args, global),
         Command::Ingress(args) => hosting_cli::command::ingress(args, global),
@@ -90,6 +98,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Admin(args) => command::admin(args),
         Command::Backup(args) => command::backup(&args),
         Command::Restore(args) => command::restore(&args),
+        Command::Recover(args) => command::recover::run(&args),
         Command::Doctor(args) => command::doctor(&args, global),
         Command::Bench(args) => {
             bench::run(args).map_err(|error| Failure::new(Kind::Failed, format!("{error:#}")))
@@ -97,6 +106,6 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Agent(args) => command::agent(args, global.debug),
         Command::Uninstall(role) => command::uninstall(role),
         Command::Completion(args) => command::completion(&args),
-        Command::Version => command::version(),
+        Command::Version(output) => command::version(output.format),
     }
 }

@@ -75,6 +75,14 @@ pub struct Connection {
     pub(crate) fingerprint: Option<String>,
 }
 
+impl Connection {
+    /// The flags that give another command this connection.
+    pub fn to_flags(&self) -> Vec<String> {
+        let flags = [("url", &self.url), ("token", &self.token), ("fingerprint", &self.fingerprint)];
+        flags.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value.as_ref()?))).collect()
+    }
+}
+
 /// `muster login`.
 #[derive(Debug, Clone, Args)]
 pub struct LoginArgs {
@@ -115,6 +123,17 @@ pub struct ConfirmFlags {
     /// Show the changes without applying them
     #[arg(long)]
     pub dry_run: bool,
+}
+
+impl ConfirmFlags {
+    /// The flags that give another command these settings.
+    pub fn to_flags(self) -> Vec<String> {
+        [self.yes.then_some("--yes"), self.dry_run.then_some("--dry-run")]
+            .into_iter()
+            .flatten()
+            .map(str::to_owned)
+            .collect()
+    }
 }
 
 /// Output flags.

@@ -3,6 +3,7 @@
 use api_base::status::Condition;
 
 use crate::output::sanitize;
+use crate::terminal::humanize;
 
 /// The health of an object for a table cell, with the reason if it is not healthy: `critical (crash loop)`.
 pub fn cell(conditions: &[Condition]) -> String {
@@ -18,8 +19,18 @@ pub fn lines(conditions: &[Condition]) -> Vec<String> {
     conditions.iter().filter(|condition| condition.status != "true").flat_map(describe).collect()
 }
 
+/// The conditions as the command `own` shows them. Where the next step is that very command, it becomes `instead`.
+pub fn shown_by(conditions: &[Condition], own: &str, instead: &str) -> Vec<Condition> {
+    let mut conditions = conditions.to_vec();
+    for step in conditions.iter_mut().filter_map(|it| it.next_step.as_mut()).filter(|step| *step == own) {
+        instead.clone_into(step);
+    }
+    conditions
+}
+
 pub(crate) fn describe(condition: &Condition) -> Vec<String> {
-    let since = condition.since.as_ref().map(|since| format!(" (since {since})")).unwrap_or_default();
+    let since =
+        condition.since.as_ref().map(|since| format!(" (since {})", humanize(since))).unwrap_or_default();
     let mut lines = vec![format!("{}: {}{since}", condition.health, condition.message)];
     lines.extend(
         condition.detail.iter().flat_map(|text| text.lines().take(5)).map(|line| format!("  {line}")),

@@ -12,3 +12,4 @@ pub mod labels;
 pub mod output;
 pub mod progress;
 pub mod runtime;
+pub mod terminal;

@@ -1,9 +1,9 @@
 //! Prints results as tables, JSON, YAML or bare names. Every line is escaped for the terminal on its way out.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 
 use api_base::problem::ConfigProblem;
-use comfy_table::{ContentArrangement, Table};
+use comfy_table::Table;
 use serde::Serialize;
 use serde_json::Value;
 use time::OffsetDateTime;
@@ -11,6 +11,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::args::Format;
 use crate::failure::{Failure, Kind};
+use crate::terminal;
 
 /// Prints a line. A closed pipe (`| head`) is not an error.
 pub fn line(text: &str) -> Result<(), Failure> {
@@ -72,11 +73,17 @@ pub fn value<T: Serialize>(
 
 /// Formats a borderless table that fits the terminal.
 pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    match terminal::width(io::stdout()) {
+        Some(width) => terminal::table(header, &Vec::from_iter(rows), width, OffsetDateTime::now_utc()),
+        None => full_table(header, rows),
+    }
+}
+
+/// Formats a table with every cell in full.
+pub fn full_table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::NOTHING);
-    if io::stdout().is_terminal() {
-        table.set_content_arrangement(ContentArrangement::Dynamic);
-    }
+
     table.set_header(header.iter().map(|title| title.to_uppercase()).collect::<Vec<_>>());
     for row in rows {
         table.add_row(row.iter().map(|cell| escape(&abbreviate(cell))));
@@ -87,7 +94,7 @@ pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> St
 }
 
 /// Drops what nobody reads in a table: fractions of seconds, and all but twelve digits of an image's digest.
-fn abbreviate(cell: &str) -> String {
+pub(crate) fn abbreviate(cell: &str) -> String {
     let word = |word: &str| {
         if let Some((whole, fraction)) = word.split_once('.').filter(|(whole, _)| whole.len() == 19)
             && OffsetDateTime::parse(&format!("{whole}Z"), &Rfc3339).is_ok()
@@ -218,7 +225,7 @@ mod tests {
         let mut as_yaml = String::new();
         yaml(&value, 0, &mut as_yaml);
         let (as_json, as_yaml) = (escape(&format!("{value:#}")), escape(&as_yaml));
-        for output in [&as_json, &as_yaml, &table(&["a"], [vec![text.to_owned()]])] {
+        for output in [&as_json, &as_yaml, &full_table(&["a"], [vec![text.to_owned()]])] {
             assert!(output.chars().all(|c| c == '\n' || (' '..='~').contains(&c)), "{output:?}");
         }
         assert_eq!(serde_json::from_str::<Value>(&as_json).unwrap(), value);
@@ -237,7 +244,7 @@ mod tests {
             "nginx:1.27@sha256:0123abcd0123 (pinned)",
             "1.5 s",
         ];
-        let text = table(&["a"], cells.map(|cell| vec![cell.to_owned()]));
+        let text = full_table(&["a"], cells.map(|cell| vec![cell.to_owned()]));
         assert_eq!(Vec::from_iter(text.lines().skip(1)), expected);
     }
 

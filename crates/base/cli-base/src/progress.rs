@@ -2,9 +2,6 @@
 
 use std::io::{self, IsTerminal, Write};
 
-/// Fallback if the terminal does not report its width.
-const DEFAULT_WIDTH: usize = 80;
-
 /// Displays progress lines.
 pub struct ProgressDisplay {
     /// The lines currently displayed.
@@ -60,7 +57,7 @@ impl ProgressDisplay {
 
     fn redraw(&self, err: &mut impl Write, lines: &[String]) -> io::Result<()> {
         // Truncate lines, because a wrapped line would not be cleared completely.
-        let width = comfy_table::Table::new().width().map_or(DEFAULT_WIDTH, usize::from);
+        let width = crate::terminal::width(io::stderr()).unwrap_or(usize::MAX);
         if self.last.len() > 1 {
             write!(err, "\u{1b}[{}A", self.last.len() - 1)?;
         }

@@ -2,6 +2,7 @@
 
 pub mod apps;
 pub mod builds;
+pub mod daily;
 pub mod deploy;
 pub mod hosts;
 pub mod images;

@@ -2,10 +2,12 @@
 //! (waiting for one to finish); the other modules cover one resource each.
 
 mod availability;
+mod backups;
 mod builds;
 mod deploy;
 mod deployments;
 mod domains;
+mod env;
 mod hosts;
 mod image_updates;
 mod images;
@@ -16,15 +18,18 @@ mod join;
 mod logs;
 mod mesh;
 mod moves;
+mod open;
 mod plans;
 mod projects;
 mod registries;
 mod rehearsals;
+mod rollback;
 mod scale;
 mod secrets;
 mod services;
 mod sources;
 pub mod streams;
+mod target;
 mod tasks;
 mod telemetry;
 mod trash;
@@ -33,6 +38,7 @@ mod volumes;
 
 use std::time::Duration;
 
+pub use backups::backups;
 pub use builds::builds;
 use cli_base::failure::Failure;
 pub use cli_base::input::read_secret;
@@ -41,6 +47,7 @@ use cli_base::output::pluralize;
 pub use deploy::{adopt, deploy, diff};
 pub use deployments::deployments;
 pub use domains::domains;
+pub use env::env;
 use hosting_api::Client;
 pub use hosts::hosts;
 pub use images::images;
@@ -49,9 +56,11 @@ pub use init::init;
 pub use jobs::jobs;
 pub use logs::logs;
 pub use mesh::mesh;
+pub use open::open;
 pub use projects::projects;
 pub use registries::registries;
 pub use rehearsals::rehearsals;
+pub use rollback::{is_deployed, rollback};
 pub use secrets::secrets;
 pub use services::{ps, services};
 pub use sources::sources;
@@ -78,9 +87,9 @@ fn timeout(wait_args: &DeployWaitArgs) -> Result<Option<Duration>, Failure> {
     wait_args.timeout.as_deref().map(|it| cli_base::input::duration("timeout", it)).transpose()
 }
 
-/// Splits `PROJECT/NAME`.
+/// Splits `PROJECT/NAME`. Inside a project's directory, `NAME` is enough.
 fn split_project_name<'t>(text: &'t str, noun: &str) -> Result<(&'t str, &'t str), Failure> {
-    match text.split_once('/') {
+    match text.split_once('/').or_else(|| Some((target::local_project()?, text))) {
         Some((project, name)) if !project.is_empty() && !name.is_empty() && !name.contains('/') => {
             Ok((project, name))
         }
@@ -119,7 +128,9 @@ fn key_value_lines(lines: &[(&str, String)]) -> String {
     let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     lines
         .iter()
-        .map(|(name, value)| format!("{name:<width$}  {value}").trim_end().to_owned())
+        .map(|(name, value)| {
+            format!("{name:<width$}  {}", cli_base::terminal::humanize(value)).trim_end().to_owned()
+        })
         .collect::<Vec<_>>()
         .join("\n")
 }

@@ -1,52 +1,66 @@
-//! The top-level help: commands in groups, and examples. clap has no headings for subcommands.
+//! The top-level help: one screen of everyday commands, and `muster help all`. clap has no headings for subcommands.
 
 use clap::Command;
 
-/// A heading and its commands. The short help describes only the first group.
-const GROUPS: [(&str, &str); 6] = [
-    ("Everyday commands", "login status agents configs assignments deploy diff ps logs exec services hosts"),
-    ("Fleet", "packages connections labels views tokens certificates supervisor"),
+/// A heading, its everyday commands, and the others.
+const GROUPS: [(&str, &str, &str); 4] = [
     (
-        "Hosts",
-        "init adopt port-forward projects sources deployments rehearsals builds jobs volumes trash domains \
-         ingress telemetry secrets images registries mesh agent",
+        "Start here",
+        "dev login status approve rollback open",
+        "logout whoami context passwd completion version",
     ),
-    ("Access", "logout whoami context passwd users api-tokens sso totp ci-rules audit"),
-    ("Server", "server dev cluster backup restore doctor alerts holds webhooks admin uninstall bench"),
-    ("Other", "completion version"),
+    (
+        "Apps",
+        "deploy ps logs exec restart scale env domains backups hosts",
+        "init diff adopt projects services deployments sources rehearsals builds jobs port-forward secrets volumes \
+         trash ingress telemetry images registries mesh agent",
+    ),
+    (
+        "Collectors",
+        "agents configs rollouts packages",
+        "connections labels views tokens certificates supervisor",
+    ),
+    (
+        "Server",
+        "server users alerts",
+        "api-tokens sso totp ci-rules audit holds webhooks cluster backup restore recover doctor admin uninstall bench",
+    ),
 ];
 
-const EXAMPLES: [(&str, &str); 5] = [
-    ("muster dev", "Try Muster locally"),
-    ("muster login https://muster.example.org:5050", "Connect to a server"),
-    ("muster agents list -l env=prod", "List agents by selector"),
-    ("muster hosts add web-1", "Print a join command"),
-    ("muster deploy -f compose.yaml", "Deploy a project"),
-];
+/// Installs the help that lists the everyday commands.
+pub(super) fn everyday(command: Command) -> Command {
+    let header = command.get_styles().get_header();
+    let mut template = "{usage-heading} {usage}\n".to_owned();
+    for (group, names, _) in GROUPS {
+        template += &format!("{header}{group}:{header:#}\n");
+        template.extend(names.split(' ').map(|name| line(&command, name, 8)));
+    }
+    command.help_template(
+        template + "\nExamples: muster COMMAND --help. All commands and options: muster help all",
+    )
+}
 
-/// Installs the grouped help template. Without `lists_all`, most commands are only named.
-pub(super) fn grouped(command: Command, lists_all: bool) -> Command {
-    let (header, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
+/// Installs the help that lists every command under its own name.
+pub(super) fn all(command: Command) -> Command {
+    let header = command.get_styles().get_header();
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
-    let (described, named) = GROUPS.split_at(if lists_all { GROUPS.len() } else { 1 });
-    for (group, names) in described {
+    for (group, everyday, others) in GROUPS {
         template += &format!("\n{header}{group}:{header:#}\n");
-        for name in names.split(' ') {
-            let about =
-                command.find_subcommand(name).and_then(Command::get_about).cloned().unwrap_or_default();
-            template += &format!("  {literal}{name:12}{literal:#} {about}\n");
-        }
+        let listed =
+            everyday.split(' ').chain(others.split(' ')).filter_map(|name| command.find_subcommand(name));
+        template.extend(listed.map(|inner| line(&command, inner.get_name(), 12)));
     }
-    if !lists_all {
-        template += &format!("\n{header}More commands, described by muster --help:{header:#}\n");
-    }
-    for (group, names) in named {
-        let lines: Vec<_> = Vec::from_iter(names.split(' ')).chunks(8).map(|line| line.join(", ")).collect();
-        template += &format!("  {group:12} {}\n", lines.join(&format!(",\n{:15}", "")));
-    }
-    template += &format!("\n{header}Options:{header:#}\n{{options}}\n\n{header}Examples:{header:#}\n");
-    template.extend(EXAMPLES.map(|(line, purpose)| format!("  {line:45} # {purpose}\n")));
+    template += &format!("\n{header}Options:{header:#}\n{{options}}");
     command.help_template(template)
+}
+
+fn line(root: &Command, name: &str, width: usize) -> String {
+    let literal = root.get_styles().get_literal();
+    let Some(command) = root.find_subcommand(name) else { return String::new() };
+    let about = command.get_about().cloned().unwrap_or_default();
+    let aliases = command.get_visible_aliases().filter(|alias| *alias != name);
+    let aliases: String = aliases.map(|alias| format!(" [alias: {alias}]")).collect();
+    format!("  {literal}{name:width$}{literal:#} {about}{aliases}\n")
 }
 
 #[cfg(test)]
@@ -55,15 +69,22 @@ mod tests {
     use crate::cli::Cli;
 
     #[test]
-    fn every_command_is_in_one_group_and_every_example_parses() {
-        let command = Cli::full_command();
-        let mut all: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
-        let mut listed: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
-        all.sort_unstable();
-        listed.sort_unstable();
-        assert_eq!(listed, all);
-        for (line, _) in EXAMPLES {
-            command.clone().try_get_matches_from(line.split(' ')).unwrap();
+    fn help_all_lists_every_command_once() {
+        let text = all(Cli::full_command()).render_help().to_string();
+        for name in Cli::full_command().get_subcommands().map(Command::get_name) {
+            assert_eq!(text.matches(&format!("\n  {name} ")).count(), 1, "{name}");
+        }
+    }
+
+    #[test]
+    fn help_fits_one_screen_and_its_commands_have_examples() {
+        let mut root = Cli::full_command();
+        let text = root.render_long_help().to_string();
+        assert!(text.lines().count() <= 30 && text.lines().all(|line| line.len() <= 80), "{text}");
+        let names: Vec<_> = GROUPS.iter().flat_map(|(_, names, _)| names.split(' ')).collect();
+        assert!(names.len() <= 25);
+        for name in names {
+            assert!(root.find_subcommand(name).unwrap().get_after_help().is_some(), "{name}");
         }
     }
 }

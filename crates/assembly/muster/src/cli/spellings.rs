@@ -4,9 +4,9 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, Command};
 
 /// A subcommand's name, the spellings that help shows, and those that it does not.
-const SYNONYMS: [(&str, &[&str], &[&str]); 11] = [
+const SYNONYMS: [(&str, &[&str], &[&str]); 18] = [
     ("list", &["ls"], &[]),
-    ("show", &[], &["get", "inspect"]),
+    ("show", &[], &["get", "inspect", "describe", "info"]),
     ("rm", &[], &["remove", "delete"]),
     ("create", &[], &["add"]),
     ("add", &["create"], &[]),
@@ -15,6 +15,13 @@ const SYNONYMS: [(&str, &[&str], &[&str]); 11] = [
     ("registries", &[], &["registry"]),
     ("deploy", &[], &["up"]),
     ("ps", &[], &["ls"]),
+    ("projects", &[], &["apps", "app"]),
+    ("agents", &[], &["collectors", "collector"]),
+    ("env", &[], &["variables", "vars"]),
+    ("exec", &[], &["shell", "ssh"]),
+    ("diff", &[], &["plan"]),
+    ("rollback", &[], &["undo"]),
+    ("approve", &[], &["approvals"]),
     ("certificates", &[], &["certs"]),
 ];
 

@@ -17,7 +17,8 @@ pub struct UsersArgs {
 pub(crate) enum UsersVerb {
     /// List users
     List(UsersList),
-    /// Create a user; without --password-stdin, generate a password and print it once
+    /// Create a user; without --password-stdin, print a password and an invite link, once
+    #[command(visible_alias = "invite")]
     Create(UsersCreate),
     /// Change a user's role, scope or password, or enable or disable the user
     Set(UsersSet),

@@ -99,6 +99,9 @@ fn describe(user @ Account { scope, .. }: &Account, action: &str) -> String {
     let scope = scope.as_ref().map(|it| format!(" of {}", scope_text(Some(it)))).unwrap_or_default();
     let state = if user.disabled { ", disabled" } else { "" };
     let line = format!("User {} {action} ({}{scope}{state}).", sanitize(&user.name), user.role);
+    if let Some(url) = &user.invite_url {
+        output::note(&format!("Invite link, which works once within 7 days: {}", sanitize(url)));
+    }
     match &user.password {
         Some(password) => format!("{line}\npassword  {password}\nThis password is shown once."),
         None => line,
@@ -172,7 +175,7 @@ fn access_table(items: &[CreatedAccess]) -> String {
         };
         vec![sanitize(&item.kind), name, sanitize(&item.label), fate.to_owned(), command]
     });
-    output::table(&["kind", "name", "label", "without the user", "to end it"], rows)
+    output::full_table(&["kind", "name", "label", "without the user", "to end it"], rows)
 }
 
 /// `muster passwd`.

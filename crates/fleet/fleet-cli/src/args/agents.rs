@@ -20,6 +20,8 @@ pub(crate) enum AgentsVerb {
     List(AgentsList),
     /// Show agent details
     Show(AgentsShow),
+    /// Show the last output of an agent that runs under muster supervisor
+    Logs(AgentsShow),
     /// Show an agent's events and their causes
     Timeline(AgentsShow),
     /// Stream live messages between an agent and the server

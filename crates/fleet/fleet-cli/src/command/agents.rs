@@ -10,6 +10,7 @@ use fleet_api::Client;
 use fleet_api::agents::{
     AgentConfig, AgentDetail, AgentPage, AgentQuery, AgentSummary, Attribute, FailingExporter, Health,
 };
+use fleet_model::remote_config::OUTPUT_CAPABILITY;
 
 use super::configs::ensure_config_exists;
 use super::{agent_commands, history, labels, selection};
@@ -24,6 +25,7 @@ pub fn agents(args: AgentsArgs, global: &Global) -> Result<(), Failure> {
     match args.verb {
         AgentsVerb::List(args) => runtime.block_on(list(args, global)),
         AgentsVerb::Show(args) => runtime.block_on(show(args, global)),
+        AgentsVerb::Logs(args) => runtime.block_on(logs(args, global)),
         AgentsVerb::Timeline(args) => runtime.block_on(history::timeline(args, global)),
         AgentsVerb::Messages(args) => runtime.block_on(history::messages(args, global)),
         AgentsVerb::Label(args) => runtime.block_on(labels::label(args, global)),
@@ -165,6 +167,13 @@ async fn show(args: AgentsShow, global: &Global) -> Result<(), Failure> {
     output::value(args.output.format, &agent, || detail_text(&agent), || vec![uid.clone()])
 }
 
+async fn logs(args: AgentsShow, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let uid = resolve_uid(&client, &args.instance_uid).await?;
+    let log: fleet_api::history::AgentOutput = client.get(&format!("/agents/{uid}/output")).await?;
+    output::value(args.output.format, &log, || log.text.trim_end().to_owned(), || vec![uid])
+}
+
 /// Resolves an agent's name, its host name, or a prefix of its instance_uid.
 pub(super) async fn resolve_uid(client: &Client, text: &str) -> Result<String, Failure> {
     let prefix = text.to_lowercase();
@@ -201,7 +210,10 @@ fn detail_text(agent: &AgentDetail) -> String {
     let summary = &agent.summary;
     let mut lines = Vec::new();
     let mut add = |name: &str, value: Option<String>| {
-        lines.push(format!("{name:<20} {}", value.as_deref().map_or_else(|| "-".to_owned(), sanitize)));
+        lines.push(format!(
+            "{name:<20} {}",
+            cli_base::terminal::humanize(&sanitize(value.as_deref().unwrap_or("-")))
+        ));
     };
     add("instance_uid", Some(summary.instance_uid.clone()));
     add("name", summary.name.clone());
@@ -227,7 +239,10 @@ fn detail_text(agent: &AgentDetail) -> String {
     add("remote config", config.map(|config| with_error(&config.status, config.error.as_deref())));
     add("replaces", summary.replaces.clone());
     add("replaced by", summary.replaced_by.clone());
-    let problems = conditions::lines(&summary.conditions);
+    let has_logs = agent.custom_capabilities.iter().any(|it| it == OUTPUT_CAPABILITY);
+    let verbs = ["show", if has_logs { "logs" } else { "timeline" }];
+    let [own, instead] = verbs.map(|verb| format!("muster agents {verb} {}", summary.instance_uid));
+    let problems = conditions::lines(&conditions::shown_by(&summary.conditions, &own, &instead));
     if !problems.is_empty() {
         lines.push("\nconditions".to_owned());
         lines.extend(problems.iter().map(|line| format!("  {line}")));

@@ -48,16 +48,16 @@ pub(crate) struct ComposeArgs {
 
 /// Flags that control waiting for a deployment. Waiting is the default.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct DeployWaitArgs {
+pub struct DeployWaitArgs {
     /// Wait for the deployment to finish (default); exit code 1 on rollback, 6 on timeout
     #[arg(long, overrides_with = "no_wait")]
     pub(crate) wait: bool,
     /// Do not wait for the deployment to finish
     #[arg(long, overrides_with = "wait")]
-    pub(crate) no_wait: bool,
+    pub no_wait: bool,
     /// Maximum time to wait, including any builds (90s, 15m, 12h) [default: 15m after the builds]
     #[arg(long, value_name = "DURATION")]
-    pub(crate) timeout: Option<String>,
+    pub timeout: Option<String>,
 }
 
 /// `muster deploy`.
@@ -235,9 +235,9 @@ pub(crate) struct ProjectsList {
 /// `muster projects show`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsShow {
-    /// Project name
+    /// Project name [default: this directory's]
     #[arg(add = names(ResourceKind::Project))]
-    pub(crate) project: String,
+    pub(crate) project: Option<String>,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -262,7 +262,7 @@ pub(crate) struct ProjectsExport {
 }
 
 /// Changes to project variables.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct VariableArgs {
     /// Set a project variable; without a value, take it from this shell's environment (repeatable)
     #[arg(long, value_name = "NAME[=VALUE]")]
@@ -295,9 +295,9 @@ pub(crate) struct ProjectsVariables {
 /// `muster projects redeploy`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ProjectsRedeploy {
-    /// Project name
+    /// Project name [default: this directory's]
     #[arg(add = names(ResourceKind::Project))]
-    pub(crate) project: String,
+    pub(crate) project: Option<String>,
     #[command(flatten)]
     pub(crate) changes: VariableArgs,
     /// End rollbacks, stops, scales and removals of services, so that all run as the files say

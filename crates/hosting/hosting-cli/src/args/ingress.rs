@@ -17,7 +17,13 @@ pub struct DomainsArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum DomainsVerb {
     /// List domains and the state of their certificates
-    List(Listing),
+    List {
+        /// Only this project
+        #[arg(add = names(ResourceKind::Project))]
+        project: Option<String>,
+        #[command(flatten)]
+        listing: Listing,
+    },
     /// Route a domain to a service, with automatic HTTPS
     Add(Box<DomainsAdd>),
     /// Remove a domain that was added with the add command

@@ -16,6 +16,18 @@ pub struct ServicesArgs {
     pub(crate) verb: ServicesVerb,
 }
 
+impl ServicesArgs {
+    /// `muster restart`.
+    pub const fn restart(args: ServicesAction) -> Self {
+        Self { verb: ServicesVerb::Restart(args) }
+    }
+
+    /// `muster scale`.
+    pub const fn scale(args: ServicesScale) -> Self {
+        Self { verb: ServicesVerb::Scale(args) }
+    }
+}
+
 /// Subcommands of `muster services`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServicesVerb {
@@ -32,11 +44,11 @@ pub(crate) enum ServicesVerb {
     /// Roll back to an earlier release
     Rollback(ServicesRollback),
     /// Replace a service's replicas with new ones of the same release
-    Restart(ServicesRm),
+    Restart(ServicesAction),
     /// Stop a service and keep its volumes, until it is started or the project is next deployed
-    Stop(ServicesRm),
+    Stop(ServicesAction),
     /// Start a stopped service with as many replicas as it last had
-    Start(ServicesRm),
+    Start(ServicesAction),
     /// Move a service with its volumes to another host; it stops only for the last changes
     Move(ServicesMove),
     /// List moves, newest first
@@ -84,7 +96,7 @@ pub(crate) struct ServicesShow {
 
 /// `muster services scale`.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct ServicesScale {
+pub struct ServicesScale {
     /// Services and their replica counts
     #[arg(value_name = "PROJECT/SERVICE=COUNT", required = true, add = names(ResourceKind::ServiceCount))]
     pub(crate) counts: Vec<String>,
@@ -120,7 +132,23 @@ pub(crate) struct ServicesRollback {
     pub(crate) connection: Connection,
 }
 
-/// `muster services restart`, `stop`, `start` and `rm`.
+/// `muster services restart`, `stop` and `start`.
+#[derive(Debug, Clone, Args)]
+pub struct ServicesAction {
+    /// A service, or a project for all its services [default: this directory's project]
+    #[arg(value_name = "PROJECT[/SERVICE]", add = names(ResourceKind::Service))]
+    pub(crate) target: Option<String>,
+    #[command(flatten)]
+    pub(crate) confirmation: ConfirmFlags,
+    #[command(flatten)]
+    pub(crate) wait_args: DeployWaitArgs,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster services rm`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ServicesRm {
     /// Service name
@@ -139,9 +167,9 @@ pub(crate) struct ServicesRm {
 /// `muster logs`.
 #[derive(Debug, Clone, Args)]
 pub struct LogsArgs {
-    /// Service name, or a project name for all its services
+    /// Service name, or a project name for all its services [default: this directory's project]
     #[arg(value_name = "PROJECT[/SERVICE]", add = names(ResourceKind::ProjectOrService))]
-    pub(crate) what: String,
+    pub(crate) what: Option<String>,
     /// Follow log output, including replicas started later
     #[arg(long, short)]
     pub(crate) follow: bool,

@@ -136,7 +136,7 @@ fn canary_table(stages: &[CanaryStage]) -> String {
 }
 
 /// Aborts or approves a deployment.
-async fn decide(args: &DeploymentsAbort, action: &str, global: &Global) -> Result<(), Failure> {
+pub(super) async fn decide(args: &DeploymentsAbort, action: &str, global: &Global) -> Result<(), Failure> {
     let (client, change) = (client(&args.connection, global)?, Change::deployment(&args.id, action));
     let plan = plans::fetch(&client, &change).await?;
     // An older server has no such route.

@@ -20,7 +20,7 @@ use crate::client;
 pub fn domains(args: DomainsArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(async {
         match args.verb {
-            DomainsVerb::List(args) => list(&args, global).await,
+            DomainsVerb::List { project, listing } => list(project.as_deref(), &listing, global).await,
             DomainsVerb::Add(args) => add(*args, global).await,
             DomainsVerb::Rules(verb) => rules::run(verb, global).await,
             DomainsVerb::Rm { domain, confirmation, connection } => {
@@ -34,8 +34,13 @@ pub fn domains(args: DomainsArgs, global: &Global) -> Result<(), Failure> {
     })
 }
 
-async fn list(args: &Listing, global: &Global) -> Result<(), Failure> {
-    let list = client(&args.connection, global)?.domains().await?;
+async fn list(project: Option<&str>, args: &Listing, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let mut list = client.domains().await?;
+    if let Some(name) = project {
+        let project = client.project(name).await?;
+        list.items.retain(|it| it.project == project.name);
+    }
     output::value(
         args.output.format,
         &list,
@@ -72,7 +77,12 @@ fn table(domains: &[Domain]) -> String {
     text
 }
 
-async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
+async fn add(mut args: DomainsAdd, global: &Global) -> Result<(), Failure> {
+    // The service may come first: no project has a dot in its name.
+    let starts_with_host = |text: &str| text.split('/').next().is_some_and(|first| first.contains('.'));
+    if starts_with_host(&args.service) && !starts_with_host(&args.domain) {
+        std::mem::swap(&mut args.domain, &mut args.service);
+    }
     let (project, service) = split_project_name(&args.service, "service")?;
     let domain = hosting_model::service::domain::parse(&args.domain).map_err(Failure::usage)?;
     let new = NewDomain {

@@ -177,7 +177,9 @@ fn details(host: &Host) -> String {
     ];
     lines.extend(host.clock_skew_ms.map(|skew| ("clock", format!("{skew} ms off"))));
     let problems = host.problems.iter().map(|problem| format!("\n  {}", sanitize(problem)));
-    let mut head = key_value_lines(&lines) + &super::services::condition_lines(&host.conditions);
+    let [own, log] = ["show", "log"].map(|verb| format!("muster hosts {verb} {}", host.name));
+    let shown = cli_base::conditions::shown_by(&host.conditions, &own, &log);
+    let mut head = key_value_lines(&lines) + &super::services::condition_lines(&shown);
     if !host.missing_features.is_empty() {
         head += "\n\nmissing features, because it uses the published wire format";
         head.extend(host.missing_features.iter().map(|it| format!("\n  {}", sanitize(it))));

@@ -52,6 +52,7 @@ async fn list(args: &JobsList, global: &Global) -> Result<(), Failure> {
 async fn run(args: JobsRun, global: &Global) -> Result<(), Failure> {
     let mut run = RunJob { command: Some(args.command).filter(|it| !it.is_empty()), ..RunJob::default() };
     let (project, service) = match args.target.split('/').collect::<Vec<_>>()[..] {
+        [service] if run.command.is_some() => super::split_project_name(service, "service")?,
         [project, service, job] => {
             run.job = Some(job.to_owned());
             (project, service)

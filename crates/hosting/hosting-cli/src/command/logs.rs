@@ -17,6 +17,7 @@ use hosting_api::client::hosting::LogQuery;
 use hosting_api::services::{Logs, Service};
 
 use self::line::Printer;
+use super::target::{self, Target};
 use crate::args::services::LogsArgs;
 use crate::client;
 
@@ -44,8 +45,8 @@ impl LogTarget<'_> {
 
 pub fn logs(args: &LogsArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(async {
-        let target = parse_target(args)?;
         let client = client(&args.connection, global)?;
+        let target = parse_target(args, target::resolve(&client, args.what.as_deref()).await?)?;
         let mut printer = Printer::new(args.output.format, args.timestamps);
         if args.follow && args.tail > Some(PAGE) {
             output::warning(&format!("--follow starts with at most {PAGE} lines of each replica"));
@@ -61,17 +62,10 @@ fn line_count(args: &LogsArgs) -> u32 {
     args.tail.unwrap_or(if args.since.is_some() { MAX_LINES } else { 100 })
 }
 
-fn parse_target(args: &LogsArgs) -> Result<LogTarget<'_>, Failure> {
-    let (project, service) = match args.what.split_once('/') {
-        Some((project, service)) => (project, Some(service)),
-        None => (args.what.as_str(), None),
-    };
-    if project.is_empty() || service.is_some_and(|name| name.is_empty() || name.contains('/')) {
-        return Err(Failure::usage(format!(
-            "invalid target {:?}; use PROJECT or PROJECT/SERVICE",
-            args.what
-        )));
-    }
+fn parse_target<'a>(
+    args: &LogsArgs,
+    Target { project, service }: Target<'a>,
+) -> Result<LogTarget<'a>, Failure> {
     let now = std::time::SystemTime::now();
     let since = args.since.as_deref().map(|text| parse_time("since", text, now)).transpose()?;
     let limit = Some(line_count(args).clamp(1, PAGE));

@@ -59,7 +59,7 @@ pub(super) fn merge(mut all: Plan, next: Plan) -> Plan {
 pub(super) fn text(plan: &Plan) -> String {
     let head =
         if plan.summary.is_empty() { format!("project/{}:", plan.project) } else { plan.summary.clone() };
-    let lines = plan.text.iter().map(|line| format!("  {}", sanitize(line)));
+    let lines = plan.text.iter().map(|line| format!("  {}", cli_base::terminal::shorten(&sanitize(line))));
     std::iter::once(sanitize(&head)).chain(lines).collect::<Vec<_>>().join("\n")
 }
 

@@ -1,6 +1,6 @@
 //! `muster projects`: list, show and remove projects. Export, variables and redeploy are in `source`.
 
-mod source;
+pub(super) mod source;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -78,7 +78,8 @@ fn row(project: &Project) -> Vec<String> {
 }
 
 async fn show(args: &ProjectsShow, global: &Global) -> Result<(), Failure> {
-    let project = client(&args.connection, global)?.project(&args.project).await?;
+    let name = super::target::project_or_local(args.project.as_deref())?;
+    let project = client(&args.connection, global)?.project(name).await?;
     output::value(args.output.format, &project, || details(&project), || vec![project.name.clone()])
 }
 

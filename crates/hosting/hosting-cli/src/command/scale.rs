@@ -1,40 +1,65 @@
 //! `muster services scale|rollback|restart|stop|start|rm`: deployments that need no files.
 
-use cli_base::args::Global;
+use cli_base::args::{ConfirmFlags, Format, Global};
 use cli_base::failure::Failure;
+use hosting_api::Client;
 use hosting_api::client::plans::Change;
 use hosting_api::services::{Rollback, Scale};
 
-use super::{deployments, plans, pluralize, split_project_name, wait_limit};
-use crate::args::services::{ServicesRm, ServicesRollback, ServicesScale};
+use super::{deployments, plans, pluralize, split_project_name, target, wait_limit};
+use crate::args::deploy::DeployWaitArgs;
+use crate::args::services::{ServicesAction, ServicesRm, ServicesRollback, ServicesScale};
 use crate::client;
 
-pub(super) async fn scale(args: &ServicesScale, global: &Global) -> Result<(), Failure> {
-    let limit = wait_limit(&args.wait_args)?;
-    let targets = args.counts.iter().map(|text| parse_count(text)).collect::<Result<Vec<_>, _>>()?;
-    if limit.is_none() && targets.len() > 1 {
+/// A change to one service, and what to say if it changes nothing.
+pub(super) type Step = (Change, String);
+
+/// Confirms the steps as one plan, then deploys them in order until one fails.
+pub(super) async fn apply_steps(
+    client: &Client,
+    steps: &[Step],
+    confirmation: ConfirmFlags,
+    wait_args: &DeployWaitArgs,
+    format: Format,
+) -> Result<(), Failure> {
+    let limit = wait_limit(wait_args)?;
+    if limit.is_none() && steps.len() > 1 {
         return Err(Failure::usage(
-            "--no-wait cannot be used with several services, which are scaled one at a time",
+            "--no-wait cannot be used with several services, which change one at a time",
+        ));
+    }
+    let mut each = Vec::new();
+    for (change, _) in steps {
+        each.push(plans::fetch(client, change).await?);
+    }
+    let plan = each.into_iter().reduce(plans::merge).unwrap_or_default();
+    if !plans::confirm(confirmation, format, &plan, &plans::text(&plan))? {
+        return Ok(());
+    }
+    for (change, unchanged_message) in steps {
+        deployments::finish(client, format, client.apply(change).await?, unchanged_message, limit).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn scale(args: &ServicesScale, global: &Global) -> Result<(), Failure> {
+    let counts = match &args.counts[..] {
+        [service, count] if !service.contains('=') && !count.contains('=') => {
+            vec![format!("{service}={count}")]
+        }
+        counts => counts.to_vec(),
+    };
+    let mut steps = Vec::new();
+    for text in &counts {
+        let (project, name, replicas) = parse_count(text)?;
+        let change = Change::service(project, name, "scale").with_body(&Scale { replicas });
+        steps.push((
+            change,
+            format!("{project}/{name} already has {}", pluralize(replicas, "replica", "replicas")),
         ));
     }
     let client = client(&args.connection, global)?;
-    let change =
-        |project, name, replicas| Change::service(project, name, "scale").with_body(&Scale { replicas });
-    let mut each = Vec::new();
-    for &(project, name, count) in &targets {
-        each.push(plans::fetch(&client, &change(project, name, count)).await?);
-    }
-    let plan = each.into_iter().reduce(plans::merge).unwrap_or_default();
-    if !plans::confirm(args.confirmation, args.output.format, &plan, &plans::text(&plan))? {
-        return Ok(());
-    }
-    for (project, name, count) in targets {
-        let started = client.apply(&change(project, name, count)).await?;
-        let replicas = pluralize(usize::try_from(count).unwrap_or(usize::MAX), "replica", "replicas");
-        let unchanged_message = format!("{project}/{name} already has {replicas}");
-        deployments::finish(&client, args.output.format, started, &unchanged_message, limit).await?;
-    }
-    Ok(())
+    apply_steps(&client, &steps, args.confirmation, &args.wait_args, args.output.format).await
 }
 
 /// Parses `PROJECT/SERVICE=COUNT`.
@@ -63,42 +88,58 @@ pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<
     deployments::finish(&client, args.output.format, started, &unchanged_message, limit).await
 }
 
-pub(super) async fn restart(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
-    let change = |project: &str, name: &str| Change::service(project, name, "restart");
-    run_action(args, global, change, "no replicas are running").await
+pub(super) async fn restart(args: &ServicesAction, global: &Global) -> Result<(), Failure> {
+    run_action(args, global, "restart", |_| "no replicas are running".to_owned()).await
 }
 
-pub(super) async fn stop(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
-    let change = |project: &str, name: &str| Change::service(project, name, "stop");
-    run_action(args, global, change, &format!("{} is already stopped", args.service)).await
+pub(super) async fn stop(args: &ServicesAction, global: &Global) -> Result<(), Failure> {
+    run_action(args, global, "stop", |name| format!("{name} is already stopped")).await
 }
 
-pub(super) async fn start(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
-    let change = |project: &str, name: &str| Change::service(project, name, "start");
-    let unchanged_message =
-        format!("{0} is not stopped; to replace its replicas: muster services restart {0}", args.service);
-    run_action(args, global, change, &unchanged_message).await
+pub(super) async fn start(args: &ServicesAction, global: &Global) -> Result<(), Failure> {
+    let unchanged = |name: &str| {
+        format!("{name} is not stopped; to replace its replicas: muster services restart {name}")
+    };
+    run_action(args, global, "start", unchanged).await
 }
 
 pub(super) async fn rm(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
-    run_action(args, global, Change::remove_service, "no replicas are running").await
+    let (project, name) = split_project_name(&args.service, "service")?;
+    let step = (Change::remove_service(project, name), "no replicas are running".to_owned());
+    let client = client(&args.connection, global)?;
+    apply_steps(&client, &[step], args.confirmation, &args.wait_args, args.output.format).await
 }
 
-/// Confirms a change to one service and follows its deployment. `change` gets the names of the project and the service.
 async fn run_action(
-    args: &ServicesRm,
+    args: &ServicesAction,
     global: &Global,
-    change: impl FnOnce(&str, &str) -> Change,
-    unchanged_message: &str,
+    action: &str,
+    unchanged_message: fn(&str) -> String,
 ) -> Result<(), Failure> {
-    let limit = wait_limit(&args.wait_args)?;
-    let (project, name) = split_project_name(&args.service, "service")?;
-    let (client, change) = (client(&args.connection, global)?, change(project, name));
-    if !plans::confirm_change(&client, &change, args.confirmation, args.output.format).await? {
-        return Ok(());
+    let client = client(&args.connection, global)?;
+    let target::Target { project, service } = target::resolve(&client, args.target.as_deref()).await?;
+    let names = match service {
+        Some(name) => vec![name.to_owned()],
+        None => {
+            let mut services = client.project(project).await?.services;
+            // A completed service, such as a migration, must not run again.
+            services.retain(|it| {
+                it.release.is_some() && it.state != "completed" && (it.wanted == 0) == (action == "start")
+            });
+            // Services with data start first and stop last.
+            services.sort_by_key(|it| it.volumes.is_empty() != (action == "stop"));
+            services.into_iter().map(|it| it.name).collect()
+        }
+    };
+    if names.is_empty() {
+        let message = format!("{project} has no service to {action}");
+        return deployments::finish(&client, args.output.format, None, &message, None).await;
     }
-    let started = client.apply(&change).await?;
-    deployments::finish(&client, args.output.format, started, unchanged_message, limit).await
+    let step = |name: &String| {
+        (Change::service(project, name, action), unchanged_message(&format!("{project}/{name}")))
+    };
+    let steps: Vec<_> = names.iter().map(step).collect();
+    apply_steps(&client, &steps, args.confirmation, &args.wait_args, args.output.format).await
 }
 
 #[cfg(test)]

@@ -88,8 +88,15 @@ async fn show(args: &ServicesShow, global: &Global) -> Result<(), Failure> {
 }
 
 fn details(service: &Service) -> String {
+    let name = full_name(service);
+    let instead = if service.replicas.is_empty() { "services placement" } else { "logs" };
+    let problems = conditions::shown_by(
+        &service.conditions,
+        &format!("muster services show {name}"),
+        &format!("muster {instead} {name}"),
+    );
     let head = key_value_lines(&[
-        ("service", full_name(service)),
+        ("service", name),
         ("id", service.id.clone()),
         ("state", format!("{}, {} of {} replicas ready", service.state, service.ready, service.wanted)),
         ("health", conditions::cell(&service.conditions)),
@@ -97,7 +104,7 @@ fn details(service: &Service) -> String {
         ("release", service.release.map_or_else(|| "-".to_owned(), |number| number.to_string())),
         ("image", sanitize(&service.image)),
         ("ports", or_dash(Some(&service.ports.join(", ")))),
-    ]) + &condition_lines(&service.conditions);
+    ]) + &condition_lines(&problems);
     if service.replicas.is_empty() && service.release.is_none() {
         let project = sanitize(&service.project);
         return format!(

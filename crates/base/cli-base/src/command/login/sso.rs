@@ -1,7 +1,6 @@
 //! `muster login --sso`. The browser receives a one-time code and delivers it to a loopback port, or the user pastes
 //! it. The code cannot be redeemed without the verifier, which stays in this process until then.
 
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use api_base::Client;
@@ -42,26 +41,11 @@ pub(super) async fn log_in(client: &Client, no_browser: bool) -> Result<Session,
 
 /// Opens a local browser, if there is one, and returns the loopback listener that it will be redirected to.
 async fn open_browser(url: &str) -> Option<TcpListener> {
-    let env_var = |name| std::env::var(name).ok().filter(|it| !it.is_empty());
-    let program = match env_var("BROWSER") {
-        Some(program) => program,
-        None if env_var("SSH_CONNECTION").is_some() => return None,
-        None if cfg!(target_os = "macos") => "open".to_owned(),
-        None => env_var("DISPLAY").or_else(|| env_var("WAYLAND_DISPLAY")).map(|_| "xdg-open".to_owned())?,
-    };
-    // An opener would also run files and other schemes, and the URL comes from the server.
-    if !url.starts_with("https://") && !url.starts_with("http://") {
-        return None;
-    }
     let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await.ok()?;
     let url = format!("{url}&port={}", listener.local_addr().ok()?.port());
-    Command::new(program)
-        .arg(&url)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .ok()?;
+    if !crate::terminal::open_in_browser(&url) {
+        return None;
+    }
     output::note(&format!("Continue in your browser. If it did not open, visit:\n  {url}"));
     Some(listener)
 }

@@ -138,7 +138,7 @@ fn read_env_file(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
         .map_err(|error| Failure::usage(sanitize(&format!("{name}:{}: {}", error.line, error.reason))))
 }
 
-pub(super) async fn variables(args: &ProjectsVariables, global: &Global) -> Result<(), Failure> {
+pub(crate) async fn variables(args: &ProjectsVariables, global: &Global) -> Result<(), Failure> {
     let (mut change, project) = (ChangeVariables::default(), sanitize(&args.project));
     change.variables = changes(&args.changes)?;
     let client = client(&args.connection, global)?;
@@ -150,20 +150,20 @@ pub(super) async fn variables(args: &ProjectsVariables, global: &Global) -> Resu
     list.items.iter_mut().filter(|_| !args.show_values).for_each(|it| it.value = None);
     let table = || {
         if list.items.is_empty() {
-            return format!(
-                "{project} has no variables. Set one: muster projects variables {project} --set NAME=VALUE"
-            );
+            return format!("{project} has no variables. Set one: muster env set {project} NAME=VALUE");
         }
         let rows = list.items.iter().map(|it| {
             let value = it.value.as_deref().map_or_else(|| "(hidden)".to_owned(), sanitize);
             vec![sanitize(&it.name), value, it.updated_at.clone(), sanitize(&it.updated_by)]
         });
-        output::table(&["name", "value", "set", "by"], rows)
+        let header = ["name", "value", "set", "by"];
+        if args.show_values { output::full_table(&header, rows) } else { output::table(&header, rows) }
     };
     output::value(args.output.format, &list, table, || list.items.iter().map(|it| it.name.clone()).collect())
 }
 
-pub(super) async fn redeploy(args: ProjectsRedeploy, global: &Global) -> Result<(), Failure> {
+pub(crate) async fn redeploy(args: ProjectsRedeploy, global: &Global) -> Result<(), Failure> {
+    let project = crate::command::target::project_or_local(args.project.as_deref())?;
     let (mut request, mut redeploy) = (Deploy::default(), Redeploy::default());
     redeploy.variables = changes(&args.changes)?;
     redeploy.deployment = args.deployment;
@@ -175,8 +175,7 @@ pub(super) async fn redeploy(args: ProjectsRedeploy, global: &Global) -> Result<
     request.allow_host_access = args.allow_host_access;
     let (client, request) = (client(&args.connection, global)?, (request, BTreeMap::new()));
     if args.rehearse {
-        return rehearse(&client, &args.project, request, &args.wait_args, args.output.format).await;
+        return rehearse(&client, project, request, &args.wait_args, args.output.format).await;
     }
-    plan_and_deploy(&client, &args.project, request, args.confirmation, &args.wait_args, args.output.format)
-        .await
+    plan_and_deploy(&client, project, request, args.confirmation, &args.wait_args, args.output.format).await
 }

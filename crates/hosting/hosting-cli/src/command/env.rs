@@ -1,0 +1,100 @@
+//! `muster env`, which runs `projects variables` and `projects redeploy`.
+
+use cli_base::args::Global;
+use cli_base::failure::{Failure, Kind};
+use cli_base::runtime::runtime;
+
+use super::projects::source::{redeploy, variables};
+use super::target::{has_project, project_or_local};
+use crate::args::daily::{EnvArgs, EnvFlags, EnvVerb};
+use crate::args::deploy::{ProjectsRedeploy, ProjectsVariables, VariableArgs};
+use crate::client;
+
+/// Lists, sets and removes project variables.
+pub fn env(args: EnvArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(async {
+        match args.verb {
+            EnvVerb::List { project, project_flag, show_values, output, connection } => {
+                let project = project_name(project.or(project_flag).as_deref())?;
+                let changes = VariableArgs::default();
+                variables(&ProjectsVariables { project, changes, show_values, output, connection }, global)
+                    .await
+            }
+            EnvVerb::Get { mut words, connection } => {
+                let name = words.pop().unwrap_or_default();
+                get(&client(&connection, global)?, &project_name(words.pop().as_deref())?, &name).await
+            }
+            EnvVerb::Set { mut words, env_file, mut flags } => {
+                flags.project = flags.project.or_else(|| take_project(&mut words));
+                change(VariableArgs { set: words, env_file, unset: Vec::new() }, flags, global).await
+            }
+            EnvVerb::Unset { mut words, mut flags } => {
+                flags.project = flags.project.or_else(|| take_project(&mut words));
+                change(VariableArgs { unset: words, ..VariableArgs::default() }, flags, global).await
+            }
+        }
+    })
+}
+
+async fn get(client: &hosting_api::Client, project: &str, name: &str) -> Result<(), Failure> {
+    let all = client.project_variables(project).await?.items;
+    match all.into_iter().find(|it| it.name == name).map(|it| it.value) {
+        Some(Some(value)) => cli_base::output::line(&value),
+        Some(None) => Err(Failure::new(Kind::Refused, "reading a value requires the operator role")),
+        None => Err(Failure::new(
+            Kind::NotFound,
+            format!("{project} has no variable {name:?}; see `muster env list`"),
+        )),
+    }
+}
+
+/// A project's name has neither capitals nor `=`.
+fn take_project(words: &mut Vec<String>) -> Option<String> {
+    let is_project = !words.first()?.contains(|c: char| c == '=' || c.is_uppercase());
+    is_project.then(|| words.remove(0))
+}
+
+fn project_name(given: Option<&str>) -> Result<String, Failure> {
+    let name = project_or_local(given)?;
+    let Some((project, _)) = name.split_once('/') else { return Ok(name.to_owned()) };
+    cli_base::output::note(&format!("Variables belong to the whole project {project}."));
+    Ok(project.to_owned())
+}
+
+async fn change(changes: VariableArgs, flags: EnvFlags, global: &Global) -> Result<(), Failure> {
+    let EnvFlags { project, no_deploy, confirmation, wait_args, output, connection } = flags;
+    let project = project_name(project.as_deref())?;
+    if changes.set.is_empty() && changes.unset.is_empty() && changes.env_file.is_none() {
+        return Err(Failure::usage(format!("no variable is given for the project {project}"))
+            .hint("If that is a variable, name the project with --project."));
+    }
+    if no_deploy {
+        return variables(
+            &ProjectsVariables { project, changes, show_values: false, output, connection },
+            global,
+        )
+        .await;
+    }
+    if !has_project(&client(&connection, global)?, &project).await? {
+        return Err(Failure::new(
+            Kind::NotFound,
+            format!("project {project:?} not found; see `muster projects list`"),
+        )
+        .hint("To set variables for its first deployment, add --no-deploy."));
+    }
+    let args = ProjectsRedeploy {
+        project: Some(project),
+        changes,
+        reset: false,
+        deployment: None,
+        force: false,
+        allow_host_access: false,
+        rehearse: false,
+        message: Some("change variables".to_owned()),
+        confirmation,
+        wait_args,
+        output,
+        connection,
+    };
+    redeploy(args, global).await
+}
