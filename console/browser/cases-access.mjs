@@ -1,6 +1,6 @@
 // People, programs and what they did: users, tokens, the own password, the activity, roles.
 import assert from 'node:assert/strict';
-import { signIn, signInTo } from './chromium.mjs';
+import { acceptInvite, signIn, signInTo } from './chromium.mjs';
 import { confirm, follow, look, open, press, rejected, summary, uidOf } from './steps.mjs';
 
 /** Any refused request fails the case, so each page must ask only for what a scope allows. */
@@ -51,15 +51,31 @@ async function scopedUser(page, server) {
   await page.getByRole('cell', { name: 'viewer projects shop', exact: true }).waitFor();
 }
 
+async function invite(page, server) {
+  await signInTo(page, server, '/settings');
+  await page.getByLabel('Name', { exact: true }).fill('shop.dev@example.com');
+  await page.getByLabel('Limit to a scope').check();
+  await page.getByLabel('Projects').fill('shop');
+  await press(page, 'Invite user');
+  const link = (await page.getByRole('region', { name: 'invite link', exact: true }).textContent()).trim();
+  await acceptInvite(page, server, link);
+  await summary(page, 'Nothing is in your scope yet.');
+  assert.equal(new URL(page.url()).hash, '');
+  await acceptInvite(page, server, link);
+  await page.getByText('This link is incomplete, used or expired.').waitFor();
+  await look(page, 'a used invite link');
+}
+
 export const accessCases = [
+  ['invite: a teammate with a scope chooses a password, and the link works once', invite, { empty: true }],
   ['a user gets a scope, and every page that is offered works within it', scopedUser],
   ['a user is added, changed and deleted, and the last admin stays', async (page, server) => {
     await signInTo(page, server, '/settings');
     await summary(page, 'Signed in as admin (admin)');
     await page.getByLabel('Name', { exact: true }).fill('olga');
-    await page.getByRole('button', { name: 'Add user' }).click();
-    await page.getByText('Password for olga').waitFor();
-    await look(page, 'settings with a password just made');
+    await page.getByRole('button', { name: 'Invite user' }).click();
+    await page.getByText('Invite link for olga').waitFor();
+    await look(page, 'settings with a link just made');
     await page.getByRole('button', { name: 'Done' }).click();
     await page.getByLabel('Role of olga').selectOption('operator');
     await server.waitFor('/users', ({ items }) => items.some(({ name, role }) => name === 'olga' && role === 'operator'));

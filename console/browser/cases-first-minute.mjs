@@ -18,7 +18,13 @@ async function demo(page, server) {
   assert.ok(seconds < LIMIT_SECONDS, `it took ${seconds} s`);
   await panel.getByText(/It reached 4 of 36 .* it stopped delivering/s).waitFor();
   await page.getByText('All 36 agents with an assigned configuration are in sync.').or(page.getByText('All 37 agents with an assigned')).waitFor();
-  await look(page, 'the demo after its rollback');
+  await press(page, 'Preview the change');
+  await page.getByRole('region', { name: 'Preview' }).getByText('GET /health-foods/granola 500').first().waitFor();
+  await look(page, 'the demo after its rollback, with its preview');
+  await page.getByText('Its host is simulated').waitFor();
+  await press(page, 'Deploy a bad release');
+  await page.getByText('unknown CURRENCY "EURO"').first().waitFor();
+  await summary(page, /rolled back/i);
 
   assert.equal(new URL(page.url()).hash, '', 'the code has left the address');
   await page.context().clearCookies();

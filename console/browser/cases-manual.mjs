@@ -29,7 +29,7 @@ async function manual(page, server) {
   await heading(page, 'Concepts').waitFor();
   assert.ok(requested.every(({ origin }) => origin === server.url), 'everything comes from the server');
 
-  for (const [typed, option, title] of [['backup', /^Back up.*Action$/, 'Volumes'], ['add user', /^Add user/, 'Settings'], ['shop.example', /Domain$/, 'Domains'], ['shop/data', /Volume$/, 'Volumes']]) {
+  for (const [typed, option, title] of [['backup', /^Back up.*Action$/, 'Volumes'], ['add user', /^Invite user/, 'Settings'], ['shop.example', /Domain$/, 'Domains'], ['shop/data', /Volume$/, 'Volumes']]) {
     await choose(page, typed, option);
     await heading(page, title).waitFor();
   }

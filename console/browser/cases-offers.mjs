@@ -101,6 +101,11 @@ async function tokenRotation(page, server) {
 
 export const offerCases = [
   ['offers: a package is uploaded and rolled out, pauses at a failure and is rolled back', packageRollout, { empty: true, refusals: [409] }],
+  ['offers: only an admin has the server download a package from any URL', async (page, server) => {
+    const path = `/packages/mirrored/versions/1?url=${server.url}/mark.svg`;
+    await assert.rejects(server.api('PUT', path, {}, 'operator'), /"status":403/);
+    assert.equal((await server.api('PUT', path, {})).versions[0].files[0].signed, false);
+  }],
   ['offers: an own telemetry destination is created, assigned and changed', ownTelemetry, { empty: true, refusals: [422] }],
   ['offers: an enrolment token is rotated without locking out an offline agent', tokenRotation, { empty: true }],
 ];

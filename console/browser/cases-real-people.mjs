@@ -2,7 +2,7 @@
 // API tokens, enrolment tokens, the activity. Every name is of this run, and what was made is taken away again.
 import assert from 'node:assert/strict';
 import { TIMEOUT_MS } from '../sandbox/server.mjs';
-import { signInTo } from './chromium.mjs';
+import { acceptInvite, signInTo } from './chromium.mjs';
 import { choose, FULL, look, open, summary } from './steps.mjs';
 
 const stamp = () => Date.now().toString(36);
@@ -56,29 +56,31 @@ async function savedViews(page, server) {
   await page.getByRole('link', { name }).waitFor({ state: 'detached' });
 }
 
-/** Makes a user and gives the name and the password that is shown once. */
+/** Makes a user and gives the name and the link that is shown once. */
 async function madeUser(page, role) {
   const user = `olga-${stamp()}`;
   const row = page.getByRole('row', { name: new RegExp(user) });
   await page.getByLabel('Name', { exact: true }).fill(user);
-  await page.locator('form', { has: page.getByRole('button', { name: 'Add user' }) }).getByLabel('Role').selectOption(role);
-  await page.getByRole('button', { name: 'Add user' }).click();
-  await page.getByText(`Password for ${user}`).waitFor();
-  const password = (await page.getByRole('region', { name: 'password', exact: true }).textContent()).trim();
+  await page.locator('form', { has: page.getByRole('button', { name: 'Invite user' }) }).getByLabel('Role').selectOption(role);
+  await page.getByRole('button', { name: 'Invite user' }).click();
+  await page.getByText(`Invite link for ${user}`).waitFor();
+  const link = (await page.getByRole('region', { name: 'invite link', exact: true }).textContent()).trim();
   await row.waitFor();
-  return { user, password, row };
+  return { user, link, row };
 }
 
 async function users(page, server) {
   await signInTo(page, server, '/settings');
   await summary(page, /^Signed in as .* \(admin\)$/);
-  const { user, password, row } = await madeUser(page, 'viewer');
-  await look(page, 'the settings with a password just made');
+  const { user, link, row } = await madeUser(page, 'viewer');
+  await look(page, 'the settings with a link just made');
   // In a browser of their own, with what they were told.
   const other = await page.context().browser().newContext({ ignoreHTTPSErrors: true });
   const theirs = await other.newPage();
   theirs.setDefaultTimeout(TIMEOUT_MS);
-  await signInTo(theirs, { url: server.url, user, password }, '/new-config');
+  await acceptInvite(theirs, server, link);
+  await theirs.getByRole('heading', { name: 'Overview' }).waitFor();
+  await open(theirs, '/new-config');
   await theirs.getByText(`Requires the operator role; your role is viewer.`).first().waitFor();
   await page.getByRole('button', { name: 'Done' }).click();
   // The next page ends what this one has not been answered yet.

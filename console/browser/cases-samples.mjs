@@ -1,5 +1,6 @@
 // Samples, edits from a record, previews and upgrades, with the real Collector and no YAML typed.
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
@@ -7,8 +8,8 @@ import { createServer } from 'node:net';
 import { until } from '../sandbox/server.mjs';
 import { onLinux } from './cases-tasks.mjs';
 import { signInTo } from './chromium.mjs';
-import { inTurn, signedRelease, startBackend } from './collector.mjs';
-import { confirm, follow, FULL, look, open, pauseWithoutSoak, press, summary } from './steps.mjs';
+import { inTurn, signedRelease, startBackend, startMirror } from './collector.mjs';
+import { confirm, follow, FULL, look, open, pauseWithoutSoak, press, rejected, summary } from './steps.mjs';
 
 const configOf = (port, backend) => `# Logs of the shop
 receivers:
@@ -42,13 +43,14 @@ async function freePort() {
 }
 
 /** Installs a Collector with the console's command, gives it a logs pipeline, and opens its page. */
-const withCollector = (body) => inTurn(async (page, server) => {
+const withCollector = (body, { upgrades = true } = {}) => inTurn(async (page, server) => {
   const [backend, port] = await Promise.all([startBackend(), freePort()]);
   const send = (json) => fetch(`http://127.0.0.1:${port}/v1/logs`, { method: 'POST', headers: { 'content-type': 'application/json', connection: 'close' }, body: json }).then(({ ok }) => ok, () => false);
   await signInTo(page, server, '/');
   await press(page, 'Connect a Collector');
   await press(page, 'Create token');
   const [, token] = /OPAMP_TOKEN=(\S+)/.exec(await page.getByText('OPAMP_TOKEN=').innerText());
+  await page.getByLabel('Allow signed upgrades').setChecked(upgrades);
   const collector = await onLinux(page, token);
   try {
     await server.api('POST', '/configs', { name: 'shop', message: 'First', files: [{ name: 'collector.yaml', body: configOf(port, backend.url) }] });
@@ -114,13 +116,78 @@ async function dropAndRedact(page, server, { backend, send, uid }) {
   assert.deepEqual(inOrder(received(backend)), inOrder(promised));
 }
 
+/** Saves the browser's key, and forgets it, as a teammate's browser would not have it. */
+async function saveKey(page, server, { directory, archive }) {
+  const file = `${directory}/saved.key`;
+  await press(page, 'Upgrade');
+  const [download] = await Promise.all([page.waitForEvent('download'), press(page, 'Save key file')]);
+  await download.saveAs(file);
+  const { public_key: key } = await server.waitFor('/package-key', (it) => it.public_key);
+  execFileSync('minisign', ['-S', '-s', file, '-m', archive]);
+  execFileSync('minisign', ['-V', '-P', key, '-m', archive]);
+  await page.evaluate(() => localStorage.clear());
+  await page.goto(`${server.url}/connect`);
+  await page.getByText(`--package-key ${key}`).waitFor({ state: 'attached' });
+  return file;
+}
+
+async function upgradeWithoutShell(page, server) {
+  const release = await signedRelease();
+  const mirror = await startMirror(/^\/v(0\.16[56]\.0)\/otelcol-contrib_\1_linux_a..64\.tar\.gz$/, release.archive);
+  const ask = async (version) => {
+    await follow(page, 'Agents');
+    await follow(page, 'Upgrade Collectors');
+    await page.getByRole('textbox', { name: 'Version' }).fill(version);
+    await page.getByLabel('linux/arm64').check();
+    await page.getByLabel('Mirror').fill(mirror.url);
+  };
+  try {
+    const key = await saveKey(page, server, release);
+    await ask('0.0.1');
+    await page.getByLabel('Signing key').setInputFiles(key);
+    await rejected(page, 422, () => press(page, 'Download and sign'));
+    await look(page, 'an upgrade to a release that does not exist');
+    await page.getByRole('textbox', { name: 'Version' }).fill('v0.165.0');
+    await confirm(page, 'Download and sign');
+    await pauseWithoutSoak(page);
+    await press(page, 'Assign to 1 agent');
+    await summary(page, 'version 0.165.0 is assigned. 1 of 1');
+    assert.ok(existsSync(release.marker));
+    await ask('0.166.0');
+    await press(page, 'Download and sign');
+    await press(page, 'Roll out to 1 agent');
+    await summary(page, 'version 0.166.0 is assigned. 1 of 1');
+  } finally {
+    mirror.close();
+    await rm(release.directory, { recursive: true, force: true });
+  }
+}
+
+async function refusedByBackend(page, server, { backend, send }) {
+  backend.refuse();
+  const traffic = setInterval(() => send(logs(1, 20)), 500);
+  try {
+    await follow(page, 'Overview');
+    await page.getByRole('link', { name: /is not delivering/ }).first().click({ timeout: 300_000 });
+    await press(page, 'Show recent errors');
+    await page.getByRole('region', { name: 'Errors' }).getByText(/otlp_http: .*401/).waitFor();
+    await look(page, 'an agent that does not deliver');
+    await follow(page, 'Edit its configuration');
+    await page.getByText('No changes yet.').waitFor();
+  } finally {
+    clearInterval(traffic);
+  }
+}
+
 async function upgrade(page, server, { collector }) {
   const release = await signedRelease();
   try {
     await press(page, 'Upgrade');
+    await page.getByText('Use another key').click();
     await page.getByLabel('Public key for signed upgrades').fill(release.key);
     await look(page, 'the dialog that allows upgrades');
     await collector.administer(await page.getByText('sed -i').innerText());
+    await press(page, 'Upload a file instead');
     await page.getByRole('textbox', { name: 'Version' }).fill('0.165.0');
     await page.getByLabel('File', { exact: true }).setInputFiles(release.archive);
     await page.getByLabel('Signature').setInputFiles(`${release.archive}.minisig`);
@@ -136,5 +203,7 @@ async function upgrade(page, server, { collector }) {
 
 export const sampleCases = [
   ['samples: noisy logs are dropped and addresses redacted, and the backend gets what the preview showed', withCollector(dropAndRedact), { empty: true }],
-  ...(FULL ? [['samples: a Collector that was installed without a key is upgraded with a signed package', withCollector(upgrade), { empty: true }]] : []),
+  ['collector: a default installation is upgraded twice without a shell', withCollector(upgradeWithoutShell), { empty: true, refusals: [422] }],
+  ['collector: the overview leads to why it does not deliver', withCollector(refusedByBackend), { empty: true }],
+  ...(FULL ? [['samples: a Collector that was installed without a key is upgraded with a signed package', withCollector(upgrade, { upgrades: false }), { empty: true }]] : []),
 ];

@@ -56,3 +56,11 @@ export function realServer(env = process.env) {
   if (!env.MUSTER_URL) return null;
   return { url: env.MUSTER_URL.replace(/\/$/, ''), user: env.MUSTER_USER ?? 'admin', password: env.MUSTER_PASSWORD ?? '' };
 }
+
+/** Opens an invite link at the test's address of the server, and chooses a password. */
+export async function acceptInvite(page, server, link) {
+  const { pathname, hash } = new URL(link);
+  await page.goto(server.url + pathname + hash);
+  await page.getByLabel('Password').fill('a password of my own');
+  await page.getByRole('button', { name: 'Set password and sign in' }).click();
+}

@@ -78,15 +78,27 @@ export async function signedRelease() {
   return { directory: cwd, archive: join(cwd, 'release.tar.gz'), marker: join(cwd, 'marker'), key: await readFile(join(cwd, 'key.pub'), 'utf8') };
 }
 
-/** An OTLP/HTTP endpoint that accepts everything and records the requests, and the bodies of those in JSON. */
+/** Serves an archive at one path of a mirror, behind a redirect as GitHub has. */
+export async function startMirror(path, archive) {
+  const content = await readFile(archive);
+  const server = createServer((request, response) => {
+    if (request.url === '/file') response.end(content);
+    else response.writeHead(path.test(request.url) ? 302 : 404, { location: '/file' }).end();
+  }).unref();
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return { url: `http://127.0.0.1:${server.address().port}`, close: () => server.close() };
+}
+
+/** An OTLP/HTTP endpoint that accepts everything until `refuse` is called, and records the requests, and the bodies of those in JSON. */
 export async function startBackend() {
   const [requests, documents] = [[], []];
+  let status = 200;
   const server = createServer(async (request, response) => {
     requests.push({ path: request.url, authorization: request.headers.authorization });
     const body = await buffer(request).catch(() => null);
     if (body && request.headers['content-type'] === 'application/json') documents.push(JSON.parse(body));
-    response.writeHead(200, { 'content-type': 'application/x-protobuf', connection: 'close' }).end();
+    response.writeHead(status, { 'content-type': 'application/x-protobuf', connection: 'close' }).end();
   }).unref();
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  return { url: `http://127.0.0.1:${server.address().port}`, requests, documents, close: () => server.close() };
+  return { url: `http://127.0.0.1:${server.address().port}`, requests, documents, refuse: () => (status = 401), close: () => server.close() };
 }

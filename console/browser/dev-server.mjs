@@ -39,8 +39,9 @@ function greeting(child) {
 export async function startDev(binary, flags) {
   const folder = await mkdtemp(join(tmpdir(), 'muster-browser-'));
   // Nothing of the person's own settings: the command line knows this server because `muster dev` logged it in.
-  const env = { PATH: process.env.PATH, HOME: folder, NO_COLOR: '1' };
-  const child = spawn(binary, ['dev', ...flags, '--no-demo-host', '--data-dir', join(folder, 'data'), '--listen', '127.0.0.1:0', '--opamp-listen', '127.0.0.1:0'], { env, stdio: ['ignore', 'pipe', 'pipe'] });
+  // DOCKER_HOST names no socket, so the host is a simulated one and never this machine.
+  const env = { PATH: process.env.PATH, HOME: folder, DOCKER_HOST: `unix://${folder}/none`, NO_COLOR: '1' };
+  const child = spawn(binary, ['dev', ...flags, '--data-dir', join(folder, 'data'), '--listen', '127.0.0.1:0', '--opamp-listen', '127.0.0.1:0'], { env, stdio: ['ignore', 'pipe', 'pipe'] });
   process.on('exit', () => child.kill('SIGKILL'));
   const ended = new Promise((done) => child.once('close', done));
   const close = async () => {

@@ -5,8 +5,11 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { uidOf } from '../sandbox/agent.mjs';
+import { startProxy } from '../sandbox/proxy.mjs';
 import { Sandbox } from '../sandbox/sandbox.mjs';
+import { BINARY } from '../sandbox/server.mjs';
 import { openBrowser, openPage, signIn, signInTo } from './chromium.mjs';
+import { startDev } from './dev-server.mjs';
 import { arrange, fillCharts, fillRates, SCREENS } from './screens.mjs';
 
 const GUIDE = fileURLToPath(new URL('../../docs/guide/pictures/', import.meta.url));
@@ -107,12 +110,27 @@ async function guide(browser, world) {
   }
 }
 
+async function demo(browser) {
+  const dev = await startDev(BINARY, []);
+  const proxy = await startProxy(() => dev);
+  try {
+    const page = await openPage(browser, { height: 1000, scale: 1.5 });
+    await page.goto(dev.link.replace(dev.url, proxy.url));
+    await page.getByRole('button', { name: 'Deploy a bad release' }).waitFor();
+    await page.getByText(/[1-9][\d.K]* spans\/s/).nth(1).waitFor();
+    writeFileSync(join(GUIDE, 'demo.webp'), await smaller(browser, await page.screenshot()));
+  } finally {
+    proxy.close();
+    await dev.close();
+  }
+}
+
 const [out = 'pictures', words] = process.argv.slice(2);
 mkdirSync(out, { recursive: true });
 const browser = await openBrowser();
 try {
   if (words !== 'guide') await all(browser, out, words);
-  if (!words || words === 'guide') await withSample((world) => guide(browser, world));
+  if (!words || words === 'guide') await withSample((world) => guide(browser, world)).then(() => demo(browser));
 } finally {
   await browser.close();
 }

@@ -7,6 +7,7 @@
   import SideNav from './components/SideNav.svelte';
   import { fleet } from './lib/fleet.svelte';
   import { KeyReader, takesText, type KeyAction } from './lib/keys';
+  import { currentInvite } from './lib/login-link';
   import { isOutOfScope, tabsOf } from './lib/navigation';
   import { followLink, parentOf, routeOf, router, type Route } from './lib/router.svelte';
   import { moveInTable } from './lib/row-focus';
@@ -139,7 +140,7 @@
 <svelte:window onkeydown={pressed} />
 <svelte:document onclick={followLink} />
 
-{#if session.phase === 'in'}
+{#if session.phase === 'in' && !currentInvite()}
   <a class="skip" href="#main">Skip to content</a>
   <div class="shell">
     <Header {menuOpen} onmenu={() => (menuOpen = !menuOpen)} onhelp={() => (help = true)} onsearch={() => (palette = true)} />
@@ -155,7 +156,7 @@
   </div>
   {#if help}<LazyPage load={() => import('./components/KeyHelp.svelte')} props={{ onclose: () => (help = false) }} />{/if}
   {#if palette}<LazyPage load={() => import('./components/CommandPalette.svelte')} props={{ onclose: () => (palette = false) }} />{/if}
-{:else if session.phase === 'out'}
+{:else if session.phase === 'out' || session.phase === 'in'}
   <LazyPage load={() => import('./pages/SignIn.svelte')} props={{}} />
 {:else if session.phase === 'unreachable'}
   <main>

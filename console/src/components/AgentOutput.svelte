@@ -1,6 +1,7 @@
 <!-- The last lines that an agent under Muster's supervisor printed. They are fetched from the agent on request. -->
 <script lang="ts">
   import { asApiError, type AgentDetail, type ApiError } from '../lib/api';
+  import { problemsIn } from '../lib/collector-log';
   import { history } from '../lib/history';
   import { session } from '../lib/session.svelte';
   import { visible } from '../lib/text';
@@ -8,7 +9,7 @@
   import CopyButton from './CopyButton.svelte';
   import Fault from './Fault.svelte';
 
-  const { agent }: { agent: AgentDetail } = $props();
+  const { agent, onlyErrors = false }: { agent: AgentDetail; onlyErrors?: boolean } = $props();
   let text = $state<string | null>(null);
   let busy = $state(false);
   let error = $state.raw<ApiError | null>(null);
@@ -18,6 +19,7 @@
     [busy, error] = [true, null];
     try {
       text = (await history.output(agent.instance_uid)).text;
+      if (onlyErrors) text = problemsIn(text).join('\n\n');
     } catch (cause) {
       error = asApiError(cause);
     }
@@ -29,11 +31,11 @@
   {#if text}
     <!-- A region that scrolls must be reachable by keyboard. -->
     <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
-    {#key text}<pre role="region" aria-label="Output" tabindex="0" {@attach (node) => node.scrollTo(0, node.scrollHeight)}>{visible(text)}</pre>{/key}
-  {:else if text === ''}<p class="muted">The agent has printed nothing.</p>{/if}
+    {#key text}<pre role="region" aria-label={onlyErrors ? 'Errors' : 'Output'} tabindex="0" {@attach (node) => node.scrollTo(0, node.scrollHeight)}>{visible(text)}</pre>{/key}
+  {:else if text === ''}<p class="muted">The agent has printed {onlyErrors ? 'no errors' : 'nothing'}.</p>{/if}
   <Fault what="Could not fetch the output" {error} />
   <div class="actions">
-    <ActButton {why} {busy} onclick={load}>{text === null ? 'Show recent output' : 'Refresh'}</ActButton>
+    <ActButton {why} {busy} onclick={load}>{text === null ? `Show recent ${onlyErrors ? 'errors' : 'output'}` : 'Refresh'}</ActButton>
     {#if text}<CopyButton {text} what="output" />{/if}
   </div>
 </div>

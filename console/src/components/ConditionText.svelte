@@ -7,9 +7,10 @@
   const { condition }: { condition: Condition } = $props();
 </script>
 
-{#if condition.detail}<bdi class="detail">{oneLine(condition.detail, 400)}</bdi>{/if}
+{#if condition.detail}<bdi class="detail">{condition.detail.split('\n', 8).map((line) => oneLine(line, 400)).join('\n')}</bdi>{/if}
 {#if isFix(condition.next_step)}<p class="next small"><code>{oneLine(condition.next_step, 300)}</code> <CopyButton text={condition.next_step} what="the next step" /></p>{/if}
 
 <style>
+  .detail { white-space: pre-wrap; overflow-wrap: anywhere; }
   .next { display: flex; flex-wrap: wrap; align-items: center; gap: var(--u2); overflow-wrap: anywhere; }
 </style>

@@ -6,6 +6,8 @@
   export interface Demo {
     agents: number;
     assignment: Assignment | null;
+    draft: string;
+    app: { project: string; simulated: boolean; deployed: boolean } | null;
   }
 </script>
 
@@ -19,6 +21,7 @@
   import { count, number, oneLine } from '../lib/text';
   import { Watched } from '../lib/watched.svelte';
   import ActButton from './ActButton.svelte';
+  import DemoTours from './DemoTours.svelte';
   import Fault from './Fault.svelte';
   import PipelineGraph from './PipelineGraph.svelte';
 
@@ -28,11 +31,11 @@
   const isUpdated = (agent: Agent, { revision, settled_revision }: Assignment): boolean => revision !== settled_revision && agent.revision === revision;
 
   const watched = new Watched(async () => {
-    const { agents: size, assignment } = await api.get<Demo>('/dev/demo');
+    const { agents: size, assignment, draft, app } = await api.get<Demo>('/dev/demo');
     const agents = assignment ? (await assignments.agents(assignment.id, '')).items.toSorted((a, b) => (a.host ?? '').localeCompare(b.host ?? '')) : [];
     followed = agents.find((agent) => assignment && isUpdated(agent, assignment)) ?? agents.find(({ instance_uid }) => instance_uid === followed?.instance_uid) ?? agents[0];
     const graph = followed ? await api.get<Graph>(`/agents/${followed.instance_uid}/pipelines`) : null;
-    return { size, assignment, agents, agent: followed, graph };
+    return { size, assignment, agents, agent: followed, graph, draft, app };
   }, { gapMs: 500, repeatMs: 1000 });
   $effect(() => watched.follow('assignments'));
 
@@ -56,7 +59,7 @@
 
 <Fault what="Could not load the demo" error={watched.error} />
 {#if watched.value}
-  {@const { size, assignment, agents, agent, graph } = watched.value}
+  {@const { size, assignment, agents, agent, graph, draft, app } = watched.value}
   <section class="panel" aria-label="Demo">
     <header>
       <div role="status">
@@ -93,6 +96,7 @@
       </figure>
     {/if}
   </section>
+  <DemoTours {app} {draft} config={assignment?.config} uid={agents.find((one) => one.revision === assignment?.settled_revision)?.instance_uid} />
 {/if}
 
 <style>

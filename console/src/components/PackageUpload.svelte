@@ -1,24 +1,25 @@
 <!-- Uploads one file of a package version, with progress. Closing the dialog cancels the upload. -->
 <script lang="ts">
-  import { untrack, type Snippet } from 'svelte';
+  import { untrack } from 'svelte';
   import { packages, type Package, type Upload } from '../lib/packages';
   import ConfirmDialog from './ConfirmDialog.svelte';
+  import PackageSigner from './PackageSigner.svelte';
 
   interface Props {
     /** The package to add to; omit it to create one. */
     existing?: Package;
     /** The values that a new package starts with. */
     suggested?: Partial<Upload>;
-    children?: Snippet;
     ondone: (name: string) => void;
     onclose: () => void;
   }
-  const { existing, suggested, children, ondone, onclose }: Props = $props();
+  const { existing, suggested, ondone, onclose }: Props = $props();
   const MAX_FILE_BYTES = 4 * 2 ** 30;
   const MAX_SIGNATURE_BYTES = 32 * 1024;
   const form = $state<Upload>(untrack(() => ({ name: existing?.name ?? '', type: existing?.type ?? 'top-level', version: '', platform: '', ...suggested })));
   let file = $state.raw<File>();
   let signature = $state.raw<File>();
+  let secret = $state<string>();
   let progress = $state<number | null>(null);
   const cancel = new AbortController();
   $effect(() => () => cancel.abort());
@@ -29,14 +30,13 @@
 
   async function upload(): Promise<void> {
     if (!file) return;
-    await packages.upload(form, file, signature, { signal: cancel.signal, onprogress: (share) => (progress = share) }).finally(() => (progress = null));
+    await packages.upload(form, file, signature ?? secret, { signal: cancel.signal, onprogress: (share) => (progress = share) }).finally(() => (progress = null));
     ondone(form.name);
   }
 </script>
 
 <ConfirmDialog title={existing ? `Upload to ${existing.name}` : 'Upload package'} action="Upload" act={upload} {why} {onclose}>
   <div class="form">
-    {@render children?.()}
     {#if !existing}
       <label>Name <input class="field" required bind:value={form.name} /></label>
       <label>Type
@@ -47,6 +47,7 @@
     <label>Platform <input class="field" placeholder="any, or such as linux/amd64" bind:value={form.platform} /></label>
     <label>File <input type="file" required onchange={(event) => (file = event.currentTarget.files?.[0])} /></label>
     <label>Signature (minisign) <input type="file" onchange={(event) => (signature = event.currentTarget.files?.[0])} /></label>
+    {#if !signature}<PackageSigner bind:secret />{/if}
     <p class="muted">Agents that verify signatures reject unsigned packages. Uploading does not start a rollout.</p>
     {#if progress !== null}<label>Uploading, {Math.round(progress * 100)} % <progress value={progress}></progress></label>{/if}
   </div>

@@ -3,11 +3,11 @@
   import CodeView from './CodeView.svelte';
   import Notice from './Notice.svelte';
 
-  const { title, text, name, onclose }: { title: string; text: string; name: string; onclose: () => void } = $props();
+  const { title, text, name, advice = 'Copy it and store it securely.', onclose }: { title: string; text: string; name: string; advice?: string; onclose: () => void } = $props();
 </script>
 
 <Notice tone="warn" {title}>
-  <p>It is shown only once. Copy it and store it securely.</p>
+  <p>It is shown only once. {advice}</p>
   <CodeView {text} {name} numbers={false} />
   <button type="button" class="button" onclick={onclose}>Done</button>
 </Notice>

@@ -9,9 +9,11 @@
     picture?: boolean;
     /** Makes it a disclosure, which opens by itself when this is false. */
     folded?: boolean;
+    /** Renders a disclosure only while it is open, so that it loads nothing before. */
+    lazy?: boolean;
     children: Snippet;
   }
-  const { title, aside = null, picture = false, folded, children }: Props = $props();
+  const { title, aside = null, picture = false, folded, lazy = false, children }: Props = $props();
   const id = $props.id();
   const wanted = $derived(folded === false);
   let open = $state(false);
@@ -31,7 +33,7 @@
     {@render heading()}
     <div class="body">{@render children()}</div>
   {:else}
-    <details bind:open><summary>{@render heading()}</summary><div class="body">{@render children()}</div></details>
+    <details bind:open><summary>{@render heading()}</summary><div class="body">{#if open || !lazy}{@render children()}{/if}</div></details>
   {/if}
 </section>
 

@@ -12,12 +12,13 @@
   import PackageKey from './PackageKey.svelte';
 
   const { token }: { token: CreatedToken | null } = $props();
-  const install = new Watched(() => api.get<Schema['SupervisorInstall']>('/supervisor/install'));
+  const install = new Watched(() => packageKey.ensure().then(() => api.get<Schema['SupervisorInstall']>('/supervisor/install')));
   void install.now();
   let withCollector = $state(false);
   let source = $state(COLLECTOR);
   let samples = $state(true);
-  const flags = $derived([samples && '--allow-samples', packageKey.key && `--package-key ${packageKey.key}`, withCollector && `--collector=${shellQuote(source.trim() || COLLECTOR)}`].filter(Boolean));
+  let upgrades = $state(true);
+  const flags = $derived([samples && '--allow-samples', upgrades && packageKey.key && `--package-key ${packageKey.key}`, withCollector && `--collector=${shellQuote(source.trim() || COLLECTOR)}`].filter(Boolean));
 </script>
 
 <Fault what="Could not load the install command" error={install.error} />
@@ -25,7 +26,8 @@
   <p><label><input type="checkbox" bind:checked={withCollector} /> Also install the Collector (otelcol-contrib)</label></p>
   {#if withCollector}<p><label>Release on GitHub, or the URL of its .tar.gz on a mirror <input class="field" bind:value={source} autocomplete="off" /></label></p>{/if}
   <p><label><input type="checkbox" bind:checked={samples} /> Let operators sample its telemetry, to preview changes</label></p>
-  <PackageKey />
+  <p><label><input type="checkbox" bind:checked={upgrades} /> Allow signed upgrades from the console</label></p>
+  {#if upgrades}<PackageKey />{/if}
   <p>Run this as root{#if withCollector}.{:else}&#32;on a machine with <code>otelcol-contrib</code> or <code>otelcol</code>. For another Collector, append <code>--executable PATH</code>.{/if}</p>
   {#if token?.expires_at}<p>It includes your token, which is shown only once and enrols new agents until {absolute(token.expires_at)}.</p>{/if}
   <CodeView text="{token ? `${tokenLines(token.token).trim()} && ` : ''}{[install.value.command, ...flags].join(' ')}" name="install command" numbers={false} />

@@ -35,7 +35,7 @@
   const why = $derived(/^[a-z0-9][a-z0-9._@-]{0,62}$/.test(name.trim()) ? null : name.trim() === '' ? 'Enter a name.' : 'Use 1 to 63 characters: a-z, 0-9, ".", "_", "@" and "-".');
 
   function keep(made: User): void {
-    if (made.password) secret = { title: `Password for ${made.name}`, text: made.password };
+    if (made.invite_url) secret = { title: `Invite link for ${made.name}`, text: made.invite_url };
     list.soon();
   }
 
@@ -67,7 +67,7 @@
   const words = (user: string) => ({
     disable: [`Disable ${user}?`, 'Disable 1 user', 'The user is signed out everywhere and cannot sign in until enabled again. Their API tokens also stop working, and their unused join tokens are revoked.', 'set --disable'],
     enable: [`Enable ${user}?`, 'Enable 1 user', 'The user can sign in again.', 'set --enable'],
-    reset: [`Reset the password of ${user}?`, 'Reset password', 'The old password stops working at once and the user is signed out everywhere.', 'set --new-password'],
+    reset: [`Reset the password of ${user}?`, 'Reset password', 'The old password stops working at once and the user is signed out everywhere. You get a new invite link.', 'set --new-password'],
     delete: [`Delete ${user}?`, 'Delete user', 'The user is signed out everywhere, and their API tokens and unused join tokens are revoked. Their audit log entries are kept. This cannot be undone.', 'rm'],
   }) as const;
 </script>
@@ -83,7 +83,7 @@
   {:else}
     <div class="does">
       {#if user.role !== 'admin'}<button type="button" class="button plain" aria-label="Scope of {user.name}" onclick={() => (scoping = { name: user.name, scope: user.scope ?? null })}>Scope</button>{/if}
-      <button type="button" class="button plain" onclick={() => (asking = { what: 'reset', user })}>New password</button>
+      <button type="button" class="button plain" onclick={() => (asking = { what: 'reset', user })}>Reset password</button>
       <button type="button" class="button plain" disabled={isOwn(user)} aria-describedby={isOwn(user) ? own : undefined} onclick={() => (asking = { what: user.disabled ? 'enable' : 'disable', user })}>{user.disabled ? 'Enable' : 'Disable'}</button>
       <button type="button" class="button plain danger" disabled={isOwn(user)} aria-describedby={isOwn(user) ? own : undefined} onclick={() => (asking = { what: 'delete', user })}>Delete</button>
       {#if isOwn(user)}<span class="own muted small" id={own}>only another admin can change your account</span>{/if}
@@ -91,7 +91,7 @@
   {/if}
 {/snippet}
 
-{#if secret}<Secret title={secret.title} text={secret.text} name="password" onclose={() => (secret = null)} />{/if}
+{#if secret}<Secret title={secret.title} text={secret.text} name="invite link" advice="Send it to them privately. It works once, within 7 days." onclose={() => (secret = null)} />{/if}
 <Fault what="Action failed" {error} />
 <Fault what="Could not load users" error={list.error} />
 {#if list.value}
@@ -101,9 +101,9 @@
   <label>Name <input class="field" bind:value={name} autocomplete="off" autocapitalize="none" spellcheck="false" /></label>
   <label>Role <select class="field" bind:value={role}>{#each ROLES as one (one)}<option>{one}</option>{/each}</select></label>
   <ScopeFields bind:scope />
-  <ActButton submit {why}>Add user</ActButton>
+  <ActButton submit {why}>Invite user</ActButton>
 </form>
-<p class="muted small">{role}: {ROLE_WORDS[role]}. A password is generated and shown once.</p>
+<p class="muted small">{role}: {ROLE_WORDS[role]}. You get a link at which the user chooses a password.</p>
 
 {#if scoping}
   {@const { name, scope } = scoping}

@@ -1,4 +1,4 @@
-// Users: one is added and the password shown once; a refusal of the server is told.
+// Users: one is added and the invite link shown once; a refusal of the server is told.
 import { fireEvent, render } from '@testing-library/svelte';
 import { afterEach, expect, test, vi } from 'vitest';
 import { access } from '../lib/access';
@@ -12,12 +12,12 @@ afterEach(() => {
 });
 const olga = { name: 'olga', role: 'admin' as const, created_at: '2026-11-30T03:00:00.000Z', disabled: false };
 
-test('a user is added with a password that is shown once', async () => {
+test('a user is added with a link that is shown once', async () => {
   vi.spyOn(access, 'users').mockResolvedValue({ items: [olga] });
-  vi.spyOn(access, 'addUser').mockResolvedValue({ value: { ...olga, name: 'eve', password: 'made-by-server' }, etag: null, status: 201 });
+  vi.spyOn(access, 'addUser').mockResolvedValue({ value: { ...olga, name: 'eve', invite_url: 'made-by-server' }, etag: null, status: 201 });
   const { getByLabelText, getByRole, findByText } = render(UserList);
   await fireEvent.input(getByLabelText('Name'), { target: { value: 'eve' } });
-  await fireEvent.submit(getByRole('button', { name: 'Add user' }).closest('form')!);
+  await fireEvent.submit(getByRole('button', { name: 'Invite user' }).closest('form')!);
   await findByText('made-by-server');
 });
 

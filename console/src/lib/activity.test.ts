@@ -16,5 +16,5 @@ test('a sentence has the facts that matter, and no hash or empty value', () => {
 });
 
 test('a word of a sentence also searches for its actions', () => {
-  expect(['', ' shop  Deployed', 'signed', 'x|y'].map(searchOf)).toEqual(['', 'shop Deployed|project.deploy', 'signed|session.begin|session.end', 'x y']);
+  expect(['', ' shop  Deployed', 'signed', 'x|y'].map(searchOf)).toEqual(['', 'shop Deployed|project.deploy', 'signed|session.begin|session.end|package.sign', 'x y']);
 });

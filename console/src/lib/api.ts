@@ -155,7 +155,7 @@ export class Api {
   }
 
   /** PUTs a file. Uses XMLHttpRequest because fetch cannot report upload progress. */
-  async upload(path: string, file: Blob, { signal, onprogress }: { signal: AbortSignal; onprogress: (share: number) => void }): Promise<void> {
+  async upload<T = void>(path: string, file: Blob, { signal, onprogress }: { signal: AbortSignal; onprogress: (share: number) => void }): Promise<T> {
     signal.throwIfAborted();
     const request = new XMLHttpRequest();
     request.open('PUT', this.base + path);
@@ -169,6 +169,7 @@ export class Api {
     });
     if (request.status === 0) throw new ApiError(0, 'no answer', 'the upload was interrupted; check the connection and try again');
     await this.#checked(new Response(request.responseText || null, { status: request.status }), true);
+    return JSON.parse(request.responseText || 'null') as T;
   }
 
   async #call<T>(method: string, path: string, body?: unknown, needsSession = true): Promise<T> {

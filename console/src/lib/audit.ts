@@ -55,7 +55,7 @@ const DONE: Record<string, string> = {
   'user.reset-login': 'reset the login of', 'view.create': 'saved', 'view.delete': 'deleted',
   'agent.approve': 'approved', 'agent.reject': 'rejected', 'agent.revoke': 'revoked', 'agent.reset': 'reset', 'agent.rotate': 'rotated the credential of',
   'agent.issue': 'issued a credential to', 'agent.restart': 'restarted', 'agent.send': 'sent a message to', 'trust.update': 'updated', 'token.rotate': 'rotated',
-  'connection.set': 'saved', 'connection.delete': 'deleted', 'package.upload': 'uploaded', 'package.delete': 'deleted',
+  'connection.set': 'saved', 'connection.delete': 'deleted', 'package.upload': 'uploaded', 'package.delete': 'deleted', 'package.sign': 'signed', 'package.set-key': 'set',
   'host.drain': 'drained', 'host.undrain': 'undrained', 'host.failover': 'failed over', 'host.fence': 'fenced', 'host.return': 'recorded the return of',
   'host.mesh': 'changed the mesh settings of', 'domain.add': 'added', 'domain.remove': 'removed', 'domain.retry': 'retried the certificate of', 'ingress.change': 'changed',
   'ingress-certificate.issue': 'obtained', 'ingress-certificate.upload': 'uploaded', 'ingress-certificate.remove': 'deleted',
@@ -65,7 +65,7 @@ const DONE: Record<string, string> = {
   'build.start': 'started a build in', 'build.cancel': 'cancelled build', 'job.run': 'ran a job of', 'job.cancel': 'cancelled job',
   'image.push': 'pushed', 'image.delete': 'deleted', 'image.prune': 'pruned', 'volume.delete': 'deleted',
   'trash.restore': 'restored', 'trash.purge': 'purged', 'trash.expire': 'purged the expired',
-  'backup.start': 'started a backup of', 'backup.delete': 'deleted', 'backup.expire': 'expired', 'backup-key.export': 'exported',
+  'backup.start': 'started a backup of', 'backup.delete': 'deleted', 'backup.expire': 'expired', 'backup-key.export': 'exported', 'backup-key.import': 'imported',
   'backup-schedule.declare': 'applied x-muster.backup to', 'restore-test.start': 'started a restore test of',
   'backup-schedule.set': 'scheduled backups of', 'backup-schedule.delete': 'removed the backup schedule of', 'backup-target.set': 'set', 'backup-target.scan': 'scanned', 'backup-target.delete': 'removed',
   'move.start': 'started a move of', 'move.switch': 'switched the host of', 'move.return': 'began to move back', 'move.cancel': 'cancelled the move of', 'move.end': 'recorded the end of the move of',
@@ -102,7 +102,7 @@ const OBJECTS: Record<string, string> = {
   'domain-rules': 'domain', label: 'agent', 'build.cancel': 'task', 'build.start': 'project', 'job.cancel': 'task', 'job.run': 'service', restore: 'project', 'backup.start': 'volume', 'backup-schedule': 'volume', 'restore-test': 'volume',
 };
 const KINDS: Record<string, string> = {
-  'agent-binary': 'agent binary', 'backup-key': 'backup key', 'backup-target': 'backup target', 'host-upgrade': 'host upgrade',
+  'agent-binary': 'agent binary', 'backup-key': 'backup key', 'package-key': 'package key', 'backup-target': 'backup target', 'host-upgrade': 'host upgrade',
   config: 'configuration', 'api-token': 'API token', token: 'enrolment token', 'join-token': 'join token', 'config-secret': 'secret', 'ingress-certificate': 'certificate',
   'alert-channel': 'alert channel', 'alert-rule': 'alert rule', 'approval-rule': 'approval rule', 'client-ca': 'client CA', 'ci-rule': 'CI rule', 'dns-provider': 'DNS provider',
   'sso-provider': 'identity provider', 'sso-group': 'group', 'password-login': 'password login', 'app-telemetry': 'app telemetry',

@@ -1,10 +1,17 @@
-// The one-time link that `muster dev` prints: /login#CODE.
+// One-time links: /login#CODE, which `muster dev` prints, and the invite link /login#user=NAME&invite=CODE.
 import { api } from './api';
 import { router } from './router.svelte';
 
+/** The invite in the address, if there is one. */
+export function currentInvite(): { username: string; code: string } | null {
+  const fields = new URLSearchParams(router.path === '/login' ? router.hash.slice(1) : '');
+  const username = fields.get('user');
+  return username ? { username, code: fields.get('invite') ?? '' } : null;
+}
+
 /** Exchanges the code in the address for a session cookie. Returns why that failed, or ''. */
 export async function redeemLoginLink(): Promise<string> {
-  if (router.path !== '/login') return '';
+  if (router.path !== '/login' || currentInvite()) return '';
   const code = router.hash.slice(1);
   router.go('/', true);
   if (code === '') return '';

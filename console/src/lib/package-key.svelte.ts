@@ -1,20 +1,42 @@
-// The minisign public key that install commands carry. It is kept in this browser: a key from the server would let the
-// server choose whose packages its agents run.
+// The key that signs Collector upgrades. Its secret half stays in this browser and in a file, so a stolen server or backup
+// cannot sign. The server only remembers the public half, so that a team's install commands all carry the same one.
+import { api } from './api';
+import { download } from './export';
+import { generateKey, publicKeyIn, publicKeyOf, secretKeysIn } from './minisign';
+import type { Schema } from './openapi';
+import { session } from './session.svelte';
 
-const KEY = 'muster.package-key';
+const PASTED = 'muster.package-key';
+const SECRETS = 'muster.signing-keys';
+const PATH = '/package-key';
 
-function stored(): string {
+function stored(name: string): string {
   try {
-    return localStorage.getItem(KEY) ?? '';
+    return localStorage.getItem(name) ?? '';
   } catch {
     return '';
   }
 }
 
+function store(name: string, value: string): void {
+  try {
+    localStorage.setItem(name, value);
+  } catch {
+    // Without storage it lasts until the page is reloaded.
+  }
+}
+
 class PackageKey {
-  #text = $state(stored());
-  /** The key itself, also if the whole of minisign.pub was pasted. */
-  readonly key = $derived(/(?<![\w+/])RW[A-Za-z\d+/]{54}(?![\w+/])/.exec(this.#text)?.[0] ?? null);
+  #text = $state(stored(PASTED));
+  /** Newest first. None is ever dropped, because Collectors may trust it. */
+  secrets = $state.raw(secretKeysIn(stored(SECRETS)));
+  team = $state<string | null>(null);
+  /** A key of the user's own, whose packages are signed elsewhere. */
+  readonly pasted = $derived(publicKeyIn(this.#text));
+  /** The public key for install commands. */
+  readonly key = $derived(this.pasted ?? this.team ?? this.secrets.map(publicKeyOf)[0] ?? null);
+  /** Its secret half, if this browser has it. */
+  readonly secret = $derived(this.secrets.find((one) => publicKeyOf(one) === this.key));
 
   get text(): string {
     return this.#text;
@@ -22,11 +44,38 @@ class PackageKey {
 
   set text(text: string) {
     this.#text = text;
-    try {
-      localStorage.setItem(KEY, this.key ?? '');
-    } catch {
-      // Without storage it lasts until the page is reloaded.
-    }
+    store(PASTED, this.pasted ?? '');
+  }
+
+  async load(): Promise<void> {
+    this.team = (await api.get<Schema['PackageKey']>(PATH)).public_key;
+    // Another tab may have made one.
+    this.add([]);
+  }
+
+  /** Makes a key if there is none. A browser without Ed25519 stays without. */
+  async ensure(): Promise<void> {
+    await this.load();
+    if (!this.key) this.add(await generateKey().then((secret) => [secret], () => []));
+  }
+
+  add(secrets: string[]): void {
+    this.secrets = [...secrets, ...this.secrets, ...secretKeysIn(stored(SECRETS))].filter((one, at, all) => all.indexOf(one) === at);
+    store(SECRETS, this.secrets.join('\n'));
+  }
+
+  /** A key becomes the team's only once a file of it exists. */
+  async save(secret: string): Promise<void> {
+    download('muster-signing.key', 'application/octet-stream', `untrusted comment: minisign secret key for Collector upgrades\n${secret}\n`);
+    if (session.whyNot('admin') || this.team === publicKeyOf(secret)) return;
+    await api.write('PUT', PATH, { public_key: publicKeyOf(secret) });
+    await this.load();
+  }
+
+  async replace(): Promise<void> {
+    const secret = await generateKey();
+    this.add([secret]);
+    await this.save(secret);
   }
 }
 

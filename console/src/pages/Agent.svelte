@@ -5,6 +5,7 @@
   import AgentReport from '../components/AgentReport.svelte';
   import AsCommand from '../components/AsCommand.svelte';
   import Conditions from '../components/Conditions.svelte';
+  import DeliveryActions from '../components/DeliveryActions.svelte';
   import ForgetAgent from '../components/ForgetAgent.svelte';
   import LazyPage from '../components/LazyPage.svelte';
   import Notice from '../components/Notice.svelte';
@@ -84,7 +85,9 @@
       <RestartAgent {agent} /><UpgradeCollector {agent} />
     </PageTitle>
     {#if agent.replaced_by}<Notice tone="warn" title="This agent was replaced."><a href={agentHref(agent.replaced_by)}>View its replacement</a></Notice>{/if}
-    <Conditions conditions={agent.conditions?.filter(({ type }) => tab !== '' || type !== EXPLAINED[agent?.config.state ?? ''])} />
+    <Conditions conditions={agent.conditions?.filter(({ type }) => tab !== '' || type !== EXPLAINED[agent?.config.state ?? ''])}>
+      {#snippet actions({ type })}{#if agent && type === 'Delivering'}<DeliveryActions {agent} />{/if}{/snippet}
+    </Conditions>
     <PartsNav label="Agent pages" parts={Object.entries(TABS).map(([id, name]) => ({ name, href: agentHref(uid) + (id && `?tab=${id}`), here: id === tab }))} />
     {#if tab === ''}<Pipelines path="/agents/{encodeURIComponent(uid)}/pipelines" {uid} />{/if}
     {#if tab === 'offered'}<RenderedConfig {uid} />

@@ -24,6 +24,7 @@
   import { live } from '../lib/live.svelte';
   import { Paced } from '../lib/paced';
   import { router } from '../lib/router.svelte';
+  import { session } from '../lib/session.svelte';
   import { curl } from '../lib/shell';
   import { listSentence } from '../lib/sentence';
   import { CONFIG_STATES, markOf } from '../lib/states';
@@ -114,6 +115,7 @@
   <PageTitle title="Agents" summary={sentence}>
     {#if !teaches}
       <a class="button primary" href="/connect">Add an agent</a>
+      {#if !session.scope && !session.whyNot('operator')}<a class="button" href="/packages?upgrade">Upgrade Collectors</a>{/if}
       <Menu>
         <button type="button" class="button" onclick={() => (dialog = 'views')}>Saved views</button>
         <button type="button" class="button" onclick={() => (dialog = 'columns')}>Columns</button>

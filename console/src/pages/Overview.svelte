@@ -58,6 +58,7 @@
   const served = $derived([...new Set(domains.value?.map(({ project, service }) => servicePath(project, service)))]);
   const agents = $derived(seen?.agents.total ?? 0);
   const hasDemo = $derived(mayHaveDemo && (demo.value?.agents ?? 0) > 0);
+  const hasRealHost = $derived(hosts.length > (demo.value?.app?.simulated ? 1 : 0));
   const isLoaded = $derived(seen !== null && [ofHosting, ...(mayHaveDemo ? [demo] : [])].every(({ value, error }) => value ?? error));
   const isEmpty = $derived(isLoaded && !hasDemo && !ofHosting.error && agents + hosts.length + services.length === 0);
   /** The checklist gives way if the other product is used first. */
@@ -117,7 +118,7 @@
     {#if next}<a class="button primary" href={next[1]}>{next[0]}</a>
     {:else if hasDemo}
       <a class="button" href="/connect">Connect your own Collector</a>
-      <a class="button" href={hosts.length > 0 ? '/new-project' : '/hosts/add'}>{hosts.length > 0 ? 'Deploy an app' : 'Add a Docker host'}</a>
+      <a class="button" href={hasRealHost ? '/new-project' : '/hosts/add'}>{hasRealHost ? 'Deploy an app' : 'Add a Docker host'}</a>
     {/if}
   </PageTitle>
   {#if !seen || !isLoaded}<p class="muted" role="status">Loading overview</p>
@@ -130,7 +131,7 @@
       <AttentionList items={status.value?.items ?? null} notices={status.value?.notices ?? []} failed={status.error !== null} />
     {/if}
     {#if seen.rollouts.length > 0}<Section title="Active rollouts">{#each seen.rollouts as assignment (assignment.id)}<RolloutLine {assignment} />{/each}</Section>{/if}
-    {#if hasDemo}<Section title="Totals and traffic" folded>{@render traffic()}</Section>{/if}
+    {#if hasDemo}<Section title="Totals and traffic" folded lazy>{@render traffic()}</Section>{/if}
     {#if agents > 0}
       <Section title="Agents by configuration" aside={configSentence(seen.config)} folded>
         <Breakdown label="Agents by configuration" shares={CONFIG_STATES.map((state) => ({ mark: markOf('config', state), amount: amount(state), href: `/agents?config_state=${encodeURIComponent(state)}` }))} />

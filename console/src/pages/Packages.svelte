@@ -3,6 +3,7 @@
   import ActButton from '../components/ActButton.svelte';
   import Age from '../components/Age.svelte';
   import AsCommand from '../components/AsCommand.svelte';
+  import CollectorRelease from '../components/CollectorRelease.svelte';
   import Fault from '../components/Fault.svelte';
   import PackageUpload from '../components/PackageUpload.svelte';
   import PageTitle from '../components/PageTitle.svelte';
@@ -26,6 +27,7 @@
   const list = new Watched(packages.list);
   $effect(() => list.follow('configs', 'assignments'));
   let uploading = $state(false);
+  let upgrading = $state(new URLSearchParams(router.search).has('upgrade'));
 </script>
 
 {#snippet cell(id: string, item: Package)}
@@ -42,7 +44,8 @@
 
 <div class="page">
   <PageTitle title="Packages" summary="Agent binaries and add-ons, rolled out in batches.">
-    <ActButton look="primary" why={session.whyNot('operator')} onclick={() => (uploading = true)}>Upload package</ActButton>
+    <ActButton look="primary" why={session.whyNot('operator')} onclick={() => (upgrading = true)}>Upgrade Collectors</ActButton>
+    <ActButton why={session.whyNot('operator')} onclick={() => (uploading = true)}>Upload package</ActButton>
   </PageTitle>
   <Fault what="Could not load packages" error={list.error} />
   {#if list.value}<Table caption="Packages" columns={COLUMNS} rows={list.value.items} key={(item) => item.name} {cell} none="No packages yet" />{/if}
@@ -50,3 +53,4 @@
 </div>
 
 {#if uploading}<PackageUpload ondone={(name) => router.go(packagePath(name))} onclose={() => (uploading = false)} />{/if}
+{#if upgrading}<CollectorRelease onclose={() => (upgrading = false)} />{/if}

@@ -3,12 +3,14 @@
   import BrandMark from '../components/BrandMark.svelte';
   import CopyButton from '../components/CopyButton.svelte';
   import Notice from '../components/Notice.svelte';
-  import { ApiError } from '../lib/api';
+  import { api, ApiError } from '../lib/api';
+  import { currentInvite } from '../lib/login-link';
   import { router } from '../lib/router.svelte';
   import { session } from '../lib/session.svelte';
   import { signIn } from '../lib/sign-in';
 
-  let username = $state('');
+  const invite = $derived(currentInvite());
+  let username = $state(currentInvite()?.username ?? '');
   let password = $state('');
   /** Null until the server asks for a second factor. */
   let code = $state<string | null>(null);
@@ -24,6 +26,13 @@
     busy = true;
     error = null;
     try {
+      if (invite) {
+        username = invite.username;
+        // Somebody else may be signed in here.
+        if (session.phase === 'in') await session.signOut();
+        await api.write('POST', '/sign-in/invite', { ...invite, password });
+        router.go('/', true);
+      }
       await session.signIn(username, password, code?.trim());
       // Until a required second factor is set up, no other page works.
       const totp = await signIn.totp().catch(() => null);
@@ -39,6 +48,7 @@
 
   function advice(cause: ApiError): string {
     if (isAbout(cause, 'wrong-code')) return "Incorrect code. Wait for the next one, and check your device's clock.";
+    if (invite && cause.status === 401) return 'This link is incomplete, used or expired. Ask an admin for a new one.';
     if (cause.status === 401 || cause.status === 403) return 'Incorrect username or password.';
     if (cause.status === 429) return `Too many attempts. Wait ${cause.retryAfter ?? 60} s and try again.`;
     if (cause.status === 0) return 'Server unreachable. Check that it is running.';
@@ -50,30 +60,33 @@
 
 <main>
   <h1><BrandMark size={24} />Muster</h1>
-  <p class="muted">Sign in to see your agents and hosts.</p>
+  <p class="muted">{invite ? 'You are invited. Choose a password of at least 12 characters.' : 'Sign in to see your agents and hosts.'}</p>
   {#if session.note}<Notice title={session.note} />{/if}
   {#if error}<Notice tone="bad" title={advice(error)} raw={error.status === 401 ? null : error.message} />{/if}
-  {#if sso}<a class="button primary" href="{sso.url}?{new URLSearchParams({ next: router.path + router.search })}">Sign in with {sso.label}</a>{/if}
+  {#if sso && !invite}<a class="button primary" href="{sso.url}?{new URLSearchParams({ next: router.path + router.search })}">Sign in with {sso.label}</a>{/if}
   {#if passwords}
     <form onsubmit={submit}>
       <label for="username">Username</label>
       <!-- svelte-ignore a11y_autofocus -->
-      <input class="field" id="username" autocomplete="username" autocapitalize="none" spellcheck="false" required autofocus bind:value={username} />
+      <input class="field" id="username" autocomplete="username" autocapitalize="none" spellcheck="false" required autofocus readonly={invite !== null} bind:value={username} />
       <label for="password">Password</label>
-      <input class="field" id="password" type="password" autocomplete="current-password" required bind:value={password} />
+      <input class="field" id="password" type="password" autocomplete={invite ? 'new-password' : 'current-password'} minlength={invite ? 12 : undefined} required bind:value={password} />
       {#if code !== null}
         <label for="code">Authentication code</label>
         <input class="field" id="code" autocomplete="one-time-code" autocapitalize="none" required aria-describedby="code-help" bind:value={code} {@attach (input) => input.focus()} />
         <p class="muted small" id="code-help">From your authenticator app, or a recovery code.</p>
       {/if}
-      <button type="submit" class="button" class:primary={!sso} disabled={busy}>{busy ? 'Signing in' : 'Sign in'}</button>
+      <button type="submit" class="button" class:primary={!sso} disabled={busy}>{busy ? 'Signing in' : invite ? 'Set password and sign in' : 'Sign in'}</button>
     </form>
   {/if}
-  <section>
-    <h2>{passwords ? 'First sign-in or lost password?' : 'Locked out?'}</h2>
-    <p class="muted">{passwords ? 'The server prints the admin password once, on first start. To reset it' : 'To sign in with a password again'}, run this on the server with its data directory:</p>
-    <p class="command"><code>{RESET}</code><CopyButton text={RESET} what="command" /></p>
-  </section>
+  {#if invite}<p><a href="/">I already have a password</a></p>
+  {:else}
+    <section>
+      <h2>{passwords ? 'First sign-in or lost password?' : 'Locked out?'}</h2>
+      <p class="muted">{passwords ? 'The server prints the admin password once, on first start. To reset it' : 'To sign in with a password again'}, run this on the server with its data directory:</p>
+      <p class="command"><code>{RESET}</code><CopyButton text={RESET} what="command" /></p>
+    </section>
+  {/if}
 </main>
 
 <style>
