@@ -1,6 +1,6 @@
 //! Assignments, grants, overrides, placements and previews.
 
-use fleet_model::assignment::recovery::KEPT;
+use fleet_model::ReasonKind;
 use fleet_model::assignment::{Fault, FaultKind};
 use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Grant, Slot};
 use fleet_store::{
@@ -149,7 +149,13 @@ async fn fleet() -> Fixture {
 }
 
 fn new_placement(state: ConfigState, revision: Option<RevisionId>) -> ConfigPlacement {
-    ConfigPlacement { state, assignment: Some(AssignmentId(9)), revision, reason: "because".into() }
+    ConfigPlacement {
+        state,
+        assignment: Some(AssignmentId(9)),
+        revision,
+        reason: "because".into(),
+        cause: ReasonKind::MissingVariable("site".into()),
+    }
 }
 
 #[tokio::test]
@@ -157,7 +163,8 @@ async fn agents_that_keep_what_they_run_are_found_once_and_a_comparison_covers_o
     let fixture = fleet().await;
     let (store, config) = (&fixture.store, config(&fixture).await);
     let id = store.create_assignment(new_assignment(&config), entry()).await.unwrap().id;
-    let kept = |assignment| ConfigPlacement { assignment, reason: KEPT.into(), ..ConfigPlacement::UNMANAGED };
+    let kept =
+        |assignment| ConfigPlacement { assignment, cause: ReasonKind::Kept, ..ConfigPlacement::UNMANAGED };
     let layer = Slot::Layer(config.id);
     let placements = [(1, Slot::Config, None), (1, layer, Some(id)), (4, layer, Some(id))];
     store.put_slot_placements(placements.map(|(n, slot, id)| (uid(n), slot, kept(id))).into()).await.unwrap();

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use fleet_store::{AgentQuery, Store};
-use model::{Selector, ServerEpoch, UnixMillis};
+use model::{Selector, ServerEpoch, UnixMillis, WallTime};
 use rusqlite::Connection;
 use store::{OpenOptions, StoreError};
 
@@ -35,11 +35,11 @@ pub(crate) const RELEASED: &[(u32, &str)] = &[
         concat!(include_str!("../fixtures/schema-50.sql"), include_str!("../fixtures/schema-50-indexes.sql")),
     ),
     (
-        52,
+        53,
         concat!(
             include_str!("../fixtures/schema-50.sql"),
             include_str!("../fixtures/schema-50-indexes.sql"),
-            include_str!("../fixtures/schema-52-additions.sql")
+            include_str!("../fixtures/schema-53-additions.sql")
         ),
     ),
 ];
@@ -62,6 +62,10 @@ async fn every_released_schema_opens_with_its_rows() {
         let query = AgentQuery { selector, ..AgentQuery::default() };
         assert_eq!(store.list_agents(query).await.unwrap().total, 1);
         assert_eq!(store.setting("url").await.unwrap().as_deref(), Some("https://muster.example"));
+        assert_eq!(
+            store.setting("on_findings").await.unwrap().as_deref(),
+            (*version < 53).then_some("report")
+        );
     }
 }
 
@@ -198,12 +202,12 @@ fn newer_schema_is_rejected_with_the_version_and_backup_path() {
         )
         .unwrap();
     let before = std::fs::read(directory.path().join("muster.db")).unwrap();
-    let error = Store::open(options(directory.path()), NOW).unwrap_err();
+    let error = Store::open(options(directory.path()), WallTime(NOW.0)).unwrap_err();
     let path = directory.path().join("muster.db");
     assert_eq!(
         error.to_string(),
         format!(
-            "the database {} has schema 99, but this build supports up to 52; run muster 7.1.0 or newer, \
+            "the database {} has schema 99, but this build supports up to 53; run muster 7.1.0 or newer, \
              or restore the pre-upgrade backup: /b/old.db",
             path.display()
         )
@@ -219,7 +223,7 @@ fn a_failing_migration_leaves_no_copies() {
     conn.execute_batch(RELEASED[5].1).unwrap();
     conn.execute_batch("CREATE TABLE trash (id TEXT)").unwrap();
     for start in 1..3 {
-        Store::open(options(directory.path()), UnixMillis(start)).unwrap_err();
+        Store::open(options(directory.path()), WallTime(start)).unwrap_err();
     }
     let copies = || std::fs::read_dir(options(directory.path()).backup_dir).unwrap().count();
     assert_eq!(copies(), 0);
@@ -233,7 +237,7 @@ fn foreign_file_is_rejected_and_left_untouched() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("muster.db");
     std::fs::write(&path, "not a database, but long enough to be read as one. ".repeat(40)).unwrap();
-    let refused = || Store::open(options(directory.path()), NOW).unwrap_err();
+    let refused = || Store::open(options(directory.path()), WallTime(NOW.0)).unwrap_err();
     assert!(matches!(refused(), StoreError::InvalidDatabase { .. }), "{:?}", refused());
     std::fs::remove_file(&path).unwrap();
     raw_connection(directory.path()).execute_batch("CREATE TABLE cats (name TEXT)").unwrap();
@@ -244,7 +248,7 @@ fn foreign_file_is_rejected_and_left_untouched() {
 #[test]
 fn a_missing_directory_is_named() {
     let directory = tempfile::tempdir().unwrap();
-    let error = Store::open(options(&directory.path().join("nowhere")), NOW).unwrap_err();
+    let error = Store::open(options(&directory.path().join("nowhere")), WallTime(NOW.0)).unwrap_err();
     assert!(
         matches!(&error, StoreError::File { path, .. } if path.ends_with("nowhere/muster.db.lock")),
         "{error}"
@@ -256,10 +260,10 @@ async fn only_one_server_opens_the_file_but_an_administrator_may_too() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     assert_eq!(store.server_epoch(), ServerEpoch(1));
-    let second = Store::open(options(directory.path()), NOW).unwrap_err();
+    let second = Store::open(options(directory.path()), WallTime(NOW.0)).unwrap_err();
     assert!(matches!(second, StoreError::InUse { .. }) && second.is_retryable());
     let admin_options = OpenOptions::administer(directory.path().join("muster.db"), "9.9.9");
-    let admin = Store::open(admin_options, NOW).unwrap();
+    let admin = Store::open(admin_options, WallTime(NOW.0)).unwrap();
     assert_eq!(admin.server_epoch(), ServerEpoch(1));
     let credential = credential(&admin, "fixture").await;
     store.enrol(vec![enrolment(&store, credential, 1)]).await.unwrap();
@@ -271,7 +275,7 @@ async fn only_one_server_opens_the_file_but_an_administrator_may_too() {
     let next = open(directory.path());
     assert_eq!(next.server_epoch(), ServerEpoch(2));
     drop(store);
-    let third = Store::open(options(directory.path()), NOW).unwrap_err();
+    let third = Store::open(options(directory.path()), WallTime(NOW.0)).unwrap_err();
     assert!(matches!(third, StoreError::InUse { .. }), "the lock is the next one's: {third}");
     drop(admin);
 }

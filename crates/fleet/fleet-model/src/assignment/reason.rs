@@ -1,0 +1,78 @@
+//! Why an agent is not in sync. Decisions read the [`ReasonKind`]; the text is only for people.
+
+use std::fmt;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum ReasonKind {
+    /// Nothing that a decision depends on.
+    #[default]
+    Other,
+    /// Its offer has effects that nobody confirmed.
+    Held,
+    /// It keeps what it runs, because the database lost changes.
+    Kept,
+    AwaitsBatch,
+    /// It lacks a capability.
+    Unsupported,
+    /// A layer has no base to go on.
+    NoBase,
+    MissingVariable(Box<str>),
+    MissingAttribute,
+    UnusableSecret,
+}
+
+impl ReasonKind {
+    /// Reads the stored form, which is that of `Display`.
+    pub fn of(stored: &str) -> Self {
+        match stored {
+            "held" => Self::Held,
+            "kept" => Self::Kept,
+            "batch" => Self::AwaitsBatch,
+            "unsupported" => Self::Unsupported,
+            "base" => Self::NoBase,
+            "attribute" => Self::MissingAttribute,
+            "secret" => Self::UnusableSecret,
+            _ => {
+                stored.strip_prefix("variable:").map_or(Self::Other, |key| Self::MissingVariable(key.into()))
+            }
+        }
+    }
+
+    pub fn saying(self, text: impl Into<String>) -> Reason {
+        Reason { cause: self, text: model::wording::sentence(text.into()) }
+    }
+}
+
+impl fmt::Display for ReasonKind {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Other => "",
+            Self::Held => "held",
+            Self::Kept => "kept",
+            Self::AwaitsBatch => "batch",
+            Self::Unsupported => "unsupported",
+            Self::NoBase => "base",
+            Self::MissingAttribute => "attribute",
+            Self::UnusableSecret => "secret",
+            Self::MissingVariable(key) => return write!(formatter, "variable:{key}"),
+        })
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Reason {
+    pub cause: ReasonKind,
+    pub text: String,
+}
+
+impl Reason {
+    pub fn awaits_batch() -> Self {
+        ReasonKind::AwaitsBatch.saying("waiting for its batch")
+    }
+}
+
+impl<T: Into<String>> From<T> for Reason {
+    fn from(text: T) -> Self {
+        Self { cause: ReasonKind::Other, text: text.into() }
+    }
+}
