@@ -21,6 +21,9 @@ use crate::violation::{Invariant, Violations};
 use crate::world::{Setup, World};
 
 const OK: u16 = 200;
+/// The rules below critical whose ground truth the models have.
+const MODELLED_WARNINGS: [&str; 4] =
+    ["agents_unhealthy", "agents_not_delivering", "disk_filling", "volume_shared"];
 const CHANNELS: &[&str] = &["all", "a", "b"];
 /// Beyond a rule's delay: the time for the server to notice a fault, such as a host's silence or three restarts.
 const DETECTION_TIME: Duration = Duration::from_mins(4);
@@ -282,8 +285,9 @@ pub(crate) async fn check(world: &mut World) {
         let is_new = !before.contains_key(&key)
             && alert["clear_since"].is_null()
             && !world.alerts.restored.contains(&key.0);
-        if is_new && alert["severity"] == "critical" && broken_at.is_none_or(|at| at.elapsed() > PAGE_WINDOW)
-        {
+        let is_modelled =
+            alert["severity"] == "critical" || MODELLED_WARNINGS.iter().any(|it| alert["rule"] == *it);
+        if is_new && is_modelled && broken_at.is_none_or(|at| at.elapsed() > PAGE_WINDOW) {
             world.violations.report(
                 Invariant::TrueStatus,
                 "a page for something that works",

@@ -26,6 +26,7 @@ pub(crate) struct Model {
     pub(crate) up_since: Instant,
     /// How often the database has gone back to an earlier state.
     pub(crate) rewinds: u32,
+    pub(crate) rewound_at: Option<Instant>,
     /// Copies of the data directory, the oldest first.
     pub(crate) snapshots: Vec<PathBuf>,
     /// By how many hours the wall clock is wrong.
@@ -34,7 +35,7 @@ pub(crate) struct Model {
 
 impl Default for Model {
     fn default() -> Self {
-        Self { up_since: Instant::now(), rewinds: 0, snapshots: Vec::new(), clock_error: 0 }
+        Self { up_since: Instant::now(), rewinds: 0, rewound_at: None, snapshots: Vec::new(), clock_error: 0 }
     }
 }
 
@@ -107,12 +108,12 @@ static OPERATIONS: [Operation; 9] = [
         run: |world, arguments| Box::pin(async { set_clock_error(world, arguments[0].parse().unwrap()) }),
     },
     Operation {
-        name: "accept-clock",
-        feature: "clock jump",
+        name: "revert-directory",
+        feature: "restore",
         weight: 2,
-        routes: &["POST /holds/{id}/release"],
-        arguments: &[],
-        run: |world, _| Box::pin(async { drop(release_history(world).await) }),
+        routes: &[],
+        arguments: &[AGES],
+        run: |world, arguments| Box::pin(revert_directory(world, arguments[0])),
     },
 ];
 
@@ -138,6 +139,8 @@ fn copy_snapshot(world: &mut World, age: &str) -> PathBuf {
     let (copy, snapshots) = (world.server.new_path(), &world.faults.snapshots);
     copy_directory(&snapshots[if age == "first" { 0 } else { snapshots.len() - 1 }], &copy);
     world.faults.rewinds += 1;
+    world.faults.rewound_at = Some(Instant::now());
+    world.hosting.forget_intent();
     copy
 }
 
@@ -160,11 +163,21 @@ async fn lose_commits(world: &mut World, age: &str) {
     crate::fleet::prepare_rewind(world).await;
     world.server.data_dir = copy_snapshot(world, age);
     let options = OpenOptions::administer(world.server.data_dir.join("muster.db"), "0.0.0-sim");
-    let store = Store::open(OpenOptions { blocks_caller: true, ..options }, clock::now()).unwrap();
-    let loss =
-        Loss { at: clock::now(), evidence: "the database lost commits".to_owned(), is_released: false };
+    let store = Store::open(OpenOptions { blocks_caller: true, ..options }, clock::wall()).unwrap();
+    let loss = Loss {
+        at: store.opened_at().now,
+        evidence: "the database lost commits".to_owned(),
+        is_released: false,
+    };
     store.change_history_state(vec![HistoryEvent::Released, HistoryEvent::Lost(loss)]).await.unwrap();
     store.close();
+    restart(world, Duration::from_secs(1)).await;
+}
+
+/// Puts an older copy of the data directory in place. Only hosts and agents can tell.
+async fn revert_directory(world: &mut World, age: &str) {
+    crate::fleet::prepare_rewind(world).await;
+    world.server.data_dir = copy_snapshot(world, age);
     restart(world, Duration::from_secs(1)).await;
 }
 

@@ -146,7 +146,9 @@ pub(crate) async fn check(world: &mut World) {
 
 /// Judges what has happened so far, while the database still shows its rollbacks.
 pub(crate) async fn prepare_rewind(world: &mut World) {
-    history::check(world).await;
+    let assignments = history::check(world).await;
+    // The next base takes away a layer that the database has lost.
+    world.fleet.may_fail_gates |= assignments.iter().any(|it| configs::config_of(it) == "a-layer");
 }
 
 /// The text of a new release of a configuration, for a commit.

@@ -57,7 +57,7 @@ impl Model {
     /// Joins the hosts and deploys the projects.
     pub(crate) async fn start(setup: &Setup<'_>) -> Self {
         let (api, (events, mut received)) = (setup.api, tokio::sync::mpsc::unbounded_channel());
-        let wall_clock = || clock::rfc3339(clock::now());
+        let wall_clock = || clock::rfc3339(clock::wall());
         let site = Site { server: setup.server.console, events, wall_clock, started_at: Instant::now() };
         let (mut hosts, mut random) = (Vec::new(), fastrand::Rng::with_seed(setup.seed));
         for name in HOSTS {

@@ -82,7 +82,8 @@ pub(super) async fn check(world: &mut World) -> Vec<Value> {
                 // A change that a person made without current metrics could not wait for the queue.
                 let is_seen = backlog_seen_at.is_some_and(|seen_at| {
                     let is_current = at - seen_at <= OBSERVATION_TIME / 3 && seen_at >= world.faults.up_since;
-                    is_current || (world.fleet.decided_at < Some(seen_at) && world.faults.rewinds == 0)
+                    is_current
+                        || (world.fleet.decided_at < Some(seen_at) && world.faults.rewound_at < Some(seen_at))
                 });
                 lost.iter().for_each(|backlog| check_loss(world, name, backlog, is_seen));
             }

@@ -12,7 +12,15 @@ use crate::world::World;
 
 const DURATIONS: &[&str] = &["20s", "2m", "7m", "20m"];
 
-pub(super) static OPERATIONS: [Operation; 4] = [
+pub(super) static OPERATIONS: [Operation; 5] = [
+    Operation {
+        name: "poll",
+        feature: "polling",
+        weight: 8,
+        routes: &[],
+        arguments: &[AGENTS],
+        run: |world, arguments| Box::pin(act(world, arguments[0], "poll")),
+    },
     Operation {
         name: "agent",
         feature: "agent faults",
@@ -63,6 +71,7 @@ impl Model {
             host: format!("{team}-agent{}", &name[1..]),
             style: if random.bool() { Style::Muster } else { Style::Upstream },
             seed: random.u64(..),
+            polls: false,
         });
         self.outage_ends.get(team).inspect(|end| agent.fail_backend_until(**end));
         agent.start();
@@ -86,6 +95,7 @@ async fn act(world: &mut World, name: &'static str, action: &str) {
             agent.kill();
             agent.start();
         }
+        ("poll", Some(agent)) => agent.switch_to_polling(),
         ("crash-collector", Some(agent)) => agent.crash_collector(),
         ("stop", Some(agent)) => agent.stop(),
         ("kill", Some(agent)) => agent.kill(),

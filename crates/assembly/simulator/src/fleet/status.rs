@@ -153,8 +153,7 @@ async fn check_success(
 
 /// Team `a` has enough agents to tell an outage from a bad revision.
 fn check_blame(world: &World, assignment: &Value) {
-    let is_blameless =
-        !world.fleet.may_fail_gates && world.faults.rewinds == 0 && config_of(assignment) == "a-base";
+    let is_blameless = !world.fleet.may_fail_gates && config_of(assignment) == "a-base";
     if is_blameless && assignment["pause"]["kind"] == "telemetry" {
         world.violations.report(
             Invariant::TrueStatus,

@@ -97,9 +97,21 @@ impl Model {
 
     /// Whether the project's hosts are there, and do what the server says.
     pub(super) fn is_under_control(&self, project: &str) -> bool {
-        let is_exempt = |host: &Value| host["adopting"] == true || host["mode"] == "maintenance";
+        let is_held = |host: &Value| project_of(text(&host["name"])) == project && host["adopting"] == true;
+        self.has_working_hosts(project) && !self.shown.hosts.iter().any(is_held)
+    }
+
+    fn has_working_hosts(&self, project: &str) -> bool {
+        let is_exempt = |host: &Value| host["mode"] == "maintenance";
         self.hosts_of(project).all(|it| it.is_reporting() && it.faults().is_empty())
             && !self.shown.hosts.iter().any(|it| project_of(text(&it["name"])) == project && is_exempt(it))
+    }
+
+    /// A database that has gone back may lack the schedules, overrides and purges so far, but not later ones.
+    pub(crate) fn forget_intent(&self) {
+        for project in PROJECTS {
+            self.ledger(project).forget_intent();
+        }
     }
 
     /// What is broken now. Problems are timed from the first check that saw them.
@@ -134,7 +146,9 @@ impl Model {
             let is_excused = self.shown.is_deploying(project) && !self.shown.has_waiting_canary(project);
             let rules: &[_] = match is_down {
                 true if is_known && !is_excused => &["service_down"],
-                _ if is_down || !is_known || replicas.has_bad_image => &["service_down", "optional"],
+                _ if is_down || !self.has_working_hosts(project) || replicas.has_bad_image => {
+                    &["service_down", "optional"]
+                }
                 _ => &[],
             };
             found.push((format!("{project}/{name}"), rules));
@@ -166,13 +180,6 @@ pub(super) async fn read(world: &mut World) {
         trace_shown(format_args!("{}/{}", text(&it["project"]), text(&it["name"])), it);
     }
     world.hosting.shown = shown;
-    if world.faults.rewinds > 0 {
-        // The server may have forgotten the schedules and the overrides.
-        for project in PROJECTS {
-            world.hosting.ledger(project).scheduled = None;
-            world.hosting.ledger(project).overrides.clear();
-        }
-    }
 }
 
 /// Whatever the server has cached must equal what it would load.

@@ -52,6 +52,8 @@ pub(super) struct Ledger {
     pub(super) is_reverted: bool,
     /// The volumes whose purge was confirmed.
     pub(super) doomed: BTreeSet<Place>,
+    /// Those of them whose purge a restore may have lost.
+    pub(super) forgotten: BTreeSet<Place>,
     /// The key of the volume in use, if it has a backup schedule.
     pub(super) scheduled: Option<&'static str>,
     /// When a job with each command last started.
@@ -87,6 +89,13 @@ impl Ledger {
         } else if !line.contains("anonymous") {
             self.is_loss_confirmed |= LOSS_PHRASES.iter().any(|it| line.contains(it));
         }
+    }
+
+    pub(super) fn forget_intent(&mut self) {
+        self.scheduled = None;
+        self.overrides.clear();
+        self.trashed.clear();
+        self.forgotten.clone_from(&self.doomed);
     }
 
     /// Expects nothing of the past, after a person has turned a host back.

@@ -104,7 +104,6 @@ async fn pending_volumes(world: &World, project: &str) -> Vec<String> {
         world.hosting.host(host).engine().volumes().any(|it| it == name)
             && volumes.iter().all(|it| it["docker_name"] != *name)
     };
-    let left =
-        ledger.doomed.iter().filter(|_| !ledger.is_reverted && world.faults.rewinds == 0).filter(is_left);
+    let left = ledger.doomed.difference(&ledger.forgotten).filter(|_| !ledger.is_reverted).filter(is_left);
     busy.chain(left.map(|it| format!("a volume is not deleted as planned: {it:?}"))).collect()
 }

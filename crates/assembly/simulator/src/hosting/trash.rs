@@ -36,7 +36,7 @@ async fn restore(world: &mut World, arguments: Arguments<'_>) {
     let (project, switch) = (arguments[0], arguments[2] == "volume" && arguments[3] == "switch");
     change(world, arguments, "POST", format!("{path}/restore?switch={switch}"), Value::Null).await;
     for volume in project_items(world, &format!("/volumes?project={project}")).await {
-        if volume["state"] == "in_use" && arguments[2] == "project" && world.faults.rewinds == 0 {
+        if volume["state"] == "in_use" && arguments[2] == "project" {
             let place = (text(&volume["host"]).to_owned(), text(&volume["docker_name"]).to_owned());
             world.hosting.ledger(project).restore(&place);
         }

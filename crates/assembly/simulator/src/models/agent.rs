@@ -1,4 +1,4 @@
-//! A model of a machine with a supervised Collector. It runs the real [`AgentSession`] over a WebSocket, and keeps the
+//! A model of a machine with a supervised Collector. It runs the real [`AgentSession`] over either transport, and keeps the
 //! ground truth that no server can see: what it runs, and what each restart lost. It needs a Tokio `LocalSet`.
 //!
 //! [`AgentSession`]: opamp_proto::agent::AgentSession
@@ -40,6 +40,8 @@ pub struct Installation {
     pub host: String,
     pub style: Style,
     pub seed: u64,
+    /// Whether it uses HTTP instead of a WebSocket.
+    pub polls: bool,
 }
 
 /// What an agent did with the server's offers.
@@ -106,6 +108,13 @@ impl ModelAgent {
             let task = link::run(Rc::clone(&self.supervisor), Rc::clone(&self.wake));
             self.task = Some(tokio::task::spawn_local(task));
         }
+    }
+
+    /// Restarts with the HTTP transport.
+    pub fn switch_to_polling(&mut self) {
+        self.kill();
+        self.supervisor.borrow_mut().installation.polls = true;
+        self.start();
     }
 
     /// Shuts down, and tells the server.

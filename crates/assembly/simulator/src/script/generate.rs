@@ -11,6 +11,9 @@ use crate::{fleet, hosting};
 
 /// The ordinary changes, which most seeds have.
 const CORE_FEATURES: [&str; 2] = ["deploy", "rollout"];
+/// Only every fifth seed has these.
+const RARE_FEATURES: [&str; 2] = ["restore", "clock jump"];
+
 /// Sequences in which each step acts on what the one before has left, which single random steps rarely do. The notation
 /// is that of [`expand`].
 const WORKFLOWS: &[&[&str]] = &[
@@ -26,14 +29,7 @@ const WORKFLOWS: &[&[&str]] = &[
         "wait 2m",
         "wait 1m",
     ],
-    &[
-        "deploy a-shop team good cron",
-        "wait 20s",
-        "set-clock-error _",
-        "wait 20s",
-        "accept-clock",
-        "wait 2m|8m",
-    ],
+    &["deploy a-shop team good cron", "wait 20s", "set-clock-error _", "wait 2m|8m"],
     &[
         "volume-backup a-shop team _",
         "wait 20s",
@@ -64,7 +60,9 @@ impl Script {
     /// Generates a seed's script.
     pub fn generate(seed: u64) -> Self {
         let random = &mut Rng::with_seed(seed);
-        let operations = choose_products(random);
+        let mut operations = choose_products(random);
+        let is_everyday = !seed.is_multiple_of(5);
+        operations.retain(|it| !(is_everyday && RARE_FEATURES.contains(&it.feature)));
         let rates = choose_rates(&operations, random);
         let mut steps = Vec::new();
         let mut pool = Vec::new();
@@ -82,6 +80,9 @@ impl Script {
             // At the start, no earlier fault is in its way.
             let position = if random.bool() { 0 } else { random.usize(..=steps.len()) };
             steps.splice(position..position, choose_workflow(&operations, random));
+        }
+        if operations.iter().any(|it| it.feature == "deploy") && (is_everyday || random.bool()) {
+            steps.splice(..0, ["keep-records", "wait 5s"].map(|it| expand(it, random)));
         }
         steps.push(expand(pick(&ENDINGS, random), random));
         Self { seed, steps }

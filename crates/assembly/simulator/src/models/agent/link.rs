@@ -1,4 +1,4 @@
-//! The model agent's I/O: the WebSocket of its session, and the OTLP/HTTP requests with its own metrics.
+//! The model agent's I/O: the WebSocket or the polls of its session, and the OTLP/HTTP requests with its own metrics.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -39,7 +39,10 @@ pub(super) async fn run(supervisor: Rc<RefCell<Supervisor>>, wake: Rc<Notify>) {
         if let Some((credential, body)) = export {
             let server = link.supervisor.borrow().installation.server;
             let is_accepted = !link.is_partitioned()
-                && timeout(TIMEOUT, post_metrics(server, &credential, &body)).await == Ok(Some(true));
+                && matches!(
+                    timeout(TIMEOUT, post(server, "/v1/opamp/metrics", &credential, &body)).await,
+                    Ok(Some((200, _)))
+                );
             link.supervisor.borrow_mut().exported(is_accepted);
         }
         while let Some(output) = link.next_output() {
@@ -95,6 +98,7 @@ impl Link {
                 self.socket = timeout(TIMEOUT, self.connect()).await.ok().flatten();
                 if self.socket.is_some() { self.handle(Input::Connected) } else { self.fail() }
             }
+            Output::Send { payload, .. } if self.polls() => self.poll(&payload).await,
             Output::Send { payload, .. } => {
                 if self.send(BINARY, &payload).await {
                     self.handle(Input::Sent)
@@ -105,6 +109,25 @@ impl Link {
             Output::Close => drop(self.send(CLOSE, &1000u16.to_be_bytes()).await),
             Output::Abort => self.socket = None,
             _ => {}
+        }
+    }
+
+    fn polls(&self) -> bool {
+        self.supervisor.borrow().installation.polls
+    }
+
+    async fn poll(&mut self, payload: &[u8]) {
+        if self.is_partitioned() {
+            return self.fail();
+        }
+        let installation = self.supervisor.borrow().installation.clone();
+        let credential = format!("Bearer {}", installation.token);
+        match timeout(TIMEOUT, post(installation.server, "/v1/opamp", &credential, payload)).await {
+            Ok(Some((200, body))) => self.handle(Input::Received(body.into())),
+            Ok(Some((code, _))) => {
+                self.handle(Input::Failed(Failure::Status { code, retry_after: None, text: String::new() }))
+            }
+            _ => self.fail(),
         }
     }
 
@@ -126,16 +149,17 @@ impl Link {
     }
 }
 
-/// Returns whether the server accepted the export, or `None` if it did not answer.
-async fn post_metrics(server: SocketAddr, credential: &str, body: &[u8]) -> Option<bool> {
+/// Returns the status and the body, or `None` if the server did not answer.
+async fn post(server: SocketAddr, path: &str, credential: &str, body: &[u8]) -> Option<(u16, Vec<u8>)> {
     let mut stream = testkit::net::connect(server).await.ok()?;
     let head = format!(
-        "POST /v1/opamp/metrics HTTP/1.1\r\nhost: test\r\nauthorization: {credential}\r\n\
+        "POST {path} HTTP/1.1\r\nconnection: close\r\nhost: test\r\nauthorization: {credential}\r\n\
          content-type: application/x-protobuf\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
     stream.write_all(&[head.as_bytes(), body].concat()).await.ok()?;
-    let mut status = [0; 12];
-    stream.read_exact(&mut status).await.ok()?;
-    Some(&status == b"HTTP/1.1 200")
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.ok()?;
+    let body = response.split_off(response.windows(4).position(|it| it == b"\r\n\r\n")? + 4);
+    Some((str::from_utf8(response.get(9..12)?).ok()?.parse().ok()?, body))
 }

@@ -423,7 +423,7 @@ fn new_session(
         status.push(Status::CustomCapabilities(custom.map(str::to_owned).into()));
     }
     let settings = agent::Settings {
-        transport: agent::Transport::WebSocket,
+        transport: if installation.polls { agent::Transport::Http } else { agent::Transport::WebSocket },
         timing: agent::Timing::default(),
         instance_uid: installation.uid,
         request_instance_uid: false,
@@ -433,7 +433,8 @@ fn new_session(
     };
     let mut session = AgentSession::new(settings, installation.seed).unwrap();
     session.enable_custom_messages(8);
-    let destination_endpoint = format!("ws://{}/v1/opamp", installation.server);
+    let scheme = if installation.polls { "http" } else { "ws" };
+    let destination_endpoint = format!("{scheme}://{}/v1/opamp", installation.server);
     let local = wire::OpAmpConnectionSettings { destination_endpoint, ..Default::default() };
     session.enable_connection_settings(local, connection);
     session
