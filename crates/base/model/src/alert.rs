@@ -242,7 +242,6 @@ impl Silence {
     /// Whether it applies to a condition now.
     pub fn matches(&self, condition: &Problem, now: UnixMillis) -> bool {
         now < self.until
-            && self.created_at <= now.horizon()
             && self.rule.is_none_or(|it| it == condition.rule)
             && self.project.as_deref().is_none_or(|it| Some(it) == condition.owner.project())
             && self.subject.as_ref().is_none_or(|it| *it == condition.subject)

@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::credential::TokenHash;
 use crate::scope::Scope;
-use crate::time::UnixMillis;
+use crate::time::{UnixMillis, WallTime};
 use crate::user::Role;
 
 /// The database ID of an API token.
@@ -63,7 +63,7 @@ pub struct ApiToken {
     /// When it was created.
     pub created_at: UnixMillis,
     /// When it expires.
-    pub expires_at: Option<UnixMillis>,
+    pub expires_at: Option<WallTime>,
     /// When it was revoked.
     pub revoked_at: Option<UnixMillis>,
     /// When it was last used, to the minute.

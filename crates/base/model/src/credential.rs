@@ -7,7 +7,7 @@ use std::time::Duration;
 use opamp_proto::hash::sha256;
 
 use crate::label::Labels;
-use crate::time::UnixMillis;
+use crate::time::{UnixMillis, WallTime};
 
 /// Database ID of a credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -80,7 +80,7 @@ pub struct Credential {
     pub label: String,
     pub created_at: UnixMillis,
     /// When it stops enrolling new agents. Enrolled agents are unaffected.
-    pub expires_at: Option<UnixMillis>,
+    pub expires_at: Option<WallTime>,
     /// When it was revoked. A revoked token is rejected for all agents.
     pub revoked_at: Option<UnixMillis>,
     /// Time of last use, to the minute.
@@ -110,13 +110,13 @@ pub enum Validity {
 }
 
 impl Credential {
-    pub fn validity(&self, now: UnixMillis) -> Validity {
+    pub fn validity(&self, now: WallTime) -> Validity {
         validity(self.expires_at, self.revoked_at, now)
     }
 }
 
 /// Returns the validity at `now` of a credential with these timestamps.
-pub fn validity(expires_at: Option<UnixMillis>, revoked_at: Option<UnixMillis>, now: UnixMillis) -> Validity {
+pub fn validity(expires_at: Option<WallTime>, revoked_at: Option<UnixMillis>, now: WallTime) -> Validity {
     if revoked_at.is_some() {
         Validity::Revoked
     } else if expires_at.is_some_and(|end| end <= now) {
@@ -141,10 +141,10 @@ mod tests {
 
     #[test]
     fn expired_credential_accepts_known_agents_and_revoked_one_none() {
-        let (now, later) = (UnixMillis(1000), UnixMillis(1001));
+        let (now, later) = (WallTime(1000), WallTime(1001));
         assert_eq!(validity(None, None, now), Validity::Open);
         assert_eq!(validity(Some(later), None, now), Validity::Open);
         assert_eq!(validity(Some(now), None, now), Validity::KnownAgentsOnly);
-        assert_eq!(validity(Some(later), Some(now), now), Validity::Revoked);
+        assert_eq!(validity(Some(later), Some(UnixMillis(0)), now), Validity::Revoked);
     }
 }

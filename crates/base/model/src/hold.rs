@@ -15,7 +15,7 @@ states! {
         Agents = "agents",
         /// A commit of a Git source.
         Source = "source",
-        /// Sources, schedules and expiries, after a restore, a database failover or a clock jump.
+        /// Sources, schedules and expiries, after a restore or a database failover.
         History = "history",
     }
 

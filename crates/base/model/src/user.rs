@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::credential::TokenHash;
 use crate::scope::Scope;
-use crate::time::UnixMillis;
+use crate::time::{UnixMillis, WallTime};
 
 /// Database ID of a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -96,7 +96,7 @@ pub struct Session {
     /// SHA-256 of the session's CSRF token.
     pub csrf_hash: TokenHash,
     pub created_at: UnixMillis,
-    pub expires_at: UnixMillis,
+    pub expires_at: WallTime,
 }
 
 #[cfg(test)]

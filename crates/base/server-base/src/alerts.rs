@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::http::context::Context;
 use crate::status::Source;
+use crate::tasks::tick;
 use crate::{clock, error_chain};
 
 /// Minimum interval between evaluations of a source.
@@ -33,16 +34,23 @@ pub(crate) fn watch(context: &Context, source: Arc<Source>) {
         let mut rules_changed = context.status.rules_changed.subscribe();
         let mut watched_since = None;
         let mut last_run = (Instant::now(), Duration::ZERO);
+        // Only this task raises the source's alerts, so a quiet source needs no query for them.
+        let (mut known_rules, mut may_have_alerts) = (None, true);
         loop {
-            tokio::time::sleep(MIN_INTERVAL).await;
-            let Ok(rules) = context.store.alert_rules().await else {
-                watched_since = None;
+            let Some(rules) = &known_rules else {
+                tick(MIN_INTERVAL).await;
+                known_rules = context.store.alert_rules().await.ok();
+                watched_since = watched_since.filter(|_| known_rules.is_some());
                 continue;
             };
             let cooldown = last_run.1.saturating_mul(COOLDOWN_FACTOR).min(MAX_INTERVAL * 10);
-            let due_at = last_run.0 + evaluation_interval(&rules, source_rules).max(cooldown);
-            if tokio::time::timeout_at(due_at, rules_changed.changed()).await.is_ok() {
-                continue;
+            let due_at = last_run.0 + evaluation_interval(rules, source_rules).max(cooldown);
+            tokio::select! {
+                Ok(()) = rules_changed.changed() => {
+                    known_rules = None;
+                    continue;
+                }
+                () = tick((due_at - Instant::now()).max(MIN_INTERVAL)) => {}
             }
             let started_at = Instant::now();
             let is_enabled = source_rules.iter().any(|rule| rules.is_enabled(*rule));
@@ -52,14 +60,15 @@ pub(crate) fn watch(context: &Context, source: Arc<Source>) {
                 Ok(Vec::new())
             };
             last_run = (Instant::now(), started_at.elapsed().saturating_sub(MIN_INTERVAL));
-            let now = clock::now();
-            let since = *watched_since.insert(watched_since.map_or(now, |since: UnixMillis| since.min(now)));
+            let since = clock::resumed_at().max(*watched_since.get_or_insert_with(clock::now));
             let applied = match conditions {
-                Ok(conditions) => apply(&context, source_rules, (&conditions[..], &rules), since)
+                Ok(conditions) if conditions.is_empty() && !may_have_alerts => Ok(false),
+                Ok(conditions) => apply(&context, source_rules, (&conditions[..], rules), since)
                     .await
                     .map_err(|error| error_chain(&error)),
                 Err(error) => Err(error),
             };
+            may_have_alerts = applied != Ok(false);
             if let Err(error) = applied {
                 watched_since = None;
                 tracing::warn!(error, "cannot evaluate {}; their alerts stay as they are", source.name());
@@ -77,12 +86,13 @@ fn evaluation_interval(rules: &Rules, source_rules: &[Rule]) -> Duration {
     source_rules.iter().map(|rule| shortest(rule) / 6).fold(MAX_INTERVAL, Duration::min)
 }
 
+/// Returns whether the source may have open alerts.
 async fn apply(
     context: &Context,
     source_rules: &[Rule],
     (conditions, rules): (&[Problem], &Rules),
     watched_since: UnixMillis,
-) -> Result<(), StoreError> {
+) -> Result<bool, StoreError> {
     let mut open = context.store.current_alerts().await?;
     open.retain(|it| it.resolved_at.is_none() && source_rules.contains(&it.condition.rule));
     let now = clock::now();
@@ -91,5 +101,5 @@ async fn apply(
         context.store.change_alerts(changes, now).await?;
         context.hub.alerts_changed();
     }
-    Ok(())
+    Ok(!open.is_empty() || !conditions.is_empty())
 }

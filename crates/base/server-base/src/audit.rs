@@ -181,7 +181,7 @@ fn parse_query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
     };
     let timestamp = |name: &str| {
         parameters.parse(name, "a timestamp such as 2026-11-30T03:04:05Z", |text| -> Option<UnixMillis> {
-            clock::parse(text)
+            clock::parse(text).map(clock::from_wall)
         })
     };
     let words = parameters.parse("q", "at most 12 words and 4096 bytes", |text| {

@@ -87,7 +87,7 @@ impl<V: Copy + Send + Serialize + DeserializeOwned> Chart<V> {
 
     /// Appends a point to each of these series, drops expired points, and saves if that is due.
     pub async fn sample(&self, store: &Store, values: impl IntoIterator<Item = (String, V)> + Send) {
-        let is_due = lock(&self.state).sample(clock::now().0 / 1000, values);
+        let is_due = lock(&self.state).sample(clock::wall().0 / 1000, values);
         if is_due {
             self.save(store).await;
         }
@@ -104,7 +104,7 @@ impl<V: Copy + Send + Serialize + DeserializeOwned> Chart<V> {
                 .map(|(id, points)| (id, points.iter().filter(|it| it.0 >= since).collect()));
             serde_json::to_string(&new.collect::<BTreeMap<_, Vec<_>>>()).unwrap_or_default()
         };
-        let now = clock::now();
+        let now = clock::wall();
         match store.add_chart_batch(self.name, now.before(RETENTION)..now, batch).await {
             Ok(()) => lock(&self.state).unsaved_since = None,
             Err(error) => {

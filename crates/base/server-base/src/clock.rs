@@ -1,17 +1,66 @@
-//! The wall clock and the API's timestamp format: RFC 3339, UTC, with milliseconds.
+//! The server's clocks, and the API's timestamp format: RFC 3339, UTC, with milliseconds. Use [`now`] unless the time
+//! must mean something outside this database.
+
+pub(crate) mod running;
 
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::{Calendar, UnixMillis, WallTime};
+pub use running::{catch_up, recall, start, subscribe};
 use time::OffsetDateTime;
 use time::macros::format_description;
 use tokio::time::Instant;
 
 use crate::simulation::Simulation;
 
-/// Returns the current time.
+/// The running time.
 pub fn now() -> UnixMillis {
+    running::read(running::State::now).unwrap_or_else(|| UnixMillis(wall().0))
+}
+
+/// What this machine's clock shows.
+pub fn wall() -> WallTime {
     millis(now_utc())
+}
+
+/// When the server last started, or woke from a pause. Peers could not reach it before.
+pub fn resumed_at() -> UnixMillis {
+    running::read(running::State::resumed_at).unwrap_or_default()
+}
+
+/// The instant that periodic tasks count from.
+pub(crate) fn origin() -> Option<Instant> {
+    running::read(|it| it.started)
+}
+
+pub fn calendar() -> Calendar {
+    running::read(|it| it.calendar.clone()).unwrap_or_default()
+}
+
+pub fn to_wall(at: UnixMillis) -> WallTime {
+    calendar().to_wall(at)
+}
+
+/// See [`Calendar::to_running`].
+pub fn from_wall(at: WallTime) -> UnixMillis {
+    calendar().to_running(at, now())
+}
+
+/// A time that can be shown as a date.
+pub trait Timestamp {
+    fn wall(self) -> WallTime;
+}
+
+impl Timestamp for WallTime {
+    fn wall(self) -> Self {
+        self
+    }
+}
+
+impl Timestamp for UnixMillis {
+    fn wall(self) -> WallTime {
+        to_wall(self)
+    }
 }
 
 /// The only place where the server reads the wall clock.
@@ -19,32 +68,13 @@ pub fn now_utc() -> OffsetDateTime {
     Simulation::current().map_or_else(OffsetDateTime::now_utc, |simulation| simulation.now())
 }
 
-/// The monotonic clock and the wall clock at one moment. Comparing two readings shows a step of the wall clock.
-#[derive(Debug, Clone, Copy)]
-pub struct Reading {
-    pub instant: Instant,
-    pub wall: UnixMillis,
-}
-
-impl Reading {
-    pub fn now() -> Self {
-        Self { instant: Instant::now(), wall: now() }
-    }
-
-    /// If the wall clock has stepped by more than `tolerance` since `earlier`, what it would show otherwise.
-    pub fn without_step(self, earlier: Self, tolerance: Duration) -> Option<UnixMillis> {
-        let expected = earlier.wall.after(self.instant - earlier.instant);
-        (self.wall.since(expected).max(expected.since(self.wall)) > tolerance).then_some(expected)
-    }
-}
-
 /// Converts to Unix milliseconds.
-pub fn millis(at: OffsetDateTime) -> UnixMillis {
-    UnixMillis(i64::try_from(at.unix_timestamp_nanos() / 1_000_000).unwrap_or(i64::MAX))
+pub fn millis(at: OffsetDateTime) -> WallTime {
+    WallTime(i64::try_from(at.unix_timestamp_nanos() / 1_000_000).unwrap_or(i64::MAX))
 }
 
 /// Converts a `SystemTime` to Unix milliseconds.
-pub fn from_system_time(at: std::time::SystemTime) -> UnixMillis {
+pub fn from_system_time(at: std::time::SystemTime) -> WallTime {
     millis(OffsetDateTime::from(at))
 }
 
@@ -52,14 +82,14 @@ pub fn from_system_time(at: std::time::SystemTime) -> UnixMillis {
 /// wall clock has stepped.
 pub fn ago(age: Duration, recorded: std::time::SystemTime) -> UnixMillis {
     let measured = now().before(age);
-    let recorded = from_system_time(recorded);
+    let recorded = from_wall(from_system_time(recorded));
     if measured.0.abs_diff(recorded.0) < 1000 { recorded } else { measured }
 }
 
 /// Formats a time as `2026-11-30T03:04:05.678Z`, clamped to the years 1 to 9999.
-pub fn rfc3339(at: UnixMillis) -> String {
+pub fn rfc3339(at: impl Timestamp) -> String {
     let format = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
-    let at = at.0.clamp(-62_135_596_800_000, 253_402_300_799_999);
+    let at = at.wall().0.clamp(-62_135_596_800_000, 253_402_300_799_999);
     OffsetDateTime::from_unix_timestamp_nanos(i128::from(at) * 1_000_000)
         .ok()
         .and_then(|at| at.format(format).ok())
@@ -68,12 +98,12 @@ pub fn rfc3339(at: UnixMillis) -> String {
 
 /// Formats Unix microseconds as `2026-11-30T03:04:05.678901Z`.
 pub fn rfc3339_micros(at_us: u64) -> String {
-    let whole = rfc3339(UnixMillis(i64::try_from(at_us / 1000).unwrap_or(i64::MAX)));
+    let whole = rfc3339(WallTime(i64::try_from(at_us / 1000).unwrap_or(i64::MAX)));
     format!("{}{:03}Z", whole.trim_end_matches('Z'), at_us % 1000)
 }
 
 /// Parses an RFC 3339 timestamp.
-pub fn parse(text: &str) -> Option<UnixMillis> {
+pub fn parse(text: &str) -> Option<WallTime> {
     OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339).ok().map(millis)
 }
 
@@ -89,11 +119,11 @@ mod tests {
 
     #[test]
     fn formats_as_utc_milliseconds_and_clamps() {
-        assert_eq!(rfc3339(UnixMillis(1_764_471_845_078)), "2025-11-30T03:04:05.078Z");
-        assert_eq!(parse("2025-11-30T03:04:05.078Z"), Some(UnixMillis(1_764_471_845_078)));
-        assert_eq!(parse("2025-11-30T04:04:05.078+01:00"), Some(UnixMillis(1_764_471_845_078)));
+        assert_eq!(rfc3339(WallTime(1_764_471_845_078)), "2025-11-30T03:04:05.078Z");
+        assert_eq!(parse("2025-11-30T03:04:05.078Z"), Some(WallTime(1_764_471_845_078)));
+        assert_eq!(parse("2025-11-30T04:04:05.078+01:00"), Some(WallTime(1_764_471_845_078)));
         assert_eq!(parse("yesterday"), None);
-        assert_eq!(rfc3339(UnixMillis(i64::MAX)), "9999-12-31T23:59:59.999Z");
-        assert_eq!(rfc3339(UnixMillis(i64::MIN)), "0001-01-01T00:00:00.000Z");
+        assert_eq!(rfc3339(WallTime(i64::MAX)), "9999-12-31T23:59:59.999Z");
+        assert_eq!(rfc3339(WallTime(i64::MIN)), "0001-01-01T00:00:00.000Z");
     }
 }

@@ -1,19 +1,18 @@
-//! Freezes unattended work when time goes backwards: after a restore, a database failover that lost commits, or a jump
-//! of the clock. `store::history` holds the state and its rules; this module caches it and watches the clock.
+//! Freezes unattended work after a restore, or a database failover that lost commits. `store::history` holds the state
+//! and its rules; this module caches it.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use model::UnixMillis;
-use store::history::{CLOCK_TOLERANCE, ClockJump, HistoryEvent, HistoryState, Loss, is_jump};
+use store::history::{HistoryEvent, HistoryState, Loss};
 use store::{Store, StoreError};
 use tokio::sync::watch;
 
-use crate::clock::{self, Reading};
-use crate::{error_chain, lock};
+use crate::{clock, error_chain, lock};
 
-/// How often the clock is checked and, in a cluster, the state is read.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a cluster reads the state and the time.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Tells unattended work whether it must wait. Clones share the state.
 #[derive(Debug, Clone)]
@@ -33,27 +32,18 @@ struct Cache {
     /// The stored state, with `unsaved` applied.
     state: HistoryState,
     unsaved: Vec<HistoryEvent>,
-    /// Both clocks at the last check.
-    checked_at: Reading,
 }
 
 impl History {
-    /// Loads the state. A clock that is far from the last heartbeat delays deletions, because a machine can boot with a
-    /// wrong one.
     pub async fn load(store: Store) -> Result<Self, StoreError> {
-        let (mut state, now) = (store.history_state().await?, clock::now());
-        let offset_ms = store.last_alive().await?.map_or(0, |alive| now.0.saturating_sub(alive.0));
-        if is_jump(offset_ms) {
-            let jump = ClockJump { at: now, offset_ms, is_downtime: true };
-            state = store.change_history_state(vec![HistoryEvent::Jumped(jump)]).await?;
-        }
+        let state = store.history_state().await?;
         if let Some(loss) = state.held_loss() {
             tracing::warn!("unattended changes are on hold, because {}; see `muster holds`", loss.evidence);
         }
         Ok(Self(Arc::new(Inner {
             store,
             frozen_since: watch::Sender::new(state.frozen_since()),
-            cache: Mutex::new(Cache { state, unsaved: Vec::new(), checked_at: Reading::now() }),
+            cache: Mutex::new(Cache { state, unsaved: Vec::new() }),
             syncing: tokio::sync::Mutex::default(),
         })))
     }
@@ -78,9 +68,7 @@ impl History {
         lock(&self.0.cache).state.loss.as_ref().map(|loss| loss.at)
     }
 
-    /// The current state, including a jump of the clock that has only just happened.
     pub fn state(&self) -> HistoryState {
-        self.check_clock();
         lock(&self.0.cache).state.clone()
     }
 
@@ -122,24 +110,6 @@ impl History {
         self.0.frozen_since.send_if_modified(|current| std::mem::replace(current, since) != since);
     }
 
-    /// Compares the wall clock with the monotonic one.
-    fn check_clock(&self) {
-        let mut cache = lock(&self.0.cache);
-        let reading = Reading::now();
-        let (last, now) = (std::mem::replace(&mut cache.checked_at, reading), reading.wall);
-        drop(cache);
-        if let Some(expected) = reading.without_step(last, CLOCK_TOLERANCE) {
-            let offset_ms = now.0.saturating_sub(expected.0);
-            tracing::warn!(
-                "the clock jumped from {} to {}; see `muster holds`",
-                clock::rfc3339(expected),
-                clock::rfc3339(now)
-            );
-            self.apply(HistoryEvent::Jumped(ClockJump { at: now, offset_ms, is_downtime: false }));
-        }
-        self.apply(HistoryEvent::Elapsed(now));
-    }
-
     /// Stores the queued events and then `last`, or else reads what other servers have stored.
     async fn sync(&self, last: Option<HistoryEvent>) -> Result<(), StoreError> {
         let Inner { store, cache, syncing, .. } = &*self.0;
@@ -164,7 +134,11 @@ pub(crate) async fn run(history: History) {
     let mut ticks = crate::tasks::every(POLL_INTERVAL);
     loop {
         ticks.tick().await;
-        history.check_clock();
+        if history.0.store.is_shared()
+            && let Ok(Some(stored)) = history.0.store.stored_time().await
+        {
+            clock::catch_up(stored);
+        }
         if let Err(error) = history.sync(None).await {
             tracing::debug!(error = %error_chain(&error), "cannot synchronize the history hold; retrying");
         }

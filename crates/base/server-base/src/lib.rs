@@ -46,6 +46,7 @@ pub fn api() -> OpenApiRouter<Context> {
 /// Starts the background tasks of every server. They end when the server stops.
 pub fn start(context: &Context) {
     context.supervise("events", &context.hub, events::task::run);
+    context.supervise("clock", &context.store, clock::running::run);
     context.supervise("history", &context.history, history::run);
     if let Some(certificates) = context.certificates.clone() {
         context.supervise("server certificate", &certificates, ca::task::run);

@@ -12,6 +12,7 @@ use time::OffsetDateTime;
 use tokio::runtime::{Handle, Id};
 use tokio::time::Instant;
 
+use crate::clock::running::Clock;
 use crate::lock;
 
 /// The real time after which [`hold_clock`] gives up, so that a peer that never answers still times out.
@@ -27,12 +28,15 @@ pub struct Simulation {
     start: OffsetDateTime,
     seed: u64,
     block_counter: AtomicU64,
+    pub(crate) clock: Arc<Clock>,
 }
 
 impl Simulation {
     /// Makes the current runtime's wall clock run from `start`, and derives its random bytes from `seed`.
     pub fn install(start: OffsetDateTime, seed: u64) {
-        let simulation = Self { installed_at: Instant::now(), start, seed, block_counter: AtomicU64::new(0) };
+        let clock = Self::current().map(|it| it.clock.clone()).unwrap_or_default();
+        let simulation =
+            Self { installed_at: Instant::now(), start, seed, clock, block_counter: AtomicU64::new(0) };
         lock(&RUNTIMES).push((Handle::current().id(), Arc::new(simulation)));
         IN_USE.store(true, Ordering::Release);
     }

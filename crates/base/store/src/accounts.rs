@@ -185,10 +185,12 @@ fn end_sessions(db: &Db<'_>, user: &User, change: &UserChange) -> Result<(), Sto
 fn revoke_join_tokens(db: &Db<'_>, name: &str, entry: &AuditEntry) -> Result<(), StoreError> {
     let sql = format!(
         "UPDATE join_token SET revoked_at = ?2
-         WHERE revoked_at IS NULL AND used_at IS NULL AND expires_at > ?2 AND created_by {BY_USER} RETURNING id"
+         WHERE revoked_at IS NULL AND used_at IS NULL AND expires_at > ?3 AND created_by {BY_USER} RETURNING id"
     );
     let mut update = db.conn.prepare_cached(&sql)?;
-    let ids = update.query_map((name, entry.at.0), |row| row.get(0))?.collect::<Result<Vec<i64>, _>>()?;
+    let wall = crate::clock::calendar(db.conn)?.to_wall(entry.at);
+    let ids =
+        update.query_map((name, entry.at.0, wall.0), |row| row.get(0))?.collect::<Result<Vec<i64>, _>>()?;
     for id in ids {
         audit::record(
             db,

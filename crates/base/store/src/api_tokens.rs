@@ -1,6 +1,6 @@
 //! API tokens. Only their hashes are stored.
 
-use model::{ApiToken, ApiTokenId, Role, Scope, TokenHash, UnixMillis};
+use model::{ApiToken, ApiTokenId, Role, Scope, TokenHash, UnixMillis, WallTime};
 use serde_json::{Value, json};
 
 use crate::accounts::{parse_role, parse_scope, scope_text};
@@ -23,7 +23,7 @@ pub struct NewApiToken {
     pub owner: String,
     pub hash: TokenHash,
     pub created_at: UnixMillis,
-    pub expires_at: Option<UnixMillis>,
+    pub expires_at: Option<WallTime>,
 }
 
 /// A valid token and its effective permissions, which never exceed its owner's.
@@ -76,11 +76,7 @@ impl Store {
 
     /// Returns the token with this hash if it is valid at `now`: not revoked or expired, and with an owner who exists,
     /// is enabled and has access.
-    pub async fn api_access(
-        &self,
-        hash: TokenHash,
-        now: UnixMillis,
-    ) -> Result<Option<ApiAccess>, StoreError> {
+    pub async fn api_access(&self, hash: TokenHash, now: WallTime) -> Result<Option<ApiAccess>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(&format!(
                 "SELECT {COLUMNS}, a.role, a.scope FROM api_token t JOIN account a ON a.name = t.created_by
@@ -181,7 +177,7 @@ fn from_row(row: &Row<'_>) -> Result<ApiToken, StoreError> {
         scope: parse_scope(row.get(8)?)?,
         owner: row.get(3)?,
         created_at: value::millis(row, 4)?,
-        expires_at: value::optional_millis(row, 5)?,
+        expires_at: value::optional_wall_time(row, 5)?,
         revoked_at: value::optional_millis(row, 6)?,
         last_used_at: value::optional_millis(row, 7)?,
     })

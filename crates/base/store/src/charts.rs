@@ -2,18 +2,17 @@
 
 use std::ops::Range;
 
-use model::UnixMillis;
-
 use crate::error::StoreError;
 use crate::store::Store;
 use crate::writer::Durability;
+use model::WallTime;
 
 impl Store {
     /// Adds a batch at the end of `window`, and deletes the chart's batches outside it. May be lost in a crash.
     pub async fn add_chart_batch(
         &self,
         chart: &'static str,
-        window: Range<UnixMillis>,
+        window: Range<WallTime>,
         points: String,
     ) -> Result<(), StoreError> {
         self.write(Durability::WriteBehind, 1, move |db| {

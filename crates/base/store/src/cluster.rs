@@ -6,7 +6,7 @@ mod notices;
 use std::fmt;
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::{UnixMillis, WallTime};
 pub use notices::Notices;
 pub(crate) use notices::listen;
 
@@ -151,6 +151,11 @@ fn members(conn: &Connection) -> Result<Vec<Member>, StoreError> {
     Ok(members.collect::<Result<_, _>>()?)
 }
 
+/// Whether a server has renewed its lease recently enough to have stored the time.
+pub(crate) fn has_live_member(conn: &Connection) -> Result<bool, StoreError> {
+    Ok(members(conn)?.iter().any(|it| it.lease_age < crate::clock::SAVE_INTERVAL))
+}
+
 fn evict(db: &mut Db<'_>, epoch: u64, age: i64) -> Result<bool, StoreError> {
     let lease_age = lease_age(db.conn);
     let sql = format!("DELETE FROM server_lease WHERE epoch = ?1 AND {lease_age} >= ?2 RETURNING renewed_at");
@@ -158,7 +163,10 @@ fn evict(db: &mut Db<'_>, epoch: u64, age: i64) -> Result<bool, StoreError> {
     let Some(renewed) = renewed else { return Ok(false) };
     // The evicted server's agents count as disconnected since its last renewal.
     let sql = "UPDATE server_start SET alive_at = max(alive_at, ?2) WHERE epoch = ?1";
-    db.conn.execute(sql, (signed(epoch), renewed))?;
+    let latest = crate::history::read::<UnixMillis>(db.conn, crate::clock::RUNNING_TIME)?;
+    let latest = latest.map_or(UnixMillis(i64::MAX), |it| it.after(crate::clock::MAX_GAP));
+    let renewed = crate::clock::calendar(db.conn)?.to_running(WallTime(renewed), latest).min(latest);
+    db.conn.execute(sql, (signed(epoch), renewed.0))?;
     db.live = LiveEpochs::load(db.conn)?;
     Ok(true)
 }

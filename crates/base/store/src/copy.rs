@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::WallTime;
 use rusqlite::{Connection, OpenFlags, OptionalExtension};
 
+use crate::clock;
 use crate::error::StoreError;
 use crate::history::{LOSS, Loss};
 use crate::{backup, migrate};
@@ -138,10 +139,12 @@ impl DatabaseCopy {
     }
 
     /// Durably marks the database as restored, which freezes unattended work, and raises the epoch of the next server.
-    pub fn mark_restored(&self, now: UnixMillis, backup_time: UnixMillis) -> Result<(), StoreError> {
+    pub fn mark_restored(&self, wall: WallTime, backup_time: WallTime) -> Result<(), StoreError> {
         let mark = || -> Result<(), StoreError> {
-            let conn = Connection::open(&self.path)?;
+            let conn = crate::sql::Connection::Sqlite(Connection::open(&self.path)?);
             conn.execute_batch("PRAGMA synchronous = FULL; BEGIN IMMEDIATE")?;
+            let clock::Reading { now, calendar } = clock::resume(&conn, wall)?;
+            clock::put(&conn, now, Some(&calendar))?;
             conn.execute(
                 "INSERT INTO server_start (epoch, started_at, alive_at)
                  SELECT coalesce(max(epoch), 0) + ?1, ?2, ?2 FROM server_start",
@@ -150,7 +153,7 @@ impl DatabaseCopy {
             let evidence = "the data was restored from a backup".to_owned();
             let loss = serde_json::json!(Loss { at: now, evidence, is_released: false });
             for (name, value) in [
-                (RESTORED_AT, now.0.to_string()),
+                (RESTORED_AT, wall.0.to_string()),
                 (RESTORED_FROM, backup_time.0.to_string()),
                 (LOSS, loss.to_string()),
             ] {

@@ -14,6 +14,7 @@ mod charts;
 pub mod cluster;
 pub mod copy;
 
+pub mod clock;
 pub mod error;
 pub mod history;
 pub mod idempotency;

@@ -4,10 +4,11 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use model::UnixMillis;
+use model::{UnixMillis, WallTime};
 use rusqlite::OpenFlags;
 use rusqlite::config::DbConfig;
 
+use crate::clock::{self, Reading};
 use crate::error::StoreError;
 use crate::options::{OpenOptions, Purpose};
 use crate::postgres::{Session, SessionRole, Target, schema};
@@ -17,41 +18,44 @@ use crate::{cluster, migrate, reader};
 
 pub(crate) struct OpenedDatabase {
     pub(crate) epoch: u64,
+    pub(crate) clock: Reading,
     pub(crate) writer: Connection,
     pub(crate) readers: Vec<Connection>,
     pub(crate) lock: Option<File>,
 }
 
-pub(crate) fn sqlite(options: &OpenOptions, now: UnixMillis) -> Result<OpenedDatabase, StoreError> {
+pub(crate) fn sqlite(options: &OpenOptions, now: WallTime) -> Result<OpenedDatabase, StoreError> {
     let lock = (options.purpose == Purpose::Serve).then(|| lock(&options.path)).transpose()?;
     let conn = open_writer(options)?;
-    migrate::run(&conn, options, now)?;
+    migrate::run(&conn, options, UnixMillis(now.0))?;
     let writer = Connection::Sqlite(conn);
+    let clock = clock::resume(&writer, now)?;
     let epoch = match options.purpose {
         Purpose::Serve => {
             writer.execute_batch("PRAGMA synchronous = FULL; BEGIN IMMEDIATE")?;
-            let epoch = cluster::join(&writer, now)?;
+            let epoch = cluster::join(&writer, clock.now)?;
             writer.execute_batch("COMMIT; PRAGMA synchronous = NORMAL")?;
             epoch
         }
         Purpose::Administer => last_epoch(&writer)?,
     };
     let readers = (0..options.readers.max(1)).map(|_| reader::open(&options.path, options.busy_timeout));
-    Ok(OpenedDatabase { epoch, writer, readers: readers.collect::<Result<_, _>>()?, lock })
+    Ok(OpenedDatabase { epoch, clock, writer, readers: readers.collect::<Result<_, _>>()?, lock })
 }
 
 /// One transaction under the write lock, so that servers can start concurrently.
 pub(crate) fn postgres(
     target: &Arc<Target>,
     options: &OpenOptions,
-    now: UnixMillis,
+    now: WallTime,
 ) -> Result<OpenedDatabase, StoreError> {
     let conn = Session::connection(target, SessionRole::Maintenance)?;
     conn.begin_write()?;
     conn.execute_batch("SET LOCAL idle_in_transaction_session_timeout = '4s'")?;
-    schema::upgrade(&conn, &target.location, &options.build, now)?;
+    schema::upgrade(&conn, &target.location, &options.build, UnixMillis(now.0))?;
+    let clock = clock::resume(&conn, now)?;
     let (epoch, role) = match options.purpose {
-        Purpose::Serve => cluster::join(&conn, now).map(|epoch| (epoch, SessionRole::Write(epoch)))?,
+        Purpose::Serve => cluster::join(&conn, clock.now).map(|epoch| (epoch, SessionRole::Write(epoch)))?,
         Purpose::Administer => (last_epoch(&conn)?, SessionRole::Write(0)),
     };
     conn.commit()?;
@@ -60,7 +64,7 @@ pub(crate) fn postgres(
     }
     let readers = (0..options.readers.max(1)).map(|_| Session::connection(target, SessionRole::Read));
     let writer = Session::connection(target, role)?;
-    Ok(OpenedDatabase { epoch, writer, readers: readers.collect::<Result<_, _>>()?, lock: None })
+    Ok(OpenedDatabase { epoch, clock, writer, readers: readers.collect::<Result<_, _>>()?, lock: None })
 }
 
 fn last_epoch(conn: &Connection) -> Result<u64, StoreError> {

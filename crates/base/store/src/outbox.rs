@@ -2,7 +2,6 @@
 //! change that caused it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use model::UnixMillis;
 use model::alert::channel::Namespace;
@@ -31,8 +30,6 @@ const MAX_ALERT_BACKLOG: i64 = 1_000;
 const EVENT_BATCH: i64 = 100;
 /// Longer summaries are truncated.
 const MAX_SUMMARY: usize = 2_000;
-/// No retry waits this long, so a later one was scheduled by a clock that was ahead.
-const MAX_WAIT: Duration = Duration::from_hours(24);
 
 /// One message for one channel.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -170,48 +167,34 @@ impl Store {
         .await
     }
 
-    /// Ends the waits of each channel that has a message scheduled by a clock that was ahead.
-    async fn end_future_waits(&self, now: UnixMillis) -> Result<(), StoreError> {
-        let keys: Vec<String> = self
-            .read(move |reader| {
-                let sql = "SELECT DISTINCT webhook FROM webhook_delivery
-                           WHERE due_at > $1 AND coalesce(attempted_at, created_at) > $1";
-                let mut statement = reader.conn.prepare_cached(sql)?;
-                let keys = statement.query_map([now.horizon().0], |row| row.get(0))?;
-                Ok(keys.collect::<Result<_, _>>()?)
-            })
-            .await?;
-        for key in keys {
-            self.write(Durability::Durable, 1, move |db| retry_now(db, &key, now)).await?;
-        }
-        Ok(())
-    }
-
-    /// The keys of the channels that have a due message and are not paused. Waits from before the clock was set back end.
+    /// The keys of the channels that have a due message and are not paused.
     pub async fn due_channels(&self, now: UnixMillis) -> Result<Vec<String>, StoreError> {
-        self.end_future_waits(now).await?;
         self.read(move |reader| {
-            let sql = "SELECT name FROM webhook WHERE (paused_until IS NULL OR paused_until <= $1 OR paused_until > $2)
-                       AND name IN (SELECT webhook FROM webhook_delivery WHERE due_at <= $1 OR due_at > $2)";
+            let sql = "SELECT name FROM webhook WHERE (paused_until IS NULL OR paused_until <= $1)
+                       AND name IN (SELECT webhook FROM webhook_delivery WHERE due_at <= $1)";
             let mut statement = reader.conn.prepare_cached(sql)?;
-            let keys = statement.query_map([now.0, now.after(MAX_WAIT).0], |row| row.get(0))?;
+            let keys = statement.query_map([now.0], |row| row.get(0))?;
             Ok(keys.collect::<Result<_, _>>()?)
         })
         .await
+    }
+
+    /// Whether any message waits for an attempt.
+    pub async fn has_pending_deliveries(&self) -> Result<bool, StoreError> {
+        let sql = "SELECT EXISTS (SELECT 1 FROM webhook_delivery WHERE due_at IS NOT NULL)";
+        self.read(move |reader| Ok(reader.conn.prepare_cached(sql)?.query_row([], |row| row.get(0))?)).await
     }
 
     /// The messages to attempt now, oldest first. If one about alerts is due, all of those are, so that none overtakes an
     /// older one that the destination would accept.
     pub async fn due_deliveries(&self, key: String, now: UnixMillis) -> Result<Vec<Delivery>, StoreError> {
         self.read(move |reader| {
-            let latest = now.after(MAX_WAIT);
             let mut due = waiting_alerts(&reader.conn, &key)?;
-            if !due.iter().filter_map(|it| it.due_at).any(|at| at <= now || at > latest) {
+            if !due.iter().filter_map(|it| it.due_at).any(|at| at <= now) {
                 due.clear();
             }
-            let events =
-                "AND (due_at <= $2 OR due_at > $3) AND event NOT LIKE 'alert.%' ORDER BY number LIMIT $4";
-            due.extend(select(&reader.conn, events, (&key, now.0, latest.0, EVENT_BATCH))?);
+            let events = "AND due_at <= $2 AND event NOT LIKE 'alert.%' ORDER BY number LIMIT $3";
+            due.extend(select(&reader.conn, events, (&key, now.0, EVENT_BATCH))?);
             due.sort_by_key(|it| it.number);
             Ok(due)
         })

@@ -1,6 +1,6 @@
 //! User login sessions.
 
-use model::{Session, TokenHash, UnixMillis, UserId};
+use model::{Session, TokenHash, UnixMillis, UserId, WallTime};
 
 use crate::accounts::sign_in::TOTP_REQUIRED;
 use crate::accounts::{parse_role, parse_scope};
@@ -23,7 +23,7 @@ pub struct NewSession {
     /// SHA-256 of the session's CSRF token.
     pub csrf_hash: TokenHash,
     pub created_at: UnixMillis,
-    pub expires_at: UnixMillis,
+    pub expires_at: WallTime,
 }
 
 impl Store {
@@ -48,7 +48,7 @@ impl Store {
     }
 
     /// Returns the unexpired session with this hash, unless its user is disabled or has lost access.
-    pub async fn session(&self, hash: TokenHash, now: UnixMillis) -> Result<Option<Session>, StoreError> {
+    pub async fn session(&self, hash: TokenHash, now: WallTime) -> Result<Option<Session>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT s.account_id, a.name, a.role, s.csrf_sha256, s.created_at, s.expires_at, a.scope,
@@ -79,7 +79,7 @@ impl Store {
     }
 
     /// Deletes expired sessions and returns the count.
-    pub async fn sweep_sessions(&self, now: UnixMillis) -> Result<usize, StoreError> {
+    pub async fn sweep_sessions(&self, now: WallTime) -> Result<usize, StoreError> {
         self.write(Durability::WriteBehind, 1, move |db| {
             Ok(db.conn.execute("DELETE FROM session WHERE expires_at <= ?1", [now.0])?)
         })
@@ -97,6 +97,6 @@ fn session_from_row(hash: TokenHash, row: &Row<'_>) -> Result<Session, StoreErro
         lacks_totp: row.get(7)?,
         csrf_hash: value::hash(row, 3)?,
         created_at: value::millis(row, 4)?,
-        expires_at: value::millis(row, 5)?,
+        expires_at: value::wall_time(row, 5)?,
     })
 }

@@ -10,10 +10,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use model::{ServerEpoch, UnixMillis};
+use model::{ServerEpoch, WallTime};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 
+use crate::clock::Reading;
 use crate::error::StoreError;
 use crate::open::{self, OpenedDatabase};
 use crate::options::{OpenOptions, Purpose};
@@ -42,6 +43,8 @@ struct Inner {
     stop_listening: Arc<Notify>,
     running: Mutex<OpenResources>,
     epoch: ServerEpoch,
+    opened_at: Reading,
+    written: watch::Sender<()>,
     path: PathBuf,
     busy_timeout: Duration,
     /// Whether the attribute index has deferred updates.
@@ -69,14 +72,14 @@ impl std::fmt::Debug for Store {
 impl Store {
     /// Opens the database, creates or upgrades its schema, and starts the threads. `now` timestamps any upgrade and
     /// backup, and the server's start. Blocks; call it before the runtime starts or on a blocking thread.
-    pub fn open(options: OpenOptions, now: UnixMillis) -> Result<Self, StoreError> {
+    pub fn open(options: OpenOptions, now: WallTime) -> Result<Self, StoreError> {
         Self::open_with(options, now, Box::new(()))
     }
 
     /// Like [`Store::open`], with state for [`Store::write_extended`].
     pub fn open_with(
         options: OpenOptions,
-        now: UnixMillis,
+        now: WallTime,
         extension: Box<dyn Extension>,
     ) -> Result<Self, StoreError> {
         let Some(url) = &options.database_url else {
@@ -95,7 +98,7 @@ impl Store {
         target: Option<Arc<Target>>,
         extension: Box<dyn Extension>,
     ) -> Result<Self, StoreError> {
-        let OpenedDatabase { epoch, writer, mut readers, lock } = opened;
+        let OpenedDatabase { epoch, clock, writer, mut readers, lock } = opened;
         let own_reader =
             (options.blocks_caller && target.is_none()).then(|| readers.drain(..).next()).flatten();
         let is_server = options.purpose == Purpose::Serve;
@@ -109,6 +112,8 @@ impl Store {
             stop_listening: Arc::default(),
             running: Mutex::new(OpenResources { threads: Vec::new(), lock }),
             epoch: ServerEpoch(epoch),
+            opened_at: clock,
+            written: watch::Sender::new(()),
             path: options.path.clone(),
             busy_timeout: options.busy_timeout,
             // Assume a stale index until the writer has checked.
@@ -152,6 +157,16 @@ impl Store {
     /// Returns this server's epoch, or the latest one when opened for administration.
     pub fn server_epoch(&self) -> ServerEpoch {
         self.inner.epoch
+    }
+
+    /// The running time at which the store was opened.
+    pub fn opened_at(&self) -> &Reading {
+        &self.inner.opened_at
+    }
+
+    /// Changes after each write through this store.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.inner.written.subscribe()
     }
 
     /// The SQLite file. On PostgreSQL it does not exist.
@@ -210,8 +225,19 @@ impl Store {
         downcast_result(self.call(durability, weight, kind, body).await)
     }
 
+    /// A write-behind that wakes no subscriber, for the heartbeats of an idle server.
+    pub async fn write_unnoticed(
+        &self,
+        mut body: impl FnMut(&mut Db<'_>) -> Result<(), StoreError> + Send + 'static,
+    ) -> Result<(), StoreError> {
+        let body: Body = Box::new(move |db, _| erase_type(body(db)));
+        downcast_result(self.outcome(self.submit(Durability::WriteBehind, 1, Kind::Other, body)).await)
+    }
+
     async fn call(&self, durability: Durability, weight: usize, kind: Kind, body: Body) -> Outcome {
-        self.outcome(self.submit(durability, weight, kind, body)).await
+        let outcome = self.outcome(self.submit(durability, weight, kind, body)).await;
+        self.inner.written.send_replace(());
+        outcome
     }
 
     fn submit(
@@ -407,13 +433,14 @@ impl Drop for AbandonOnDrop<'_> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[tokio::test]
     async fn a_snapshot_does_not_see_a_commit_between_its_statements() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("muster.db");
-        let store = Store::open(OpenOptions::administer(path.clone(), "test"), UnixMillis(0)).unwrap();
+        let store = Store::open(OpenOptions::administer(path.clone(), "test"), WallTime(0)).unwrap();
         let count = |reader: &Reader| {
             Ok(reader.conn.query_row("SELECT count(*) FROM content_blob", [], |row| row.get::<_, i64>(0))?)
         };

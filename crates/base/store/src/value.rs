@@ -1,6 +1,6 @@
 //! Conversions between columns and numbers, timestamps and IDs.
 
-use model::{CredentialId, TokenHash, UnixMillis};
+use model::{CredentialId, TokenHash, UnixMillis, WallTime};
 use opamp_proto::InstanceUid;
 
 use crate::error::StoreError;
@@ -22,6 +22,14 @@ pub fn millis(row: &Row<'_>, column: usize) -> sql::Result<UnixMillis> {
 
 pub fn optional_millis(row: &Row<'_>, column: usize) -> sql::Result<Option<UnixMillis>> {
     Ok(row.get::<_, Option<i64>>(column)?.map(UnixMillis))
+}
+
+pub fn wall_time(row: &Row<'_>, column: usize) -> sql::Result<WallTime> {
+    row.get(column).map(WallTime)
+}
+
+pub fn optional_wall_time(row: &Row<'_>, column: usize) -> sql::Result<Option<WallTime>> {
+    Ok(row.get::<_, Option<i64>>(column)?.map(WallTime))
 }
 
 pub fn credential_id(row: &Row<'_>, column: usize) -> sql::Result<CredentialId> {

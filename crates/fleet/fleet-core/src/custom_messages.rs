@@ -59,7 +59,7 @@ impl Log {
         let wire::CustomMessage { capability, r#type: kind, data } = message;
         let (at, size) = (clock::now(), data.len());
         // Derived from the clock, so that a reader's position stays valid when the server restarts.
-        self.sequence = (self.sequence + 1).max(at.0.unsigned_abs() * 1000);
+        self.sequence = (self.sequence + 1).max(clock::to_wall(at).0.unsigned_abs() * 1000);
         let data = (size <= MAX_CUSTOM_DATA_BYTES).then_some(data);
         let entry = LogEntry { sequence: self.sequence, at, direction, capability, kind, size, data };
         self.bytes += entry.weight();

@@ -93,9 +93,8 @@ mod tests {
     fn failed(reason: &str) -> ConfigPlacement {
         ConfigPlacement {
             state: ConfigState::Failed,
-            assignment: None,
-            revision: None,
             reason: reason.to_owned(),
+            ..ConfigPlacement::UNMANAGED
         }
     }
 

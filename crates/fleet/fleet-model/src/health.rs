@@ -1,7 +1,7 @@
 //! Agent-reported health, including components (HEALTH-1 and following). For the connection state, see `crate::state`.
 
+use model::WallTime;
 use model::attribute::Attribute;
-use model::time::UnixMillis;
 use opamp_proto::wire;
 
 /// The health of an agent or of one of its components.
@@ -13,9 +13,9 @@ pub struct HealthTree {
     /// The last error; empty when there is none.
     pub last_error: String,
     /// `None` while it is not running (HEALTH-5).
-    pub start_time: Option<UnixMillis>,
+    pub start_time: Option<WallTime>,
     /// When the status was observed.
-    pub status_time: Option<UnixMillis>,
+    pub status_time: Option<WallTime>,
     /// Attributes of the component.
     pub attributes: Vec<Attribute>,
     /// Sub-components, sorted by name.
@@ -50,8 +50,8 @@ impl From<wire::ComponentHealth> for HealthTree {
             healthy,
             status,
             last_error,
-            start_time: UnixMillis::from_wire_nanos(start_time_unix_nano),
-            status_time: UnixMillis::from_wire_nanos(status_time_unix_nano),
+            start_time: WallTime::from_wire_nanos(start_time_unix_nano),
+            status_time: WallTime::from_wire_nanos(status_time_unix_nano),
             attributes: attributes.into_iter().map(Attribute::from).collect(),
             components: component_health_map.into_iter().map(|(name, part)| (name, part.into())).collect(),
         }

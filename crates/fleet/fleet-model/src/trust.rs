@@ -5,7 +5,7 @@ mod policy;
 
 use std::time::Duration;
 
-use model::{Attributes, TokenHash, UnixMillis};
+use model::{Attributes, TokenHash, UnixMillis, WallTime};
 use opamp_proto::InstanceUid;
 pub use policy::{Approval, Kind, Origin, Policy, Rule};
 
@@ -39,8 +39,8 @@ pub struct Issued {
     pub csr_key: Option<Vec<u8>>,
     /// The encrypted private key or token, if the server generated it.
     pub sealed: Option<Vec<u8>>,
-    pub issued_at: UnixMillis,
-    pub expires_at: UnixMillis,
+    pub issued_at: WallTime,
+    pub expires_at: WallTime,
     /// Whether the agent has switched to it.
     pub in_use: bool,
     /// Whether a rotation is replacing it.
@@ -54,7 +54,7 @@ impl Issued {
     }
 
     /// Returns the time at two thirds of its lifetime.
-    pub fn renew_at(&self) -> UnixMillis {
+    pub fn renew_at(&self) -> WallTime {
         self.issued_at.after(self.expires_at.since(self.issued_at) * 2 / 3)
     }
 }
@@ -186,7 +186,7 @@ impl TrustRecord {
     }
 
     /// Checks that a connection may act as this agent.
-    pub fn check(&self, presented: Presented, now: UnixMillis) -> Result<(), Denied> {
+    pub fn check(&self, presented: Presented, now: WallTime) -> Result<(), Denied> {
         let valid = |credential: &Issued| now < credential.expires_at;
         match presented {
             _ if self.is_blocked() => Err(Denied::Blocked),
@@ -201,8 +201,8 @@ impl TrustRecord {
     }
 
     /// Admits a new session. An agent that falls back to a shared credential, because its own expired, needs approval again.
-    pub fn admit(&mut self, presented: Presented, now: UnixMillis) -> Result<(), Denied> {
-        self.check(presented, now)?;
+    pub fn admit(&mut self, presented: Presented, now: UnixMillis, wall: WallTime) -> Result<(), Denied> {
+        self.check(presented, wall)?;
         if self.in_use().is_some() && self.presented(presented).is_none() {
             self.reset_to(Approval::Pending, now);
         }
@@ -278,7 +278,7 @@ impl TrustRecord {
 
     /// Returns the credential to issue, if one is due. Without `tls` the server sees no client certificates and issues
     /// tokens.
-    pub fn due_credential(&self, policy: &Policy, tls: bool, now: UnixMillis) -> Option<CredentialRequest> {
+    pub fn due_credential(&self, policy: &Policy, tls: bool, now: WallTime) -> Option<CredentialRequest> {
         if self.approval != Approval::Approved || self.is_waiting() {
             return None;
         }
@@ -306,7 +306,7 @@ impl TrustRecord {
     }
 
     /// The next renewal or expiry.
-    pub fn next_deadline(&self, now: UnixMillis) -> Option<UnixMillis> {
+    pub fn next_deadline(&self, now: WallTime) -> Option<WallTime> {
         self.credentials
             .iter()
             .flat_map(|credential| [credential.renew_at(), credential.expires_at])

@@ -13,8 +13,8 @@ use agent_config::secret::template::{Placeholder, Reference, Substitution, Templ
 use agent_config::{ConfigFile, ConfigFiles};
 use bytes::Bytes;
 use fleet_model::assignment::Desired;
-use fleet_model::condition::{MISSING_ATTRIBUTE, MISSING_VARIABLE, UNUSABLE_SECRET};
 use fleet_model::states::VariableSource as Source;
+use fleet_model::{Reason, ReasonKind};
 use model::{Attributes, Labels, RevisionId};
 use opamp_proto::hash::sha256;
 use opamp_proto::server::ConfigOffer;
@@ -186,23 +186,27 @@ impl Composition {
         secrets: &Arc<Secrets>,
         labels: Option<&Labels>,
         attributes: &Attributes,
-    ) -> Result<Rendering, String> {
+    ) -> Result<Rendering, Reason> {
         let find = |it: &Variable| match self.lookup(it, labels, attributes) {
             Some((value, _)) => Ok(value),
-            None if it.is_attribute => Err(format!("{MISSING_ATTRIBUTE}{}; add a default", it.key)),
-            None => Err(format!("{MISSING_VARIABLE}{}; set that label or add a default", it.key)),
+            None if it.is_attribute => Err(ReasonKind::MissingAttribute
+                .saying(format!("it does not report the attribute {}; add a default", it.key))),
+            None => Err(ReasonKind::MissingVariable((*it.key).into()).saying(format!(
+                "it has no value for the variable {}; set that label or add a default",
+                it.key
+            ))),
         };
         let secret = |placeholder: &Placeholder, name: &str| {
             let name = self.values.secrets.get(name).map_or(name, String::as_str);
             let index = secrets.index(name).ok_or_else(|| {
-                format!(
-                    "{UNUSABLE_SECRET}{name:?} not found; set it with `muster configs secrets set {name}`"
-                )
+                ReasonKind::UnusableSecret.saying(format!(
+                    "secret {name:?} not found; set it with `muster configs secrets set {name}`"
+                ))
             })?;
             placeholder
                 .check(secrets.at(index).1)
-                .map_err(|reason| format!("{UNUSABLE_SECRET}{name:?} {reason}"))?;
-            Ok::<_, String>(Value::Secret(index))
+                .map_err(|reason| ReasonKind::UnusableSecret.saying(format!("secret {name:?} {reason}")))?;
+            Ok::<_, Reason>(Value::Secret(index))
         };
         let value = |placeholder: &Placeholder| match &placeholder.reference {
             Reference::Secret(name) => secret(placeholder, name),
@@ -215,7 +219,7 @@ impl Composition {
                 Ok(Value::Text(value.into()))
             }
         };
-        let values = self.template.placeholders().iter().map(value).collect::<Result<_, String>>()?;
+        let values = self.template.placeholders().iter().map(value).collect::<Result<_, Reason>>()?;
         let rendering = Rendering {
             composition: self.clone(),
             secrets: secrets.clone(),
@@ -225,7 +229,9 @@ impl Composition {
         let inserted: usize = (0..rendering.values.len()).map(|index| rendering.text(index).len()).sum();
         match self.template.size() + inserted <= MAX_BYTES {
             true => Ok(rendering),
-            false => Err(format!("the configuration exceeds {MAX_BYTES} bytes with its values filled in")),
+            false => {
+                Err(format!("the configuration exceeds {MAX_BYTES} bytes with its values filled in").into())
+            }
         }
     }
 }

@@ -12,6 +12,7 @@ use agent_config::outline::Outline;
 use fleet_model::assignment::slot_status::{Coupling, SlotStatus};
 use fleet_model::assignment::{ApplyStatus, Desired, DesiredSource};
 use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Slot};
+use fleet_model::{Reason, ReasonKind};
 use model::{AssignmentId, Attributes, RevisionId};
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
@@ -42,7 +43,7 @@ pub struct Part {
     /// The revision that this part contributes to the offer.
     pub revision: Option<RevisionId>,
     /// Why the agent cannot accept its revision, or the one being rolled out.
-    pub refusal: Option<Box<str>>,
+    pub refusal: Option<Box<Reason>>,
     pub coupling: Coupling,
     /// The revision that it contributed to the last applied offer, or `None` if none was applied in this session.
     applied: Option<Option<RevisionId>>,
@@ -62,7 +63,7 @@ pub enum Outcome {
     Emptied(Arc<ConfigOffer>),
     Rendered(Arc<Rendering>, Arc<ConfigOffer>),
     /// The agent is offered nothing, for this reason.
-    Withheld(String),
+    Withheld(Reason),
 }
 
 /// An agent's base and layers.
@@ -85,7 +86,7 @@ impl Part {
     }
 
     fn lacks_base(&self) -> bool {
-        matches!(self.refusal.as_deref(), Some(NO_BASE | AWAITED_BASE))
+        self.refusal.as_ref().is_some_and(|it| it.cause == ReasonKind::NoBase)
     }
 
     /// Returns the revision being rolled out, unless the agent already has it.
@@ -187,14 +188,14 @@ impl Stack {
         let (is_bridge, facts) = (bridge::is_bridge(agent.attributes), (agent.uid, agent.attributes));
         let unsuitable = |id| plan.revision(id)?.contents.as_ref()?.rejection_reason(is_bridge);
         for part in &mut self.parts {
-            part.refusal = part.revision.and_then(unsuitable).map(Into::into);
+            part.refusal = part.revision.and_then(unsuitable).map(|it| Box::new(it.into()));
             part.revision = part.revision.filter(|_| part.refusal.is_none());
         }
         // An offer to a Bridge does not affect resources that it omits.
         if let Some(reason) = self.need_for_base(plan, agent).filter(|_| !is_bridge) {
             for part in &mut self.parts[1..] {
                 part.revision = None;
-                part.refusal = Some(reason.into());
+                part.refusal = Some(Box::new(ReasonKind::NoBase.saying(reason)));
             }
         }
         for index in 0..self.parts.len() {
@@ -203,8 +204,9 @@ impl Stack {
                 let mut joint = self.parts.iter().zip(self.revisions(plan, facts, Some((part.slot, id))));
                 let other = joint.find(|(it, revision)| it.slot != part.slot && it.revision != *revision);
                 let coupling = other.and_then(|(it, _)| it.desired.assignment()).map(Coupling::Carries);
-                let refusal =
-                    unsuitable(id).or_else(|| self.render(plan, facts, Some((part.slot, id))).err());
+                let refusal = unsuitable(id)
+                    .map(Reason::from)
+                    .or_else(|| self.render(plan, facts, Some((part.slot, id))).err());
                 self.parts[index].refusal = refusal.map(Into::into);
                 self.parts[index].coupling = coupling.unwrap_or_default();
             }
@@ -271,7 +273,7 @@ impl Stack {
         plan: &Plan,
         (uid, attributes): (InstanceUid, &Attributes),
         replacement: Option<(Slot, RevisionId)>,
-    ) -> Result<Rendering, String> {
+    ) -> Result<Rendering, Reason> {
         let revisions = self.revisions(plan, (uid, attributes), replacement);
         let (rendering, omitted) = self.render_available(plan, (uid, attributes), &revisions)?;
         let is_replaced = |index: usize| replacement.is_some_and(|(slot, _)| self.parts[index].slot == slot);
@@ -435,27 +437,28 @@ impl Stack {
     /// The state of a layer, given the state, the reason and the apply status of the whole offer.
     pub fn slot_status(
         part: &Part,
-        (state, reason): &(ConfigState, String),
+        (state, reason): &(ConfigState, Reason),
         whole: Option<ApplyStatus>,
     ) -> SlotStatus {
         use fleet_model::ConfigState as S;
         let apply_status = Self::apply_status(part, whole);
         let is_done = apply_status == Some(ApplyStatus::Applied);
         let (state, reason) = match (&part.refusal, part.desired) {
-            (Some(cause), _) => (S::NotConfigurable, &**cause),
-            _ if *state == S::NotConfigurable => (*state, reason.as_str()),
-            (_, Desired::Waiting(_)) => (S::Unmanaged, "not released to this agent"),
+            (Some(cause), _) => (S::NotConfigurable, Reason::clone(cause)),
+            _ if *state == S::NotConfigurable => (*state, reason.clone()),
+            (_, Desired::Waiting(_)) => (S::Unmanaged, "not released to this agent".into()),
             (_, Desired::Revision(..)) if part.revision.is_none() => {
-                (S::Unmanaged, "not released to this agent")
+                (S::Unmanaged, "not released to this agent".into())
             }
-            (_, Desired::Clear(_)) if is_done => (S::Unmanaged, "the layer was taken back"),
-            _ if is_done || apply_status == Some(ApplyStatus::Failed) => (*state, reason.as_str()),
-            _ if part.is_applied() && part.revision.is_some() => (S::InSync, ""),
-            _ if *state == S::Failed => (S::Offered, "another part of its configuration has failed"),
-            _ => (*state, reason.as_str()),
+            (_, Desired::Clear(_)) if is_done => (S::Unmanaged, "the layer was taken back".into()),
+            _ if is_done || apply_status == Some(ApplyStatus::Failed) => (*state, reason.clone()),
+            _ if part.is_applied() && part.revision.is_some() => (S::InSync, "".into()),
+            _ if *state == S::Failed => (S::Offered, "another part of its configuration has failed".into()),
+            _ => (*state, reason.clone()),
         };
         let (assignment, revision) = (part.desired.assignment(), part.desired.revision());
-        let placement = ConfigPlacement { state, assignment, revision, reason: reason.to_owned() };
+        let placement =
+            ConfigPlacement { state, assignment, revision, reason: reason.text, cause: reason.cause };
         SlotStatus { desired: part.desired, placement, apply_status, was_healthy: part.was_healthy }
     }
 }

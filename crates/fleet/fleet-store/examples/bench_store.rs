@@ -12,7 +12,7 @@ use fleet_model::Transport;
 use fleet_store::{
     AgentQuery, AgentSort, AgentWrite, Enrolment, NewCredential, PresenceChange, SessionStart, Store,
 };
-use model::{Attribute, CredentialId, Selector, SessionEpoch, TokenHash, UnixMillis};
+use model::{Attribute, CredentialId, Selector, SessionEpoch, TokenHash, UnixMillis, WallTime};
 use opamp_proto::wire::{
     AgentConfigFile, AgentConfigMap, AgentDescription, ComponentHealth, EffectiveConfig, KeyValue,
     Message as _,
@@ -30,7 +30,7 @@ async fn main() {
     let temporary = tempfile::tempdir().unwrap();
     let directory = arguments.next().map_or(temporary.path().to_owned(), Into::into);
     let path = directory.join("muster.db");
-    let store = Store::open(OpenOptions::serve(&path, "bench"), NOW).unwrap();
+    let store = Store::open(OpenOptions::serve(&path, "bench"), WallTime(NOW.0)).unwrap();
     let credential = credential(&store).await;
     let epoch = |session| SessionEpoch { server: store.server_epoch(), session };
     let mut order: Vec<u32> = (0..agents).collect();

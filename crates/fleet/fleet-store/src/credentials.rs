@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::credential::AgentDefaults;
-use model::{Credential, CredentialId, Labels, TokenHash, UnixMillis};
+use model::{Credential, CredentialId, Labels, TokenHash, UnixMillis, WallTime};
 use serde_json::json;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -20,7 +20,7 @@ pub struct NewCredential {
     pub hash: TokenHash,
     pub created_at: UnixMillis,
     /// When it stops enrolling new agents.
-    pub expires_at: Option<UnixMillis>,
+    pub expires_at: Option<WallTime>,
 }
 
 /// Selects credentials, excluding the placeholder `trust::NO_TOKEN`.
@@ -158,7 +158,7 @@ fn from_row(row: &Row<'_>) -> sql::Result<Credential> {
         id: value::credential_id(row, 0)?,
         label: row.get(1)?,
         created_at: value::millis(row, 2)?,
-        expires_at: value::optional_millis(row, 3)?,
+        expires_at: value::optional_wall_time(row, 3)?,
         revoked_at: value::optional_millis(row, 4)?,
         last_used_at: value::optional_millis(row, 5)?,
         agents: value::unsigned(row.get(6)?),

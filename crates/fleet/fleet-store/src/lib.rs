@@ -45,7 +45,7 @@ pub struct Store(store::Store);
 
 impl Store {
     /// Like [`store::Store::open`], with the writer state that the attribute index needs.
-    pub fn open(options: store::OpenOptions, now: model::UnixMillis) -> Result<Self, store::StoreError> {
+    pub fn open(options: store::OpenOptions, now: model::WallTime) -> Result<Self, store::StoreError> {
         store::Store::open_with(options, now, Box::<writer::AgentIndex>::default()).map(Self)
     }
 

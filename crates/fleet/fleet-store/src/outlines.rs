@@ -4,6 +4,7 @@
 use std::collections::{HashMap, HashSet};
 
 use fleet_model::ConfigState;
+use fleet_model::ReasonKind;
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
 use store::cluster::LiveEpochs;
@@ -177,21 +178,17 @@ impl Store {
         .await
     }
 
-    /// The connected agents that wait for an offer for a reason that starts with `prefix`, and that reason.
-    pub async fn waiting_agents(
-        &self,
-        prefix: &'static str,
-    ) -> Result<Vec<(InstanceUid, String)>, StoreError> {
+    /// The connected agents whose offer is held.
+    pub async fn held_agents(&self) -> Result<Vec<InstanceUid>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(&format!(
-                "SELECT a.uid, c.reason FROM agent_config c JOIN agent a ON a.id = c.agent_id
-                 WHERE c.state = ?1 AND c.reason LIKE ?2 AND a.owner_epoch IN {} AND a.disconnected_at IS NULL",
+                "SELECT a.uid FROM agent_config c JOIN agent a ON a.id = c.agent_id
+                 WHERE c.state = ?1 AND c.cause = ?2 AND a.owner_epoch IN {} AND a.disconnected_at IS NULL
+                 ORDER BY a.uid",
                 LiveEpochs::load(&reader.conn)?
             ))?;
-            let rows = statement.query_and_then((ConfigState::Offered.number(), format!("{prefix}%")), |row| {
-                Ok((value::uid(&row.get::<_, Vec<u8>>(0)?)?, row.get(1)?))
-            })?;
-            rows.collect()
+            let held = (ConfigState::Offered.number(), ReasonKind::Held.to_string());
+            statement.query_and_then(held, |row| value::uid(&row.get::<_, Vec<u8>>(0)?))?.collect()
         })
         .await
     }

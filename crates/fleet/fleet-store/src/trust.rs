@@ -9,7 +9,7 @@ pub use admit::{Admitted, Applicant, NO_TOKEN};
 pub use authorities::ClientCa;
 use fleet_model::trust::{Approval, Csr, Issued, Origin, Policy, TrustRecord};
 pub use list::{TrustCounts, TrustFilter, TrustRow};
-use model::{TokenHash, UnixMillis};
+use model::{TokenHash, UnixMillis, WallTime};
 use opamp_proto::InstanceUid;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -73,7 +73,7 @@ impl Store {
     pub async fn credential_owner(
         &self,
         fingerprint: TokenHash,
-        now: UnixMillis,
+        now: WallTime,
     ) -> Result<Option<CredentialOwner>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
@@ -114,7 +114,7 @@ impl Store {
     }
 
     /// Removes the records of forgotten agents, unless they are blocked or hold a valid credential.
-    pub async fn prune_trust(&self, now: UnixMillis) -> Result<usize, StoreError> {
+    pub async fn prune_trust(&self, now: WallTime) -> Result<usize, StoreError> {
         self.write(Durability::WriteBehind, 1, move |db| {
             Ok(db.conn.execute(
                 "DELETE FROM agent_trust WHERE approval IN ('pending', 'approved')
@@ -165,8 +165,8 @@ fn issued(row: &Row<'_>) -> sql::Result<Issued> {
     Ok(Issued {
         serial: row.get(0)?,
         fingerprint: value::hash(row, 1)?,
-        issued_at: value::millis(row, 2)?,
-        expires_at: value::millis(row, 3)?,
+        issued_at: value::wall_time(row, 2)?,
+        expires_at: value::wall_time(row, 3)?,
         in_use: row.get(4)?,
         old: row.get(5)?,
         certificate: Option::zip(row.get(6)?, row.get(7)?),

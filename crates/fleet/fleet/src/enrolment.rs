@@ -70,7 +70,8 @@ pub(super) async fn create(
         .map(EnrolmentToken::from_random)
         .map_err(|error| ApiError::internal(&error))?;
     let created_at = clock::now();
-    let expires_at = expires_in_seconds.map(|seconds| created_at.after(Duration::from_secs(seconds)));
+    let expires_at =
+        expires_in_seconds.map(|seconds| clock::to_wall(created_at).after(Duration::from_secs(seconds)));
     let hash = text.hash();
     let mut details = json!({ "label": label, "expires_at": expires_at.map(rfc3339) });
     let defaults =

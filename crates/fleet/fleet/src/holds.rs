@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use agent_config::effects::Effect;
-use fleet_core::configs::ledger::HELD;
 use model::Labels;
 use model::alert::Owner;
 use model::hold::{Decision, Hold, HoldKind};
@@ -20,6 +19,8 @@ use crate::recovery;
 const MAX_NAMED: usize = 3;
 const UNDO: &str = "To keep what they run instead, undo the change.";
 
+const AS_RESTORED: &str = "The database then counts as restored, which opens the hold history:server.";
+
 /// Agents that are held for the same effects and belong to the same scopes.
 struct Group {
     effects: Vec<Effect>,
@@ -30,14 +31,14 @@ struct Group {
 
 /// The groups by the subject of their hold.
 async fn groups(context: &Context) -> Result<BTreeMap<String, Group>, ApiError> {
-    let reasons: BTreeMap<_, _> = context.store.waiting_agents(HELD).await?.into_iter().collect();
-    if reasons.is_empty() {
+    let held = context.store.held_agents().await?;
+    if held.is_empty() {
         return Ok(BTreeMap::new());
     }
     let scopes = context.store.scopes().await?;
     let sets: BTreeSet<_> = scopes.iter().flat_map(|scope| &scope.agents).collect();
     let mut groups = BTreeMap::new();
-    for (uid, labels) in context.store.labels_of(reasons.keys().copied().collect()).await? {
+    for (uid, labels) in context.store.labels_of(held).await? {
         let effects = context.configs.held_for(uid);
         if effects.is_empty() {
             continue;
@@ -54,6 +55,11 @@ async fn groups(context: &Context) -> Result<BTreeMap<String, Group>, ApiError> 
     Ok(groups)
 }
 
+/// One agent may have been changed by hand. Several suggest that the database was replaced by an older copy.
+fn suggests_loss(effects: &[Effect], agents: &[InstanceUid]) -> bool {
+    agents.len() > 1 && effects.contains(&Effect::UnknownConfig)
+}
+
 /// Lists the offers that wait for a person.
 pub async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
     let mut holds = recovery::list(context).await?;
@@ -64,7 +70,7 @@ pub async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
             model::alert::notify::sanitize_line(&Vec::from_iter(BTreeSet::from_iter(names)).join(", "));
         let more = if agents.len() > MAX_NAMED { " and others" } else { "" };
         let count = if agents.len() == 1 { "1 agent".to_owned() } else { format!("{} agents", agents.len()) };
-        holds.push(Hold {
+        let mut hold = Hold {
             kind: HoldKind::Agents,
             subject,
             owner: Owner::Agents(labels),
@@ -75,7 +81,12 @@ pub async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
                 "The agents get the change, with these effects. A hold for a queue also ends when it drains. {UNDO}"
             ),
             on_discard: None,
-        });
+        };
+        if suggests_loss(&effects, &agents) {
+            hold.on_release = format!("They return in stages. {AS_RESTORED}");
+            hold.on_discard = Some(format!("They keep what they run, and it is imported. {AS_RESTORED}"));
+        }
+        holds.push(hold);
     }
     Ok(holds)
 }
@@ -90,12 +101,16 @@ pub async fn decide(
     if recovery::owns(hold) {
         return recovery::decide(context, caller, hold, decision).await;
     }
-    if decision == Decision::Discard {
-        return Err(ApiError::conflict(format!("this hold cannot be discarded. {UNDO}")));
-    }
+
     let group = groups(context).await?.remove(&hold.subject);
     let group = group.filter(|group| caller.can_access_agent(&group.labels));
     let group = group.ok_or_else(|| ApiError::not_found("the hold has ended; see `muster holds`"))?;
+    if suggests_loss(&group.effects, &group.agents) {
+        return recovery::decide_unnoticed(context, caller, (group.agents, group.effects), decision).await;
+    }
+    if decision == Decision::Discard {
+        return Err(ApiError::conflict(format!("this hold cannot be discarded. {UNDO}")));
+    }
     match context.configs.release_held(&context.server, group.agents, &group.effects).await? {
         true => Ok(()),
         false => Err(ApiError::conflict(

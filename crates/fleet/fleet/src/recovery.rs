@@ -1,6 +1,7 @@
 //! The holds of agents that differ from a database that lost changes: one per assignment, and one for pinned agents.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use agent_config::effects::Effect;
 use agent_config::restore::with_secret_references;
@@ -27,6 +28,7 @@ const MAX_IMPORTS: usize = 5;
 const MAX_COMPARED: usize = 20;
 /// The longest part of an import's name that is taken from its configuration.
 const MAX_STEM: usize = 48;
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) async fn list(context: &Context) -> Result<Vec<Hold>, ApiError> {
     let (plan, recovery) = (context.configs.plan(), context.configs.recovery());
@@ -129,6 +131,15 @@ pub(crate) async fn decide(
     decision: Decision,
 ) -> Result<(), ApiError> {
     let id = hold.subject.trim_start_matches(PREFIX).parse().map(AssignmentId).ok();
+    decide_for(context, caller, id, decision).await
+}
+
+async fn decide_for(
+    context: &Context,
+    caller: &Caller,
+    id: Option<AssignmentId>,
+    decision: Decision,
+) -> Result<(), ApiError> {
     let losses = losses(context, id).await?;
     if matches!(decision, Decision::Discard) || losses.is_empty() {
         return answer(context, caller, id, decision).await;
@@ -136,6 +147,41 @@ pub(crate) async fn decide(
     let uids = context.store.kept_agents(id).await?.into_iter().map(|(uid, _)| uid).collect();
     answer(context, caller, id, decision).await?;
     context.configs.release_held(&context.server, uids, &losses).await?;
+    Ok(())
+}
+
+/// Records a loss that only these agents show, and answers for their assignments.
+pub(crate) async fn decide_unnoticed(
+    context: &Context,
+    caller: &Caller,
+    (agents, effects): (Vec<InstanceUid>, Vec<Effect>),
+    decision: Decision,
+) -> Result<(), ApiError> {
+    caller.require_unscoped("treating the database as restored")?;
+    let placements = context.store.agent_placements(agents.clone()).await?;
+    let assignments: std::collections::BTreeSet<_> =
+        placements.values().filter_map(|it| it.assignment).collect();
+    context.history.report_rollback("agents run configurations that the database does not know").await?;
+    // An answer reads which agents keep what they run. They are compared in the background.
+    let mut ticks = server_base::tasks::every(Duration::from_millis(250));
+    let compared = async {
+        loop {
+            ticks.tick().await;
+            let held: HashSet<_> = context.store.held_agents().await?.into_iter().collect();
+            if !agents.iter().any(|it| held.contains(it)) {
+                return Ok::<_, ApiError>(());
+            }
+        }
+    };
+    tokio::time::timeout(COMPARISON_TIMEOUT, compared).await.map_err(|_| {
+        ApiError::conflict("the agents are still being compared; their new hold will be in `muster holds`")
+    })??;
+    for id in assignments {
+        decide_for(context, caller, Some(id), decision).await?;
+    }
+    if decision == Decision::Release {
+        context.configs.release_held(&context.server, agents, &effects).await?;
+    }
     Ok(())
 }
 

@@ -6,16 +6,20 @@ use croner::Cron;
 use croner::parser::CronParser;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
-use model::UnixMillis;
+use model::{Calendar, UnixMillis, WallTime};
 
 /// Maximum expression length, in bytes.
 const MAX_EXPRESSION_LEN: usize = 200;
+
+/// How long a step of the wall clock can go unnoticed.
+const STEP_DELAY: Duration = Duration::from_secs(2);
 
 /// A cron expression and the time zone that it is evaluated in.
 #[derive(Debug, Clone)]
 pub struct Schedule {
     cron: Cron,
     zone: TimeZone,
+    calendar: Calendar,
 }
 
 /// Error from parsing a schedule.
@@ -40,39 +44,63 @@ impl Schedule {
         let named = |name: &str| {
             TimeZone::get(name).map_err(|_| InvalidSchedule::Zone(name.chars().take(64).collect()))
         };
-        let schedule = Self { cron, zone: zone.map_or(Ok(TimeZone::UTC), named)? };
+        let schedule =
+            Self { cron, zone: zone.map_or(Ok(TimeZone::UTC), named)?, calendar: Calendar::default() };
         match schedule.next(UnixMillis(0)) {
             Some(_) => Ok(schedule),
             None => Err(InvalidSchedule::Expression("it matches no date".to_owned())),
         }
     }
 
-    /// The first occurrence after a time.
+    /// Sets what the wall clock showed at the times that the other methods take.
+    #[must_use]
+    pub fn on(self, calendar: Calendar) -> Self {
+        Self { calendar, ..self }
+    }
+
+    /// The first occurrence after a time. One that fell into downtime is due at its end.
     pub fn next(&self, after: UnixMillis) -> Option<UnixMillis> {
+        self.occurrence(after).map(|(at, _)| at)
+    }
+
+    /// If there are occurrences after `last` and up to `now`, how late the latest one is.
+    pub fn lateness(&self, last: UnixMillis, now: UnixMillis) -> Option<Duration> {
+        let (_, first) = self.occurrence(last).filter(|(at, _)| *at <= now)?;
+        let now = self.calendar.to_wall(now);
+        let latest = self.cron.find_previous_occurrence(&self.local(now)?, true).ok().map(|it| millis(&it));
+        Some(now.since(latest.filter(|it| *it <= now).map_or(first, |it| it.max(first))))
+    }
+
+    fn occurrence(&self, after: UnixMillis) -> Option<(UnixMillis, WallTime)> {
+        let mut last = self.calendar.to_wall(after);
+        self.calendar.periods_from(after).find_map(|period| {
+            let start = period.to_wall(period.start.max(after));
+            if self.is_set_back(last, start) {
+                last = start.before(STEP_DELAY);
+            }
+            let date = self.next_date(last)?;
+            Some((period.to_running(date).max(period.start), date)).filter(|(at, _)| *at < period.end)
+        })
+    }
+
+    fn next_date(&self, after: WallTime) -> Option<WallTime> {
         self.cron.find_next_occurrence(&self.local(after)?, false).ok().map(|it| millis(&it))
     }
 
-    /// Returns the latest occurrence after `last`, up to and including `now`. Earlier missed ones are skipped.
-    pub fn due(&self, last: UnixMillis, now: UnixMillis) -> Option<UnixMillis> {
-        let first = self.next(last).filter(|it| *it <= now)?;
-        let latest = self.cron.find_previous_occurrence(&self.local(now)?, true).ok().map(|it| millis(&it));
-        Some(latest.filter(|it| *it <= now).map_or(first, |it| it.max(first)))
-    }
-
-    /// Whether `last` was recorded by a clock that was ahead, so that the schedule must count from `now` again. A small
-    /// correction that would only repeat the latest run does not count.
-    pub fn is_ahead(&self, last: UnixMillis, now: UnixMillis) -> bool {
-        let second = || self.next(self.next(now)?);
+    /// Whether the schedule must count from `now` again. A small correction that would only repeat the latest run does
+    /// not count.
+    fn is_set_back(&self, last: WallTime, now: WallTime) -> bool {
+        let second = || self.next_date(self.next_date(now)?);
         last > now && (last > now.after(Duration::from_hours(24)) || second().is_some_and(|at| at <= last))
     }
 
-    fn local(&self, at: UnixMillis) -> Option<ZonedDateTime> {
+    fn local(&self, at: WallTime) -> Option<ZonedDateTime> {
         Some(Timestamp::from_second(at.0.div_euclid(1000)).ok()?.to_zoned_datetime(self.zone.clone()))
     }
 }
 
-fn millis(at: &ZonedDateTime) -> UnixMillis {
-    UnixMillis(at.timestamp().as_millisecond())
+fn millis(at: &ZonedDateTime) -> WallTime {
+    WallTime(at.timestamp().as_millisecond())
 }
 
 #[cfg(test)]
@@ -87,8 +115,8 @@ mod tests {
     fn runs(schedule: &Schedule, from: &str, hours: i64) -> Vec<UnixMillis> {
         let (mut last, mut runs) = (at(from), Vec::new());
         for now in (1..=hours * 60).map(|minute| UnixMillis(at(from).0 + minute * 60_000)) {
-            if let Some(due) = schedule.due(last, now) {
-                runs.push(due);
+            if let Some(lateness) = schedule.lateness(last, now) {
+                runs.push(now.before(lateness));
                 last = now;
             }
         }
@@ -106,10 +134,10 @@ mod tests {
     fn only_the_latest_missed_occurrence_is_due() {
         let schedule = Schedule::parse("* * * * *", None).unwrap();
         assert_eq!(
-            schedule.due(at("2026-01-01T00:00Z"), at("2026-01-01T03:00:30Z")),
-            Some(at("2026-01-01T03:00Z"))
+            schedule.lateness(at("2026-01-01T00:00Z"), at("2026-01-01T03:00:30Z")),
+            Some(Duration::from_secs(30))
         );
-        assert_eq!(schedule.due(at("2026-01-01T03:00:30Z"), at("2026-01-01T03:00:59Z")), None);
+        assert_eq!(schedule.lateness(at("2026-01-01T03:00:30Z"), at("2026-01-01T03:00:59Z")), None);
     }
 
     #[test]
@@ -123,7 +151,27 @@ mod tests {
             ("* * * * *", "2026-01-01T01:00Z", false),
         ] {
             let schedule = Schedule::parse(cron, None).unwrap();
-            assert_eq!(schedule.is_ahead(at(last), at("2026-01-01T02:10:55Z")), is_ahead, "{cron} {last}");
+            let now = WallTime(at("2026-01-01T02:10:55Z").0);
+            assert_eq!(schedule.is_set_back(WallTime(at(last).0), now), is_ahead, "{cron} {last}");
+        }
+    }
+
+    #[test]
+    fn occurrences_follow_the_wall_clock_through_downtime_and_corrections() {
+        let (last, step) = (at("2026-01-01T03:00Z"), at("2026-01-01T04:00Z"));
+        for (wall, wait_hours, late_hours) in [
+            ("2026-01-02T01:00Z", 2, 0),
+            ("2026-01-05T08:00Z", 0, 5),
+            ("2026-01-01T02:00Z", 25, 0),
+            ("2025-06-01T02:00Z", 1, 0),
+        ] {
+            let mut calendar = Calendar::default();
+            calendar.observe(step, WallTime(at(wall).0));
+            let schedule = Schedule::parse("0 3 * * *", None).unwrap().on(calendar);
+            let due = step.after(Duration::from_hours(wait_hours));
+            assert_eq!(schedule.next(last), Some(due), "{wall}");
+            assert_eq!(schedule.lateness(last, due), Some(Duration::from_hours(late_hours)), "{wall}");
+            assert_eq!(schedule.lateness(due, due), None);
         }
     }
 

@@ -75,7 +75,9 @@ async fn start_with_entry(dir: &Path) -> TestServer {
 
 /// Lets time pass, including a run of the hourly retention. Returns the number of holds, and whether the entry remains.
 async fn after(server: &TestServer, time: Duration) -> (usize, bool) {
+    let until = clock::now().after(time);
     advance(time).await;
+    clock::catch_up(until);
     sleep(Duration::from_secs(2)).await;
     let admin = first_admin(server).await;
     (holds(&admin).await.len(), !items(&admin, "/audit?action=view.create").await.is_empty())
@@ -105,7 +107,7 @@ async fn default_retention_applies_only_to_a_new_installation_also_after_a_resto
             // An earlier version has started on the database.
             fs::DirBuilder::new().mode(0o700).create(&data).unwrap();
             let options = store::OpenOptions::serve(data.join("muster.db"), "earlier");
-            store::Store::open(options, clock::now()).unwrap().close();
+            store::Store::open(options, clock::wall()).unwrap().close();
         }
         let server = TestServer::start(&data).await;
         let api = Api::admin(&server).await;
@@ -130,34 +132,46 @@ async fn default_retention_applies_only_to_a_new_installation_also_after_a_resto
 }
 
 #[tokio::test]
-async fn a_clock_jump_holds_retention_until_the_clock_returns_or_has_run_for_a_day() {
+async fn retention_counts_neither_a_clock_step_nor_a_pause_nor_downtime() {
     simulate();
     let dir = tempfile::tempdir().unwrap();
     let server = start_with_entry(dir.path()).await;
-    jump(2);
-    assert_eq!(after(&server, HOUR).await, (0, true), "a suspend");
-    jump(60);
-    assert_eq!(after(&server, HOUR).await, (1, true));
-    jump(-60);
-    assert_eq!(after(&server, HOUR).await, (0, true));
-    jump(60);
-    assert_eq!(after(&server, HOUR).await, (1, true));
-    assert_eq!(after(&server, 24 * HOUR).await, (0, false));
-    server.stop().await;
-}
+    let date = async |server: &TestServer, action: &str| {
+        let entries = items(&first_admin(server).await, &format!("/audit?action={action}")).await;
+        clock::parse(entries[0]["at"].as_str().unwrap()).unwrap()
+    };
+    let created_at = date(&server, "view.create").await;
+    for days in [2, 60, -400, 400] {
+        jump(days);
+        assert_eq!(after(&server, 24 * HOUR).await, (0, true), "{days}");
+    }
+    advance(60 * 24 * HOUR).await;
+    assert_eq!(after(&server, 24 * HOUR).await, (0, true), "a pause");
 
-#[tokio::test]
-async fn a_start_after_long_downtime_delays_retention_for_a_day_without_a_hold() {
-    simulate();
-    let dir = tempfile::tempdir().unwrap();
-    let server = start_with_entry(dir.path()).await;
     let first_start = server.first_start.clone();
     server.stop().await;
     jump(60);
     let mut server = TestServer::start_with(with_retention(settings(dir.path()))).await;
     server.first_start = first_start;
-    assert_eq!(after(&server, HOUR).await, (0, true));
-    assert_eq!(after(&server, 24 * HOUR).await, (0, false));
+    assert_eq!(after(&server, 24 * 24 * HOUR).await, (0, true), "downtime");
+    assert_eq!(date(&server, "view.create").await, created_at);
+    first_admin(&server).await.call_ok("POST", "/tokens", json!({ "label": "a" })).await;
+    assert!(date(&server, "token.create").await.0.abs_diff(clock::wall().0) < 1000);
+    assert_eq!(after(&server, 25 * HOUR).await, (0, false));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn credentials_expire_by_the_wall_clock() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let server = TestServer::start(dir.path()).await;
+    let admin = first_admin(&server).await;
+    admin.call_ok("POST", "/join-tokens", json!({})).await;
+    jump(60);
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(admin.call("GET", "/session", Value::Null).await.0, 401);
+    assert_eq!(items(&first_admin(&server).await, "/join-tokens").await[0]["state"], "expired");
     server.stop().await;
 }
 
@@ -196,7 +210,7 @@ async fn cron_jobs_and_backups_that_last_ran_a_month_ahead_run_after_the_clock_i
     admin.call_ok("PUT", "/backup-schedules", schedule).await;
     for days in [0, -30] {
         jump(days);
-        let period = clock::now()..clock::now().after(HOUR);
+        let period = clock::wall()..clock::wall().after(HOUR);
         let is_new = |it: &Value| period.contains(&clock::parse(it["created_at"].as_str().unwrap()).unwrap());
         sleep(Duration::from_secs(20)).await;
         for path in ["/tasks?name=report", "/backups"] {

@@ -1,7 +1,7 @@
 //! Users, their sessions, sealed secrets and settings.
 
 use fleet_store::Store;
-use model::{Role, TokenHash, UnixMillis, User, UserId};
+use model::{Role, TokenHash, User, UserId, WallTime};
 use store::{AuditEntry, Expected, NewSession, NewUser, SealedSecret, StoreError, UserChange};
 
 use super::fixture::{NOW, entry, open};
@@ -23,7 +23,7 @@ fn session(user: UserId, text: &str, expires_at: i64) -> NewSession {
         user,
         csrf_hash: TokenHash::of("csrf"),
         created_at: NOW,
-        expires_at: UnixMillis(expires_at),
+        expires_at: WallTime(expires_at),
     }
 }
 
@@ -34,7 +34,7 @@ async fn log_in(store: &Store, user: UserId, texts: &[&str]) {
 }
 
 async fn is_session_valid(store: &Store, text: &str) -> bool {
-    store.session(TokenHash::of(text), UnixMillis(1)).await.unwrap().is_some()
+    store.session(TokenHash::of(text), WallTime(1)).await.unwrap().is_some()
 }
 
 fn password(hash: &str) -> UserChange {
@@ -64,10 +64,10 @@ async fn a_session_lasts_until_it_expires_is_ended_or_the_password_changes() {
     let store = &fixture.store;
     let admin = user(store, "admin", Role::Admin).await;
     log_in(store, admin.id, &["a", "b", "c"]).await;
-    let found = store.session(TokenHash::of("a"), UnixMillis(99)).await.unwrap().unwrap();
+    let found = store.session(TokenHash::of("a"), WallTime(99)).await.unwrap().unwrap();
     assert_eq!((found.user, found.user_name.as_str(), found.role), (admin.id, "admin", Role::Admin));
     assert_eq!(found.csrf_hash, TokenHash::of("csrf"));
-    assert_eq!(store.session(TokenHash::of("a"), UnixMillis(100)).await.unwrap(), None);
+    assert_eq!(store.session(TokenHash::of("a"), WallTime(100)).await.unwrap(), None);
     assert!(!is_session_valid(store, "x").await);
     assert!(store.delete_session(TokenHash::of("a"), entry()).await.unwrap());
     assert!(!store.delete_session(TokenHash::of("a"), entry()).await.unwrap());
@@ -134,8 +134,8 @@ async fn ended_sessions_are_swept() {
     for (text, end) in [("a", 10), ("b", 20), ("c", 30)] {
         fixture.store.create_session(session(admin.id, text, end), entry()).await.unwrap();
     }
-    assert_eq!(fixture.store.sweep_sessions(UnixMillis(20)).await.unwrap(), 2);
-    assert_eq!(fixture.store.sweep_sessions(UnixMillis(20)).await.unwrap(), 0);
+    assert_eq!(fixture.store.sweep_sessions(WallTime(20)).await.unwrap(), 2);
+    assert_eq!(fixture.store.sweep_sessions(WallTime(20)).await.unwrap(), 0);
 }
 
 #[tokio::test]

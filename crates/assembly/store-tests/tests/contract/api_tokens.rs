@@ -1,7 +1,7 @@
 //! API token permissions and invalidation.
 
 use fleet_store::Store;
-use model::{ApiToken, Role, TokenHash, UnixMillis};
+use model::{ApiToken, Role, TokenHash, UnixMillis, WallTime};
 use store::{Expected, NewApiToken, StoreError, UserChange};
 
 use super::accounts::user;
@@ -25,7 +25,7 @@ async fn create_token(store: &Store, label: &str, role: Role, owner: &str) -> Ap
 }
 
 async fn effective_role(store: &Store, label: &str) -> Option<Role> {
-    store.api_access(TokenHash::of(label), NOW).await.unwrap().map(|access| access.role)
+    store.api_access(TokenHash::of(label), WallTime(NOW.0)).await.unwrap().map(|access| access.role)
 }
 
 #[tokio::test]
@@ -54,10 +54,10 @@ async fn token_is_invalid_when_revoked_expired_or_its_owner_is_disabled_or_delet
     let store = &fixture.store;
     user(store, "admin", Role::Admin).await;
     user(store, "bob", Role::Operator).await;
-    let short = NewApiToken { expires_at: Some(UnixMillis(NOW.0 + 1)), ..new("short", Role::Viewer, "bob") };
+    let short = NewApiToken { expires_at: Some(WallTime(NOW.0 + 1)), ..new("short", Role::Viewer, "bob") };
     store.create_api_token(short, entry()).await.unwrap();
     assert_eq!(effective_role(store, "short").await, Some(Role::Viewer));
-    let later = store.api_access(TokenHash::of("short"), UnixMillis(NOW.0 + 1)).await.unwrap();
+    let later = store.api_access(TokenHash::of("short"), WallTime(NOW.0 + 1)).await.unwrap();
     assert_eq!(later, None);
 
     let token = create_token(store, "a", Role::Viewer, "bob").await;

@@ -4,7 +4,7 @@ use fleet_model::ConnectionState;
 use fleet_model::trust::{Origin, Presented};
 use fleet_store::trust::Applicant;
 use fleet_store::{AgentQuery, AgentWrite, EnrolOutcome, Enrolment};
-use model::{Attribute, Selector};
+use model::{Attribute, Selector, WallTime};
 use opamp_proto::{InstanceUid, Part};
 
 use super::fixture::{Fixture, NOW, description, health, open, uid, with_part};
@@ -32,7 +32,7 @@ async fn an_agent_that_is_admitted_twice_in_one_group_is_enrolled_once() {
         assert_eq!(outcome, if n % 2 == 0 { EnrolOutcome::Enrolled } else { EnrolOutcome::Known }, "{n}");
         assert_eq!(record.is_some(), n >= 30);
     }
-    assert_eq!(fixture.store.trust_counts(NOW).await.unwrap().pending, 15);
+    assert_eq!(fixture.store.trust_counts(WallTime(NOW.0)).await.unwrap().pending, 15);
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use fleet_store::NewCredential;
 use model::credential::Validity;
-use model::{CredentialId, EnrolmentToken, TokenHash, UnixMillis};
+use model::{CredentialId, EnrolmentToken, TokenHash, UnixMillis, WallTime};
 use store::StoreError;
 
 use super::fixture::{NOW, entry, entry_at, open};
@@ -15,12 +15,12 @@ async fn a_credential_is_found_by_the_hash_of_its_text_and_only_by_that() {
         label: "edge".into(),
         hash: token.hash(),
         created_at: NOW,
-        expires_at: Some(UnixMillis(NOW.0 + 10)),
+        expires_at: Some(WallTime(NOW.0 + 10)),
     };
     let created = fixture.store.create_credential(new.clone(), entry()).await.unwrap();
     assert_eq!(fixture.store.credential_by_hash(token.hash()).await.unwrap(), Some(created.clone()));
     assert_eq!(fixture.store.credential_by_hash(TokenHash::of("mst_")).await.unwrap(), None);
-    assert_eq!(created.validity(UnixMillis(NOW.0 + 9)), Validity::Open);
+    assert_eq!(created.validity(WallTime(NOW.0 + 9)), Validity::Open);
     assert!(matches!(fixture.store.create_credential(new, entry()).await, Err(StoreError::Exists(_))));
     let all = fixture.store.credentials().await.unwrap();
     assert_eq!(all.iter().map(|one| one.label.as_str()).collect::<Vec<_>>(), ["edge", "first"]);

@@ -1,7 +1,7 @@
 //! Enrolment and credential binding.
 
 use fleet_store::{EnrolOutcome, Enrolment, NewCredential, PresenceChange};
-use model::{TokenHash, UnixMillis};
+use model::{TokenHash, UnixMillis, WallTime};
 
 use super::fixture::{NOW, credential, entry, open, uid};
 
@@ -40,8 +40,12 @@ async fn revoked_credential_rejects_all_agents_and_releases_their_bindings() {
 async fn expired_credential_accepts_only_its_enrolled_agents() {
     let mut fixture = open().await;
     let end = UnixMillis(NOW.0 + 100);
-    let new =
-        NewCredential { label: "x".into(), hash: TokenHash::of("x"), created_at: NOW, expires_at: Some(end) };
+    let new = NewCredential {
+        label: "x".into(),
+        hash: TokenHash::of("x"),
+        created_at: NOW,
+        expires_at: Some(WallTime(end.0)),
+    };
     fixture.credential = fixture.store.create_credential(new, entry()).await.unwrap().id;
     fixture.enrol(1, &[]).await;
     assert_eq!(fixture.enrol_write(end, fixture.write(1)).await, EnrolOutcome::Known);

@@ -2,7 +2,9 @@
 
 use fleet_model::Transport;
 use fleet_store::{AgentWrite, EnrolOutcome, Enrolment, NewCredential, SessionStart, Store};
-use model::{Attribute, AttributeValue, Attributes, CredentialId, SessionEpoch, TokenHash, UnixMillis};
+use model::{
+    Attribute, AttributeValue, Attributes, CredentialId, SessionEpoch, TokenHash, UnixMillis, WallTime,
+};
 use opamp_proto::wire::{AgentDescription, ComponentHealth, KeyValue, Message as _};
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
 use store::{AuditEntry, OpenOptions};
@@ -37,14 +39,15 @@ fn open_in(directory: &tempfile::TempDir, now: UnixMillis) -> Store {
     let database_url = testkit::postgres::requested_url(directory.path());
     let options =
         OpenOptions { database_url, ..OpenOptions::serve(directory.path().join("muster.db"), "test") };
-    Store::open(options, now).unwrap()
+    Store::open(options, WallTime(now.0)).unwrap()
 }
 
 /// Starts another server on a PostgreSQL database.
 pub(crate) async fn join(url: &str) -> Fixture {
     let directory = tempfile::tempdir().unwrap();
     let options = OpenOptions::serve(directory.path().join("muster.db"), "test");
-    let store = Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options }, NOW).unwrap();
+    let store =
+        Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options }, WallTime(NOW.0)).unwrap();
     let credential = match store.server_epoch().0 {
         1 => credential(&store, "first").await,
         _ => CredentialId(1),

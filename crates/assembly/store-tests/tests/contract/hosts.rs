@@ -6,7 +6,7 @@ use host_proto::message::Facts;
 use host_proto::server::Ratchet;
 use hosting_model::hosting::JoinTokenState;
 use hosting_store::{HostSession, JoinAttempt, JoinOutcome, NewJoinToken, RemovalGuard, Store};
-use model::{TokenHash, UnixMillis};
+use model::{TokenHash, UnixMillis, WallTime};
 use store::audit::AuditEntry;
 
 use super::fixture::open;
@@ -26,7 +26,7 @@ async fn create_token(store: &Store, text: &str) {
         for_host: None,
         created_by: "admin".to_owned(),
         created_at: UnixMillis(0),
-        expires_at: UnixMillis(1000),
+        expires_at: WallTime(1000),
     };
     store.create_join_token(new, entry()).await.unwrap();
 }
@@ -67,7 +67,7 @@ async fn join_3_token_joins_one_host_and_join_7_another_machine_is_a_duplicate()
     assert!(authenticated.is_some_and(|link| link.host.instance_id == "i-m1"));
     assert_eq!(fixture.hosting.hosts().await.unwrap().len(), 1);
     let tokens = fixture.hosting.join_tokens(10).await.unwrap();
-    assert_eq!(tokens[0].state(UnixMillis(11)), JoinTokenState::Used);
+    assert_eq!(tokens[0].state(WallTime(11)), JoinTokenState::Used);
 }
 
 #[tokio::test]

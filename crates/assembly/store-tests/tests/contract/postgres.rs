@@ -8,6 +8,7 @@ mod schema;
 use std::process::Command;
 
 use fleet_store::Store;
+use model::WallTime;
 use store::{OpenOptions, StoreError};
 use testkit::Postgres;
 
@@ -15,7 +16,7 @@ use super::fixture::NOW;
 
 fn try_open(url: &str) -> Result<Store, StoreError> {
     let options = OpenOptions::serve(std::env::temp_dir().join("unused.db"), "test");
-    Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options }, NOW)
+    Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options }, WallTime(NOW.0))
 }
 
 /// An error with its causes.

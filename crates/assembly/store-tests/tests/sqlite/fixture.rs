@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use fleet_store::{AgentWrite, Enrolment, NewCredential, Store};
-use model::{CredentialId, SessionEpoch, TokenHash, UnixMillis};
+use model::{CredentialId, SessionEpoch, TokenHash, UnixMillis, WallTime};
 use opamp_proto::wire::{ComponentHealth, Message as _};
 use opamp_proto::{InstanceUid, Part};
 use store::{AuditEntry, OpenOptions};
@@ -15,7 +15,7 @@ pub(crate) fn options(directory: &Path) -> OpenOptions {
 }
 
 pub(crate) fn open(directory: &Path) -> Store {
-    Store::open(options(directory), NOW).unwrap()
+    Store::open(options(directory), WallTime(NOW.0)).unwrap()
 }
 
 pub(crate) async fn credential(store: &Store, label: &str) -> CredentialId {

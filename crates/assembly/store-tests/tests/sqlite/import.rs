@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use fleet_store::Store;
+use model::WallTime;
 use rusqlite::Connection;
 use store::{OpenOptions, StoreError};
 use testkit::Postgres;
@@ -12,7 +13,8 @@ use super::fixture::{NOW, credential, enrolment, open, options, uid};
 use super::schema::RELEASED;
 
 fn on_postgres(directory: &Path, url: &str) -> Store {
-    Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options(directory) }, NOW).unwrap()
+    Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options(directory) }, WallTime(NOW.0))
+        .unwrap()
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! A full database, and writes that are skipped.
 
 use fleet_store::{AgentWrite, EnrolOutcome, Store};
-use model::CredentialId;
+use model::{CredentialId, WallTime};
 use opamp_proto::Part;
 use store::{OpenOptions, StoreError};
 
@@ -11,7 +11,7 @@ use super::fixture::{NOW, credential, enrolment, open, options, status, uid};
 async fn full_database_reports_full_keeps_its_data_and_recovers() {
     let directory = tempfile::tempdir().unwrap();
     let small = OpenOptions { max_size: Some(2 << 20), ..options(directory.path()) };
-    let store = Store::open(small, NOW).unwrap();
+    let store = Store::open(small, WallTime(NOW.0)).unwrap();
     let credential = credential(&store, "fixture").await;
     store.enrol(vec![enrolment(&store, credential, 0)]).await.unwrap();
     let big = |n: u32, size: usize| {
@@ -31,7 +31,7 @@ async fn full_database_reports_full_keeps_its_data_and_recovers() {
 async fn failing_call_does_not_fail_its_group() {
     let directory = tempfile::tempdir().unwrap();
     let small = OpenOptions { max_size: Some(2 << 20), ..options(directory.path()) };
-    let store = Store::open(small, NOW).unwrap();
+    let store = Store::open(small, WallTime(NOW.0)).unwrap();
     let credential = credential(&store, "fixture").await;
     let tasks: Vec<_> = (0..30u32)
         .map(|n| {

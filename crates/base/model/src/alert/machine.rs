@@ -37,13 +37,9 @@ pub fn step(open: &[Alert], evaluation: Evaluation<'_>) -> Changes {
     let Evaluation { conditions, rules, now, .. } = evaluation;
     let causes: BTreeSet<_> =
         conditions.iter().filter(|it| !it.is_unknown).filter_map(Problem::cause_key).collect();
-    // A start that came from a clock that was ahead does not make its problem new when the corrected clock gets there.
-    let postdated = open.iter().filter(|it| it.fired_at.is_some_and(|at| it.condition.since > Some(at)));
-    let postdated: BTreeSet<_> = postdated.map(|it| (it.condition.key(), it.condition.since)).collect();
     // A condition younger than the delay neither starts an alert nor keeps one open, unless it has effects to inhibit.
     let is_eligible = |it: &&Problem| {
-        let is_old = known_start(it, now).is_none_or(|since| now.since(since) >= rules.delay(it.rule))
-            || postdated.contains(&(it.key(), it.since));
+        let is_old = it.since.is_none_or(|since| now.since(since) >= rules.delay(it.rule));
         rules.is_enabled(it.rule) && (is_old || causes.contains(&it.key()))
     };
     let mut found: BTreeMap<(Rule, &str), &Problem> =
@@ -52,9 +48,6 @@ pub fn step(open: &[Alert], evaluation: Evaluation<'_>) -> Changes {
     let mut changes = Changes::default();
     for before in open {
         let mut alert = before.clone();
-        // Delays count from now if the clock has been set back.
-        let times = [Some(&mut alert.started_at), alert.fired_at.as_mut(), alert.clear_since.as_mut()];
-        times.into_iter().flatten().filter(|at| **at > now.horizon()).for_each(|at| *at = now);
         match found.remove(&before.condition.key()) {
             Some(condition) if condition.is_unknown && alert.fired_at.is_none() => {
                 clear(&mut alert, evaluation)
@@ -84,7 +77,7 @@ pub fn step(open: &[Alert], evaluation: Evaluation<'_>) -> Changes {
         let mut alert = Alert {
             id: 0,
             condition: condition.clone(),
-            started_at: known_start(condition, now).unwrap_or(now),
+            started_at: condition.since.unwrap_or(now),
             fired_at: None,
             clear_since: None,
             resolved_at: None,
@@ -93,11 +86,6 @@ pub fn step(open: &[Alert], evaluation: Evaluation<'_>) -> Changes {
         changes.put.push(alert);
     }
     changes
-}
-
-/// A start in the future, from a clock that was ahead, would hide the problem until then.
-fn known_start(condition: &Problem, now: UnixMillis) -> Option<UnixMillis> {
-    condition.since.filter(|since| *since <= now)
 }
 
 fn observe(
@@ -109,7 +97,7 @@ fn observe(
     let clear_since = alert.clear_since.take();
     if let Some(since) = clear_since.filter(|_| alert.fired_at.is_none()) {
         let resumed = alert.started_at.after(setback(now.since(since), rules, condition.rule)).min(now);
-        alert.started_at = known_start(condition, now).unwrap_or(resumed);
+        alert.started_at = condition.since.unwrap_or(resumed);
     }
     if now.since(alert.started_at.max(watched_since)) >= rules.delay(condition.rule) {
         alert.fired_at.get_or_insert(now);

@@ -149,10 +149,7 @@ pub fn due_messages(
     }
     let has_waited = |rule: Rule, group: &[&Alert]| {
         let wait = GROUP_WAIT.min(snapshot.rules.delay(rule) / 2);
-        group
-            .iter()
-            .filter_map(|it| it.resolved_at.or(it.fired_at))
-            .any(|at| at.after(wait).is_due(snapshot.now, wait))
+        group.iter().filter_map(|it| it.resolved_at.or(it.fired_at)).any(|at| at.after(wait) <= snapshot.now)
     };
     let ready = groups.into_iter().filter(|((_, rule, _), group)| has_waited(*rule, group));
     ready.filter_map(|(_, group)| message(snapshot, receiver, &group)).collect()

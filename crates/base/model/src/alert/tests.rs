@@ -154,20 +154,6 @@ fn a_cause_younger_than_its_delay_inhibits_its_effects() {
 }
 
 #[test]
-fn a_problem_from_before_the_clock_was_set_back_fires_after_its_delay() {
-    let (mut sim, gone) = (Sim::new(), [Problem { since: Some(UnixMillis(3_600_000)), ..host("h1") }]);
-    sim.assert_quiet(110, &gone);
-    assert_eq!(sim.run(60, &gone), ["[CRITICAL] Host offline: h1"]);
-}
-
-#[test]
-fn an_alert_stays_open_when_a_corrected_clock_reaches_its_start() {
-    let (mut sim, gone) = (Sim::new(), [agents_gone(3, UnixMillis(3_600_000))]);
-    assert_eq!(sim.run(3_500, &gone).len(), 1);
-    sim.assert_quiet(3_600, &gone);
-}
-
-#[test]
 fn a_message_lists_the_effects_of_its_effects() {
     let (mut sim, cause) = (Sim::new(), Some((Rule::ServiceDown, "shop/db".to_owned())));
     let outage = [Problem { cause, ..service("web") }, on_host("db"), host("h1")];

@@ -6,27 +6,32 @@ use model::alert::channel::Namespace;
 use model::alert::notify::{self, AlertSnapshot, Receiver};
 use store::{Store, StoreError};
 
-use crate::tasks::every;
+use crate::tasks::{Writes, tick};
 use crate::{clock, error_chain};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(store: Store) {
-    let mut ticks = every(POLL_INTERVAL);
+    let mut writes = Writes::of(&store);
     loop {
-        ticks.tick().await;
-        if let Err(error) = queue_due(&store).await {
-            tracing::error!(error = %error_chain(&error), "cannot queue alert notifications; retrying");
+        match queue_due(&store).await {
+            Ok(true) => {}
+            Ok(false) => writes.next().await,
+            Err(error) => {
+                tracing::error!(error = %error_chain(&error), "cannot queue alert notifications; retrying")
+            }
         }
+        tick(POLL_INTERVAL).await;
     }
 }
 
-async fn queue_due(store: &Store) -> Result<(), StoreError> {
+/// Returns whether time alone can make another message due.
+async fn queue_due(store: &Store) -> Result<bool, StoreError> {
     let mut channels = store.channels().await?;
     channels.retain(|channel| channel.namespace == Namespace::Channel);
     let alerts = if channels.is_empty() { Vec::new() } else { store.current_alerts().await? };
     if alerts.is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     let now = clock::now();
     let (silences, rules) = (store.silences(now).await?, store.alert_rules().await?);
@@ -45,5 +50,5 @@ async fn queue_due(store: &Store) -> Result<(), StoreError> {
             }
         }
     }
-    Ok(())
+    Ok(true)
 }

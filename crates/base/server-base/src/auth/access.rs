@@ -8,6 +8,7 @@ use model::{ApiTokenText, Scope, Session, UnixMillis};
 use store::{ApiAccess, Store, StoreError};
 
 use super::session::PresentedSecret;
+use crate::clock;
 use crate::http::openapi::BASE;
 use crate::http::problem::ApiError;
 
@@ -45,7 +46,7 @@ impl Access {
         }
     }
 
-    /// Looks up a presented secret. Returns `None` if it is not valid at `now`.
+    /// Looks up a presented secret. Returns `None` if it is not valid.
     pub async fn authenticate(
         store: &Store,
         presented: &PresentedSecret,
@@ -53,13 +54,13 @@ impl Access {
     ) -> Result<Option<Self>, StoreError> {
         let secret = presented.secret();
         if !secret.as_str().starts_with(ApiTokenText::PREFIX) {
-            return Ok(store.session(secret.hash(), now).await?.map(Self::Session));
+            return Ok(store.session(secret.hash(), clock::wall()).await?.map(Self::Session));
         }
         // Browsers never hold API tokens, so one in a cookie is not legitimate.
         if matches!(presented, PresentedSecret::Cookie(_)) {
             return Ok(None);
         }
-        let access = store.api_access(secret.hash(), now).await?;
+        let access = store.api_access(secret.hash(), clock::wall()).await?;
         if let Some(ApiAccess { token, .. }) = &access
             && token.last_used_at.is_none_or(|at| now.since(at) >= LAST_USED_RESOLUTION)
             && let Err(error) = store.touch_api_token(token.id, now).await

@@ -16,7 +16,7 @@ pub(crate) async fn run(context: Context) {
             continue;
         }
         let now = clock::now();
-        let swept = match store.sweep_sessions(now).await {
+        let swept = match store.sweep_sessions(clock::wall()).await {
             Ok(_) => store.sweep_idempotency_keys(now.before(RESPONSE_TTL)).await,
             Err(error) => Err(error),
         };

@@ -170,10 +170,9 @@ impl<K: Hash + Eq + Clone> Buckets<K> {
         Self { budget, full_at: HashMap::new() }
     }
 
-    /// When a bucket is full. One that was charged while the clock was ahead is full now, or it would lock users out.
+    /// When a bucket is full.
     fn full_at(&self, key: &K, now: UnixMillis) -> UnixMillis {
-        let longest = self.budget.refill * self.budget.burst;
-        self.full_at.get(key).copied().filter(|at| !at.is_due(now, longest)).unwrap_or(now)
+        self.full_at.get(key).map_or(now, |at| now.max(*at))
     }
 
     fn wait(&self, key: &K, now: UnixMillis) -> Duration {

@@ -1,7 +1,7 @@
 //! Client certificates for agents: the CA that signs them, and the validation of CSRs. Only the public key of a CSR
 //! reaches the certificate; its names and extensions never do.
 
-use model::UnixMillis;
+use model::WallTime;
 use opamp_proto::InstanceUid;
 use rcgen::{
     CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
@@ -103,7 +103,7 @@ pub struct ClientAuthority(CertificateAuthority);
 
 impl ClientAuthority {
     /// A new CA: its certificate and private key as PEM.
-    pub fn generate(id: i64, now: UnixMillis) -> Result<(String, Zeroizing<String>), CaError> {
+    pub fn generate(id: i64, now: WallTime) -> Result<(String, Zeroizing<String>), CaError> {
         let (ca, key) = CertificateAuthority::named(&format!("Muster client CA {id}"), to_datetime(now))?;
         Ok((ca.certificate_pem().to_owned(), key.into()))
     }
@@ -118,8 +118,8 @@ impl ClientAuthority {
         &self,
         uid: InstanceUid,
         public_key: Option<&[u8]>,
-        now: UnixMillis,
-        until: UnixMillis,
+        now: WallTime,
+        until: WallTime,
     ) -> Result<ClientCertificate, CaError> {
         let (public_key, private_key) = match public_key {
             Some(key) => (key.to_vec(), None),
@@ -144,6 +144,6 @@ impl ClientAuthority {
     }
 }
 
-fn to_datetime(at: UnixMillis) -> OffsetDateTime {
+fn to_datetime(at: WallTime) -> OffsetDateTime {
     OffsetDateTime::UNIX_EPOCH.saturating_add(Duration::milliseconds(at.0))
 }

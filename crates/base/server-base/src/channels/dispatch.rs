@@ -10,15 +10,18 @@ use tokio::task::JoinSet;
 
 use super::send;
 use crate::http::context::Context;
-use crate::tasks::every;
+use crate::tasks::{Writes, tick};
 use crate::{clock, error_chain, random};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(context: Context) {
-    let (mut passes, mut busy, mut ticks) = (JoinSet::new(), HashMap::new(), every(POLL_INTERVAL));
+    let (mut passes, mut busy, mut writes) = (JoinSet::new(), HashMap::new(), Writes::of(&context.store));
     loop {
-        ticks.tick().await;
+        if matches!(context.store.has_pending_deliveries().await, Ok(false)) {
+            writes.next().await;
+        }
+        tick(POLL_INTERVAL).await;
         while let Some(ended) = passes.try_join_next_with_id() {
             busy.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
         }

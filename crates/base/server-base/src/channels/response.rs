@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::UnixMillis;
+use model::WallTime;
 use model::alert::retry::Fault;
 use reqwest::Response;
 use reqwest::header::RETRY_AFTER;
@@ -50,7 +50,7 @@ pub(super) async fn read(mut response: Response, attempts: u32) -> Result<u16, R
     }
     let body = String::from_utf8_lossy(&body);
     let fault =
-        Fault::of_status(status.as_u16(), retry_after(header.as_deref(), &body, clock::now()), attempts);
+        Fault::of_status(status.as_u16(), retry_after(header.as_deref(), &body, clock::wall()), attempts);
     let reason = match body.trim() {
         _ if status.is_redirection() => format!("HTTP {status}; redirects are not followed"),
         "" => format!("HTTP {status}"),
@@ -60,7 +60,7 @@ pub(super) async fn read(mut response: Response, attempts: u32) -> Result<u16, R
 }
 
 /// Reads seconds or a date from the header, or else seconds from a JSON body, as Discord sends them.
-fn retry_after(header: Option<&str>, body: &str, now: UnixMillis) -> Option<Duration> {
+fn retry_after(header: Option<&str>, body: &str, now: WallTime) -> Option<Duration> {
     let seconds =
         |value: f64| (value >= 0.0).then(|| Duration::try_from_secs_f64(value).unwrap_or(Duration::MAX));
     let from_header = |text: &str| match text.parse() {

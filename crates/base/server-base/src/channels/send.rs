@@ -94,7 +94,7 @@ fn signed_request(
     endpoint: &Endpoint,
     delivery: &Delivery,
 ) -> Result<RequestBuilder, String> {
-    let (id, seconds) = (message_id(delivery), clock::now().0 / 1000);
+    let (id, seconds) = (message_id(delivery), clock::wall().0 / 1000);
     let body = payload(delivery, context.console_url());
     Ok(post(context, &endpoint.url)?
         .header("webhook-signature", signature(&endpoint.key, &id, seconds, &body))

@@ -11,6 +11,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::{BEGIN_WRITE, ErrorKind, NOW, PostgresError};
+use crate::clock::{MAX_GAP, RUNNING_TIME};
 use crate::copy::RESTORE_EPOCH_JUMP;
 use crate::history::{LOSS, REWIND_ACTION};
 
@@ -107,16 +108,20 @@ async fn is_recorded(client: &Client, epoch: i64) -> Result<bool, PostgresError>
 
 /// Skips epochs as a restore does, because lost ones must not be used again.
 fn record_loss_sql(seen_epochs: &str) -> String {
+    let now =
+        format!("coalesce((SELECT CAST(value AS BIGINT) FROM setting WHERE name = '{RUNNING_TIME}'), {NOW})");
+    let gap = MAX_GAP.as_millis();
     format!(
         "DELETE FROM server_lease;
+         UPDATE setting SET value = CAST({now} + {gap} AS TEXT) WHERE name = '{RUNNING_TIME}';
          INSERT INTO server_start (epoch, started_at, alive_at)
-             SELECT greatest(max(epoch), {seen_epochs}) + {RESTORE_EPOCH_JUMP}, {NOW}, {NOW} FROM server_start;
+             SELECT greatest(max(epoch), {seen_epochs}) + {RESTORE_EPOCH_JUMP}, {now}, {now} FROM server_start;
          INSERT INTO setting (name, value) VALUES
              ('{REWOUND_EPOCH}', (SELECT CAST(max(epoch) AS TEXT) FROM server_start)),
-             ('{LOSS}', CAST(json_build_object('at', {NOW}, 'evidence', '{EVIDENCE}') AS TEXT))
+             ('{LOSS}', CAST(json_build_object('at', {now}, 'evidence', '{EVIDENCE}') AS TEXT))
              ON CONFLICT (name) DO UPDATE SET value = excluded.value;
          INSERT INTO audit (at, actor_kind, actor, address, action, object)
-             VALUES ({NOW}, 'system', 'muster', '', '{REWIND_ACTION}', 'database')"
+             VALUES ({now}, 'system', 'muster', '', '{REWIND_ACTION}', 'database')"
     )
 }
 

@@ -30,7 +30,7 @@ pub(super) fn current(
 
 /// Converts a placement to its API representation.
 pub(super) fn to_api(plan: &Plan, uid: InstanceUid, placement: ConfigPlacement) -> AgentConfig {
-    let ConfigPlacement { state, assignment, revision, reason } = placement;
+    let ConfigPlacement { state, assignment, revision, reason, .. } = placement;
     let revision_info = revision.and_then(|id| plan.revision(id));
     AgentConfig {
         state: state.as_str().to_owned(),

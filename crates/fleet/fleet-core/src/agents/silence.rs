@@ -21,6 +21,9 @@ pub(crate) async fn run(server: Server<Endpoint>) {
     let mut ticker = server_base::tasks::every(SCAN_INTERVAL);
     loop {
         ticker.tick().await;
+        if server.agents().is_empty() {
+            continue;
+        }
         let server = server.clone();
         // Scanning 100,000 agents takes several milliseconds, so keep it off the threads that serve requests.
         let scan = server_base::tasks::blocking(move || {

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use agent_config::effects::{Effect, effects};
 use agent_config::outline::Outline;
-pub use fleet_model::condition::HELD;
 use fleet_store::Store;
 use fleet_store::outlines::{AgentOutline, Confirmed, Outlines};
 use opamp_proto::InstanceUid;

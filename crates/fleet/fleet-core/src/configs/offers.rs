@@ -205,7 +205,7 @@ fn outcome(
     let capabilities = agent.read(|session| session.capabilities());
     let goal = desired.assignment().and_then(|id| plan.assignment(id)?.goal());
     match slot {
-        slot if !slot.accepted_by(capabilities) => Outcome::Unsupported(slot.unsupported_message().into()),
+        slot if !slot.accepted_by(capabilities) => Outcome::Unsupported(slot.unsupported()),
         Slot::Package(_) => packages.outcome(plan, desired, goal, capabilities),
         slot => settings.outcome(plan, slot, (desired, goal), capabilities),
     }

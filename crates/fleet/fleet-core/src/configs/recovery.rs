@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 
 use agent_config::outline::Outline;
 use fleet_model::Slot;
-use fleet_model::assignment::delivery::MAX_CLOCK_DRIFT;
 use fleet_model::assignment::recovery::{Evidence, Recovery, Verdict, part};
 use model::{AssignmentId, UnixMillis};
 use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig};
@@ -17,7 +16,6 @@ use opamp_server::{Server, StatusReport};
 use server_base::history::History;
 use server_base::{clock, lock};
 use store::StoreError;
-use tokio::time::Instant;
 
 use super::{ConfigTracker, Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
@@ -31,15 +29,12 @@ pub(super) struct Comparisons {
     unsaved: Mutex<Vec<(InstanceUid, i64, UnixMillis)>>,
     /// Agents whose full state is awaited. A full state with no news does not reach the handler.
     awaited: Mutex<HashSet<InstanceUid>>,
-    /// Both clocks at their last comparison, and the last step.
-    clocks: Mutex<(clock::Reading, Option<Instant>)>,
 }
 
 impl Comparisons {
     pub(super) fn new(history: History) -> Self {
         let applied = Mutex::new(recovery(&history));
-        let clocks = Mutex::new((clock::Reading::now(), None));
-        Self { history, applied, clocks, unsaved: Mutex::default(), awaited: Mutex::default() }
+        Self { history, applied, unsaved: Mutex::default(), awaited: Mutex::default() }
     }
 }
 
@@ -60,14 +55,6 @@ impl Configs {
     /// What the server knows about lost history.
     pub fn recovery(&self) -> Recovery {
         recovery(&self.comparisons.history)
-    }
-
-    /// When the wall clock last stepped. A step that is too small to freeze anything still shifts deadlines.
-    pub(crate) fn clock_stepped_at(&self) -> Option<Instant> {
-        let mut clocks = lock(&self.comparisons.clocks);
-        let now = clock::Reading::now();
-        *clocks = (now, now.without_step(clocks.0, MAX_CLOCK_DRIFT).map(|_| now.instant).or(clocks.1));
-        clocks.1
     }
 
     /// Loads which parts of an agent follow the database. Call it before its first report is handled.

@@ -42,7 +42,7 @@ impl CustomMessages {
             let mut pending = lock(&self.requests);
             pending.waiting.retain(|_, (sender, _)| !sender.is_closed());
             // Derived from the clock, so that a late response to another server's request is not taken for this one's.
-            pending.last_id = (pending.last_id + 1).max(clock::now().0.unsigned_abs() * 1000);
+            pending.last_id = (pending.last_id + 1).max(clock::wall().0.unsigned_abs() * 1000);
             let id = Bytes::copy_from_slice(&pending.last_id.to_be_bytes());
             pending.waiting.insert((agent.instance_uid(), id.clone()), (sender, Vec::new()));
             // Under the lock, so that the parts of two requests do not mix.

@@ -51,7 +51,7 @@ impl WriteBehind {
             (backoff::Exponential::new(self.interval, MAX_RETRY_DELAY.max(self.interval)), 0_u32);
         loop {
             tokio::select! {
-                () = tokio::time::sleep(delays.delay(failures)) => {}
+                () = self.pause(delays.delay(failures)) => {}
                 () = self.write_queue.full(), if self.backlog.is_empty() => {}
                 _ = shutdown.wait_for(|stop| *stop) => break,
             }
@@ -69,6 +69,14 @@ impl WriteBehind {
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
+    }
+
+    /// Waits until there is something to write, and then for more.
+    async fn pause(&self, delay: Duration) {
+        if self.backlog.is_empty() {
+            self.write_queue.first_write.notified().await;
+        }
+        server_base::tasks::tick(delay).await;
     }
 
     /// Stores all pending writes. Returns whether that succeeded.

@@ -27,6 +27,8 @@ pub(crate) struct WriteQueue {
     /// When the oldest pending write was queued, in Unix milliseconds, or 0 if there is none.
     waiting_since: AtomicI64,
     full: Notify,
+    /// Notified when the queue stops being empty.
+    pub(super) first_write: Notify,
     /// Number of completed flushes.
     flushes: watch::Sender<u64>,
 }
@@ -52,6 +54,7 @@ impl WriteQueue {
             let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
             changed.push(agent.clone());
             if changed.len() == 1 {
+                self.first_write.notify_one();
                 let _ = self.waiting_since.compare_exchange(
                     0,
                     clock::now().0,

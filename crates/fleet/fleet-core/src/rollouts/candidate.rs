@@ -25,7 +25,7 @@ pub(super) fn render_target(
     let plain = Stack::plain(Desired::Revision(DesiredSource::Assignment(id), target));
     let stack = tracker.as_ref().and_then(|tracker| tracker.stack.as_deref());
     let stack = stack.or((slot == Slot::Config).then_some(&plain)).ok_or("it no longer has the layer")?;
-    Ok(stack.render(plan, (uid, &attributes), Some((slot, target)))?.to_wire())
+    Ok(stack.render(plan, (uid, &attributes), Some((slot, target))).map_err(|it| it.text)?.to_wire())
 }
 
 /// Renders what the agent would get from a draft of the configuration `name`.
@@ -43,5 +43,8 @@ pub(super) fn render_files(
     let parts: Vec<_> = loaded.filter_map(|it| Some((it.config.as_str(), it.files.as_ref()?))).collect();
     let parts = agent_config::layers::with_draft(&parts, name, files);
     let composition = std::sync::Arc::new(Composition::of(plan, &parts, true, Vec::new())?);
-    Ok(composition.render(&plan.secrets, plan.labels(agent.instance_uid()), &attributes(agent))?.to_wire())
+    Ok(composition
+        .render(&plan.secrets, plan.labels(agent.instance_uid()), &attributes(agent))
+        .map_err(|it| it.text)?
+        .to_wire())
 }

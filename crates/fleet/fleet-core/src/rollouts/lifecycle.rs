@@ -29,9 +29,10 @@ impl Rollouts {
         if synced.members_changed {
             self.started = clock::now();
         }
-        let recovery = (configs.recovery(), configs.clock_stepped_at());
+        self.started = self.started.max(clock::resumed_at());
+        let recovery = configs.recovery();
         if std::mem::replace(&mut self.recovery, recovery) != recovery {
-            // Soak times and deadlines start again, because the clock may have jumped.
+            // Soak times and deadlines start again, because the rollouts were frozen.
             self.started = clock::now();
             self.running.clear();
         }

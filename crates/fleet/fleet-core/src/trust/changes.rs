@@ -179,7 +179,7 @@ pub async fn retire_ca(
     if trust.settings.load().issuer.current_ca() == Some(id) {
         return Err(ApiError::conflict(format!("client CA {id} is the current one; rotate it first")));
     }
-    if let Some(agents) = trust.store.trust_counts(entry.at).await?.by_ca.get(&id).filter(|_| !force) {
+    if let Some(agents) = trust.store.trust_counts(clock::wall()).await?.by_ca.get(&id).filter(|_| !force) {
         return Err(ApiError::conflict(format!(
             "client CA {id} is still used by {agents} of the agents; wait until they have switched, or force it to lock them out"
         )));

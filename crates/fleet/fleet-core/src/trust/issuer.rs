@@ -7,9 +7,10 @@ use fleet_model::trust::{CredentialRequest, Issued, Kind, Presented, TrustRecord
 use fleet_plan::OfferedCredential;
 use fleet_store::Store;
 use fleet_store::trust::ClientCa;
-use model::{TokenHash, UnixMillis};
+use model::{TokenHash, WallTime};
 use opamp_proto::{InstanceUid, wire};
 use server_base::ca::{CaError, ClientAuthority};
+use server_base::clock;
 use server_base::secrets::{SealError, Sealer};
 use server_base::{error_chain, random};
 use store::{AuditEntry, StoreError};
@@ -69,7 +70,7 @@ impl Issuer {
     /// Stores a successor to the current CA.
     pub(super) async fn create_ca(&self, store: &Store, entry: AuditEntry) -> Result<(), IssueError> {
         let id = self.current_ca().unwrap_or(0) + 1;
-        let (certificate, key) = ClientAuthority::generate(id, entry.at)?;
+        let (certificate, key) = ClientAuthority::generate(id, clock::wall())?;
         let key = self.sealer.seal(&ClientCa::key_name(id), key.as_bytes())?;
         Ok(store.add_client_ca(ClientCa { id, certificate, created_at: entry.at }, key, entry).await?)
     }
@@ -78,14 +79,16 @@ impl Issuer {
         &self,
         uid: InstanceUid,
         request: CredentialRequest,
-        now: UnixMillis,
+        now: WallTime,
     ) -> Result<Issued, IssueError> {
         let CredentialRequest { kind, csr_key, lifetime } = request;
         let expires_at = now.after(lifetime);
         let (fingerprint, certificate, secret) = match kind {
             Kind::Certificate => {
-                let signer =
-                    self.signer.as_ref().filter(|(ca, _)| now.since(ca.created_at) < CA_SIGNING_PERIOD);
+                let signer = self
+                    .signer
+                    .as_ref()
+                    .filter(|(ca, _)| now.since(clock::to_wall(ca.created_at)) < CA_SIGNING_PERIOD);
                 let (ca, signing_ca) = signer.ok_or(IssueError::NeedsCa)?;
                 let leaf = signing_ca.issue(uid, csr_key.as_deref(), now, expires_at)?;
                 (TokenHash(leaf.sha256), Some((ca.id, leaf.pem)), leaf.private_key)
@@ -118,7 +121,7 @@ impl Issuer {
         &self,
         record: &TrustRecord,
         presented: Presented,
-        now: UnixMillis,
+        now: WallTime,
     ) -> Option<OfferedCredential> {
         let used = record.presented(presented);
         let newest = record.credentials.last().filter(|one| !one.old && now < one.renew_at()).or(used)?;

@@ -39,7 +39,7 @@ impl Trust {
         let certificate = request.peer.certificate.as_deref().map(|der| TokenHash(sha256(der)));
         for fingerprint in [certificate, own_token].into_iter().flatten() {
             // Boxed, or every connection would reserve room for it.
-            let owner = Box::pin(self.store.credential_owner(fingerprint, clock::now())).await;
+            let owner = Box::pin(self.store.credential_owner(fingerprint, clock::wall())).await;
             match owner.map_err(|_| Refusal::Unavailable(STORE_RETRY_AFTER))? {
                 Some(owner) if owner.revoked => {
                     return Err(Refusal::Unauthorized(Denied::Blocked.to_string()));
@@ -146,16 +146,16 @@ impl Trust {
 
     fn grant(&self, agent: &LiveAgent, record: &TrustRecord) {
         let presented = agent.principal().presented;
-        agent
-            .data()
-            .set_credential(self.settings.load().issuer.offer(record, presented, clock::now()).map(Arc::new));
+        agent.data().set_credential(
+            self.settings.load().issuer.offer(record, presented, clock::wall()).map(Arc::new),
+        );
         agent.data().set_approved(record.trusts(presented));
     }
 
     /// Ends a live session or updates its offers, as its record requires.
     pub(super) fn enforce(&self, server: &Server<Endpoint>, agent: &Arc<LiveAgent>, record: &TrustRecord) {
         let presented = agent.principal().presented;
-        if record.check(presented, clock::now()).is_err() || !self.permits(presented, agent.peer()) {
+        if record.check(presented, clock::wall()).is_err() || !self.permits(presented, agent.peer()) {
             return disconnect(server, agent);
         }
         self.grant(agent, record);

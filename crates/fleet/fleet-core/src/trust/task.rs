@@ -40,8 +40,11 @@ struct Job {
 
 pub(crate) async fn run(server: Server<Endpoint>) {
     let trust = &server.handler().trust;
-    let mut timer = every(POLL_INTERVAL);
+    let (mut timer, mut calendar) = (every(POLL_INTERVAL), clock::subscribe());
     loop {
+        if calendar.borrow_and_update().has_changed() {
+            changes::recheck_sessions(&server);
+        }
         let now = clock::now();
         let due: Vec<_> = std::iter::from_fn(|| trust.queue.pop(now)).take(BATCH_SIZE).collect();
         if due.is_empty() {
@@ -62,7 +65,7 @@ pub(crate) async fn prune((store, history): (Store, History)) {
     loop {
         tokio::time::sleep(Duration::from_secs(3600)).await;
         if history.allows_deletion()
-            && let Err(error) = store.prune_trust(clock::now()).await
+            && let Err(error) = store.prune_trust(clock::wall()).await
         {
             tracing::warn!(error = %error_chain(&error), "cannot remove the trust records of forgotten agents");
         }
@@ -95,7 +98,11 @@ async fn advance_all(
         }
         trust.enforce(server, &agent, &record);
         let next = match result {
-            Ok(()) => [record.next_deadline(now), trial_ends(&agent, now)].into_iter().flatten().min(),
+            Ok(()) => {
+                let wall = clock::wall();
+                let renewal = record.next_deadline(wall).map(|at| now.after(at.since(wall)));
+                renewal.into_iter().chain(trial_ends(&agent, now)).min()
+            }
             Err(IssueError::NeedsCa) => {
                 needs_ca = true;
                 Some(now)
@@ -127,7 +134,7 @@ fn advance(
     let (uid, presented, policy) = (record.uid, job.agent.principal().presented, &settings.policy);
     let entry =
         |action, after| AuditEntry::system(now, action, format!("agent/{uid}")).with(None, Some(after));
-    if record.check(presented, now).is_err() {
+    if record.check(presented, clock::wall()).is_err() {
         return Ok(());
     }
     if trial_ends(&job.agent, now).is_none() {
@@ -139,9 +146,10 @@ fn advance(
     if job.attributes.as_ref().is_some_and(|attributes| record.apply_rules(policy, attributes, now)) {
         entries.push(entry("agent.approve", json!({ "by": record.decided_by })));
     }
-    if let Some(request) = record.due_credential(policy, tls, now).filter(|_| accepts_credentials(&job.agent))
+    if let Some(request) =
+        record.due_credential(policy, tls, clock::wall()).filter(|_| accepts_credentials(&job.agent))
     {
-        let issued = settings.issuer.issue(uid, request, now)?;
+        let issued = settings.issuer.issue(uid, request, clock::wall())?;
         let fingerprint = hex::encode(issued.fingerprint.0);
         entries.push(entry("agent.issue", json!({ "kind": issued.kind(), "fingerprint": fingerprint })));
         record.add(issued);

@@ -9,6 +9,7 @@ use opamp_proto::wire::AgentCapabilities as Bit;
 
 use super::desired::Desired;
 use super::{AssignmentId, RevisionId};
+use crate::ReasonKind;
 use crate::remote_config::RemoteConfigStatus;
 
 states! {
@@ -54,12 +55,19 @@ pub struct ConfigPlacement {
     pub revision: Option<RevisionId>,
     /// Human-readable reason why it is not in sync; may be empty.
     pub reason: String,
+    #[serde(default)]
+    pub cause: ReasonKind,
 }
 
 impl ConfigPlacement {
     /// Nothing is assigned.
-    pub const UNMANAGED: Self =
-        Self { state: ConfigState::Unmanaged, assignment: None, revision: None, reason: String::new() };
+    pub const UNMANAGED: Self = Self {
+        state: ConfigState::Unmanaged,
+        assignment: None,
+        revision: None,
+        reason: String::new(),
+        cause: ReasonKind::Other,
+    };
 }
 
 impl fmt::Display for ConfigState {

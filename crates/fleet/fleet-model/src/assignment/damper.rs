@@ -25,7 +25,7 @@ impl Damper {
         if not_before > now {
             return Err(not_before);
         }
-        self.expires_at = self.expiry(now).after(REFILL_INTERVAL);
+        self.expires_at = self.expires_at.max(now).after(REFILL_INTERVAL);
         Ok(())
     }
 
@@ -34,18 +34,13 @@ impl Damper {
         self.not_before(now) <= now
     }
 
-    /// The stored expiry, unless it has passed or comes from a clock that was ahead.
-    fn expiry(&self, now: UnixMillis) -> UnixMillis {
-        if self.is_expired(now) { now } else { self.expires_at }
-    }
-
     fn not_before(&self, now: UnixMillis) -> UnixMillis {
-        self.expiry(now).before(REFILL_INTERVAL * (BURST - 1))
+        self.expires_at.max(now).before(REFILL_INTERVAL * (BURST - 1))
     }
 
     /// Whether all changes have expired, so that the damper can be dropped.
     pub fn is_expired(&self, now: UnixMillis) -> bool {
-        self.expires_at.is_due(now, REFILL_INTERVAL * BURST)
+        self.expires_at <= now
     }
 }
 

@@ -12,9 +12,7 @@ use super::{
     Assignment, AssignmentState, ConfigPlacement, ConfigState, DEFAULT_BATCH_PERCENT, Grant, RevisionId,
     Slot, Strategy,
 };
-
-/// The reason in the placement of an agent that keeps what it runs. Stored placements are found by this text.
-pub const KEPT: &str = "it keeps what it runs, because the database lost changes; see `muster holds`";
+use crate::ReasonKind;
 
 /// For how long after a loss an unknown agent is assumed to have enrolled in the lost history.
 const ENROLMENT_WINDOW: Duration = Duration::from_hours(7 * 24);
@@ -77,7 +75,7 @@ pub const fn part(slot: Slot) -> i64 {
 impl ConfigPlacement {
     /// Whether the agent keeps what it runs because the database lost changes.
     pub fn is_kept(&self) -> bool {
-        self.reason == KEPT
+        self.cause == ReasonKind::Kept
     }
 
     /// Whether the agent is not offered its revision, and therefore proves nothing about it.
@@ -144,10 +142,7 @@ impl Recovery {
     /// Whether an agent with this grant follows the assignment, whatever it runs.
     pub fn releases(self, assignment: &Assignment, grant: Option<&Grant>) -> bool {
         match self.answer(assignment) {
-            // If the clock was set back, the newest stage seems to be older than its rollout.
-            Some(Answer::Staged) => {
-                grant.is_some_and(|it| it.at >= assignment.rollout_started || it.at == assignment.updated_at)
-            }
+            Some(Answer::Staged) => grant.is_some_and(|it| it.at >= assignment.rollout_started),
             Some(Answer::AtOnce) => true,
             Some(Answer::Keep) | None => false,
         }

@@ -87,6 +87,10 @@ impl Slot {
         })
     }
 
+    pub fn unsupported(self) -> crate::Reason {
+        crate::ReasonKind::Unsupported.saying(self.unsupported_message())
+    }
+
     /// Returns the error message for an agent that lacks the capability.
     pub const fn unsupported_message(self) -> &'static str {
         match self {

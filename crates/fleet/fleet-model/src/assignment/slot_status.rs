@@ -1,8 +1,8 @@
 //! An agent's progress with the desired revision of one slot.
 
-use crate::assignment::recovery::KEPT;
 use crate::assignment::{ApplyStatus, Desired};
 use crate::{ConfigPlacement, ConfigState};
+use crate::{Reason, ReasonKind};
 
 /// How a revision that is being rolled out depends on the rollout of another part of one agent's configuration.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -58,9 +58,11 @@ impl SlotStatus {
             return Self { placement: ConfigPlacement { revision: None, ..self.placement }, ..self };
         }
         let assignment = self.desired.assignment();
+        let Reason { cause, text } = ReasonKind::Kept
+            .saying("it keeps what it runs, because the database lost changes; see `muster holds`");
         Self {
             desired: assignment.map_or(Desired::Unmanaged, Desired::Waiting),
-            placement: ConfigPlacement { assignment, reason: KEPT.to_owned(), ..ConfigPlacement::UNMANAGED },
+            placement: ConfigPlacement { assignment, reason: text, cause, ..ConfigPlacement::UNMANAGED },
             apply_status: None,
             was_healthy: self.was_healthy,
         }
@@ -68,7 +70,7 @@ impl SlotStatus {
 
     pub fn record(&mut self, outcome: Outcome) {
         let (state, apply_status, reason) = match outcome {
-            _ if self.desired == Desired::Unmanaged => (ConfigState::Unmanaged, None, String::new()),
+            _ if self.desired == Desired::Unmanaged => (ConfigState::Unmanaged, None, Reason::default()),
             // Nothing can be expected of such an agent, so no rollout waits for it.
             Outcome::Unsupported(reason) => {
                 (ConfigState::NotConfigurable, Some(ApplyStatus::Applied), reason)
@@ -77,17 +79,20 @@ impl SlotStatus {
             Outcome::Unreported => {
                 (ConfigState::Offered, Some(ApplyStatus::Applied), "the agent reports no status".into())
             }
-            Outcome::Offered => (ConfigState::Offered, Some(ApplyStatus::Waiting), String::new()),
-            Outcome::Applying(progress) => (ConfigState::Applying, Some(ApplyStatus::Applying), progress),
-            Outcome::Applied => (ConfigState::InSync, Some(ApplyStatus::Applied), String::new()),
-            Outcome::Failed(error) => (ConfigState::Failed, Some(ApplyStatus::Failed), error),
+            Outcome::Offered => (ConfigState::Offered, Some(ApplyStatus::Waiting), Reason::default()),
+            Outcome::Applying(progress) => {
+                (ConfigState::Applying, Some(ApplyStatus::Applying), progress.into())
+            }
+            Outcome::Applied => (ConfigState::InSync, Some(ApplyStatus::Applied), Reason::default()),
+            Outcome::Failed(error) => (ConfigState::Failed, Some(ApplyStatus::Failed), error.into()),
         };
         self.apply_status = apply_status;
         self.placement = ConfigPlacement {
             state,
             assignment: self.desired.assignment(),
             revision: self.desired.revision(),
-            reason,
+            reason: reason.text,
+            cause: reason.cause,
         };
     }
 }
@@ -95,7 +100,7 @@ impl SlotStatus {
 /// The agent's progress with its desired revision.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub enum Outcome {
-    Unsupported(String),
+    Unsupported(Reason),
     Unreleased,
     /// Offered to an agent that lacks the capability to report a status.
     Unreported,

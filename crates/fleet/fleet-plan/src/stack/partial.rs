@@ -3,13 +3,14 @@
 
 use agent_config::effects::{Effect, effects};
 use agent_config::outline::Outline;
+use fleet_model::Reason;
 use model::{Attributes, RevisionId};
 use opamp_proto::InstanceUid;
 
 use super::{Plan, Rendering, Slot, Stack, key};
 
 /// A rendering, and the parts that it leaves out: each by its index, with the reason.
-pub(super) type Partial = (Rendering, Vec<(usize, String)>);
+pub(super) type Partial = (Rendering, Vec<(usize, Reason)>);
 
 impl Stack {
     /// Renders one revision per part, or as many of them as make a valid configuration.
@@ -18,7 +19,7 @@ impl Stack {
         plan: &Plan,
         (uid, attributes): (InstanceUid, &Attributes),
         revisions: &[Option<RevisionId>],
-    ) -> Result<Partial, String> {
+    ) -> Result<Partial, Reason> {
         let render = |revisions: &[_]| {
             plan.compositions.get(plan, key(revisions))?.render(&plan.secrets, plan.labels(uid), attributes)
         };
@@ -35,7 +36,7 @@ impl Stack {
             layer.is_some_and(|layer| running.layers().all(|name| *name != layer.config))
         };
         let mut omitted: Vec<_> =
-            (1..revisions.len()).filter(is_optional).map(|it| (it, String::new())).collect();
+            (1..revisions.len()).filter(is_optional).map(|it| (it, Reason::default())).collect();
         let mut included = revisions.to_vec();
         omitted.iter().for_each(|(index, _)| included[*index] = None);
         // A layer may bring the value that an earlier one lacks, so repeat until none can be added.

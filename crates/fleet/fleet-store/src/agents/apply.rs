@@ -59,7 +59,7 @@ impl Store {
     /// Records a server heartbeat. After a crash, its agents read as disconnected since the last one. Call it about
     /// once a minute. Write-behind.
     pub async fn mark_alive(&self, now: UnixMillis) -> Result<(), StoreError> {
-        self.write(Durability::WriteBehind, 1, move |db| {
+        self.write_unnoticed(move |db| {
             db.conn
                 .prepare_cached("UPDATE server_start SET alive_at = max(alive_at, ?2) WHERE epoch = ?1")?
                 .execute((signed(db.epoch), now.0))?;
@@ -109,7 +109,9 @@ fn validity(db: &mut Db<'_>, id: CredentialId, now: UnixMillis) -> Result<Option
             timestamps
         }
     };
-    Ok(timestamps.map(|(expires_at, revoked_at)| credential::validity(expires_at, revoked_at, now)))
+    let Some((expires_at, revoked_at)) = timestamps else { return Ok(None) };
+    let calendar = expires_at.map(|_| store::clock::calendar(db.conn)).transpose()?.unwrap_or_default();
+    Ok(Some(credential::validity(expires_at, revoked_at, calendar.to_wall(now))))
 }
 
 /// Inserts a new agent's row with its first state.

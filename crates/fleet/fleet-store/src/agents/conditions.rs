@@ -7,6 +7,7 @@ use fleet_model::condition::monitor::Findings;
 use fleet_model::condition::{Agent, ConditionFilter, IDLE_STATUS, conditions};
 use fleet_model::trust::Approval;
 use fleet_model::{ConfigState, ConnectionState};
+use fleet_model::{Reason, ReasonKind};
 use model::{Scope, Selector};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_proto::{AgentCapabilities, InstanceUid};
@@ -168,7 +169,7 @@ fn select(conn: &Connection, live: &LiveEpochs, filter: &str) -> String {
         true => format!("CAST(json_object_agg({pair}) AS TEXT)"),
         false => format!("json_group_object({pair})"),
     };
-    let (labels, layers) = (object("l.key, l.value"), object("g.name, s.reason"));
+    let (labels, layers) = (object("l.key, l.value"), object("g.name, s.cause || ';' || s.reason"));
     let health_change = |column: &str| {
         format!(
             "CASE WHEN a.healthy = 0 THEN (SELECT h.{column} FROM agent_health_change h WHERE h.agent_id = a.id
@@ -182,7 +183,7 @@ fn select(conn: &Connection, live: &LiveEpochs, filter: &str) -> String {
              a.silent_since, a.departed <> 0, a.replaced_by IS NOT NULL, k.agent_expiry IS NOT NULL,
              k.revoked_at IS NOT NULL, coalesce(t.approval, 'approved'), t.since, a.capabilities, a.healthy,
              a.health_status = '{IDLE_STATUS}', {health_since}, {health_error},
-             coalesce(c.state, 0), c.assignment_id, c.revision_id, coalesce(c.reason, ''),
+             coalesce(c.state, 0), c.assignment_id, c.revision_id, coalesce(c.reason, ''), coalesce(c.cause, ''),
              (SELECT {layers} FROM agent_slot s JOIN assignment m ON m.id = s.assignment_id
                  JOIN config g ON g.id = m.config_id
                  WHERE s.agent_id = a.id AND s.state = {refused} AND s.slot LIKE 'layer/%'),
@@ -222,9 +223,14 @@ fn agent(row: &Row<'_>) -> Result<Agent, StoreError> {
         health_since: value::optional_millis(row, 16)?,
         health_error: row.get::<_, Option<String>>(17)?.unwrap_or_default(),
         config: placement_from_row(row, 18)?,
-        missing_layers: json_object(row, 22)?,
-        findings: findings(row, 23)?,
+        missing_layers: json_object(row, 23)?.into_iter().map(|(layer, it)| (layer, reason(&it))).collect(),
+        findings: findings(row, 24)?,
     })
+}
+
+fn reason(joined: &str) -> Reason {
+    let (cause, text) = joined.split_once(';').unwrap_or_default();
+    Reason { cause: ReasonKind::of(cause), text: text.to_owned() }
 }
 
 fn json_object(row: &Row<'_>, column: usize) -> Result<BTreeMap<String, String>, StoreError> {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use fleet_model::ReasonKind;
 use fleet_model::{ConfigPlacement, ConfigState, Slot};
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
@@ -95,7 +96,7 @@ impl Store {
     pub async fn agent_placement(&self, uid: InstanceUid) -> Result<Option<ConfigPlacement>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
-                "SELECT c.state, c.assignment_id, c.revision_id, c.reason FROM agent a
+                "SELECT c.state, c.assignment_id, c.revision_id, c.reason, c.cause FROM agent a
                  JOIN agent_config c ON c.agent_id = a.id WHERE a.uid = ?1",
             )?;
             Ok(statement.query_row([uid.as_bytes()], |row| placement_from_row(row, 0)).optional()?)
@@ -188,9 +189,9 @@ pub(super) fn put_placement(
     new: &ConfigPlacement,
 ) -> Result<(), StoreError> {
     let (assignment, revision) = (new.assignment.map(|id| id.0), new.revision.map(|id| id.0));
-    let (state, reason) = (new.state.number(), &new.reason);
+    let (state, reason, cause) = (new.state.number(), &new.reason, &new.cause.to_string());
     if revision.is_some() && !db.conn.is_postgres() {
-        let params = (uid.as_bytes(), state, assignment, revision, reason);
+        let params = (uid.as_bytes(), state, assignment, revision, reason, cause);
         if db.statements.move_place.get()?.execute(params)? > 0 {
             return Ok(());
         }
@@ -204,15 +205,15 @@ pub(super) fn put_placement(
     match old {
         None => {
             let insert = db.statements.insert_place.get()?;
-            insert.submit_batched((id, state, assignment, revision, reason))?;
+            insert.submit_batched((id, state, assignment, revision, reason, cause))?;
         }
         Some(old) if old == *new => {}
         Some(old) if old.revision == new.revision => {
-            db.statements.update_place_state.get()?.submit_batched((id, state, assignment, reason))?;
+            db.statements.update_place_state.get()?.submit_batched((id, state, assignment, reason, cause))?;
         }
         Some(_) => {
             let update = db.statements.update_place.get()?;
-            update.submit_batched((id, state, assignment, revision, reason))?;
+            update.submit_batched((id, state, assignment, revision, reason, cause))?;
         }
     }
     Ok(())
@@ -224,7 +225,7 @@ fn load_placements(
     uids: &[InstanceUid],
 ) -> Result<HashMap<InstanceUid, ConfigPlacement>, StoreError> {
     let mut statement = conn.prepare_cached(&format!(
-        "SELECT c.state, c.assignment_id, c.revision_id, c.reason FROM agent a
+        "SELECT c.state, c.assignment_id, c.revision_id, c.reason, c.cause FROM agent a
          JOIN {} c ON c.agent_id = a.id WHERE a.uid = ?1",
         super::slots::table(slot)
     ))?;
@@ -240,12 +241,13 @@ fn load_placements(
     Ok(found)
 }
 
-/// Reads a placement from the state, assignment, revision and reason columns, starting at `first`.
+/// Reads a placement from the state, assignment, revision, reason and cause columns, starting at `first`.
 pub(super) fn placement_from_row(row: &Row<'_>, first: usize) -> sql::Result<ConfigPlacement> {
     Ok(ConfigPlacement {
         state: ConfigState::from_number(row.get(first)?).unwrap_or(ConfigState::Unmanaged),
         assignment: row.get::<_, Option<i64>>(first + 1)?.map(AssignmentId),
         revision: row.get::<_, Option<i64>>(first + 2)?.map(RevisionId),
         reason: row.get(first + 3)?,
+        cause: ReasonKind::of(&row.get::<_, String>(first + 4)?),
     })
 }

@@ -194,15 +194,15 @@ fn agent(
     outcome: PreviewOutcome,
 ) -> Result<PreviewAgent, StoreError> {
     let mut statement = reader.conn.prepare_cached(&format!(
-        "SELECT c.state, c.assignment_id, c.revision_id, c.reason, a.uid, a.name, a.host, a.owner_epoch,
+        "SELECT c.state, c.assignment_id, c.revision_id, c.reason, c.cause, a.uid, a.name, a.host, a.owner_epoch,
              a.disconnected_at IS NULL, a.capabilities
          FROM agent a LEFT JOIN {table} c ON c.agent_id = a.id WHERE a.id = ?1"
     ))?;
     let row = statement.query_row([id], |row| {
         let current = row.get::<_, Option<u8>>(0)?.map(|_| placement_from_row(row, 0)).transpose()?;
-        let uid = row.get::<_, Vec<u8>>(4)?;
-        let is_connected = live.contains(unsigned(row.get(7)?)) && row.get(8)?;
-        Ok((current, uid, row.get(5)?, row.get(6)?, is_connected, row.get::<_, i64>(9)?))
+        let uid = row.get::<_, Vec<u8>>(5)?;
+        let is_connected = live.contains(unsigned(row.get(8)?)) && row.get(9)?;
+        Ok((current, uid, row.get(6)?, row.get(7)?, is_connected, row.get::<_, i64>(10)?))
     })?;
     let (current, uid, name, host, connected, capabilities) = row;
     let capabilities = AgentCapabilities::from_bits(unsigned(capabilities));

@@ -1,7 +1,7 @@
 //! Agents that wait for a stage or keep what they run, and which have been compared with the database since it lost
 //! changes.
 
-use fleet_model::assignment::recovery::KEPT;
+use fleet_model::ReasonKind;
 use fleet_model::{ConfigPlacement, ConfigState};
 use model::{AssignmentId, UnixMillis};
 use opamp_proto::InstanceUid;
@@ -13,27 +13,27 @@ use store::writer::Durability;
 use super::placements::placement_from_row;
 use crate::Store;
 
-/// The placements with the reason `?1`. A layer is left out if the agent's base stands for it.
-const KEPT_PLACEMENTS: &str = "(SELECT agent_id, assignment_id FROM agent_config WHERE reason = ?1
-     UNION ALL SELECT agent_id, assignment_id FROM agent_slot s WHERE reason = ?1 AND NOT (slot LIKE 'layer/%'
-         AND EXISTS (SELECT 1 FROM agent_config b WHERE b.agent_id = s.agent_id AND b.reason = ?1))) k
+/// The placements with the cause `?1`. A layer is left out if the agent's base stands for it.
+const KEPT_PLACEMENTS: &str = "(SELECT agent_id, assignment_id FROM agent_config WHERE cause = ?1
+     UNION ALL SELECT agent_id, assignment_id FROM agent_slot s WHERE cause = ?1 AND NOT (slot LIKE 'layer/%'
+         AND EXISTS (SELECT 1 FROM agent_config b WHERE b.agent_id = s.agent_id AND b.cause = ?1))) k
      JOIN agent a ON a.id = k.agent_id WHERE a.replaced_by IS NULL";
 
 impl Store {
-    /// The distinct placements of connected, responsive agents. Only the reason [`KEPT`] is retained.
+    /// The distinct placements of connected, responsive agents. Only [`ReasonKind::Kept`] is retained.
     pub async fn connected_placements(&self) -> Result<Vec<ConfigPlacement>, StoreError> {
         self.read(|reader| {
             let mut statement = reader.conn.prepare_cached(&format!(
                 "SELECT DISTINCT c.state, c.assignment_id, c.revision_id,
-                     CASE WHEN c.reason = ?1 THEN c.reason ELSE '' END
-                 FROM (SELECT agent_id, state, assignment_id, revision_id, reason FROM agent_config
-                       UNION ALL SELECT agent_id, state, assignment_id, revision_id, reason FROM agent_slot) c
+                     '', CASE WHEN c.cause = ?1 THEN c.cause ELSE '' END
+                 FROM (SELECT agent_id, state, assignment_id, revision_id, cause FROM agent_config
+                       UNION ALL SELECT agent_id, state, assignment_id, revision_id, cause FROM agent_slot) c
                  JOIN agent a ON a.id = c.agent_id
                  WHERE c.state <> {} AND a.owner_epoch IN {} AND a.disconnected_at IS NULL AND a.silent_since IS NULL",
                 ConfigState::NotConfigurable.number(),
                 LiveEpochs::load(&reader.conn)?
             ))?;
-            Ok(statement.query_map([KEPT], |row| placement_from_row(row, 0))?.collect::<Result<_, _>>()?)
+            Ok(statement.query_map([ReasonKind::Kept.to_string()], |row| placement_from_row(row, 0))?.collect::<Result<_, _>>()?)
         })
         .await
     }
@@ -43,7 +43,7 @@ impl Store {
         self.read(|reader| {
             let sql = format!("SELECT k.assignment_id, count(*) FROM {KEPT_PLACEMENTS} GROUP BY 1");
             let mut statement = reader.conn.prepare_cached(&sql)?;
-            let rows = statement.query_map([KEPT], |row| {
+            let rows = statement.query_map([ReasonKind::Kept.to_string()], |row| {
                 Ok((row.get::<_, Option<i64>>(0)?.map(AssignmentId), unsigned(row.get(1)?)))
             })?;
             Ok(rows.collect::<Result<_, _>>()?)
@@ -61,9 +61,10 @@ impl Store {
                 "SELECT a.uid, a.remote_config_hash FROM {KEPT_PLACEMENTS}
                  AND coalesce(k.assignment_id, 0) = ?2 ORDER BY a.id"
             ))?;
-            let rows = statement.query_and_then((KEPT, assignment.map_or(0, |id| id.0)), |row| {
-                Ok((value::uid(&row.get::<_, Vec<u8>>(0)?)?, row.get(1)?))
-            })?;
+            let rows = statement
+                .query_and_then((ReasonKind::Kept.to_string(), assignment.map_or(0, |id| id.0)), |row| {
+                    Ok((value::uid(&row.get::<_, Vec<u8>>(0)?)?, row.get(1)?))
+                })?;
             rows.collect()
         })
         .await

@@ -33,13 +33,14 @@ impl Store {
                     (_, None) => {}
                     (_, Some(id)) => {
                         let mut upsert = db.conn.prepare_cached(
-                            "INSERT INTO agent_slot (agent_id, slot, state, assignment_id, revision_id, reason)
-                             SELECT a.id, ?2, ?3, s.id, ?5, ?6 FROM agent a, assignment s WHERE a.uid = ?1 AND s.id = ?4
+                            "INSERT INTO agent_slot (agent_id, slot, state, assignment_id, revision_id, reason, cause)
+                             SELECT a.id, ?2, ?3, s.id, ?5, ?6, ?7 FROM agent a, assignment s WHERE a.uid = ?1 AND s.id = ?4
                              ON CONFLICT (agent_id, slot) DO UPDATE SET state = excluded.state, reason = excluded.reason,
-                                 assignment_id = excluded.assignment_id, revision_id = excluded.revision_id",
+                                 assignment_id = excluded.assignment_id, revision_id = excluded.revision_id, cause = excluded.cause",
                         )?;
                         let (state, revision) = (placement.state.number(), placement.revision.map(|id| id.0));
-                        upsert.submit((uid.as_bytes(), slot.to_string(), state, id.0, revision, &placement.reason))?;
+                        let (reason, cause) = (&placement.reason, placement.cause.to_string());
+                        upsert.submit((uid.as_bytes(), slot.to_string(), state, id.0, revision, reason, cause))?;
                     }
                 }
             }
@@ -80,7 +81,7 @@ impl Store {
     pub async fn agent_slots(&self, uid: InstanceUid) -> Result<Vec<ConfigPlacement>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
-                "SELECT s.state, s.assignment_id, s.revision_id, s.reason FROM agent a
+                "SELECT s.state, s.assignment_id, s.revision_id, s.reason, s.cause FROM agent a
                  JOIN agent_slot s ON s.agent_id = a.id WHERE a.uid = ?1 ORDER BY s.slot",
             )?;
             Ok(statement

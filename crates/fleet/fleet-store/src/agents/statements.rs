@@ -1,7 +1,7 @@
 //! The writer's agent statements, prepared on first use and then retained.
 
 use fleet_model::AgentFacts;
-use model::{CredentialId, SessionEpoch, UnixMillis};
+use model::{CredentialId, SessionEpoch, UnixMillis, WallTime};
 use opamp_proto::{InstanceUid, Part};
 use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension, Row, Statement, params};
@@ -88,14 +88,15 @@ statements! {
         ORDER BY chunk DESC LIMIT 2";
     newer_with_attribute = "SELECT chunk, ids FROM agent_attribute WHERE key_id = ?1 AND value = ?2 AND chunk >= ?3
         ORDER BY chunk DESC LIMIT 2";
-    select_place = "SELECT a.id, c.state, c.assignment_id, c.revision_id, c.reason FROM agent a
+    select_place = "SELECT a.id, c.state, c.assignment_id, c.revision_id, c.reason, c.cause FROM agent a
         LEFT JOIN agent_config c ON c.agent_id = a.id WHERE a.uid = ?1";
-    insert_place = "INSERT INTO agent_config (agent_id, state, assignment_id, revision_id, reason, config_id)
-        VALUES (?1, ?2, ?3, ?4, ?5, (SELECT config_id FROM config_revision WHERE id = ?4))";
-    update_place = "UPDATE agent_config SET state = ?2, assignment_id = ?3, revision_id = ?4, reason = ?5,
+    insert_place = "INSERT INTO agent_config (agent_id, state, assignment_id, revision_id, reason, cause, config_id)
+        VALUES (?1, ?2, ?3, ?4, ?5, ?6, (SELECT config_id FROM config_revision WHERE id = ?4))";
+    update_place = "UPDATE agent_config SET state = ?2, assignment_id = ?3, revision_id = ?4, reason = ?5, cause = ?6,
         config_id = (SELECT config_id FROM config_revision WHERE id = ?4) WHERE agent_id = ?1";
-    update_place_state = "UPDATE agent_config SET state = ?2, assignment_id = ?3, reason = ?4 WHERE agent_id = ?1";
-    move_place = "UPDATE agent_config SET assignment_id = ?3, revision_id = ?4, reason = ?5
+    update_place_state = "UPDATE agent_config SET state = ?2, assignment_id = ?3, reason = ?4, cause = ?5
+        WHERE agent_id = ?1";
+    move_place = "UPDATE agent_config SET assignment_id = ?3, revision_id = ?4, reason = ?5, cause = ?6
         WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1) AND state = ?2 AND revision_id IS DISTINCT FROM ?4
             AND config_id = (SELECT config_id FROM config_revision WHERE id = ?4)";
     update_status = "UPDATE agent SET last_seen = max(last_seen, ?4), sequence_num = ?5, remote_config_status = ?6,
@@ -163,7 +164,7 @@ pub(super) struct StoredAgent {
 }
 
 /// When a credential expires, and when it was revoked.
-pub(super) type CredentialTimestamps = (Option<UnixMillis>, Option<UnixMillis>);
+pub(super) type CredentialTimestamps = (Option<WallTime>, Option<UnixMillis>);
 
 impl Statements<'_> {
     /// Returns a credential's expiry and revocation times; `None` if it does not exist.
@@ -171,10 +172,9 @@ impl Statements<'_> {
         &mut self,
         id: CredentialId,
     ) -> Result<Option<CredentialTimestamps>, StoreError> {
-        let timestamps = self
-            .credential
-            .get()?
-            .query_row([id.0], |row| Ok((value::optional_millis(row, 0)?, value::optional_millis(row, 1)?)));
+        let timestamps = self.credential.get()?.query_row([id.0], |row| {
+            Ok((value::optional_wall_time(row, 0)?, value::optional_millis(row, 1)?))
+        });
         Ok(timestamps.optional()?)
     }
 

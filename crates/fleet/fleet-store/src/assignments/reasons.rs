@@ -1,6 +1,7 @@
 //! Why the connected agents of assignments are not in sync and healthy.
 
 use fleet_model::ConfigState;
+use fleet_model::ReasonKind;
 use model::AssignmentId;
 use opamp_proto::{AgentCapabilities, InstanceUid};
 use store::cluster::LiveEpochs;
@@ -19,6 +20,7 @@ pub struct ReasonGroup {
     pub agents: u64,
     /// The reason of one of them.
     pub reason: String,
+    pub cause: ReasonKind,
     pub example: InstanceUid,
 }
 
@@ -28,16 +30,16 @@ impl Store {
         self.read(|reader| {
             // Error texts can differ for every agent, so only their start forms a group.
             let mut statement = reader.conn.prepare_cached(&format!(
-                "SELECT g.assignment_id, g.state, g.capabilities, g.agents, g.reason, e.uid FROM (
+                "SELECT g.assignment_id, g.state, g.capabilities, g.agents, g.reason, e.uid, g.cause FROM (
                      SELECT c.assignment_id, c.state, a.capabilities, count(*) AS agents, min(c.reason) AS reason,
-                         min(a.id) AS example
-                     FROM (SELECT agent_id, assignment_id, state, reason FROM agent_config
-                           UNION ALL SELECT agent_id, assignment_id, state, reason FROM agent_slot) c
+                         min(a.id) AS example, c.cause
+                     FROM (SELECT agent_id, assignment_id, state, reason, cause FROM agent_config
+                           UNION ALL SELECT agent_id, assignment_id, state, reason, cause FROM agent_slot) c
                      JOIN agent a ON a.id = c.agent_id
                      WHERE c.assignment_id IS NOT NULL AND a.replaced_by IS NULL
                          AND a.owner_epoch IN {} AND a.disconnected_at IS NULL
                          AND (c.state NOT IN ({}, {}) OR a.healthy = 0)
-                     GROUP BY c.assignment_id, c.state, a.capabilities, substr(c.reason, 1, 32)) g
+                     GROUP BY c.assignment_id, c.state, a.capabilities, c.cause, substr(c.reason, 1, 32)) g
                  JOIN agent e ON e.id = g.example ORDER BY g.example",
                 LiveEpochs::load(&reader.conn)?,
                 ConfigState::InSync.number(),
@@ -50,6 +52,7 @@ impl Store {
                     capabilities: AgentCapabilities::from_bits(unsigned(row.get(2)?)),
                     agents: unsigned(row.get(3)?),
                     reason: row.get(4)?,
+                    cause: ReasonKind::of(&row.get::<_, String>(6)?),
                     example: value::uid(&row.get::<_, Vec<u8>>(5)?)?,
                 })
             })?;

@@ -1,7 +1,7 @@
 //! Admission of a session: the trust check and the enrolment, in one transaction.
 
 use fleet_model::trust::{Approval, Denied, Origin, Presented, TrustRecord};
-use model::CredentialId;
+use model::{CredentialId, WallTime};
 use store::error::StoreError;
 
 use super::{load, save};
@@ -51,7 +51,8 @@ fn admit(db: &mut Db<'_>, applicant: &Applicant) -> Result<Admitted, StoreError>
         Presented::Own { owner, .. } if *owner != enrolment.first.uid => load(db.conn, *owner)?,
         _ => None,
     };
-    let record = match decide(applicant, stored.clone(), owner, is_new) {
+    let wall = store::clock::calendar(db.conn)?.to_wall(enrolment.now);
+    let record = match decide(applicant, stored.clone(), owner, is_new, wall) {
         Ok(record) => record,
         Err(denied) => return Ok(Err(denied)),
     };
@@ -75,9 +76,10 @@ fn decide(
     stored: Option<TrustRecord>,
     owner: Option<TrustRecord>,
     is_new: bool,
+    wall: WallTime,
 ) -> Result<TrustRecord, Denied> {
     let (uid, now, presented) = (applicant.enrolment.first.uid, applicant.enrolment.now, applicant.presented);
-    owner.iter().try_for_each(|owner| owner.check(presented, now))?;
+    owner.iter().try_for_each(|owner| owner.check(presented, wall))?;
     let mut record = match (stored, presented, owner) {
         (Some(record), ..) => record,
         (None, ..) if !is_new => TrustRecord::new(uid, Origin::Token, Approval::Approved, now),
@@ -88,7 +90,7 @@ fn decide(
         },
         (None, ..) => return Err(Denied::WrongAgent),
     };
-    record.admit(presented, now)?;
+    record.admit(presented, now, wall)?;
     if let Presented::Shared(origin) = presented
         && is_new
     {

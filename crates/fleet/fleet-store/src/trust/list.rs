@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use fleet_model::trust::{Approval, TrustRecord};
-use model::UnixMillis;
+use model::WallTime;
 use opamp_proto::InstanceUid;
 use rusqlite::types::Value;
 use store::error::StoreError;
@@ -25,7 +25,7 @@ pub enum TrustFilter {
     /// Records in this state. `Pending` includes approved agents whose CSR awaits approval.
     State(Approval),
     /// Records that use an old credential that is still valid at this time.
-    Old(UnixMillis),
+    Old(WallTime),
 }
 
 /// A trust record with its agent's name and address, which are empty if unknown.
@@ -71,7 +71,7 @@ impl Store {
             TrustFilter::All => "TRUE".to_owned(),
             TrustFilter::State(Approval::Pending) => WAITING.to_owned(),
             TrustFilter::State(state) => format!("t.approval = '{}'", state.as_str()),
-            TrustFilter::Old(UnixMillis(now)) => format!(
+            TrustFilter::Old(WallTime(now)) => format!(
                 "EXISTS (SELECT 1 FROM agent_credential c
                  WHERE c.uid = t.uid AND c.in_use = 1 AND c.is_old = 1 AND c.expires_at > {now})"
             ),
@@ -96,7 +96,7 @@ impl Store {
     }
 
     /// Counts the queue and the credentials in use.
-    pub async fn trust_counts(&self, now: UnixMillis) -> Result<TrustCounts, StoreError> {
+    pub async fn trust_counts(&self, now: WallTime) -> Result<TrustCounts, StoreError> {
         self.read_snapshot(move |reader| {
             let sql = format!("SELECT count(*) FROM agent_trust t WHERE {WAITING}");
             let pending = unsigned(reader.conn.query_row(&sql, [], |row| row.get(0))?);

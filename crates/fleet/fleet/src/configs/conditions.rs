@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use fleet_api::assignments::Progress;
-use fleet_core::configs::ledger::HELD;
+use fleet_model::ReasonKind;
 use fleet_model::assignment::conditions::{Affected, Facts, Reach, conditions};
-use fleet_model::assignment::recovery::{KEPT, Recovery};
+use fleet_model::assignment::recovery::Recovery;
 use fleet_model::assignment::rollout::Status;
 use fleet_model::condition::groups;
 use fleet_model::{Assignment, AssignmentState, ConfigState};
@@ -85,11 +85,11 @@ impl Evidence {
             match group.state {
                 ConfigState::InSync | ConfigState::Drifted => add_to(&mut reach.unhealthy),
                 ConfigState::Failed => add_to(&mut reach.failed),
-                ConfigState::NotConfigurable if group.reason == slot.unsupported_message() => {
+                ConfigState::NotConfigurable if group.cause == ReasonKind::Unsupported => {
                     add_to(&mut reach.incapable);
                 }
                 ConfigState::NotConfigurable => add_to(&mut reach.unsuitable),
-                _ if group.reason.starts_with(HELD) || group.reason == KEPT => reach.held += group.agents,
+                _ if matches!(group.cause, ReasonKind::Held | ReasonKind::Kept) => reach.held += group.agents,
                 ConfigState::Offered if !slot.is_reported_by(group.capabilities) => {
                     reach.unreported += group.agents
                 }

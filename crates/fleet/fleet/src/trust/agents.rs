@@ -33,7 +33,7 @@ pub(super) async fn list(
     let parameters = parameters.only(&["state", "limit", "cursor"])?;
     let filter =
         parameters.parse("state", "pending, approved, rejected, revoked or old", |text| match text {
-            "old" => Some(TrustFilter::Old(clock::now())),
+            "old" => Some(TrustFilter::Old(clock::wall())),
             state => Approval::of(state).map(TrustFilter::State),
         })?;
     let after = parameters.parse("cursor", "a next_cursor of this list", |text| text.parse().ok())?;

@@ -26,7 +26,7 @@ type Status = Result<Json<TrustStatus>, ApiError>;
 pub(super) async fn status(State(context): State<Context>, _: Caller) -> Status {
     let Policy { trust_on_first_use, require_approval, issue, lifetime_seconds, bootstrap_ca, rules } =
         context.store.trust_policy().await?;
-    let counts = context.store.trust_counts(clock::now()).await?;
+    let counts = context.store.trust_counts(clock::wall()).await?;
     let cas = context.store.client_cas().await?.into_iter().enumerate().map(|(index, ca)| ClientAuthority {
         id: ca.id.to_string(),
         current: index == 0,

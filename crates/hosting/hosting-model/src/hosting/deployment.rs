@@ -12,8 +12,6 @@ use super::DataSteps;
 
 /// How long the new releases of a done deployment are watched for failures.
 pub const WATCH_PERIOD: Duration = Duration::from_mins(5);
-/// How far the clock may go back, or differ between servers, without ending a watch.
-const CLOCK_TOLERANCE: Duration = Duration::from_mins(1);
 
 /// Deployment ID, unique across projects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -45,15 +43,7 @@ pub struct Deployment {
 impl Deployment {
     /// The end of the watch period, if the deployment is done and still watched.
     pub fn watched_until(&self, now: UnixMillis) -> Option<UnixMillis> {
-        let until = self.watch.until.filter(|_| !self.is_watch_ahead(now));
-        until.filter(|until| self.state == DeploymentState::Done && now < *until)
-    }
-
-    /// Whether the clock has gone back since the deployment was done. Its replicas' failures then seem to be from before
-    /// it, so the watch cannot judge them and ends.
-    pub fn is_watch_ahead(&self, now: UnixMillis) -> bool {
-        let limit = now.after(WATCH_PERIOD + CLOCK_TOLERANCE);
-        self.state == DeploymentState::Done && self.watch.until.is_some_and(|until| until > limit)
+        self.watch.until.filter(|until| self.state == DeploymentState::Done && now < *until)
     }
 }
 

@@ -7,7 +7,7 @@ use host_proto::id::HostId;
 use host_proto::message::Facts;
 use model::credential::TokenHash;
 use model::label::Labels;
-use model::time::UnixMillis;
+use model::time::{UnixMillis, WallTime};
 
 /// A machine that joined the cluster.
 #[derive(Debug, Clone, PartialEq)]
@@ -88,7 +88,7 @@ pub struct JoinToken {
     pub for_host: Option<HostId>,
     pub created_by: String,
     pub created_at: UnixMillis,
-    pub expires_at: UnixMillis,
+    pub expires_at: WallTime,
     pub revoked_at: Option<UnixMillis>,
     /// When it was used, and by which host.
     pub used: Option<(UnixMillis, HostId)>,
@@ -107,7 +107,7 @@ states! {
 
 impl JoinToken {
     /// Returns the state at `now`.
-    pub fn state(&self, now: UnixMillis) -> JoinTokenState {
+    pub fn state(&self, now: WallTime) -> JoinTokenState {
         if self.revoked_at.is_some() {
             JoinTokenState::Revoked
         } else if self.used.is_some() {

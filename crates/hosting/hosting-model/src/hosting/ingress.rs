@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use host_proto::desired::{AccessRules, Domain};
 use host_proto::id::{CertificateId, HostId, ServiceId};
-use model::time::UnixMillis;
+use model::time::{UnixMillis, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{ProjectSnapshot, Service};
@@ -245,13 +245,13 @@ pub struct Certificate {
     /// The ACME directory that issued it; `None` if it was uploaded.
     pub acme_directory: Option<String>,
     /// Start of validity.
-    pub not_before: UnixMillis,
+    pub not_before: WallTime,
     /// End of validity.
-    pub not_after: UnixMillis,
+    pub not_after: WallTime,
     /// When it was stored.
-    pub created_at: UnixMillis,
+    pub created_at: WallTime,
     /// The renewal time suggested by the CA. The ingress does not store it: the leader fetches it again.
-    pub suggested_renewal: Option<UnixMillis>,
+    pub suggested_renewal: Option<WallTime>,
 }
 
 impl Certificate {

@@ -1,7 +1,7 @@
 //! A replica's desired state and its host's last report.
 
 use std::net::Ipv4Addr;
-use std::ops::RangeInclusive;
+
 use std::time::Duration;
 
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
@@ -84,26 +84,6 @@ impl ReplicaHistory {
         self.down_since = self.down_since.or(Some(now)).filter(|_| !is_ready(report));
     }
 
-    /// Corrects the times after `now`. The state counts from now. Such restarts keep their intervals and end just
-    /// before now, so that a crash loop goes on.
-    pub fn limit_to(&mut self, now: UnixMillis) {
-        self.state_since = self.state_since.map(|at| at.min(now));
-        self.down_since = self.down_since.map(|at| at.min(now));
-        let latest = self.restarted_at.iter().copied().fold(now, Ord::max);
-        let step = latest.since(now) + Duration::from_millis(1);
-        for at in self.restarted_at.iter_mut().chain(&mut self.loop_began_at).filter(|at| **at > now) {
-            *at = at.before(step);
-        }
-        self.restarted_at.sort_unstable();
-    }
-
-    /// Moves the times in `range` forward by `step`.
-    pub fn postpone(&mut self, range: RangeInclusive<UnixMillis>, step: Duration) {
-        let others = [&mut self.state_since, &mut self.down_since, &mut self.loop_began_at];
-        let times = self.restarted_at.iter_mut().chain(others.into_iter().flatten());
-        times.filter(|at| range.contains(&**at)).for_each(|at| *at = at.after(step));
-    }
-
     fn crash_loop_since(&self, report: Option<&ReplicaReport>, now: UnixMillis) -> Option<UnixMillis> {
         let [first, .., last] = *self.restarted_at.last_chunk::<CRASH_LOOP_RESTARTS>()?;
         let span = last.since(first);
@@ -163,12 +143,6 @@ impl Replica {
     /// When its state or health last changed, or its container last started.
     pub fn state_since(&self) -> UnixMillis {
         self.history.state_since.or(self.reported_since).unwrap_or(self.phase_since)
-    }
-
-    /// Whether one of its timers was started by a clock that was ahead.
-    pub fn has_future_times(&self, now: UnixMillis) -> bool {
-        let times = [self.reported_since, self.history.state_since, self.history.down_since];
-        times.into_iter().flatten().fold(self.phase_since, Ord::max) > now.horizon()
     }
 
     /// Since when it has not been ready; `None` if it is ready or has not been reported.

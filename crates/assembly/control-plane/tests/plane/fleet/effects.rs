@@ -203,7 +203,7 @@ impl Fleet {
             blocks_caller: true,
             ..OpenOptions::administer(self.dir.path().join("muster.db"), "0.0.0-test")
         };
-        edit(&Store::open(options, server_base::clock::now()).unwrap()).await;
+        edit(&Store::open(options, server_base::clock::wall()).unwrap()).await;
         self.server = TestServer::start(self.dir.path()).await;
         self.operator = log_in(&self.server, first_start.admin_password.as_ref().unwrap()).await;
         self.server.first_start = first_start;
@@ -517,6 +517,9 @@ async fn agents_keep_a_configuration_that_an_older_copy_of_the_database_does_not
     assert!(hold["effects"].to_string().contains("the database does not know"), "{hold}");
     assert_eq!(Vec::from_iter(fleet.collectors.iter().map(|it| &it.runs)), ["newer", "newer", BASE]);
     assert_eq!(release(&fleet.operator, &hold).await, 204);
+    let returning = fleet.until("/assignments/1", |it| it["state"] == "rolling").await;
+    assert_eq!(returning["revision"], 1);
+    fleet.until("/holds", |it| it["items"][0]["id"] == "history:server").await;
     fleet.until_running(0, |it| it == BASE).await;
 }
 

@@ -29,13 +29,14 @@ async fn a_polling_agent_stays_connected_when_the_wall_clock_steps() {
     poll(full_report(1)).await;
     for (minutes, sequence_num) in [10, -30].into_iter().zip(1..) {
         Simulation::install(clock::now_utc() + time::Duration::minutes(minutes), 1 + sequence_num);
+        tokio::time::sleep(Duration::from_secs(3)).await;
         poll(heartbeat(1, sequence_num)).await;
         tokio::time::sleep(Duration::from_secs(20)).await;
         let agent = first_admin(&server).await.call_ok("GET", &path, Value::Null).await;
         assert_eq!(agent["state"], "connected", "{minutes}");
-        let age = clock::now().since(clock::parse(agent["last_seen"].as_str().unwrap()).unwrap());
-        // The time that is shown never goes back.
-        assert!(minutes < 0 || (20..30).contains(&age.as_secs()), "{age:?}");
+        let age = clock::wall().since(clock::parse(agent["last_seen"].as_str().unwrap()).unwrap());
+
+        assert!((20..30).contains(&age.as_secs()), "{age:?}");
     }
     tokio::time::sleep(Duration::from_mins(3)).await;
     assert_ne!(first_admin(&server).await.call_ok("GET", &path, Value::Null).await["state"], "connected");

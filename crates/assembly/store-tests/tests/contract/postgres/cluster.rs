@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fleet_model::ConnectionState;
 use fleet_store::{AgentQuery, AgentWrite, ForgetOutcome, PresenceChange, Store};
-use model::{Selector, UnixMillis};
+use model::{Selector, UnixMillis, WallTime};
 use opamp_proto::Part;
 use store::{OpenOptions, StoreError};
 use testkit::{Postgres, with_deadline};
@@ -49,7 +49,7 @@ async fn an_evicted_server_can_neither_write_nor_renew_and_its_agents_are_discon
     two.store.leave().await.unwrap();
     let options =
         OpenOptions { database_url: Some(postgres.url()), ..OpenOptions::administer("unused", "test") };
-    let admin_store = Store::open(options, NOW).unwrap();
+    let admin_store = Store::open(options, WallTime(NOW.0)).unwrap();
     admin_store.record_action(entry()).await.unwrap();
     assert_eq!(admin_store.members().await.unwrap(), []);
 }

@@ -65,7 +65,7 @@ pub(super) async fn create(
     let (created_at, lifetime) = (clock::now(), lifetime.transpose()?);
     let text = crate::random::bytes().map(ApiTokenText::from_random);
     let text = text.map_err(|error| ApiError::internal(&error))?;
-    let expires_at = lifetime.map(|lifetime| created_at.after(lifetime));
+    let expires_at = lifetime.map(|lifetime| clock::to_wall(created_at).after(lifetime));
     let owner = caller.user_name().to_owned();
     let mut details = json!({
         "label": label, "role": role.as_str(), "owner": owner, "expires_at": expires_at.map(rfc3339),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use model::UnixMillis;
+use model::WallTime;
 use serde_json::Value;
 
 use super::jwt::{MAX_SKEW_MS, claim_strings};
@@ -28,7 +28,7 @@ pub(super) fn check_hosted_domain(token: &Value, parameters: &Parameters) -> Res
 pub(super) fn check_authentication(
     token: &Value,
     parameters: &Parameters,
-    now: UnixMillis,
+    now: WallTime,
 ) -> Result<(), OidcError> {
     let found = token["acr"].as_str().unwrap_or_default();
     if let Some(required) = parameters.get("acr_values")

@@ -60,7 +60,7 @@ impl Issuers {
     /// Verifies that the issuer signed the token for this audience and that it is currently valid. Returns its claims.
     pub(super) async fn verify(&self, url: &str, audience: &str, token: &str) -> Result<Value, OidcError> {
         let jwt = Jwt::parse(token)?;
-        jwt.check(url, audience, clock::now())?;
+        jwt.check(url, audience, clock::wall())?;
         for max_age in [KEY_CACHE_TTL, MIN_REFETCH_INTERVAL] {
             if jwt.is_signed_by(&self.get(url, max_age).await?.keys) {
                 return Ok(jwt.claims);

@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey};
-use model::UnixMillis;
+use model::WallTime;
 use serde_json::Value;
 
 use super::{OidcError, quoted};
@@ -59,7 +59,7 @@ impl<'t> Jwt<'t> {
     }
 
     /// Checks the issuer, audience, subject and times.
-    pub(super) fn check(&self, issuer: &str, audience: &str, now: UnixMillis) -> Result<(), OidcError> {
+    pub(super) fn check(&self, issuer: &str, audience: &str, now: WallTime) -> Result<(), OidcError> {
         let fail = |detail: String| Err(OidcError::Invalid(detail));
         let found = self.claims["iss"].as_str().unwrap_or_default();
         if found != issuer {
@@ -76,8 +76,7 @@ impl<'t> Jwt<'t> {
         if subject.is_empty() || subject.len() > 1024 || subject.contains('\0') {
             return fail("the token has no valid subject".to_owned());
         }
-        let time =
-            |name: &str| self.claims[name].as_f64().map(|seconds| UnixMillis((seconds * 1000.0) as i64));
+        let time = |name: &str| self.claims[name].as_f64().map(|seconds| WallTime((seconds * 1000.0) as i64));
         let (Some(issued), Some(expires)) = (time("iat"), time("exp")) else {
             return fail("the token lacks the time of issue or of expiry".to_owned());
         };

@@ -121,7 +121,7 @@ impl<'i> OidcClient<'i> {
             claims::check_hosted_domain(&claims, parameters)?;
         }
         if matches!(expect, Expect::Nonce(_)) {
-            claims::check_authentication(&claims, parameters, clock::now())?;
+            claims::check_authentication(&claims, parameters, clock::wall())?;
         }
         let mut info = Value::Null;
         if !claims::has_groups(&claims, groups_claim)

@@ -34,7 +34,10 @@ async fn check_due(context: &Context, issuers: &Issuers) -> Result<Duration, Api
     let Some(oidc) = OidcClient::load(context, issuers).await? else { return Ok(MAX_POLL_INTERVAL) };
     let (now, interval) = (clock::now(), oidc.provider.check_every);
     let pause = (interval / 10).min(MAX_POLL_INTERVAL);
-    let due = context.store.sso_identities_due(now.before(interval - pause), now).await?;
+    // Access ends by the wall clock, so downtime makes a check due too.
+    let checked_by =
+        now.before(interval - pause).max(clock::from_wall(clock::wall().before(interval - pause)));
+    let due = context.store.sso_identities_due(checked_by, clock::wall()).await?;
     let checks: Vec<_> = due.iter().map(|identity| check(context, &oidc, identity)).collect();
     let results: Vec<_> = stream::iter(checks).buffer_unordered(MAX_CONCURRENT).collect().await;
     let failed: Vec<_> = results.into_iter().filter_map(Result::err).collect();

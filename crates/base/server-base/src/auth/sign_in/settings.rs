@@ -260,7 +260,7 @@ fn identity_to_api(identity: Identity) -> SsoIdentity {
         subject: identity.subject,
         groups: identity.groups,
         confirmed_at: rfc3339(identity.confirmed_at),
-        access_until: (identity.access_until > clock::now()).then(|| rfc3339(identity.access_until)),
+        access_until: (identity.access_until > clock::wall()).then(|| rfc3339(identity.access_until)),
         error: identity.error.or_else(|| identity.refresh_token.is_none().then(|| no_refresh.to_owned())),
     }
 }

@@ -190,7 +190,7 @@ fn matching_step(context: &Context, user: UserId, totp: &Totp, code: &str) -> Re
         hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
         &key.map_err(|error| ApiError::internal(&error))?,
     );
-    let (now, code) = (clock::now().0 / 30_000, code.split_whitespace().collect::<String>());
+    let (now, code) = (clock::wall().0 / 30_000, code.split_whitespace().collect::<String>());
     Ok((now - 1..=now + 1).rev().find(|step| code_at(&key, *step).as_bytes().ct_eq(code.as_bytes()).into()))
 }
 

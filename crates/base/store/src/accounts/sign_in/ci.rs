@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::accounts::{parse_role, parse_scope, scope_text};
 use crate::audit::{self, AuditEntry};
+use crate::clock::calendar;
 use crate::error::StoreError;
 use crate::sql::OptionalExtension;
 use crate::store::Store;
@@ -89,8 +90,8 @@ impl Store {
                 return Err(StoreError::Missing("the CI rule"));
             }
             db.conn.execute(
-                "UPDATE api_token SET revoked_at = ?2 WHERE ci_rule = ?1 AND revoked_at IS NULL AND expires_at > ?2",
-                (&name, entry.at.0),
+                "UPDATE api_token SET revoked_at = ?2 WHERE ci_rule = ?1 AND revoked_at IS NULL AND expires_at > ?3",
+                (&name, entry.at.0, calendar(db.conn)?.to_wall(entry.at).0),
             )?;
             audit::record(db, &entry)
         })
@@ -105,15 +106,16 @@ impl Store {
         entry: AuditEntry,
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            let (now, claims) = (entry.at, json!(rule.claims).to_string());
+            let (now, claims) = (calendar(db.conn)?.to_wall(entry.at), json!(rule.claims).to_string());
+let until = now.after(rule.lifetime);
             let id = db.conn.query_row(
                 "INSERT INTO api_token (label, role, scope, sha256, created_by, created_at, expires_at, ci_rule)
                  SELECT 'ci:' || r.name, r.role, r.scope, ?2, a.name, ?3, ?4, r.name
                  FROM ci_rule r JOIN account a ON a.id = r.account_id
                  WHERE r.name = ?1 AND r.issuer = ?5 AND r.audience = ?6 AND r.claims = ?7 AND a.disabled_at IS NULL
-                     AND (a.access_until IS NULL OR a.access_until > ?3)
+                     AND (a.access_until IS NULL OR a.access_until > ?8)
                  RETURNING id",
-                (&rule.name, hash.0, now.0, now.after(rule.lifetime).0, &rule.issuer, &rule.audience, claims),
+                (&rule.name, hash.0, entry.at.0, until.0, &rule.issuer, &rule.audience, claims, now.0),
                 |row| row.get::<_, i64>(0),
             );
             let Some(id) = id.optional()? else { return Ok(false) };

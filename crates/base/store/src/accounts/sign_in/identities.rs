@@ -1,7 +1,7 @@
 //! Users of the identity provider. Each has an account whose role and scope follow from the user's groups, and whose
 //! sessions and API tokens work only until `access_until`.
 
-use model::{Role, Scope, UnixMillis, User, UserId};
+use model::{Role, Scope, UnixMillis, User, UserId, WallTime};
 use serde_json::json;
 
 use super::{Group, Provider, audit_grant, groups, provider};
@@ -30,7 +30,7 @@ pub struct Identity {
     /// When the provider last confirmed the user.
     pub confirmed_at: UnixMillis,
     /// When access ends without another confirmation; 0 if it was revoked.
-    pub access_until: UnixMillis,
+    pub access_until: WallTime,
     /// Why access was revoked, or why the last check failed.
     pub error: Option<String>,
 }
@@ -71,15 +71,15 @@ impl Store {
     pub async fn sso_identities_due(
         &self,
         due: UnixMillis,
-        now: UnixMillis,
+        now: WallTime,
     ) -> Result<Vec<Identity>, StoreError> {
-        let condition = "(i.checked_at <= ?1 OR i.checked_at > ?3) AND i.refresh_token IS NOT NULL
+        let condition = "i.checked_at <= ?1 AND i.refresh_token IS NOT NULL
             AND a.disabled_at IS NULL AND (
             a.id IN (SELECT account_id FROM session WHERE expires_at > ?2 UNION SELECT account_id FROM ci_rule
                 UNION SELECT account_id FROM ownership WHERE kind = 'source')
             OR a.name IN (SELECT created_by FROM api_token
                 WHERE revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?2)))";
-        self.read(move |reader| select(&reader.conn, condition, (due.0, now.0, now.horizon().0))).await
+        self.read(move |reader| select(&reader.conn, condition, (due.0, now.0))).await
     }
 
     /// Creates or updates the account of an issuer and subject. `None` if no group gives access, in which case an
@@ -206,7 +206,8 @@ fn apply(
     let Some(after) = grant(mapped, &identity.groups) else {
         return end_access(db, identity, "none of the user's groups gives access", entry).map(|()| false);
     };
-    let (id, until) = (identity.user.0, identity.confirmed_at.after(provider.outage_limit));
+    let confirmed_at = crate::clock::calendar(db.conn)?.to_wall(identity.confirmed_at);
+    let (id, until) = (identity.user.0, confirmed_at.after(provider.outage_limit));
     db.conn.execute("UPDATE account SET access_until = ?2 WHERE id = ?1", (id, until.0))?;
     let user = accounts::get(db.conn, &identity.name)?.ok_or(StoreError::Missing("the user"))?;
     let before = (user.role, user.scope);
@@ -258,7 +259,7 @@ fn select(conn: &Connection, condition: &str, params: impl Params) -> Result<Vec
             refresh_token: row.get(5)?,
             signed_in_at: value::millis(row, 6)?,
             confirmed_at: value::millis(row, 7)?,
-            access_until: value::millis(row, 8)?,
+            access_until: value::wall_time(row, 8)?,
             error: row.get(9)?,
         })
     })?;

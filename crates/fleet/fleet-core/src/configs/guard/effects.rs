@@ -20,7 +20,7 @@ use store::StoreError;
 use tokio::time::Instant;
 
 use super::{Withheld, runs_nothing_remote};
-use crate::configs::ledger::{HELD, State, fingerprint};
+use crate::configs::ledger::{State, fingerprint};
 use crate::configs::{ConfigTracker, Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::Uid;
@@ -101,7 +101,7 @@ fn is_confirmed(
 
 fn held(effects: &[Effect]) -> Withheld {
     let lines: Vec<_> = effects.iter().take(MAX_LISTED).map(Effect::to_string).collect();
-    Withheld::Held(format!("{HELD}{}", lines.join("; ")))
+    Withheld::Held(format!("held: {}", lines.join("; ")))
 }
 
 impl Configs {

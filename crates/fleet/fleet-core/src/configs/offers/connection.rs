@@ -76,7 +76,7 @@ impl Status {
             .and_then(|goal| plan.revision(goal)?.profile())
             .is_some_and(|goal| goal.segment(capabilities) == 0)
         {
-            return Outcome::Unsupported(slot.unsupported_message().into());
+            return Outcome::Unsupported(slot.unsupported());
         }
         match plan.profile(desired).map(|profile| profile.segment(capabilities)) {
             None | Some(0) => Outcome::Unreleased,

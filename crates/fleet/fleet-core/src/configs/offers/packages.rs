@@ -130,7 +130,7 @@ impl Statuses {
         }
         let build = |revision: Option<RevisionId>| plan.catalogue.build(revision?, &self.platform);
         if build(goal).is_none() {
-            return Outcome::Unsupported(sanitize_text(&format!("no build for {}", self.platform)));
+            return Outcome::Unsupported(sanitize_text(&format!("no build for {}", self.platform)).into());
         }
         let Some(hash) = build(desired.revision()).map(|build| Some(build.hash)) else {
             return Outcome::Unreleased;

@@ -111,7 +111,7 @@ impl Released {
             incarnation: Incarnation::default(),
             restarts: 0,
             restarted_at: grant.at,
-            baseline: grant.baseline.map(|it| it.before(grant.at)),
+            baseline: grant.baseline,
             trial: Trial::default(),
             verdict: Verdict::Pending,
             pending_since: None,

@@ -24,13 +24,13 @@ fn soaking(soak_seconds: u64, absence_timeout: Option<Duration>) -> Rollout {
 }
 
 #[test]
-fn a_rollout_rests_after_a_scan_until_a_change_its_deadline_or_a_step_back_of_the_clock() {
+fn a_rollout_rests_after_a_scan_until_a_change_or_its_deadline() {
     let (mut rollout, now) = (soaking(60, None), UnixMillis(10_000));
     assert!(rollout.waits(now) && !rollout.is_resting(now));
     rollout.mark_scanned();
     assert!(rollout.waits(now));
-    let times = [9_999, 10_000, 69_999, 70_000];
-    assert_eq!(times.map(|at| rollout.is_resting(UnixMillis(at))), [false, true, true, false]);
+    let times = [10_000, 69_999, 70_000];
+    assert_eq!(times.map(|at| rollout.is_resting(UnixMillis(at))), [true, true, false]);
     rollout.update_status(uid(0), ApplyStatus::Applied, Some(true));
     rollout.update_presence(uid(0), true, Some(Duration::from_secs(30)), now);
     rollout.forget(uid(AGENTS));

@@ -1,7 +1,7 @@
 //! Renewal and expiry on a virtual clock.
 
 use fleet_model::trust::{Action, Approval, Denied, Issued, Origin, Policy, Presented, TrustRecord};
-use model::{TokenHash, UnixMillis};
+use model::{TokenHash, UnixMillis, WallTime};
 
 use crate::fixture::uid;
 
@@ -11,8 +11,12 @@ fn day(number: i64) -> UnixMillis {
     UnixMillis(number * 86_400_000)
 }
 
+fn date(number: i64) -> WallTime {
+    WallTime(day(number).0)
+}
+
 /// Issues a credential if one is due.
-fn issue(record: &mut TrustRecord, now: UnixMillis) -> Option<Presented> {
+fn issue(record: &mut TrustRecord, now: WallTime) -> Option<Presented> {
     let request = record.due_credential(&Policy::default(), true, now)?;
     record.add(Issued {
         serial: 0,
@@ -32,19 +36,22 @@ fn issue(record: &mut TrustRecord, now: UnixMillis) -> Option<Presented> {
 fn a_credential_is_renewed_at_two_thirds_and_an_expired_one_needs_approval_again() {
     let mut record = TrustRecord::new(uid(1), Origin::Anonymous, Approval::Pending, day(0));
     record.record_csr(b"key", ANONYMOUS, &Policy::default());
-    assert_eq!(issue(&mut record, day(0)), None);
+    assert_eq!(issue(&mut record, date(0)), None);
     record.decide(Action::Approve, "admin", day(0));
-    let first = issue(&mut record, day(0)).unwrap();
+    let first = issue(&mut record, date(0)).unwrap();
     record.confirm(first);
-    assert_eq!((record.next_deadline(day(0)), issue(&mut record, day(59))), (Some(day(60)), None));
+    assert_eq!((record.next_deadline(date(0)), issue(&mut record, date(59))), (Some(date(60)), None));
 
-    let second = issue(&mut record, day(60)).unwrap();
+    let second = issue(&mut record, date(60)).unwrap();
     assert_eq!(record.presented(second).unwrap().csr_key.as_deref(), Some(&b"key"[..]));
-    assert_eq!((record.check(first, day(89)), record.check(first, day(90))), (Ok(()), Err(Denied::Expired)));
+    assert_eq!(
+        (record.check(first, date(89)), record.check(first, date(90))),
+        (Ok(()), Err(Denied::Expired))
+    );
     record.confirm(second);
-    assert_eq!(record.check(first, day(61)), Err(Denied::Expired));
-    assert_eq!(record.admit(ANONYMOUS, day(149)), Err(Denied::Registered));
-    assert_eq!((record.admit(ANONYMOUS, day(150)), record.approval), (Ok(()), Approval::Pending));
+    assert_eq!(record.check(first, date(61)), Err(Denied::Expired));
+    assert_eq!(record.admit(ANONYMOUS, day(149), date(149)), Err(Denied::Registered));
+    assert_eq!((record.admit(ANONYMOUS, day(150), date(150)), record.approval), (Ok(()), Approval::Pending));
 }
 
 #[test]
@@ -53,7 +60,7 @@ fn approving_an_anonymous_csr_approves_no_other_key() {
     record.record_csr(b"key", ANONYMOUS, &Policy::default());
     record.decide(Action::Approve, "admin", day(0));
     record.record_csr(b"other", ANONYMOUS, &Policy::default());
-    assert_eq!(issue(&mut record, day(0)), None);
+    assert_eq!(issue(&mut record, date(0)), None);
     record.decide(Action::Reject, "admin", day(0));
-    assert_eq!(issue(&mut record, day(0)), None, "nor a generated one");
+    assert_eq!(issue(&mut record, date(0)), None, "nor a generated one");
 }

@@ -14,8 +14,8 @@ pub(super) enum Pace {
     Changed,
     /// Nothing has changed since every watched agent was observed.
     Scanned,
-    /// It waits with this status from `since` to `until`, unless something changes.
-    Resting { since: UnixMillis, until: Option<UnixMillis>, status: Status },
+    /// It waits with this status until then, unless something changes.
+    Resting { until: Option<UnixMillis>, status: Status },
 }
 
 impl Rollout {
@@ -40,8 +40,8 @@ impl Rollout {
     }
 
     pub(super) fn resting_status(&self, now: UnixMillis) -> Option<Status> {
-        let Pace::Resting { since, until, status } = self.pace else { return None };
-        (since <= now && until.is_none_or(|until| now < until)).then_some(status)
+        let Pace::Resting { until, status } = self.pace else { return None };
+        until.is_none_or(|until| now < until).then_some(status)
     }
 
     /// Whether there is no failure to record and no step to take. Visits no agent while the rollout rests.
@@ -66,7 +66,7 @@ impl Rollout {
         let verdicts = self.released.values().map(|agent| agent.verdict_due(self.gates(), now));
         let deadlines =
             self.released.values().flat_map(|agent| agent.deadlines(now)).chain(verdicts).chain([soak]);
-        Pace::Resting { since: now, until: deadlines.flatten().filter(|due| *due > now).min(), status }
+        Pace::Resting { until: deadlines.flatten().filter(|due| *due > now).min(), status }
     }
 
     /// The oracle of debug builds: whether a full evaluation agrees with the rest.
