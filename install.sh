@@ -29,6 +29,7 @@ Options:
   --no-acme          Do not ask
   --acme-email ADDRESS, --acme-directory URL, --acme-ca FILE
                      The contact address, another CA than Let's Encrypt, and the roots of that CA's URL
+  --recover FILE     Bring back a lost server from its recovery file, in place of a new one
   --no-server        Install the files, but do not set up, start or restart a server
   -h, --help         Print help
 END
@@ -40,7 +41,7 @@ have() { command -v "$1" >/dev/null 2>&1; }
 
 parse_options() {
   url=${MUSTER_RELEASE_URL:-$default_url} required_key=${MUSTER_RELEASE_KEY:-} public_url=${MUSTER_PUBLIC_URL:-} server=yes
-  acme='' acme_email='' acme_directory='' acme_ca=''
+  recovery_file='' acme='' acme_email='' acme_directory='' acme_ca=''
   while [ $# -gt 0 ]; do
     case $1 in
       -h | --help) usage; exit ;;
@@ -58,10 +59,13 @@ parse_options() {
       --acme-email) acme_email=$value ;;
       --acme-directory) acme_directory=$value ;;
       --acme-ca) acme_ca=$value ;;
+      --recover) recovery_file=$value ;;
       *) die "unknown option $option; see --help" ;;
     esac
     [ -n "$value" ] || die "$option needs a value"
   done
+  [ -z "$recovery_file" ] || [ -r "$recovery_file" ] || die "cannot read $recovery_file"
+  [ -z "$recovery_file" ] || [ -n "$server" ] || die "--recover cannot be used with --no-server"
   url=${url%/}
   case $url in
     https://*) protocols='=https' ;;
@@ -237,7 +241,9 @@ configure_server() {
     getent passwd muster >/dev/null || useradd --system --user-group --home-dir /var/lib/muster --shell /usr/sbin/nologin muster
     [ -e $settings ] || install -D -m 600 "$files/share/muster/default" $settings
   fi
-  if [ -n "$new_unit" ] && ! grep -q '^ *MUSTER_PUBLIC_URL=' $settings; then
+  if [ -n "$recovery_file" ]; then
+    : # The URL is that of the lost server.
+  elif [ -n "$new_unit" ] && ! grep -q '^ *MUSTER_PUBLIC_URL=' $settings; then
     printf '\nMUSTER_PUBLIC_URL=%s\n' "${public_url:-https://$(own_address):5050}" >>$settings
   elif [ -n "$public_url" ] && ! grep -qsxF "MUSTER_PUBLIC_URL=$public_url" $settings; then
     say "warning: $public_url is ignored, because the server is already configured; see $settings and 'systemctl cat muster'" >&2
@@ -251,7 +257,7 @@ configure_server() {
     changed=yes
   fi
   systemctl daemon-reload
-  [ -z "$new_unit" ] || systemctl enable --quiet muster.service
+  [ -z "$new_unit" ] || [ -n "$recovery_file" ] || systemctl enable --quiet muster.service
 }
 
 # Whether the server runs the installed binary. An interrupted run or --no-server can leave it running the previous one.
@@ -324,6 +330,7 @@ main() {
   PATH=$PATH:/usr/sbin:/sbin
   parse_options "$@"
   check_machine
+  [ -z "$recovery_file" ] || acme=${acme:-no}
   [ -z "$server" ] || choose_acme
   work=$(mktemp -d)
   staged=$prefix/bin/.muster.$$
@@ -333,7 +340,11 @@ main() {
   install_files
   [ -n "$server" ] || return 0
   configure_server
-  start_server
+  if [ -n "$recovery_file" ]; then
+    $program recover ${public_url:+--public-url "$public_url"} -- "$recovery_file" </dev/null
+  else
+    start_server
+  fi
 }
 
 # Nothing runs before this line, so a truncated download does nothing.

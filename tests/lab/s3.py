@@ -54,7 +54,7 @@ class Seaweed:
         wait_for("a first object", lambda: self.request(f"{BUCKET}/ready", "-X", "PUT", "--data", "x") == "", 120, pause=0.5)
 
 
-def serve(world: World, lab: Lab, handle: Callable[[http.server.BaseHTTPRequestHandler, bytes], None]) -> str:
+def serve(world: World, lab: Lab, handle: Callable[[http.server.BaseHTTPRequestHandler, bytes], None], namespace: str = "") -> str:
     """Starts an HTTP server that passes each request and its body to `handle`, and returns its URL."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -66,7 +66,7 @@ def serve(world: World, lab: Lab, handle: Callable[[http.server.BaseHTTPRequestH
         def log_message(self, format: str, *args: Any) -> None:
             pass
 
-    server = wire.inside(lab.wire.path, lambda: http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+    server = wire.inside(namespace or lab.wire.path, lambda: http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
     threading.Thread(target=server.serve_forever, daemon=True).start()
     world.later(server.server_close)
     world.later(server.shutdown)

@@ -67,7 +67,7 @@ def test_alerts_a_service_that_starts_crashing_is_one_mail_and_its_recovery_anot
 
     host.run("rm", f"{data}/broken")
     wait_for("the second mail", lambda: len(subjects()) > 1 and delivered(), 180, pause=0.5)
-    equal(subjects(), ["[CRITICAL] Service down: shop/web", "[RESOLVED] Service down: shop/web"], "the mails")
+    equal(subjects(), ["[CRITICAL] Service down: shop/web [service_down]", "[RESOLVED] Service down: shop/web [service_down]"], "the mails")
     equal((firing(), plane.table("alerts", "history")[0]["subject"]), ([], "shop/web"), "the alerts at the end")
 
 

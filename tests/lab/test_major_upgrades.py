@@ -54,9 +54,9 @@ def test_postgresql_goes_up_one_major_version_with_every_row(world):
 def test_a_major_upgrade_of_an_anonymous_volume_survives_a_server_crash(world):
     def crash(plane):
         def is_loading():
-            return any(it["state"] == "starting" for it in plane.api("GET", "/api/v1/restores")["items"])
+            return any(it["state"] == "copying" for it in plane.api("GET", "/api/v1/restores")["items"])
 
-        wait_for("the switch", is_loading, 120, pause=0.1)
+        wait_for("the load", is_loading, 120, pause=0.1)
         plane.kill()
         plane.start()
 

@@ -116,3 +116,17 @@ def test_a_major_upgrade_is_rehearsed_and_wrong_credentials_and_a_full_disk_are_
     ground.inside("shop", "db", "sh", "-c", "echo 'local all all reject' >$PGDATA/pg_hba.conf && su postgres -c 'pg_ctl reload'")
     code, said = rehearse(plane, project(2, database=17))
     check(code == 1 and "cannot back up volume data" in said and "pg_hba.conf" in said, said)
+
+
+@full_only
+def test_the_unused_anonymous_volume_of_postgresql_18_does_not_prevent_a_rehearsal(world):
+    def with_own_directory(version):
+        text = project(version, database=18).replace("data:/var/lib/postgresql", "data:/pgdata")
+        return text.replace("{POSTGRES_PASSWORD_FILE", "{PGDATA: /pgdata, POSTGRES_PASSWORD_FILE")
+
+    ground = OneHost(world)
+    database_images.load(ground.lab, "postgres:15", "postgres:18")
+    ground.plane.deployed("shop", with_own_directory(1), BESIDE)
+    wait_for("the anonymous volume", lambda: any(":" in it["name"] for it in ground.plane.table("volumes", "list")), 120, pause=0.5)
+    code, output = rehearse(ground.plane, with_own_directory(2))
+    equal(code, 0, output)

@@ -68,6 +68,28 @@ def test_a_dump_that_does_not_load_leaves_the_data_that_was_there(world):
     cluster = start(world, SHOP.format(version=15, client=15, mount=NAMED), "postgres:15")
     plane = cluster.plane
     plane.must("volumes", "backup", "shop/data", "--mode", "dump")
+    started = cluster.one("shop", "db")[1]["State"]["StartedAt"]
     code, _, err = plane.tool("volumes", "restore", "shop/data", "--restore-command", "psql -h db -U shop -c 'broken'", "--yes")
-    check(code != 0 and "the previous data is in use again" in err and "syntax error" in err, err)
+    check(code != 0 and "the dump did not load" in err and "syntax error" in err, err)
     assert_has(cluster, await_writes(cluster))
+    equal(cluster.one("shop", "db")[1]["State"]["StartedAt"], started, "the start of the database")
+
+
+@full_only
+def test_an_undo_waits_for_an_app_that_exits_without_its_database(world):
+    app = """  app:
+    image: lab/postgres:15
+    environment: *client
+    restart: always
+    init: true
+    depends_on: {db: {condition: service_healthy}}
+    entrypoint: [psql, -c, SELECT pg_sleep(36000)]
+"""
+    first = SHOP.format(version=15, client=15, mount=NAMED).replace("volumes: {data", app + "volumes: {data")
+    cluster = start(world, first, "postgres:15")
+    job = """    labels: [migrated]\n    x-muster: {jobs: {migrate: {pre_deploy: true, command: ["psql -c 'DROP TABLE orders'"]}}}\n"""
+    cluster.plane.deployed("shop", first.replace("  app:\n", job + "  app:\n"))
+    cluster.plane.must("deployments", "undo", "2", "--yes", seconds=400)
+    check(cluster.one("shop", "app")[1]["RestartCount"] > 0, "the app has not exited")
+    equal(sql(cluster, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), "1", "connections of the app")
+    check(sql(cluster, ORDERS).startswith("20000|"), "orders are missing")

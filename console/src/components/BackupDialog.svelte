@@ -14,12 +14,12 @@
   const { volume, targets, scheduled, ondone, onclose }: Props = $props();
   const MODES = {
     stop: 'Containers that mount the volume are stopped while its files are copied.',
-    live: 'Files are copied while containers run. The copy of a database may be inconsistent.',
+    live: 'Files are copied while containers run. The copy of a database other than SQLite may be inconsistent.',
     dump: "A command runs in the service's container, and its output is saved.",
   };
   const PERIODS = { last: 'Keep last', daily: 'Daily', weekly: 'Weekly', monthly: 'Monthly' };
   const old = untrack(() => volume.schedule);
-  const options = $state<BackupOptions>({ ...old?.options, target: old?.options.target ?? 'server', mode: old?.options.mode ?? (untrack(() => volume.database) ? 'dump' : 'stop') });
+  const options = $state<BackupOptions>({ ...old?.options, target: old?.options.target ?? untrack(() => targets.find(({ offsite }) => offsite)?.name) ?? 'server', mode: old?.options.mode ?? (untrack(() => volume.database) ? 'dump' : 'stop') });
   const retention = $state<Retention>({ last: 7, daily: 0, weekly: 0, monthly: 0, ...old?.retention });
   let cron = $state(old?.cron ?? '0 3 * * *');
   let zone = $state(old?.time_zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone);

@@ -17,12 +17,19 @@
   let scanning = $state.raw<Target | null>(null);
   let scanned = $state('');
   let exporting = $state(false);
+  let recoveryFile = $state<string | null>(null);
+  let confirmingFile = $state(false);
   let key = $state<string | null>(null);
   const role = $derived(session.whyNot('admin'));
   const save = ({ name, ...fields }: typeof EMPTY) => volumes.setTarget(name, fields).then(ondone);
 
   async function exportKey(): Promise<void> {
     key = await volumes.exportKey();
+    ondone();
+  }
+
+  async function exportRecoveryFile(): Promise<void> {
+    recoveryFile = await volumes.recoveryFile();
     ondone();
   }
 
@@ -34,8 +41,8 @@
 </script>
 
 {#snippet cell(id: string, target: Target)}
-  {#if id === 'name'}{target.name}
-  {:else if id === 'location'}{oneLine(target.location)}{target.endpoint ? ` at ${oneLine(target.endpoint)}` : ''}
+  {#if id === 'name'}{target.name}{#if target.offsite}<span class="detail">off-site</span>{/if}
+  {:else if id === 'location'}{oneLine(target.location)}{target.endpoint ? ` at ${oneLine(target.endpoint)}` : ''}{#if target.keeps_versions}<span class="detail">Keeps deleted versions; give it a lifecycle rule.</span>{/if}
   {:else}
     {#if !session.scope && !session.whyNot('operator')}<button type="button" class="button plain" aria-label="Scan {target.name}" onclick={() => (scanning = target)}>Scan</button>{/if}
     {#if target.name === 'server'}<span class="muted">built in</span>
@@ -52,9 +59,17 @@
     <button type="button" class="button" onclick={() => (key = null)}>Done</button>
   </Notice>
 {/if}
+{#if recoveryFile}
+  <Notice tone="warn" title="Recovery file">
+    <p>Store it away from this server, and check it with <code>muster recover FILE --dry-run</code>.</p>
+    <CodeView text={recoveryFile} name="muster-recovery.txt" numbers={false} />
+    <button type="button" class="button" onclick={() => (recoveryFile = null)}>Done</button>
+  </Notice>
+{/if}
 <div class="fields">
   <ActButton why={role} onclick={() => (form = { ...EMPTY })}>Add S3 target</ActButton>
   {#if !role}<ActButton onclick={() => (exporting = true)}>Export backup key</ActButton>{/if}
+  {#if !role && targets.some(({ offsite }) => offsite)}<ActButton onclick={() => (confirmingFile = true)}>Export recovery file</ActButton>{/if}
 </div>
 
 {#if form}
@@ -87,5 +102,10 @@
 {#if exporting}
   <ConfirmDialog title="Export the backup key?" action="Show key" act={exportKey} onclose={() => (exporting = false)}>
     <p>With this age identity, backups can be decrypted without Muster. The export is recorded in the audit log.</p>
+  </ConfirmDialog>
+{/if}
+{#if confirmingFile}
+  <ConfirmDialog title="Export the recovery file?" action="Show file" act={exportRecoveryFile} onclose={() => (confirmingFile = false)}>
+    <p>It brings back this server from the off-site target, and opens every backup and secret. The export is recorded in the audit log.</p>
   </ConfirmDialog>
 {/if}

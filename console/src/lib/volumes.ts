@@ -33,6 +33,7 @@ export const volumes = {
   scanTarget: async ({ name }: Target) => (await api.write<Schema['BackupList']>('POST', `${targetPath(name)}/scan`)).value.items,
   removeTarget: ({ name }: Target) => api.write('DELETE', targetPath(name)),
   exportKey: async () => (await api.write<Schema['BackupKey']>('POST', '/backup-key/export')).value.identity,
+  recoveryFile: async () => (await api.write<Schema['KeyFile']>('POST', '/backup-key/recovery-file')).value.text,
 };
 
 /** The options as the server takes them: commands only in dump mode, and no empty fields. */

@@ -154,7 +154,7 @@ impl App {
             blobs.clone(),
             settings,
         );
-        Ok(hosting_data::Runtime::new(hosting.await?, blobs))
+        Ok(hosting_data::Runtime::new(hosting.await?, blobs, crate::archive::offsite_settings(config)))
     }
 
     pub fn config(&self) -> &Config {
@@ -352,7 +352,7 @@ impl App {
     async fn repeat_revocations(&self) -> Result<(), BuildError> {
         let options = OpenOptions::administer(self.config.database(), self.config.version.clone());
         let options = self.config.storage().options(options);
-        let store = setup::blocking(move || Store::open(options, server_base::clock::now())).await??;
+        let store = setup::blocking(move || Store::open(options, server_base::clock::wall())).await??;
         let revoked = self.fleet.repeat_revocations(&store).await;
         setup::blocking(move || store.close()).await?;
         Ok(revoked?)

@@ -102,6 +102,31 @@ pub enum ArchiveError {
     },
 }
 
+/// What the off-site backups record of a server, so that hosts and agents find its successor.
+pub(crate) fn offsite_settings(config: &crate::Config) -> hosting_data::recovery::Server {
+    let acme = config.acme.as_ref();
+    let settings = [
+        ("LISTEN", Some(config.listen.to_string())),
+        ("OPAMP_LISTEN", Some(config.opamp_listen.to_string())),
+        ("NETWORK_RANGE", Some(config.ranges.networks.to_string())),
+        ("MESH_RANGE", Some(config.ranges.mesh.to_string())),
+        ("INSECURE_HTTP", (config.tls == crate::config::TlsMode::Off).then(|| "true".to_owned())),
+        ("ACME", acme.map(|_| "true".to_owned())),
+        ("ACME_URL", acme.map(|it| it.url.clone())),
+        ("ACME_LISTEN", acme.map(|it| it.listen.to_string())),
+        ("ACME_DIRECTORY", acme.and_then(|it| it.directory.clone())),
+        ("ACME_EMAIL", acme.and_then(|it| it.email.clone())),
+    ];
+    hosting_data::recovery::Server {
+        data_dir: config.data_dir.clone(),
+        key_file: config.key_file.clone(),
+        settings: settings
+            .into_iter()
+            .filter_map(|(name, value)| Some((format!("MUSTER_{name}"), value?)))
+            .collect(),
+    }
+}
+
 /// Returns a function that wraps an I/O error with the action and path.
 fn file_error<'p>(
     action: &'static str,

@@ -20,6 +20,7 @@ mod status;
 
 pub use app::{Addresses, App, BuildError, FirstStart, Port, ServeError};
 pub use config::{Config, ConfigError, RawConfig};
+pub use hosting_data::recovery;
 pub use hosting_store::Store;
 pub use http::{has_scope_rule, openapi_document};
 pub use installation::LocateError;

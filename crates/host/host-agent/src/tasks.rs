@@ -191,6 +191,7 @@ async fn run(task: Task, request: ToAgent, builds: Arc<Semaphore>, done: Arc<Onc
             | JobKind::OneOff { replica_id } => container::run(&task, &replica_id).await,
             JobKind::Backup(job) => backup::backup(&task, &job).await,
             JobKind::Restore { items } => backup::restore(&task, &items).await,
+            JobKind::Exchange { items } => backup::exchange::run(&task, &items).await,
             JobKind::Exec { replica_id, command } => backup::exec(&task, &replica_id, &command).await,
             JobKind::SyncSend(pass) => backup::sync::send(&task, &pass).await,
             JobKind::SyncReceive(pass) => backup::sync::receive(&task, &pass).await,

@@ -160,6 +160,8 @@ pub enum JobKind {
         /// In order.
         items: Vec<backup::RestoreItem>,
     },
+    /// Put restored files in place. A restart of the agent continues it.
+    Exchange { items: Vec<backup::Exchange> },
     /// Run a shell command in a running replica. Its output is the job's log.
     Exec { replica_id: ReplicaId, command: Secret },
     /// Send the changes of volumes to another host.

@@ -10,7 +10,8 @@ use super::jobs::parse_choice;
 use super::problem::Problems;
 use super::walk::{Cursor, quoted};
 
-const KEYS: [&str; 8] = [
+const KEYS: [&str; 9] = [
+    "exclude",
     "schedule",
     "timezone",
     "target",
@@ -70,6 +71,9 @@ fn options(cursor: &Cursor, spec: &mut BackupSpec, problems: &mut Problems<'_>) 
         problems.error(cursor, "dump_command and restore_command must be set together");
     } else if spec.dump_command.is_some() && spec.mode.is_some_and(|it| it != Mode::Dump) {
         problems.error(cursor, "dump_command and restore_command apply only to mode: dump");
+    }
+    for item in get("exclude").map(|it| it.one_or_many(problems)).unwrap_or_default() {
+        spec.exclude.extend(item.text(problems).map(|it| it.trim_end_matches('/').to_owned()));
     }
     spec.restore_test = get("restore_test").map(|it| restore_test(&it, problems)).unwrap_or_default();
 }

@@ -378,6 +378,12 @@ pub struct BackupTarget {
     /// The access key's ID.
     #[schema(required)]
     pub access_key_id: Option<String>,
+    /// Whether it gets the server's own backups, and declared backups that name no target.
+    #[serde(default)]
+    pub offsite: bool,
+    /// Whether its bucket keeps deleted objects as versions, so that only a lifecycle rule frees their space.
+    #[serde(default)]
+    pub keeps_versions: bool,
 }
 
 /// Body of `PUT /backup-targets/{name}`. The server writes, reads and deletes a test object before it saves the target.
@@ -396,6 +402,9 @@ pub struct SetBackupTarget {
     pub secret_access_key: String,
     /// A CA certificate to trust for the endpoint, in PEM.
     pub ca_pem: Option<String>,
+    /// Whether it is the off-site target. Default: it becomes that if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offsite: Option<bool>,
 }
 
 /// Response of `POST /backup-key/export`.
@@ -405,6 +414,37 @@ pub struct BackupKey {
     pub recipient: String,
     /// The age identity that decrypts every backup of this server.
     pub identity: String,
+}
+
+/// Body of `POST /backup-key/import`, and response of `POST /backup-key/recovery-file`.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KeyFile {
+    /// A recovery file, or an exported backup key.
+    pub text: String,
+}
+
+/// Response of `GET /server-backup`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ServerBackup {
+    /// The off-site target's name.
+    #[schema(required)]
+    pub target: Option<String>,
+    /// When the latest backup there was taken, RFC 3339.
+    #[schema(required)]
+    pub taken_at: Option<String>,
+    /// Whether a backup has been asked for, and has not ended.
+    pub pending: bool,
+    /// Why the last attempt failed.
+    #[schema(required)]
+    pub error: Option<String>,
+    /// Whether someone has fetched the recovery file since the target was last set.
+    pub recovery_file_saved: bool,
+}
+
+impl std::fmt::Debug for KeyFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeyFile").finish_non_exhaustive()
+    }
 }
 
 impl std::fmt::Debug for SetBackupTarget {

@@ -9,6 +9,7 @@ pub struct Context {
     pub(crate) hosting: hosting::Context,
     pub(crate) backups: Arc<crate::volumes::Backups>,
     pub(crate) moves: Arc<crate::moves::Moves>,
+    pub(crate) recovery: Arc<crate::recovery::Recovery>,
 }
 
 impl Deref for Context {

@@ -5,6 +5,7 @@ mod busy;
 mod context;
 mod copies;
 mod moves;
+pub mod recovery;
 mod restore_tests;
 mod space;
 mod trash;
@@ -24,6 +25,7 @@ pub use volumes::DIRECTORY as VOLUME_BACKUPS;
 pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .merge(volumes::router())
+        .merge(recovery::router())
         .merge(trash::router())
         .merge(restore_tests::router())
         .merge(undo::router())
@@ -42,6 +44,7 @@ pub struct Runtime {
     hosting: hosting::Runtime,
     backups: Arc<volumes::Backups>,
     moves: Arc<moves::Moves>,
+    recovery: Arc<recovery::Recovery>,
 }
 
 impl Deref for Runtime {
@@ -54,8 +57,13 @@ impl Deref for Runtime {
 
 impl Runtime {
     /// The caller must be the leader.
-    pub fn new(hosting: hosting::Runtime, blobs: &FileBlobs) -> Self {
-        Self { hosting, backups: Arc::new(volumes::Backups::open(blobs)), moves: Arc::default() }
+    pub fn new(hosting: hosting::Runtime, blobs: &FileBlobs, server: recovery::Server) -> Self {
+        Self {
+            hosting,
+            backups: Arc::new(volumes::Backups::open(blobs)),
+            moves: Arc::default(),
+            recovery: Arc::new(recovery::Recovery::new(server)),
+        }
     }
 
     /// The state for the routes of [`api()`] and [`backup_endpoint`].
@@ -64,6 +72,7 @@ impl Runtime {
             hosting: self.hosting.context(base),
             backups: self.backups.clone(),
             moves: self.moves.clone(),
+            recovery: self.recovery.clone(),
         }
     }
 
@@ -71,7 +80,8 @@ impl Runtime {
     pub fn start(&self, base: &server_base::Context) {
         self.hosting.start(base);
         let context = self.data_context(base.clone());
-        volumes::watch(&context);
+        volumes::watch(&context, recovery::subjects);
+        base.supervise("recovery", &context, recovery::run);
         base.supervise("trash", &context, trash::run);
         base.supervise("volume backups", &context, volumes::run);
         base.supervise("restore tests", &context, restore_tests::run);

@@ -13,9 +13,11 @@ use hosting_store::backups::{Filter, Record};
 pub(crate) use routes::router;
 use scheduler::Presence;
 use scheduler::restore::services_of;
+use scheduler::storage::directories::with_directories;
 use scheduler::storage::{Database, data_volumes, database_in, primary_copy};
 use server_base::clock;
 use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{Wake, Workflow};
 use store::{AuditEntry, StoreError};
 use tokio::time::Instant;
 
@@ -32,17 +34,26 @@ const KEPT: usize = 20;
 
 /// Collects results, and starts the tests that are due.
 pub(crate) async fn run(context: Context) {
-    let mut next_check = Instant::now() + SCHEDULE_INTERVAL;
-    loop {
-        let checks_schedules = Instant::now() >= next_check;
+    context.run_workflow(Tests { context: &context, next_check: Instant::now() + SCHEDULE_INTERVAL }).await;
+}
+
+struct Tests<'a> {
+    context: &'a Context,
+    next_check: Instant,
+}
+
+impl Workflow for Tests<'_> {
+    const NAME: &'static str = "restore tests";
+
+    async fn step(&mut self) -> Result<Wake, ApiError> {
+        let checks_schedules = Instant::now() >= self.next_check;
         if checks_schedules {
-            next_check = Instant::now() + SCHEDULE_INTERVAL;
+            self.next_check = Instant::now() + SCHEDULE_INTERVAL / 2;
         }
-        let is_busy = advance(&context, checks_schedules).await.unwrap_or_else(|error| {
-            tracing::warn!("cannot advance restore tests: {}", error.detail());
-            false
-        });
-        tokio::time::sleep(if is_busy { POLL_INTERVAL } else { SCHEDULE_INTERVAL }).await;
+        if advance(self.context, checks_schedules).await? {
+            return Ok(Wake::After(POLL_INTERVAL));
+        }
+        Ok(Wake::after_if(volumes::has_schedules(self.context).await?, SCHEDULE_INTERVAL))
     }
 }
 
@@ -65,6 +76,7 @@ async fn start_due(context: &Context) -> Result<bool, ApiError> {
         schedules.iter().filter(|it| it.restore_test.is_some()).map(|it| &it.project).collect();
     for project in projects {
         let Some(snapshot) = context.store.project(project).await? else { continue };
+        let snapshot = with_directories(&snapshot);
         let (protection, now) = (Protection::load(context, &snapshot).await?, clock::now());
         let is_changing =
             snapshot.deployment.is_some() || context.store.active_move(project).await?.is_some();
@@ -166,7 +178,14 @@ async fn launch(
         (Some(check), Some(database)) => Some(database.when_ready(&check)),
         (check, _) => check.or_else(|| database.as_ref().map(Database::check_command)),
     };
-    let others = data_volumes(snapshot, &service.name);
+    // A copy has no host paths, apart from that of its database.
+    let data = scheduler::storage::database_volume(snapshot, &service.name);
+    let is_copied = |name: &String| !name.starts_with('/') || data.as_ref() == Some(name);
+    if !is_copied(volume) {
+        return Err(ApiError::conflict(format!("a restore test cannot mount the host path {volume}")));
+    }
+    let mut others = data_volumes(snapshot, &service.name);
+    others.retain(is_copied);
     let others = others.iter().filter(|it| *it != volume).filter_map(|it| protection.verified(it).next());
     let request = RestoreTest {
         project: snapshot.project.name.clone(),

@@ -55,6 +55,9 @@ pub(crate) async fn volume_bytes(
     snapshot: &ProjectSnapshot,
     volume: &VolumePlacement,
 ) -> Option<u64> {
+    if hosting_model::service::bind::is_directory(&volume.spec.name) {
+        return None;
+    }
     ask(context, &volume.host_id, Some(engine_volume_name(snapshot, volume)), true).await?.bytes
 }
 

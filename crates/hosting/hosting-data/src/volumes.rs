@@ -17,9 +17,9 @@ pub(crate) mod records;
 pub(crate) mod restore;
 mod retention;
 mod routes;
-mod scan;
+pub(crate) mod scan;
 mod schedule;
-mod target;
+pub(crate) mod target;
 pub(crate) mod tested;
 pub(crate) mod transfer;
 
@@ -42,8 +42,9 @@ use scheduler::Presence;
 use server_base::blobs::files::FileBlobs;
 use server_base::clock;
 use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{Wake, Workflow};
 use store::StoreError;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::Mutex;
 use tokio::task::{AbortHandle, JoinSet};
 pub(crate) use transfer::backup_endpoint;
 
@@ -53,12 +54,14 @@ use crate::Context;
 pub const DIRECTORY: &str = "volume-backups";
 /// The name of the sealed age identity.
 const IDENTITY_SECRET: &str = "backup/age-identity";
+/// The name of the sealed identities of other servers, one on each line.
+pub(crate) const IMPORTED_SECRET: &str = "backup/imported-identities";
 /// The setting that exists once someone has exported that identity.
-const KEY_EXPORTED: &str = "backup_key_exported";
+pub(crate) const KEY_EXPORTED: &str = "backup_key_exported";
 /// Timeout for a backup or restore on a host.
 const TIMEOUT: Duration = Duration::from_hours(24);
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(500);
-const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+const SCHEDULE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The backup state of one server process.
 #[derive(Debug)]
@@ -66,8 +69,10 @@ pub(crate) struct Backups {
     directory: PathBuf,
     /// Held while a change is validated against other records and written.
     pub(crate) changes: Mutex<()>,
+    /// Notified when the off-site target changes.
+    pub(crate) offsite_changed: tokio::sync::Notify,
     creating_key: Mutex<()>,
-    wake: Notify,
+
     uploads: parts::Uploads,
 }
 
@@ -76,8 +81,8 @@ impl Backups {
     pub(crate) fn open(blobs: &FileBlobs) -> Self {
         let directory = blobs.backend().path(DIRECTORY);
         let _ = std::fs::remove_dir_all(directory.join(transfer::INCOMING));
-        let (changes, creating_key, wake, uploads) = Default::default();
-        Self { directory, changes, creating_key, wake, uploads }
+        let (changes, creating_key, uploads) = Default::default();
+        Self { directory, offsite_changed: tokio::sync::Notify::new(), changes, creating_key, uploads }
     }
 }
 
@@ -91,21 +96,32 @@ pub(crate) async fn run(context: Context) {
 }
 
 async fn advance_loop(context: &Context) {
-    let (mut transfers, mut mirrored) = (Transfers::default(), declared::Mirrored::new());
-    loop {
-        if let Err(error) = declared::mirror_all(context, &mut mirrored).await {
+    let (transfers, mirrored) = Default::default();
+    context.run_workflow(BackupsAndRestores { context, transfers, mirrored }).await;
+}
+
+struct BackupsAndRestores<'a> {
+    context: &'a Context,
+    transfers: Transfers,
+    mirrored: declared::Mirrored,
+}
+
+impl Workflow for BackupsAndRestores<'_> {
+    const NAME: &'static str = "backups and restores";
+
+    async fn step(&mut self) -> Result<Wake, ApiError> {
+        if let Err(error) = declared::mirror_all(self.context, &mut self.mirrored).await {
             tracing::warn!("cannot update declared backup schedules: {error}");
         }
-        let busy = advance(context, &mut transfers).await.unwrap_or_else(|error| {
-            tracing::warn!("cannot advance backups: {}", error.detail());
-            false
-        });
-        let _ = tokio::time::timeout(
-            if busy { BUSY_POLL_INTERVAL } else { IDLE_POLL_INTERVAL },
-            context.backups.wake.notified(),
-        )
-        .await;
+        if advance(self.context, &mut self.transfers).await? {
+            return Ok(Wake::After(BUSY_POLL_INTERVAL));
+        }
+        Ok(Wake::after_if(has_schedules(self.context).await?, SCHEDULE_INTERVAL))
     }
+}
+
+pub(crate) async fn has_schedules(context: &Context) -> Result<bool, StoreError> {
+    Ok(!context.store.records::<records::ScheduleRecord>(Filter::Project(None)).await?.is_empty())
 }
 
 /// Uploads, verifications and deletions in progress, by backup.
@@ -122,7 +138,7 @@ impl Transfers {
     fn ensure(&mut self, context: &Context, backup: BackupRecord) {
         while self.tasks.try_join_next().is_some() {}
         self.running.retain(|_, (_, task)| !task.is_finished());
-        let is_due = UnixMillis(backup.retry_at).is_due(clock::now(), Duration::from_hours(1));
+        let is_due = UnixMillis(backup.retry_at) <= clock::now();
         match self.running.get(&backup.id) {
             Some((BackupState::Uploading | BackupState::Verifying, task))
                 if backup.state == BackupState::Deleting =>
@@ -157,7 +173,7 @@ async fn advance(context: &Context, transfers: &mut Transfers) -> Result<bool, A
 }
 
 /// The age identity of this server, which is created on first use.
-async fn identity(context: &Context) -> Result<Identity, ApiError> {
+pub(crate) async fn identity(context: &Context) -> Result<Identity, ApiError> {
     let _once = context.backups.creating_key.lock().await;
     if let Some(sealed) = context.store.secret(IDENTITY_SECRET).await? {
         let text =
@@ -171,6 +187,17 @@ async fn identity(context: &Context) -> Result<Identity, ApiError> {
         .put_secret(IDENTITY_SECRET, sealed.map_err(|error| ApiError::internal(&error))?, clock::now())
         .await?;
     Ok(identity)
+}
+
+/// The identities that decrypt backups: the server's own, and then the imported ones.
+pub(crate) async fn identities(context: &Context) -> Result<Vec<Identity>, ApiError> {
+    let mut all = vec![identity(context).await?];
+    if let Some(sealed) = context.store.secret(IMPORTED_SECRET).await? {
+        let text =
+            context.sealer.open(IMPORTED_SECRET, &sealed).map_err(|error| ApiError::internal(&error))?;
+        all.extend(String::from_utf8_lossy(&text).lines().filter_map(|it| it.parse::<Identity>().ok()));
+    }
+    Ok(all)
 }
 
 /// Returns the writes that dispatch a job to a host.
@@ -226,7 +253,6 @@ pub(crate) async fn project(context: &Context, name: &str) -> Result<ProjectSnap
 pub(crate) fn notify_changed(context: &Context, project: &str) {
     context.services.tasks.changed.send_replace(());
     context.hub.projects_changed([project.to_owned()]);
-    context.backups.wake.notify_one();
 }
 
 pub(crate) fn invalid(field: &str, detail: impl Into<String>) -> ApiError {

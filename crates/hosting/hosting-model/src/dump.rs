@@ -39,6 +39,11 @@ pub fn script(engine: Engine, variables: &str, action: &str) -> String {
     format!("{variables}{}\n{action}", code.join("\n"))
 }
 
+/// Whether a command was built by [`script`].
+pub fn is_script(command: &str) -> bool {
+    command.contains("\ninitialising() {\n")
+}
+
 /// Quotes a word for the shell.
 pub fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))

@@ -69,7 +69,7 @@ async fn decide_host(
 }
 
 /// Lets a host follow the database again.
-pub(crate) async fn release_host(context: &Context, host: &Host, entry: AuditEntry) -> Result<(), ApiError> {
+pub async fn release_host(context: &Context, host: &Host, entry: AuditEntry) -> Result<(), ApiError> {
     let change = HostChange { adopting: Some(false), ..HostChange::default() };
     context.store.change_host(host.id.clone(), change, Expected::Any, entry).await?;
     context.services.live.state_changed(&host.id);

@@ -31,7 +31,7 @@ pub use hosting_core::services::trash::TrashRetention;
 pub use hosting_core::services::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE, Ranges};
 use hosting_core::services::{Services, controller};
 use hosting_store::Store;
-use hosts::install::AgentBinaries;
+pub use hosts::install::AgentBinaries;
 pub use hosts::routes::host_endpoint;
 pub use registry::registry_endpoint;
 pub use scheduler::failover::Timers;

@@ -20,13 +20,15 @@ use hosting_model::hosting::{
     Address, Host, HostMode, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Service,
     VolumePlacement,
 };
+use hosting_model::service::bind;
 use model::UnixMillis;
 pub use routes::{route_of, routes_of};
 
 use crate::blocks::is_internal;
 use crate::host_view::IsolatedNetworks;
 use crate::mobility::uses;
-use crate::restore::REPLACED;
+use crate::restore::{REPLACED, RESTORING, base_name, is_anonymous};
+use crate::storage::directories::is_for_directory;
 
 /// DNS zone that only containers can resolve.
 pub const DOMAIN: &str = "internal";
@@ -257,6 +259,17 @@ fn volume_origin(project: &ProjectSnapshot, placement: &VolumePlacement) -> Opti
     let (spec, origin) = (&placement.spec, placement.spec.engine_name.as_ref().map(|(origin, _)| *origin));
     // Hosts let no container mount a private volume by name, and a move creates containers before its switch.
     if crate::moves::mount_name(placement) != spec.name && !spec.name.contains(":/") {
+        return None;
+    }
+    let is_staged_directory = |it: &VolumePlacement| {
+        it.host_id == placement.host_id
+            && !it.pending_deletion
+            && it.spec.name.starts_with(RESTORING)
+            && is_for_directory(it)
+    };
+    let receives_directory =
+        spec.name == bind::DATA_VOLUME && project.volumes.iter().any(is_staged_directory);
+    if receives_directory || (spec.loader.is_some() && !is_anonymous(base_name(&spec.name))) {
         return None;
     }
     let had_data = !spec.claims.is_empty() || spec.name.starts_with(REPLACED);

@@ -11,7 +11,7 @@ use hosting_model::hosting::{
     TaskKind,
 };
 use hosting_model::service::{JobSpec, Overlap, Scale};
-use model::UnixMillis;
+use model::{Calendar, UnixMillis};
 
 use crate::host_view::{HostView, offline_host};
 use crate::readiness::{Verdict, evaluate_prepared};
@@ -19,8 +19,6 @@ use crate::step::{Change, Step};
 
 /// A run that is later than this counts as missed, and the catch-up policy applies.
 const MISSED_AFTER: Duration = Duration::from_secs(60);
-/// How long after a step of the clock the controller has noticed it.
-const CLOCK_STEP_DELAY: Duration = Duration::from_secs(2);
 /// Delay before checking again for a host that may be reconnecting.
 const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -38,6 +36,7 @@ pub struct JobInputs<'a> {
     pub hosts: &'a [HostView],
     /// Whether the database has lost changes, so that a cron job may have run already, or been removed.
     pub is_frozen: bool,
+    pub calendar: &'a Calendar,
     pub now: UnixMillis,
 }
 
@@ -96,7 +95,9 @@ impl JobStep {
 pub fn step(jobs: &JobInputs<'_>) -> JobStep {
     let mut step = JobStep::default();
     for JobContainer { task_id, replica, .. } in &jobs.snapshot.jobs {
-        if replica.phase != Phase::Removing && !jobs.unfinished().any(|it| it.id == *task_id) {
+        let is_needed = jobs.unfinished().any(|it| it.id == *task_id)
+            || crate::restore::loaded_by(jobs.snapshot, replica).is_some();
+        if replica.phase != Phase::Removing && !is_needed {
             step.changes.push(JobChange::Remove(replica.id.clone()));
         }
     }
@@ -210,7 +211,7 @@ impl<'a> JobInputs<'a> {
         let mut obsolete: BTreeSet<_> = self.cursors.keys().cloned().collect();
         for service in &self.snapshot.services {
             for (name, job) in self.current(service).iter().flat_map(|it| &it.spec.jobs) {
-                let Some(schedule) = job.cron() else { continue };
+                let Some(schedule) = job.cron().map(|it| it.on(self.calendar.clone())) else { continue };
                 let key = (service.id.clone(), name.clone());
                 obsolete.remove(&key);
                 schedule.next(self.now).into_iter().for_each(|at| step.requeue_by(at));
@@ -218,18 +219,10 @@ impl<'a> JobInputs<'a> {
                     [&job.schedule, &job.timezone].map(|it| it.as_deref().unwrap_or_default()).join(" ");
                 // A new or changed schedule counts from now.
                 if let Some((_, last)) = self.cursors.get(&key).filter(|(known, _)| *known == text) {
-                    // One that was evaluated by a clock that was ahead counts from the correction.
-                    let is_valid = !schedule.is_ahead(*last, self.now);
-                    let since = if is_valid { *last } else { self.now.before(CLOCK_STEP_DELAY) };
-                    match schedule.due(since, self.now) {
-                        Some(due) => {
-                            let outcome = self.skip_reason(service, (name, job), due, step);
-                            let outcome = outcome.map(|cause| Outcome::new(Status::Skipped, cause));
-                            step.changes.push(create(TaskKind::Cron, service, (name, job), None, outcome));
-                        }
-                        None if is_valid => continue,
-                        None => {}
-                    }
+                    let Some(lateness) = schedule.lateness(*last, self.now) else { continue };
+                    let outcome = self.skip_reason(service, (name, job), lateness, step);
+                    let outcome = outcome.map(|cause| Outcome::new(Status::Skipped, cause));
+                    step.changes.push(create(TaskKind::Cron, service, (name, job), None, outcome));
                 }
                 step.changes.push(JobChange::Checked(key.0, key.1, text));
             }
@@ -243,13 +236,13 @@ impl<'a> JobInputs<'a> {
         &self,
         service: &Service,
         (name, job): (&str, &JobSpec),
-        due: UnixMillis,
+        lateness: Duration,
         step: &mut JobStep,
     ) -> Option<&'static str> {
         if self.is_frozen {
             return Some("cron jobs are on hold after a restore or a database failover; see muster holds");
         }
-        if !job.catch_up && self.now.since(due) > MISSED_AFTER {
+        if !job.catch_up && lateness > MISSED_AFTER {
             return Some("the server was down when it was due");
         }
         let mut others = self.unfinished().filter(|it| it.service == service.name && it.name == name);
@@ -303,7 +296,9 @@ impl<'a> JobInputs<'a> {
             return None;
         }
         // It is not known yet on which copy of its data the service goes on.
-        if crate::moves::stopped_at(self.snapshot, &service.name).is_some() {
+        if crate::moves::stopped_at(self.snapshot, &service.name).is_some()
+            || crate::restore::awaited(self.snapshot, service).is_some()
+        {
             return None;
         }
         let release = for_job(release);

@@ -46,8 +46,15 @@ pub fn find_leftover<'a>(snapshot: &ProjectSnapshot, volume: &str, hosts: &'a [H
         );
         return Leftover::Blocked(VolumeBlocked { reason, transient: false });
     }
-    // A host that has not reported yet may have another copy.
-    if let Some(blocked) = hosts.iter().find_map(|view| awaiting_report(volume, view)) {
+    // A host that has not reported yet may have another copy, unless a restore has already left its copy behind.
+    let is_left_behind = |view: &HostView| {
+        let mut local = snapshot.volumes.iter().filter(|it| it.host_id == view.host.id);
+        view.presence == Presence::Offline
+            && local.any(|it| it.spec.name.strip_prefix(crate::restore::REPLACED) == Some(volume))
+    };
+    if let Some(blocked) =
+        hosts.iter().filter(|it| !is_left_behind(it)).find_map(|view| awaiting_report(volume, view))
+    {
         return Leftover::Blocked(blocked);
     }
     let Some((view, one)) = first else { return Leftover::Absent };

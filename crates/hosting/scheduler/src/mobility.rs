@@ -162,7 +162,9 @@ fn volumes_on<'a>(snapshot: &'a ProjectSnapshot, host: &HostId) -> impl Iterator
 }
 
 pub(crate) fn uses(snapshot: &ProjectSnapshot, replica: &Replica, volume: &str) -> bool {
-    let mounts = snapshot.release_of(replica).is_some_and(|it| it.spec.shared.volume(volume).is_some());
+    let mounts = snapshot.release_of(replica).is_some_and(|it| {
+        it.spec.shared.volume(volume).is_some() || crate::storage::directories::touches(it, volume)
+    });
     mounts
         || snapshot
             .service_of(replica)

@@ -90,6 +90,8 @@ fn volume(spec: &VolumeSpec) -> Option<&'static str> {
         claims: _,
         targets: _,
         isolated: _,
+        loader: _,
+        lost: _,
         moving: _,
         incarnation: _,
         options,

@@ -148,6 +148,19 @@ pub fn step(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> 
             step.wait(service, "its move to end; see muster services moves");
             continue;
         }
+        if let Some(volume) = crate::restore::awaited(snapshot, service) {
+            let name = crate::restore::base_name(&volume.spec.name);
+            step.wait(service, format!("`{name}` to be restored"));
+            if volume.spec.lost {
+                failed.insert(
+                    service.id.clone(),
+                    format!("`{name}` must be restored first; see muster status"),
+                );
+            } else {
+                step.requeue_by(now.after(crate::data_steps::POLL_INTERVAL));
+            }
+            continue;
+        }
         let desired = snapshot.desired(service);
         let slots = desired.release.map(|it| slots(snapshot, service, it, hosts)).unwrap_or_default();
         if desired.release.is_some_and(|it| it.spec.scale == Scale::Global) {

@@ -4,6 +4,7 @@
 mod conditions;
 mod database;
 mod declared;
+pub mod directories;
 mod effects;
 pub(crate) mod major_version;
 pub mod restore_tests;
@@ -23,7 +24,7 @@ use host_proto::inventory::Storage;
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
 pub use hosting_model::service::backup::Engine;
 use hosting_model::service::{Mount, MountSource, Order};
-pub use major_version::{MajorChange, Series, major_change};
+pub use major_version::{MajorChange, Series, is_client, major_change};
 pub use review::{Findings, Proposed, review};
 pub use schedules::{MountPoints, database_service, mount_points, primary_copy, review_schedules};
 pub use writers::service_condition;
@@ -213,12 +214,15 @@ pub fn rollback_conflict(snapshot: &ProjectSnapshot, service: &Service, target: 
     })
 }
 
-/// Whether a replica on this host writes a host path that the release writes too.
+/// Whether a host path that the release writes is known to be on this host.
 pub(crate) fn has_host_paths(snapshot: &ProjectSnapshot, release: &Release, host: &HostId) -> bool {
     let local = || snapshot.replicas.iter().filter(|it| it.host_id == *host);
     let mut paths =
         writable_mounts(snapshot, release, None).into_iter().filter(|it| it.storage.volume.is_none());
-    paths.any(|path| local().any(|it| writes(snapshot, snapshot.release_of(it), &path.storage)))
+    paths.any(|path| {
+        local().any(|it| writes(snapshot, snapshot.release_of(it), &path.storage))
+            || directories::host_of(snapshot, &path.storage.path) == Some(host)
+    })
 }
 
 /// The hosts that have a Docker volume with the `name:` of this one.

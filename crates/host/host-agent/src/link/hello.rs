@@ -66,6 +66,8 @@ impl Machine {
                 host_proto::message::LOG_ARCHIVE,
                 host_proto::mesh::MESH_INGRESS,
                 host_proto::task::backup::XATTRS,
+                host_proto::task::backup::DIRECTORIES,
+                host_proto::task::backup::LOADERS,
                 host_proto::task::sync::FEATURE,
                 host_proto::records::FEATURE,
             ]

@@ -1,7 +1,10 @@
-//! Backup and restore jobs: streams a volume or a dump to the server, and back. Nothing is spooled on the host.
+//! Backup and restore jobs: streams a volume or a dump to the server, and back. Only SQLite files are spooled.
 
 mod archive;
 mod command;
+mod databases;
+pub(super) mod exchange;
+mod loader;
 pub(super) mod sync;
 mod transfer;
 mod xattrs;
@@ -59,34 +62,48 @@ async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
     task.log.line(&format!("Sending backup {}", job.backup_id));
     let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
     let upload = transfer::upload(identity, &job.backup_id, reader);
-    match &job.source {
-        BackupLocation::Command { replica_id, command } => {
+    let (root, except) = match &job.source {
+        BackupLocation::Command { replica_id, command } | BackupLocation::Loader { replica_id, command } => {
             let dump = command::run(task, replica_id, command, tokio::io::empty(), writer);
             let ((digest, size), ()) = join_transfer(upload, dump).await?;
-            (size > 0)
+            return (size > 0)
                 .then(|| Outcome { digest: Some(digest), ..Outcome::default() })
-                .ok_or_else(|| "the dump command wrote nothing to standard output".into())
+                .ok_or_else(|| "the dump command wrote nothing to standard output".into());
         }
         BackupLocation::Volume(name) => {
             let (root, _) = engine.volume_directory(name).await.map_err(|it| it.text)?;
-            let stopped = match job.stop {
-                true => Some(engine.stop_volume_users(name).await.map_err(|it| it.text)?),
-                false => None,
-            };
-            let copy = async {
-                let packed = pack(root, writer).await;
-                let Some(stopped) = stopped else { return packed };
-                let restarted = engine.is_volume_in_use(name).await.map_err(|it| it.text);
-                stopped.resume().await;
-                if restarted? {
-                    return Err("a container started on the volume during the backup; try again".to_owned());
-                }
-                packed
-            };
-            let ((digest, _), xattrs) = join_transfer(upload, copy).await?;
-            Ok(Outcome { digest: Some(digest), xattrs, ..Outcome::default() })
+            (root.canonicalize().unwrap_or(root), Vec::new())
         }
-    }
+        BackupLocation::Directory(directory) => {
+            let root = engine.directory_path(directory).await.map_err(|it| it.text)?;
+            (root, directory.except.iter().map(PathBuf::from).collect())
+        }
+    };
+    let mut source = archive::Source { root, except, spool: None };
+    let stopped = match job.stop && (!job.only_if_needed || needs_stop(task, source.clone()).await?) {
+        true => Some(engine.stop_users(&job.source).await.map_err(|it| it.text)?),
+        false => None,
+    };
+    source.spool = stopped.is_none().then(|| task.directory.clone());
+    let copy = async {
+        let packed = pack(source, writer).await;
+        let Some(stopped) = stopped else { return packed };
+        let restarted = engine.user_of(&job.source).await.map_err(|it| it.text);
+        stopped.resume().await;
+        if restarted?.is_some() {
+            return Err("a container started on the volume during the backup; try again".to_owned());
+        }
+        packed
+    };
+    let ((digest, _), xattrs) = join_transfer(upload, copy).await?;
+    Ok(Outcome { digest: Some(digest), xattrs, ..Outcome::default() })
+}
+
+async fn needs_stop(task: &Task, source: archive::Source) -> Result<bool, String> {
+    let found = tokio::task::spawn_blocking(move || databases::needing_stop(&source.root, &source.except));
+    let Some(path) = found.await.map_err(|it| it.to_string())? else { return Ok(false) };
+    task.log.line(&format!("Stopping its containers, because of the database at {}", path.display()));
+    Ok(true)
 }
 
 /// Runs a transfer and the stage at its other end. If both fail, the transfer's error is the cause.
@@ -98,11 +115,10 @@ async fn join_transfer<T, S>(
     Ok((transferred?, staged?))
 }
 
-async fn pack(root: PathBuf, writer: DuplexStream) -> Result<bool, String> {
+async fn pack(source: archive::Source, writer: DuplexStream) -> Result<bool, String> {
     let mut out = io::BufWriter::with_capacity(PIPE_CAPACITY / 4, SyncIoBridge::new(writer));
-    let packed = tokio::task::spawn_blocking(move || {
-        archive::pack(&root, &mut out).and_then(|it| out.flush().map(|()| it))
-    });
+    let packed =
+        tokio::task::spawn_blocking(move || source.pack(&mut out).and_then(|it| out.flush().map(|()| it)));
     packed.await.map_err(|it| it.to_string())?.map_err(|error| format!("cannot archive the volume: {error}"))
 }
 
@@ -117,20 +133,30 @@ async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
                 transfer::download(identity, item, move |tar| archive::unpack(tar, &root)).await?;
             }
             Some(BackupLocation::Command { replica_id, command }) => {
-                let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
-                let mut stdin = SyncIoBridge::new(writer);
-                let download =
-                    transfer::download(identity, item, move |dump| match io::copy(dump, &mut stdin) {
-                        // The command has ended, and its exit code decides.
-                        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-                        copied => copied.map(drop),
-                    });
-                let load = command::run(task, replica_id, command, reader, tokio::io::sink());
-                join_transfer(download, load).await?;
+                load(task, item, replica_id, command).await?
+            }
+            Some(BackupLocation::Loader { replica_id, command }) => {
+                loader::run(task, replica_id, load(task, item, replica_id, command)).await?;
+            }
+            Some(BackupLocation::Directory(_)) => {
+                return Err("a directory is restored through a volume".to_owned());
             }
         }
     }
     Ok(())
+}
+
+async fn load(task: &Task, item: &RestoreItem, replica: &ReplicaId, command: &Secret) -> Result<(), String> {
+    let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
+    let mut stdin = SyncIoBridge::new(writer);
+    let download = transfer::download(&task.context.options.identity, item, move |dump| {
+        match io::copy(&mut io::BufReader::with_capacity(PIPE_CAPACITY / 4, dump), &mut stdin) {
+            // The command has ended, and its exit code decides.
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            copied => copied.map(drop),
+        }
+    });
+    join_transfer(download, command::run(task, replica, command, reader, tokio::io::sink())).await.map(drop)
 }
 
 /// Waits for a volume of the desired state. A restore only writes to an empty managed volume.

@@ -85,7 +85,7 @@ async fn copy_output(task: &Task, container: &JobContainer) -> bool {
 }
 
 /// Retries until the engine responds, because an error does not mean that the container is gone.
-async fn find(task: &Task, replica: &ReplicaId) -> Option<JobContainer> {
+pub(super) async fn find(task: &Task, replica: &ReplicaId) -> Option<JobContainer> {
     loop {
         match task.engine().await.job_container(replica).await {
             Ok(found) => return found,
@@ -94,13 +94,13 @@ async fn find(task: &Task, replica: &ReplicaId) -> Option<JobContainer> {
     }
 }
 
-async fn apply(task: &Task, action: Action) -> Result<(), reconcile::StepError> {
+pub(super) async fn apply(task: &Task, action: Action) -> Result<(), reconcile::StepError> {
     task.engine().await.apply(&action, &DesiredState::empty("", 0)).await
 }
 
 /// Removing a container keeps its anonymous volumes, and a job would leave one behind on every run. The engine refuses
 /// this until the container is gone.
-async fn delete_when_unused(engine: std::sync::Arc<host_drivers::docker::Engine>, name: String) {
+pub(super) async fn delete_when_unused(engine: std::sync::Arc<host_drivers::docker::Engine>, name: String) {
     let action = Action::DeleteVolume { name };
     for delay in backoff::Exponential::seconds(1, 2_048).delays(12) {
         tokio::time::sleep(delay).await;

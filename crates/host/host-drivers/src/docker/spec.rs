@@ -15,7 +15,7 @@ use host_proto::desired::{Attachment, Health, HealthCheck, Network, ReplicaSpec}
 
 use super::connect::ApiVersion;
 use super::{EngineOptions, labels};
-pub(super) use host::volume_options;
+pub(super) use host::{allowed_path, volume_options};
 
 /// A create request with the container's first network, and the networks to attach before it starts.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Engine operations on volumes: which ones have held data, their directories, and stopping their containers for backups.
 
 use std::collections::{BTreeSet, HashMap};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -9,9 +9,10 @@ use bollard::models::ContainerSummary;
 use bollard::query_parameters::{ListContainersOptions, StartContainerOptions, StopContainerOptions};
 use host_proto::desired::{DesiredState, VolumeState};
 use host_proto::id::VolumeId;
+use host_proto::task::backup::{BackupLocation, Directory};
 use reconcile::{Container, ContainerState, StepError};
 
-use super::errors::{retryable, with_timeout};
+use super::errors::{refused, retryable, with_timeout};
 use super::markers::Marker;
 use super::{Engine, labels};
 
@@ -49,6 +50,10 @@ impl Drop for StoppedContainers {
             runtime.spawn(Self { engine: self.engine.clone(), containers }.resume());
         }
     }
+}
+
+fn service_of(container: &ContainerSummary) -> &str {
+    container.labels.as_ref().and_then(|it| it.get(labels::SERVICE)).map_or("", String::as_str)
 }
 
 fn name_of(container: &ContainerSummary) -> &str {
@@ -90,9 +95,7 @@ impl Engine {
     /// The containers that mount a volume: those that run, or `all`. Before Docker 26, a subpath is a bind mount, which
     /// the engine's own filter misses.
     async fn containers_using(&self, volume: &str, all: bool) -> Result<Vec<ContainerSummary>, StepError> {
-        let options = ListContainersOptions { all, ..ListContainersOptions::default() };
-        let mut containers =
-            with_timeout(TIMEOUT, "list containers", self.docker.list_containers(Some(options))).await?;
+        let mut containers = self.summaries(all).await?;
         let directory = format!("/volumes/{volume}/_data");
         containers.retain(|container| {
             container.mounts.iter().flatten().any(|it| {
@@ -101,6 +104,66 @@ impl Engine {
             })
         });
         Ok(containers)
+    }
+
+    async fn summaries(&self, all: bool) -> Result<Vec<ContainerSummary>, StepError> {
+        let options = ListContainersOptions { all, ..ListContainersOptions::default() };
+        with_timeout(TIMEOUT, "list containers", self.docker.list_containers(Some(options))).await
+    }
+
+    /// The path of a bind mount's source, without links. It need not exist.
+    pub async fn directory_path(&self, directory: &Directory) -> Result<PathBuf, StepError> {
+        let storage = &directory.storage;
+        let unreadable = |error: std::io::Error| refused(format!("{}: {error}", storage.path));
+        let root = match &storage.volume {
+            Some(name) => self.volume_directory(name).await?.0.canonicalize().map_err(unreadable)?,
+            None => PathBuf::from("/"),
+        };
+        let path = root.join(storage.path.trim_start_matches('/'));
+        let existing = path.ancestors().find(|it| it.symlink_metadata().is_ok()).unwrap_or(&root);
+        let mut real = existing.canonicalize().map_err(unreadable)?;
+        if storage.path.split('/').any(|it| it == "..") || (storage.volume.is_some() && real != existing) {
+            return Err(refused(format!(
+                "{} is behind a symbolic link; mount the link's target",
+                storage.path
+            )));
+        }
+        if storage.volume.is_none() && !(directory.host_access && self.options.permits_host_access()) {
+            let allowed = &self.options.allow_host_paths;
+            real = super::spec::allowed_path(allowed, &existing.to_string_lossy()).map_err(refused)?.into();
+        }
+        real.extend(path.components().skip(existing.components().count()));
+        Ok(real)
+    }
+
+    /// The running containers that use the source of a backup.
+    async fn users_of(&self, source: &BackupLocation) -> Result<Vec<ContainerSummary>, StepError> {
+        let directory = match source {
+            BackupLocation::Volume(name) => return self.containers_using(name, false).await,
+            BackupLocation::Directory(directory) => directory,
+            BackupLocation::Command { .. } | BackupLocation::Loader { .. } => return Ok(Vec::new()),
+        };
+        let mut containers = self.summaries(false).await?;
+        containers.retain(|container| {
+            let writable = container.mounts.iter().flatten().filter(|it| it.rw == Some(true));
+            let mut sources = writable.filter_map(|it| it.source.as_deref());
+            let service = service_of(container).trim_end_matches("-jobs");
+            directory.services.iter().any(|it| it.as_str() == service)
+                || sources.any(|it| Path::new(it).starts_with(&directory.storage.path))
+        });
+        Ok(containers)
+    }
+
+    /// The name of a running container that uses the source of a backup.
+    pub async fn user_of(&self, source: &BackupLocation) -> Result<Option<String>, StepError> {
+        Ok(self.users_of(source).await?.first().map(|it| name_of(it).to_owned()))
+    }
+
+    /// Whether a replica of a directory's services has a container, even a stopped one.
+    pub async fn has_replicas_on(&self, directory: &Directory) -> Result<bool, StepError> {
+        let mut containers = self.summaries(true).await?;
+        containers.retain(|it| it.labels.as_ref().is_some_and(|labels| self.owns(labels)));
+        Ok(containers.iter().any(|it| directory.services.iter().any(|id| id.as_str() == service_of(it))))
     }
 
     /// Whether a running container mounts a volume.
@@ -120,8 +183,11 @@ impl Engine {
 
     /// Stops the containers that mount a volume, newest first. Fails if one is unmanaged, or is a job, which must not
     /// run twice.
-    pub async fn stop_volume_users(self: &Arc<Self>, volume: &str) -> Result<StoppedContainers, StepError> {
-        let users = self.containers_using(volume, false).await?;
+    pub async fn stop_users(
+        self: &Arc<Self>,
+        source: &BackupLocation,
+    ) -> Result<StoppedContainers, StepError> {
+        let users = self.users_of(source).await?;
         let is_replica = |labels: &HashMap<String, String>| {
             self.owns(labels) && labels.get(labels::SERVICE).is_some_and(|id| !id.ends_with("-jobs"))
         };

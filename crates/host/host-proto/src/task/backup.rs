@@ -3,7 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::ReplicaId;
+use crate::id::{ReplicaId, ServiceId};
+use crate::inventory::Storage;
 use crate::secret::Secret;
 
 /// A host sends a backup with one PUT or in parts with PATCH, and fetches one with GET, at this path followed by its ID.
@@ -16,6 +17,10 @@ pub const LAST_HEADER: &str = "muster-last";
 pub const MAX_PART: usize = 8 << 20;
 /// The feature of an agent that archives and restores extended attributes.
 pub const XATTRS: &str = "xattrs";
+/// The feature of an agent that backs up and exchanges a [`Directory`].
+pub const DIRECTORIES: &str = "backup_directories";
+/// The feature of an agent that restores into a [`BackupLocation::Loader`].
+pub const LOADERS: &str = "restore_loaders";
 /// Ends the error of a backup whose volume has no files. It is part of the protocol.
 pub const EMPTY_VOLUME: &str = "it is empty";
 
@@ -29,6 +34,9 @@ pub struct Backup {
     /// Stop the volume's containers during the backup.
     #[serde(default)]
     pub stop: bool,
+    /// With `stop`: only if the files include a database that cannot be copied while it runs. Older agents always stop.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_if_needed: bool,
 }
 
 /// Restore one backup.
@@ -55,4 +63,30 @@ pub enum BackupLocation {
         replica_id: ReplicaId,
         command: Secret,
     },
+    /// The files of a bind mount, as a tar archive. Only a source: an [`Exchange`] puts them back.
+    Directory(Directory),
+    /// The standard input of a shell command, in a job's container that runs only for as long as the command.
+    Loader { replica_id: ReplicaId, command: Secret },
+}
+
+/// The source of a bind mount: a directory or a file, on the host or in a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct Directory {
+    pub storage: Storage,
+    /// Relative paths inside it that are neither read nor replaced.
+    pub except: Vec<String>,
+    /// The services that mount it.
+    pub services: Vec<ServiceId>,
+    /// Whether one of them has host access. Otherwise the host must allow the path.
+    pub host_access: bool,
+}
+
+/// Swap the files of a volume with those of a directory, once the directory's services have no containers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct Exchange {
+    /// Its name in the engine.
+    pub volume: String,
+    pub directory: Directory,
 }

@@ -6,8 +6,9 @@ use reqwest::Method;
 
 use super::Client;
 use crate::volumes::{
-    Backup, BackupKey, BackupList, BackupSchedule, BackupTarget, BackupTargetList, NewBackup, NewRestoreTest,
-    Restore, RestoreTest, RestoreTestList, SetBackupSchedule, SetBackupTarget, VolumeList,
+    Backup, BackupKey, BackupList, BackupSchedule, BackupTarget, BackupTargetList, KeyFile, NewBackup,
+    NewRestoreTest, Restore, RestoreTest, RestoreTestList, ServerBackup, SetBackupSchedule, SetBackupTarget,
+    VolumeList,
 };
 
 fn path_with_filters(path: &str, project: Option<&str>, volume: Option<&str>) -> String {
@@ -100,6 +101,21 @@ impl Client {
     /// `POST /backup-targets/{name}/scan`.
     pub async fn scan_backup_target(&self, name: &str) -> Result<BackupList, ClientError> {
         self.send(Method::POST, &format!("/backup-targets/{}/scan", percent_encode(name)), None::<&()>).await
+    }
+
+    /// `GET /server-backup`.
+    pub async fn server_backup(&self) -> Result<ServerBackup, ClientError> {
+        self.get("/server-backup").await
+    }
+
+    /// `POST /backup-key/recovery-file`.
+    pub async fn recovery_file(&self) -> Result<KeyFile, ClientError> {
+        self.send(Method::POST, "/backup-key/recovery-file", None::<&()>).await
+    }
+
+    /// `POST /backup-key/import`.
+    pub async fn import_backup_key(&self, file: &KeyFile) -> Result<BackupList, ClientError> {
+        self.send(Method::POST, "/backup-key/import", Some(file)).await
     }
 
     /// `POST /backup-key/export`.

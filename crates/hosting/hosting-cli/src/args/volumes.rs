@@ -90,6 +90,18 @@ pub(crate) enum VolumesVerb {
         #[command(subcommand)]
         verb: TargetsVerb,
     },
+    /// Back up the server off site, and print the file that `muster recover` needs; keep it away from this server
+    RecoveryFile {
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Read the volume backups of another server, with its exported key or recovery file
+    ImportKey {
+        /// The key or recovery file
+        file: PathBuf,
+        #[command(flatten)]
+        connection: Connection,
+    },
     /// Print the age identity that decrypts backups without Muster; keep it away from this server
     ExportKey {
         #[command(flatten)]
@@ -257,6 +269,9 @@ pub(crate) struct TargetsSet {
     /// CA certificate to trust for the endpoint, in PEM
     #[arg(long, value_name = "FILE")]
     pub(crate) endpoint_ca: Option<PathBuf>,
+    /// Send the server's own backups here, and declared backups that name no target [default: if no other target does]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) offsite: Option<bool>,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

@@ -58,6 +58,12 @@ pub fn volumes(args: VolumesArgs, global: &Global) -> Result<(), Failure> {
                 rm(&client(&connection, global)?, &id, purge, confirmation).await
             }
             VolumesVerb::Targets { verb } => targets::run(verb, global).await,
+            VolumesVerb::RecoveryFile { connection } => {
+                targets::recovery_file(&client(&connection, global)?).await
+            }
+            VolumesVerb::ImportKey { file, connection } => {
+                targets::import_key(&client(&connection, global)?, &file).await
+            }
             VolumesVerb::ExportKey { connection } => {
                 let key = client(&connection, global)?.export_backup_key().await?;
                 output::line(&format!(

@@ -7,12 +7,12 @@ use host_proto::id::HostId;
 use hosting_api::volumes::NewRestore;
 use hosting_model::hosting::VolumePlacement;
 use hosting_model::hosting::copy::{CopyStep, Purpose};
-use hosting_model::service::bind::UPLOAD_VOLUME;
+use hosting_model::service::bind::{DATA_VOLUME, UPLOAD_VOLUME, is_directory};
 use hosting_model::states::{BackupState, RestoreState};
 use hosting_store::backups::Filter;
-use model::UnixMillis;
+use model::WallTime;
 use scheduler::restore::{services_of, users};
-use scheduler::storage::{database_service, primary_copy};
+use scheduler::storage::{database_in, database_service, primary_copy};
 use server_base::clock;
 use server_base::http::problem::ApiError;
 
@@ -31,6 +31,14 @@ fn volumes<'a>(run: &Run<'a>) -> BTreeMap<&'a str, &'a VolumePlacement> {
     };
     let mut volumes: Vec<_> = original.volumes.iter().filter(|it| !it.pending_deletion).collect();
     volumes.retain(|it| it.spec.kind() != VolumeKind::Memory && is_mounted(&it.spec.name));
+    // Relative bind mounts are copied together, unless a database among them needs its own dump.
+    let is_split =
+        database_service(original, DATA_VOLUME).is_some() && database_in(original, DATA_VOLUME).is_none();
+    volumes.retain(|it| match it.spec.name.as_str() {
+        DATA_VOLUME => !is_split,
+        name if name.starts_with('/') => database_service(original, name).is_some(),
+        name => is_split || !is_directory(name),
+    });
     volumes.sort_by_key(|it| {
         std::cmp::Reverse(users(original, it).map(|it| it.number).min().unwrap_or(u32::MAX))
     });
@@ -83,7 +91,7 @@ pub(super) async fn back_up(run: &mut Run<'_>) -> Result<Next, ApiError> {
         let is_local = volume.spec.kind() == VolumeKind::Directory && volume.spec.driver.is_none();
         match earlier.max_by_key(|it| it.created_at) {
             Some(latest) => {
-                let time = clock::rfc3339(UnixMillis(latest.created_at));
+                let time = clock::rfc3339(WallTime(latest.created_at));
                 notes.push(format!("volume {name} is restored from the backup of {time:.19}Z: {cause}"));
                 chosen.push(latest.id.clone());
             }
@@ -130,8 +138,12 @@ pub(super) async fn restore(run: &mut Run<'_>) -> Result<Next, ApiError> {
     }
     if let Some(active) = restores.iter().find(|it| it.state != RestoreState::Succeeded) {
         if active.state == RestoreState::Starting {
-            let loaders: BTreeSet<_> =
-                active.items.iter().filter_map(|it| Some(it.load.as_ref()?.0.clone())).collect();
+            let loaders: BTreeSet<_> = active
+                .items
+                .iter()
+                .filter(|it| it.loads_in_service())
+                .filter_map(|it| Some(it.load.as_ref()?.0.clone()))
+                .collect();
             context
                 .services
                 .start_in_copy(&run.copy, &loaders, &audit_entry(run.record, "copy.deploy"))

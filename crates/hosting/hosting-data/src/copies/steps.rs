@@ -15,6 +15,7 @@ use hosting_store::tasks::{TaskFilter, TaskWrite};
 use scheduler::Presence;
 use scheduler::copy::Proposal;
 use scheduler::readiness::{MIN_DEADLINE_MS, MIN_READY_MS};
+use scheduler::storage::directories::with_directories;
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
@@ -52,10 +53,6 @@ pub(super) async fn advance(
     has_turn: bool,
 ) -> Result<(), ApiError> {
     let (before, original) = (record.clone(), context.services.project_or_empty(&record.project).await?);
-    // If the clock has been set back, the current step counts from now.
-    if let Some((_, since)) = record.steps.last_mut().filter(|it| it.1 > clock::now().horizon()) {
-        *since = clock::now();
-    }
     let next = match step(context, &mut record, &original, has_turn).await {
         Ok(next) => next,
         Err(error) => match (error.detail().to_owned(), error.into_response().status()) {
@@ -143,7 +140,7 @@ async fn step(
     if is_reconnecting(context, &copy) {
         return Ok(Next::Wait);
     }
-    Run { context, record, layout, original, copy }.step().await
+    Run { context, record, layout, original: &with_directories(original), copy }.step().await
 }
 
 /// Whether a host of the project is expected back shortly, and would refuse a job until then.

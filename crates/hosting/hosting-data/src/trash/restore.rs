@@ -132,6 +132,13 @@ fn switch_to(
         return Err(ApiError::conflict(format!("host {} is offline", host.host.name)));
     }
     let (name, mut staged) = (base_name(&volume.spec.name), volume.clone());
+    if hosting_model::service::bind::is_directory(name) {
+        return Err(ApiError::conflict(format!(
+            "{name} is a directory; restore its files without --switch, take a backup with muster volumes backup \
+         {}/{} --mode stop, and restore that",
+            snapshot.project.name, volume.id
+        )));
+    }
     staged.spec.name = format!("{RESTORING}{name}");
     let switch = switch(snapshot, hosts, host, &[staged], false).map_err(|reason| {
         ApiError::conflict(format!("cannot switch to it on {}: {reason}", host.host.name))
@@ -158,6 +165,7 @@ fn switch_to(
             writes.push(ProjectWrite::PutVolume(changed));
         }
     }
+    writes.extend(switch.claimed.into_iter().map(ProjectWrite::PutVolume));
     writes.extend(switch.remove.into_iter().map(|id| ProjectWrite::Phase(id, Phase::Removing)));
     writes.extend(switch.forget.into_iter().map(ProjectWrite::DeleteReplica));
     let lines = switch.services.iter().map(|it| format!("~ {it} restarts on it"));

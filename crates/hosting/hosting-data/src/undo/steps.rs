@@ -8,11 +8,11 @@ use hosting_model::hosting::{
 };
 use hosting_store::ProjectWrite;
 use hosting_store::backups::Filter;
-use model::UnixMillis;
 use scheduler::Presence;
 use scheduler::data_steps::{is_prepared, isolated_replica, stopped_by_switch};
 use scheduler::restore::users;
 use scheduler::storage::database_service;
+use scheduler::storage::directories::with_directories;
 use scheduler::storage::primary_copy;
 use server_base::clock;
 use server_base::http::problem::ApiError;
@@ -49,7 +49,10 @@ pub(super) async fn advance(
         return Ok(());
     }
     let (id, mut expected) = (deployment.id, Expected::OneOf(vec![snapshot.project.version]));
-    let (writes, entry) = match (Steps { context, snapshot, deployment }).next().await? {
+    let (writes, entry) = match (Steps { context, snapshot: &with_directories(snapshot), deployment })
+        .next()
+        .await?
+    {
         Next::Wait => return Ok(()),
         Next::Save(data) => {
             // A backup has started, and nothing else writes the steps in this stage.
@@ -190,7 +193,7 @@ impl Steps<'_> {
         let error = match &linked.id {
             Some(id) => match store.record::<BackupRecord>(id).await? {
                 Some(backup) if backup.is_restorable() => {
-                    linked.taken_at = Some(UnixMillis(backup.created_at));
+                    linked.taken_at = Some(backup.started_at());
                     return Ok(());
                 }
                 Some(backup) if backup.state == BackupState::Running => return Ok(()),

@@ -2,19 +2,23 @@
 
 use host_proto::Secret;
 use host_proto::desired::VolumeKind;
+use host_proto::id::TaskId;
 use host_proto::report::ReplicaState;
-use host_proto::task::backup::{Backup, BackupLocation, XATTRS};
+use host_proto::task::backup::{Backup, BackupLocation, DIRECTORIES, XATTRS};
 use host_proto::task::{JobKind, Outcome};
 use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
 use hosting_model::dump;
 use hosting_model::hosting::{ProjectSnapshot, Replica, Task, TaskKind, VolumePlacement};
 use hosting_model::service::backup::MAX_COMMAND_BYTES;
+use hosting_model::service::bind;
 use hosting_store::backups::Filter;
 use hosting_store::tasks::TaskWrite;
 use hosting_store::trash::{Deletion, Entry, Item, TrashedBackup};
+use model::WallTime;
 use model::alert::event::Event;
 use scheduler::Presence;
 use scheduler::restore::{RESTORING, base_name, users};
+use scheduler::storage::directories::{locate, with_directories};
 use scheduler::storage::{database_in, primary_copy};
 use serde_json::json;
 use server_base::blobs::location::BlobLocation;
@@ -125,8 +129,13 @@ pub(crate) fn record(
     entry: &AuditEntry,
     scheduled: bool,
 ) -> Result<BackupRecord, StoreError> {
+    // Backups sort by ID, also among those that another server has taken.
+    let id = TaskId::generate(
+        clock::wall().0.try_into().unwrap_or(0),
+        hosting_core::services::allocate::random()?,
+    );
     Ok(BackupRecord {
-        id: hosting_core::services::tasks::new_id()?.as_str().replace("tsk_", "bak_"),
+        id: id.as_str().replace("tsk_", "bak_"),
         project: request.project.clone(),
         volume: request.volume.clone(),
         mode: request.options.mode.unwrap_or_default(),
@@ -135,7 +144,7 @@ pub(crate) fn record(
         scheduled,
         lost_at: context.history.lost_at(),
         created_by: entry.actor.name.clone(),
-        created_at: entry.at.0,
+        created_at: clock::to_wall(entry.at).0,
         ..BackupRecord::default()
     })
 }
@@ -148,11 +157,23 @@ pub(crate) async fn start(
     scheduled: bool,
 ) -> Result<BackupRecord, ApiError> {
     let _changes = context.backups.changes.lock().await;
-    let snapshot = super::project(context, &request.project).await?;
+    let snapshot = with_directories(&super::project(context, &request.project).await?);
     let volume = find_volume(&snapshot, &request.volume, Some(BackupMode::Dump))?;
+    let is_chosen = !scheduled && request.options.mode.is_some();
     let options = resolve(request.options, scheduled_options(context, &snapshot, volume).await?)?;
     request.options = method::for_stopped_database(&snapshot, volume, options);
-    let backup = record(context, &request, &entry, scheduled)?;
+    // An older agent copies relative bind mounts only all at once.
+    let is_relative = bind::is_directory(&volume.spec.name) && !volume.spec.name.starts_with('/');
+    if scheduled
+        && is_relative
+        && request.options.mode != Some(BackupMode::Dump)
+        && context.services.live.has_feature(&volume.host_id, DIRECTORIES) == Some(false)
+    {
+        request.volume = bind::DATA_VOLUME.to_owned();
+        request.options.mode = Some(BackupMode::Stop);
+    }
+    let mut backup = record(context, &request, &entry, scheduled)?;
+    backup.may_stop = !is_chosen && stops_if_needed(context, &snapshot, volume).await?;
     dispatch(context, &snapshot, &request, backup, entry).await
 }
 
@@ -164,11 +185,12 @@ pub(crate) async fn start_best(
     entry: AuditEntry,
 ) -> Result<String, ApiError> {
     let _changes = context.backups.changes.lock().await;
-    let snapshot = super::project(context, project).await?;
+    let snapshot = with_directories(&super::project(context, project).await?);
     let volume = find_volume(&snapshot, volume, Some(BackupMode::Dump))?;
     let options = method::best(&snapshot, volume, scheduled_options(context, &snapshot, volume).await?);
     let request = NewBackup { project: project.to_owned(), volume: volume.id.to_string(), options };
-    let backup = record(context, &request, &entry, false)?;
+    let may_stop = stops_if_needed(context, &snapshot, volume).await?;
+    let backup = BackupRecord { may_stop, ..record(context, &request, &entry, false)? };
     Ok(dispatch(context, &snapshot, &request, backup, entry).await?.id)
 }
 
@@ -202,6 +224,17 @@ pub(crate) async fn start_online(
         NewBackup { project: snapshot.project.name.clone(), volume: volume.id.to_string(), options };
     let backup = BackupRecord { temporary: true, ..record(context, &request, &entry, false)? };
     dispatch(context, snapshot, &request, backup, entry).await.map(Some)
+}
+
+async fn stops_if_needed(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    volume: &VolumePlacement,
+) -> Result<bool, StoreError> {
+    let name = &volume.spec.name;
+    let is_declared = scheduler::storage::declared(snapshot).get(name).is_some_and(|it| it.stops_if_needed());
+    Ok(is_declared
+        && !context.store.volumes_scheduled_by_command(&snapshot.project.name).await?.contains(name))
 }
 
 async fn scheduled_options(
@@ -259,7 +292,7 @@ async fn dispatch(
         dump = Some((database.dump_command(mount_point), Some(&service.name)));
     }
     let source = match dump {
-        None => BackupLocation::Volume(scheduler::desired::engine_volume_name(snapshot, volume)),
+        None => files_of(context, snapshot, volume)?,
         Some((command, service)) => {
             let replica = dump_replica(snapshot, volume, service)?;
             backup.service = snapshot.service_of(replica).map(|it| it.name.clone());
@@ -286,15 +319,11 @@ async fn dispatch(
         &backup.created_by,
         entry.at,
     );
-    if let (BackupMode::Stop, BackupLocation::Volume(name)) = (backup.mode, &source) {
-        task.details.stops_volume = Some(name.clone());
-    }
+    let only_if_needed = backup.may_stop && backup.mode == BackupMode::Live;
+    let stop = only_if_needed || backup.mode == BackupMode::Stop;
+    task.details.stops_volume = stop.then(|| scheduler::desired::engine_volume_name(snapshot, volume));
     backup.task = Some((task.id.clone(), volume.host_id.clone()));
-    let work = JobKind::Backup(Backup {
-        backup_id: backup.id.clone(),
-        source,
-        stop: backup.mode == BackupMode::Stop,
-    });
+    let work = JobKind::Backup(Backup { backup_id: backup.id.clone(), source, stop, only_if_needed });
     let writes = super::launch(context, task, &volume.host_id, work)?;
     let after = json!({ "backup": backup.id, "options": request.options });
     let entry =
@@ -302,6 +331,31 @@ async fn dispatch(
     context.store.put_record(backup.clone(), writes, Some(entry), clock::now()).await?;
     notify_changed(context, &backup.project);
     Ok(backup)
+}
+
+fn files_of(
+    context: &Context,
+    snapshot: &ProjectSnapshot,
+    volume: &VolumePlacement,
+) -> Result<BackupLocation, ApiError> {
+    let (name, host) = (&volume.spec.name, &volume.host_id);
+    if is_lost(snapshot, name) {
+        return Err(ApiError::conflict(format!("{name} was lost, and is not restored yet")));
+    }
+    if !bind::is_directory(name) {
+        return Ok(BackupLocation::Volume(scheduler::desired::engine_volume_name(snapshot, volume)));
+    }
+    if !context.services.live.supports(host, DIRECTORIES) {
+        return Err(ApiError::conflict(format!(
+            "its host's agent is too old to copy {name}; see muster hosts upgrade"
+        )));
+    }
+    let directory = locate(snapshot, name, host, &[]).map(BackupLocation::Directory);
+    directory.ok_or_else(|| ApiError::conflict(format!("no service writes to {name}")))
+}
+
+pub(crate) fn is_lost(snapshot: &ProjectSnapshot, name: &str) -> bool {
+    snapshot.volumes.iter().any(|it| it.spec.lost && !it.pending_deletion && base_name(&it.spec.name) == name)
 }
 
 /// Rejects a concurrent backup of a volume, and a backup of a volume that a restore may not have filled yet.
@@ -349,7 +403,7 @@ pub(crate) fn key_segment(text: &str) -> String {
 
 /// `PROJECT/VOLUME/TIME-ID.tar.zst.age`, which is enough to find a backup without the database.
 fn key(backup: &BackupRecord) -> String {
-    let time = clock::rfc3339(model::UnixMillis(backup.created_at)).replace(['-', ':'], "");
+    let time = clock::rfc3339(WallTime(backup.created_at)).replace(['-', ':'], "");
     let format = if backup.is_archive() { "tar" } else { "dump" };
     format!(
         "{}/{}/{time:.15}Z-{}.{format}.zst.age",
@@ -408,7 +462,7 @@ pub(crate) async fn await_host(context: &Context, backup: &BackupRecord) -> Resu
 async fn reject_empty_dump(context: &Context, backup: &BackupRecord) -> Result<Option<String>, ApiError> {
     let (path, identity) = (context.backups.directory.join(&backup.key), super::identity(context).await?);
     let start =
-        server_base::tasks::blocking(move || transfer::read_start(&path, &identity, MAX_EMPTY_DUMP_BYTES));
+        server_base::tasks::blocking(move || transfer::read_start(&path, &[identity], MAX_EMPTY_DUMP_BYTES));
     Ok(match start.await.map_err(|error| ApiError::internal(&error))? {
         Ok(start) if start.len() as u64 == MAX_EMPTY_DUMP_BYTES || !dump::is_empty(&start) => None,
         Ok(_) => Some("the dump is empty; check the dump command with muster exec".to_owned()),
@@ -421,6 +475,10 @@ pub(crate) async fn report_failure(context: &Context, backup: &BackupRecord) -> 
         return Ok(());
     }
     let BackupRecord { project, volume, id, error, .. } = backup;
+    let others: Vec<BackupRecord> = context.store.records(Filter::Project(Some(project.clone()))).await?;
+    if backup.is_still_empty(&others) {
+        return schedule::apply_retention(context, backup).await;
+    }
     let reason = error.as_deref().unwrap_or_default();
     let event = Event::backup_failed(id, project, volume, reason);
     tracing::warn!(backup = id, "{}", event.text);
@@ -543,7 +601,7 @@ pub(crate) async fn delete(
         target: backup.target.clone(),
         size: backup.file.as_ref().map(|it| it.size).or(backup.scanned_size),
         is_local: !is_in_bucket || backup.state == BackupState::Uploading,
-        created_at: model::UnixMillis(backup.created_at),
+        created_at: backup.started_at(),
     };
     let reason = if entry.action == "backup.delete" { "deleted" } else { "expired" };
     let deletion = Deletion::new(

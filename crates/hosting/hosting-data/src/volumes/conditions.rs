@@ -23,9 +23,16 @@ use crate::Context;
 const RULES: &[Rule] =
     &[Rule::VolumeShared, Rule::VolumeMissing, Rule::BackupOverdue, Rule::RestoreTestFailed];
 
-pub(crate) fn watch(context: &Context) {
+/// `others` adds the subjects about the server's own backups, which have the same rules.
+pub(crate) fn watch<F>(context: &Context, others: fn(Context) -> F)
+where
+    F: Future<Output = Result<Vec<Subject>, StoreError>> + Send + 'static,
+{
     let task_context = context.clone();
-    server_base::status::watch(context, RULES, move || subjects(task_context.clone()));
+    server_base::status::watch(context, RULES, move || {
+        let (own, others) = (subjects(task_context.clone()), others(task_context.clone()));
+        async { Ok::<_, StoreError>([own.await?, others.await?].concat()) }
+    });
 }
 
 async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
@@ -34,17 +41,35 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
     let mut backups = by_project::<BackupRecord>(&context).await?;
     let mut tests = by_project::<TestRecord>(&context).await?;
     let schedules = by_project::<ScheduleRecord>(&context).await?;
+    let (offsite, mut on_server) = (super::target::offsite_name(&context).await?, Vec::new());
     for snapshot in context.store.project_snapshots().await? {
         let name = &snapshot.project.name;
         let protection = Protection {
-            schedules: declared::effective(&snapshot, schedules.get(name).map_or(&[], Vec::as_slice)),
+            schedules: declared::effective(
+                &snapshot,
+                schedules.get(name).map_or(&[], Vec::as_slice),
+                offsite.as_deref(),
+            ),
             backups: backups.remove(name).into_iter().flatten().filter(|it| !it.temporary).collect(),
             tests: tests.remove(name).unwrap_or_default(),
         };
+        let is_on_server = |volume: &&String| {
+            protection.verified(volume).next().is_some()
+                && protection.verified(volume).all(|it| !it.location.starts_with("s3://"))
+        };
+        on_server.extend(
+            protection
+                .schedules
+                .iter()
+                .map(|it| &it.volume)
+                .filter(is_on_server)
+                .map(|it| format!("{name}/{it}")),
+        );
         has_backups |= protection.backups.iter().any(BackupRecord::is_restorable);
         subjects.extend(protection.conditions(&snapshot, &hosts).into_iter().map(|it| it.1));
     }
-    if has_backups && context.store.setting(super::KEY_EXPORTED).await?.is_none() {
+    subjects.extend(only_on_server(&on_server, offsite.as_deref()));
+    if has_backups && offsite.is_none() && context.store.setting(super::KEY_EXPORTED).await?.is_none() {
         let message =
             "Nobody has exported the backup key. If this server is lost, no volume backup can be read.";
         let condition = Condition::unmet(Rule::BackupOverdue, "key_not_exported", message)
@@ -53,6 +78,20 @@ async fn subjects(context: Context) -> Result<Vec<Subject>, StoreError> {
         subjects.push(Subject::new("backup key", Owner::Server, "/volumes", vec![condition]));
     }
     Ok(subjects)
+}
+
+fn only_on_server(volumes: &[String], offsite: Option<&str>) -> Option<Subject> {
+    let (first, others) = volumes.split_first()?;
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let message =
+        format!("The backups of {first}{more} exist only on this server, and would be lost with it.");
+    let next_step = match offsite {
+        Some(target) => format!("muster volumes backup {first} --target {target}"),
+        None => "muster volumes targets set --help".to_owned(),
+    };
+    let condition =
+        Condition::unmet(Rule::BackupOverdue, "only_on_server", message).next_step(next_step).notice();
+    Some(Subject::new("off-site backups", Owner::Server, "/volumes", vec![condition]))
 }
 
 /// The records of all projects by name, the newest first.
@@ -88,7 +127,9 @@ impl Protection {
     pub(crate) fn tested(&self, volume: &str) -> TestedBackups {
         let record = self.schedules.iter().find(|it| it.volume == volume);
         let schedule = record.and_then(|it| {
-            let cron = Schedule::parse(&it.restore_test.as_ref()?.cron, Some(&it.time_zone)).ok()?;
+            let cron = Schedule::parse(&it.restore_test.as_ref()?.cron, Some(&it.time_zone))
+                .ok()?
+                .on(clock::calendar());
             Some((cron, UnixMillis(it.set_at)))
         });
         let run = |test: &TestRecord| TestRun {
@@ -98,7 +139,7 @@ impl Protection {
         };
         TestedBackups {
             schedule,
-            backups: self.verified(volume).map(|it| UnixMillis(it.created_at)).collect(),
+            backups: self.verified(volume).map(|it| it.started_at()).collect(),
             runs: self.tests.iter().filter(|it| it.volume == volume).map(run).collect(),
         }
     }
@@ -110,9 +151,9 @@ impl Protection {
         hosts: &[VolumeHost],
     ) -> Vec<(Option<VolumeId>, Subject)> {
         let run = |it: &BackupRecord| BackupRun {
-            state: it.state,
+            state: if it.is_still_empty(&self.backups) { BackupState::Succeeded } else { it.state },
             has_error: it.error.is_some(),
-            created_at: UnixMillis(it.created_at),
+            created_at: it.started_at(),
         };
         let with_backups = |record: &ScheduleRecord| {
             Some(ScheduledBackups {

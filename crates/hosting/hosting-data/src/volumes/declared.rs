@@ -13,12 +13,18 @@ use server_base::clock;
 use store::{AuditEntry, StoreError};
 
 use super::records::ScheduleRecord;
+use super::target::offsite_name;
 use crate::Context;
 
 /// The version of each project that was last mirrored. Losing it only repeats the comparison.
 pub(super) type Mirrored = BTreeMap<ProjectId, u64>;
 
-fn record(project: &str, volume: String, declaration: &Declared<'_>) -> ScheduleRecord {
+fn record(
+    project: &str,
+    volume: String,
+    declaration: &Declared<'_>,
+    offsite: Option<&str>,
+) -> ScheduleRecord {
     let (spec, now) = (declaration.spec, clock::now().0);
     let mode = match declaration.mode() {
         Mode::Dump => BackupMode::Dump,
@@ -36,7 +42,7 @@ fn record(project: &str, volume: String, declaration: &Declared<'_>) -> Schedule
         time_zone: spec.timezone.clone().unwrap_or_else(|| "UTC".to_owned()),
         retention: BackupRetention { last, daily, weekly, monthly },
         options: BackupOptions {
-            target: Some(spec.target.clone().unwrap_or_else(|| SERVER_TARGET.to_owned())),
+            target: Some(spec.target.clone().unwrap_or_else(|| offsite.unwrap_or(SERVER_TARGET).to_owned())),
             mode: Some(mode),
             dump_command: spec.dump_command.clone(),
             restore_command: spec.restore_command.clone(),
@@ -54,10 +60,14 @@ fn record(project: &str, volume: String, declaration: &Declared<'_>) -> Schedule
 }
 
 /// A project's schedules as its services declare them now. `stored` may lag behind a deployment.
-pub(super) fn effective(snapshot: &ProjectSnapshot, stored: &[ScheduleRecord]) -> Vec<ScheduleRecord> {
+pub(super) fn effective(
+    snapshot: &ProjectSnapshot,
+    stored: &[ScheduleRecord],
+    offsite: Option<&str>,
+) -> Vec<ScheduleRecord> {
     let mut all: Vec<_> = stored.iter().filter(|it| it.declared_by.is_none()).cloned().collect();
     for (volume, declaration) in declared(snapshot) {
-        let new = record(&snapshot.project.name, volume, &declaration);
+        let new = record(&snapshot.project.name, volume, &declaration, offsite);
         match stored.iter().find(|it| it.volume == new.volume) {
             None => all.push(new),
             Some(old) if old.declared_by.is_none() => {}
@@ -66,7 +76,8 @@ pub(super) fn effective(snapshot: &ProjectSnapshot, stored: &[ScheduleRecord]) -
                     (&old.cron, &old.time_zone, old.retention) == (&new.cron, &new.time_zone, new.retention);
                 let (checked_at, set_at) =
                     if is_same { (old.checked_at, old.set_at) } else { (new.checked_at, new.set_at) };
-                let starts_early = old.starts_early && new.starts_early;
+                let starts_early =
+                    new.starts_early && (old.starts_early || old.options.target != new.options.target);
                 all.push(ScheduleRecord { checked_at, set_at, starts_early, lost_at: old.lost_at, ..new });
             }
         }
@@ -83,7 +94,7 @@ pub(crate) async fn schedules(
     context: &Context,
     snapshot: &ProjectSnapshot,
 ) -> Result<Vec<ScheduleRecord>, StoreError> {
-    Ok(effective(snapshot, &stored(context, snapshot).await?))
+    Ok(effective(snapshot, &stored(context, snapshot).await?, offsite_name(context).await?.as_deref()))
 }
 
 /// Mirrors the projects that have changed.
@@ -104,7 +115,7 @@ pub(super) async fn mirror(context: &Context, project: &str) -> Result<(), Store
     let _changes = context.backups.changes.lock().await;
     let Some(snapshot) = context.store.project(project).await? else { return Ok(()) };
     let (old, now) = (stored(context, &snapshot).await?, clock::now());
-    let new = effective(&snapshot, &old);
+    let new = effective(&snapshot, &old, offsite_name(context).await?.as_deref());
     let entry = |action, it: &ScheduleRecord| AuditEntry::system(now, action, format!("volume/{}", it.id()));
     for gone in old.iter().filter(|old| new.iter().all(|it| it.volume != old.volume)) {
         context

@@ -9,7 +9,7 @@ use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
 use hosting_model::schedule::Schedule;
 pub(crate) use hosting_model::states::{BackupState, RestoreState};
 use hosting_store::backups::{Record, Table};
-use model::UnixMillis;
+use model::{UnixMillis, WallTime};
 use scheduler::storage::{Engine, MountPoints, database_service};
 use serde::{Deserialize, Serialize};
 use server_base::clock;
@@ -26,6 +26,8 @@ pub(crate) struct BackupRecord {
     pub(crate) state: BackupState,
     pub(crate) error: Option<String>,
     pub(crate) mode: BackupMode,
+    /// Whether the host stops the containers for a live copy if it finds a database other than SQLite.
+    pub(crate) may_stop: bool,
     /// The service that ran the dump command.
     pub(crate) service: Option<String>,
     pub(crate) restore_command: Option<String>,
@@ -51,6 +53,7 @@ pub(crate) struct BackupRecord {
     /// `History::lost_at` when it began.
     pub(crate) lost_at: Option<UnixMillis>,
     pub(crate) created_by: String,
+    /// Wall time, because a backup outlives its database.
     pub(crate) created_at: i64,
     pub(crate) finished_at: Option<i64>,
     pub(crate) warnings: Vec<String>,
@@ -94,6 +97,9 @@ pub(crate) struct RestoreRecord {
     /// Whether its dumps are loaded.
     #[serde(default)]
     pub(crate) is_loaded: bool,
+    /// Whether its task swaps the files of directories.
+    #[serde(default)]
+    pub(crate) is_swapping: bool,
 }
 
 /// One backup of a restore.
@@ -106,6 +112,9 @@ pub(crate) struct RestoreVolume {
     pub(crate) volume_id: VolumeId,
     /// For a dump: the service and the command that load it.
     pub(crate) load: Option<(String, String)>,
+    /// Whether the dump is loaded before the switch, beside the running service.
+    #[serde(default)]
+    pub(crate) is_beside: bool,
     #[serde(default)]
     pub(crate) xattrs: bool,
 }
@@ -198,9 +207,22 @@ pub(crate) fn warnings(snapshot: &ProjectSnapshot, volume: &str, mode: BackupMod
 }
 
 impl BackupRecord {
+    /// When it began, in running time.
+    pub(crate) fn started_at(&self) -> UnixMillis {
+        clock::from_wall(WallTime(self.created_at))
+    }
+
     /// Whether it failed because the volume has no files, so that nothing can be lost.
     pub(crate) fn found_nothing(&self) -> bool {
         self.mode != BackupMode::Dump && self.error.as_ref().is_some_and(|it| it.ends_with(EMPTY_VOLUME))
+    }
+
+    /// Whether it found nothing in the files of an app, and no backup among `others` ever has. That is no fault.
+    pub(crate) fn is_still_empty(&self, others: &[Self]) -> bool {
+        self.scheduled
+            && self.mode == BackupMode::Live
+            && self.found_nothing()
+            && !others.iter().any(|it| it.volume == self.volume && it.is_restorable())
     }
 
     pub(crate) fn is_restorable(&self) -> bool {
@@ -235,10 +257,17 @@ impl BackupRecord {
             deployment: self.deployment.map(|it| it.to_string()),
             scheduled: self.scheduled,
             created_by: self.created_by.clone(),
-            created_at: time(self.created_at),
+            created_at: clock::rfc3339(WallTime(self.created_at)),
             finished_at: self.finished_at.map(time),
             warnings: self.warnings.clone(),
         }
+    }
+}
+
+impl RestoreVolume {
+    /// Whether the service itself loads the dump, after the switch.
+    pub(crate) const fn loads_in_service(&self) -> bool {
+        self.load.is_some() && !self.is_beside
     }
 }
 
@@ -266,7 +295,7 @@ impl RestoreRecord {
 
 impl ScheduleRecord {
     pub(crate) fn schedule(&self) -> Option<Schedule> {
-        Schedule::parse(&self.cron, Some(&self.time_zone)).ok()
+        Schedule::parse(&self.cron, Some(&self.time_zone)).ok().map(|it| it.on(clock::calendar()))
     }
 
     pub(crate) fn view(&self, snapshot: &ProjectSnapshot) -> BackupSchedule {

@@ -1,20 +1,23 @@
 //! Starts restores (R75), on request or for a deployment that waits for one. [`steps`] carries them out, and [`switch`]
 //! moves services between their old and new volumes.
 
+mod loader;
 mod steps;
 mod switch;
 
 use host_proto::id::{HostId, VolumeId};
-use host_proto::task::backup::XATTRS;
+use host_proto::task::backup::{DIRECTORIES, XATTRS};
 use hosting_api::services::Plan;
 use hosting_api::volumes::NewRestore;
 use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::views::HostViewQuery;
 use hosting_model::hosting::RiskKind;
 use hosting_model::hosting::{Deployment, ProjectSnapshot, VolumePlacement};
+use hosting_model::service::bind;
 use hosting_store::ProjectWrite;
-use model::UnixMillis;
+use model::WallTime;
 use scheduler::restore::{REPLACED, VolumeSwitch, services_of, staged, switch};
+use scheduler::storage::directories::with_directories;
 use scheduler::storage::primary_copy;
 use scheduler::{HostView, Presence};
 use serde_json::json;
@@ -105,9 +108,9 @@ pub(crate) fn require_host_of<'a>(
 }
 
 /// The host on which the deployment in progress reloads into a volume.
-fn host_of<'a>(snapshot: &'a ProjectSnapshot, into: &str) -> Option<&'a HostId> {
+fn host_of(snapshot: &ProjectSnapshot, into: &str) -> Option<HostId> {
     let reload = snapshot.deployment.as_ref()?.data.reloads.iter().find(|it| it.into == into)?;
-    require_host_of(snapshot, &reload.from).ok()
+    require_host_of(&with_directories(snapshot), &reload.from).ok().cloned()
 }
 
 /// Returns the name of a host that can restore the items. A compressed backup is the least that they need.
@@ -117,6 +120,13 @@ async fn check_host(context: &Context, id: &HostId, items: &[RestoreVolume]) -> 
         return Err(ApiError::conflict(format!(
             "the agent on {host} would drop the backup's extended attributes; upgrade it, or choose another host"
         )));
+    }
+    if let Some(item) = items.iter().find(|it| bind::is_directory(&it.volume))
+        && !context.services.live.supports(id, DIRECTORIES)
+    {
+        let text =
+            format!("the agent on {host} is too old to restore {}; see muster hosts upgrade", item.volume);
+        return Err(ApiError::conflict(text));
     }
     let mut bytes = 0;
     for item in items {
@@ -156,6 +166,7 @@ fn record(
         deployment: None,
         previous: Vec::new(),
         is_loaded: false,
+        is_swapping: false,
     })
 }
 
@@ -177,7 +188,7 @@ async fn describe(
     let mut destructive = Vec::new();
     for item in items {
         let backup: BackupRecord = super::routes::find(context, "backup", &item.backup).await?;
-        let (volume, time) = (&item.volume, clock::rfc3339(UnixMillis(backup.created_at)));
+        let (volume, time) = (&item.volume, clock::rfc3339(WallTime(backup.created_at)));
         destructive.push(RiskKind::EarlierData.to(
             &[volume, &backup.id],
             format!("volume {volume} returns to {time:.19}Z ({}), without later writes", backup.id),
@@ -200,6 +211,16 @@ async fn describe(
             ));
         }
     }
+    for copy in snapshot.volumes.iter().filter(|it| it.spec.name == bind::DATA_VOLUME) {
+        let Some(now) = switch.claimed.iter().find(|it| it.id == copy.id) else { continue };
+        let moved = copy.spec.claims.difference(&now.spec.claims).map(|(_, path)| bind::relative_path(path));
+        for name in moved.filter(|name| items.iter().all(|it| it.volume != *name)) {
+            destructive.push(
+                RiskKind::EmptyVolume
+                    .to(&[&name, host], format!("{name} has only its uploaded files on {host}")),
+            );
+        }
+    }
     let project = snapshot.project.name.clone();
     let summary = format!("Restore into new volumes of {project} on {host}. The old volumes are kept.");
     let lines = switch.services.iter().map(|it| format!("~ {it} restarts on them"));
@@ -220,13 +241,24 @@ async fn items(
     let mut items = Vec::<RestoreVolume>::new();
     for id in &request.backups {
         let backup: BackupRecord = super::routes::find(context, "backup", id).await?;
-        let volume = super::scan::volume_name(&snapshot, &backup);
+        let volume = destination(&snapshot, &backup);
         if project != backup.project || items.iter().any(|it| it.volume == volume) {
             return Err(invalid("backups", "the backups must be of different volumes of one project"));
         }
         items.push(item(&snapshot, backup, volume, request)?);
     }
     Ok((snapshot, items))
+}
+
+/// The volume or directory that a backup is for. A dump of all relative bind mounts goes to its database's directory
+/// if others have been added since.
+pub(crate) fn destination(snapshot: &ProjectSnapshot, backup: &BackupRecord) -> String {
+    let volume = super::scan::volume_name(snapshot, backup);
+    let is_part = volume == bind::DATA_VOLUME
+        && !backup.is_archive()
+        && scheduler::storage::database_in(snapshot, &volume).is_none();
+    let service = backup.service.as_ref().filter(|_| is_part && backup.engine.is_some());
+    service.and_then(|it| scheduler::storage::database_volume(snapshot, it)).unwrap_or(volume)
 }
 
 fn item(
@@ -241,6 +273,7 @@ fn item(
     };
     Ok(RestoreVolume {
         load: load_command(snapshot, &backup, &volume, request)?,
+        is_beside: false,
         backup: backup.id,
         digest: file.content_digest,
         volume,
@@ -267,7 +300,12 @@ fn load_command(
     let service = backup.service.as_ref().filter(|it| snapshot.service(it).is_some());
     let service = service.or_else(|| scheduler::storage::database_in(snapshot, volume).map(|it| &it.0.name));
     match (service, &services_of(snapshot, volume)[..]) {
-        (Some(service), _) => Ok(Some((service.clone(), command))),
+        (Some(service), _) => {
+            let is_automatic = request.restore_command.is_none() && backup.restore_command.is_none();
+            let database = loader::database(snapshot, service)
+                .filter(|it| is_automatic && Some(it.engine) == backup.engine);
+            Ok(Some((service.clone(), database.map_or(command, |it| it.load_command()))))
+        }
         (None, [(only, _)]) => Ok(Some((only.name.clone(), command))),
         (None, _) => match &backup.service {
             Some(service) => Ok(Some((service.clone(), command))),
@@ -297,8 +335,9 @@ fn choose_host<'a>(
     items: &[RestoreVolume],
     request: &NewRestore,
 ) -> Result<(&'a HostView, VolumeSwitch), ApiError> {
+    let placed = with_directories(snapshot);
     let has_volume = |view: &HostView| {
-        snapshot
+        placed
             .volumes
             .iter()
             .any(|it| it.host_id == view.host.id && items.iter().any(|item| item.volume == it.spec.name))

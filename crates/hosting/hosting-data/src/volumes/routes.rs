@@ -18,10 +18,11 @@ use hosting_model::states::VolumeState;
 use hosting_store::ProjectWrite;
 use hosting_store::backups::{Filter, Record};
 use hosting_store::trash::Deletion;
-use model::{Role, UnixMillis};
+use model::{Role, UnixMillis, WallTime};
 use scheduler::Presence;
 use scheduler::restore::{REPLACED, RESTORING, base_name, services_of, users};
 use scheduler::storage::database_in;
+use scheduler::storage::directories::with_directories;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -125,6 +126,7 @@ async fn list(
         Some(name) => vec![super::project(&context, name).await?],
         None => load_projects(&context).await?,
     };
+    let projects: Vec<_> = projects.iter().map(with_directories).collect();
     let host_ids: BTreeSet<_> =
         projects.iter().flat_map(|it| &it.volumes).map(|it| it.host_id.clone()).collect();
     let hosts = context.services.volume_hosts(Some(host_ids.into_iter().collect())).await?;
@@ -164,7 +166,7 @@ async fn list(
                 last_backup: volume_backups.peek().map(|it| backup_view(&caller, it)),
                 last_success_at: volume_backups
                     .find(|it| it.state == BackupState::Succeeded)
-                    .map(|it| clock::rfc3339(UnixMillis(it.created_at))),
+                    .map(|it| clock::rfc3339(WallTime(it.created_at))),
                 database: database_in(snapshot, name).map(|it| it.1.engine.title().to_owned()),
                 last_restore_test: tests.iter().find(|it| it.volume == *name).map(|it| it.view(&caller)),
                 last_restored_at: last_restored(name, tests, &restores).map(clock::rfc3339),
@@ -212,7 +214,7 @@ async fn try_delete(
         .find_map(|snapshot| Some((snapshot, snapshot.volumes.iter().find(|it| it.id.as_str() == id)?)));
     let (snapshot, volume) = found
         .ok_or_else(|| ApiError::not_found(format!("volume {id:?} not found; see muster volumes list")))?;
-    if matches!(state(snapshot, volume), VolumeState::InUse | VolumeState::Restoring)
+    if (matches!(state(snapshot, volume), VolumeState::InUse | VolumeState::Restoring) && !volume.spec.lost)
         || volume.spec.moving.is_some()
     {
         return Err(ApiError::conflict(

@@ -56,7 +56,7 @@ pub(super) async fn scan_or_warn(context: &Context, target: &str) -> bool {
 }
 
 /// Compares a target with the records. Returns the backups queued for verification.
-pub(super) async fn scan(context: &Context, target: &str) -> Result<Vec<BackupRecord>, ApiError> {
+pub(crate) async fn scan(context: &Context, target: &str) -> Result<Vec<BackupRecord>, ApiError> {
     let known: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
     let (record, location) = (context.store.record(target).await?, target_location(context, target).await?);
     let listing = tokio::time::timeout(LIST_TIMEOUT, list(context, record))
@@ -145,7 +145,7 @@ fn backups_to_verify(known: &[BackupRecord], listing: &Listing) -> Vec<(Option<B
 }
 
 /// Builds a backup record from its key. It is not marked as scheduled, so retention never deletes it.
-fn from_key(key: &str) -> Option<BackupRecord> {
+pub(crate) fn from_key(key: &str) -> Option<BackupRecord> {
     let [project, volume, name] = key.split('/').collect::<Vec<_>>()[..] else { return None };
     let (time, rest) = name.split_once("Z-")?;
     let (id, mode) = match rest.split_once('.')? {
@@ -199,8 +199,8 @@ pub(super) async fn verify(
         }
         opened => {
             let chunks = opened.map_err(describe)?;
-            let identity = super::identity(context).await.map_err(|error| error.detail().to_owned())?;
-            let read = tokio::task::spawn_blocking(move || transfer::inspect(chunks, &identity));
+            let identities = super::identities(context).await.map_err(|error| error.detail().to_owned())?;
+            let read = tokio::task::spawn_blocking(move || transfer::inspect(chunks, &identities));
             match read.await.map_err(describe)?.map_err(describe)? {
                 Ok((file, manifest)) if backup.file.as_ref().is_none_or(|known| *known == file) => {
                     backup.file = Some(file);
@@ -209,7 +209,9 @@ pub(super) async fn verify(
                 Ok(_) => Err((BackupState::Failed, "its file was replaced: checksum mismatch".to_owned())),
                 Err(error) => Err((
                     BackupState::Failed,
-                    format!("its file is corrupt or has another server's key: {error}"),
+                    format!(
+                        "its file is corrupt or has another server's key: {error}; see muster volumes import-key"
+                    ),
                 )),
             }
         }
@@ -242,8 +244,10 @@ pub(super) async fn verify(
         }
     }
     let id = backup.id.clone();
-    let finish =
-        move |it: &mut BackupRecord| std::mem::replace(it, backup.clone()).state == BackupState::Verifying;
+    let finish = move |it: &mut BackupRecord| {
+        it.retry_at == backup.retry_at
+            && std::mem::replace(it, backup.clone()).state == BackupState::Verifying
+    };
     context.store.change_record(&id, None, finish).await.map(drop).map_err(describe)
 }
 

@@ -11,6 +11,7 @@ use hosting_model::service::backup::{BACKUP_HOUR, TEST_HOUR, expand_schedule};
 use hosting_store::backups::{Filter, Record};
 use model::UnixMillis;
 use scheduler::Presence;
+use scheduler::storage::directories::with_directories;
 use scheduler::storage::{MountPoints, declared, mount_points};
 use server_base::clock;
 use server_base::http::caller::Caller;
@@ -52,7 +53,7 @@ pub(super) async fn set(
     let options = backup::resolve(request.options, Default::default())?;
     let _changes = context.backups.changes.lock().await;
     backup::target_location(context, options.target.as_deref().unwrap_or_default()).await?;
-    let snapshot = super::project(context, &request.project).await?;
+    let snapshot = with_directories(&super::project(context, &request.project).await?);
     let volume = backup::find_volume(&snapshot, &request.volume, options.mode)?.spec.name.clone();
     if scheduler::restore::base_name(&volume) != volume
         || backup::find_volume(&snapshot, &volume, options.mode).is_err()
@@ -106,7 +107,9 @@ async fn must_wait(
     snapshot: &ProjectSnapshot,
     record: &ScheduleRecord,
 ) -> Result<bool, ApiError> {
-    if context.store.active_move(&record.project).await?.is_some() {
+    if backup::is_lost(snapshot, &record.volume)
+        || context.store.active_move(&record.project).await?.is_some()
+    {
         return Ok(true);
     }
     if record.declared_by.is_none() {
@@ -127,7 +130,11 @@ async fn has_backup(context: &Context, record: &ScheduleRecord) -> Result<bool, 
     let backups: Vec<BackupRecord> =
         context.store.records(Filter::Project(Some(record.project.clone()))).await?;
     Ok(backups.iter().any(|it| {
-        it.volume == record.volume && it.created_at >= record.set_at && it.is_restorable() && !it.temporary
+        it.volume == record.volume
+            && it.started_at().0 >= record.set_at
+            && it.is_restorable()
+            && !it.temporary
+            && Some(&it.target) == record.options.target.as_ref()
     }))
 }
 
@@ -138,13 +145,10 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
         let Some(schedule) = record.schedule() else { continue };
         let check = move |it: &mut ScheduleRecord| {
             it.checked_at = now.0;
-            it.set_at = it.set_at.min(now.0);
+
             it.starts_early = false;
             true
         };
-        if schedule.is_ahead(UnixMillis(record.checked_at), now) {
-            context.store.change_record(&record.id(), None, check).await?;
-        }
         let occurrence = schedule.next(UnixMillis(record.checked_at)).filter(|at| *at <= now);
         let first =
             Some(UnixMillis(record.set_at).after(FIRST_DELAY)).filter(|at| record.starts_early && *at <= now);
@@ -155,6 +159,7 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
             context.store.delete_record::<ScheduleRecord>(&record.id(), Some(entry)).await?;
             continue;
         };
+        let snapshot = with_directories(&snapshot);
         let mut copies = snapshot.volumes.iter().filter(|it| it.spec.name == record.volume);
         if copies.any(|it| context.services.live.presence(&it.host_id) == Presence::Awaited) {
             continue;
@@ -222,7 +227,7 @@ pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) ->
     let restored_at = context.store.setting(RESTORED_AT).await?.and_then(|it| it.parse::<i64>().ok());
     let since = restored_at.filter(|at| lost_at.is_none() && *at > schedule.set_at).unwrap_or(i64::MIN);
     // A backup that is dated in the future would displace every new one.
-    let period = since..=clock::now().horizon().0;
+    let period = since..=clock::wall().after(Duration::from_mins(10)).0;
     let backups: Vec<_> = backups.iter().filter(|it| period.contains(&it.created_at)).collect();
     let tests: Vec<TestRecord> = context.store.records(Filter::Active).await?;
     let mut expired = retention::expired(&backups, schedule.retention);
@@ -231,7 +236,7 @@ pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) ->
         let entry = AuditEntry::system(clock::now(), "backup.expire", format!("backup/{}", expired.id));
         // The trash guards against a retention that was lowered by mistake. Were it to keep every rotated backup, a
         // frequent schedule would fill the target.
-        let deleted = match expired.created_at <= schedule.set_at {
+        let deleted = match expired.started_at().0 <= schedule.set_at {
             true => backup::delete(context, expired, entry).await,
             false => backup::purge(context, expired, entry).await,
         };

@@ -142,7 +142,7 @@ impl<W: Write> Write for Hashing<W> {
     }
 }
 
-fn encrypt(
+pub(crate) fn encrypt(
     manifest: &[u8],
     chunks: Chunks,
     recipient: &Recipient,
@@ -167,15 +167,18 @@ fn encrypt(
     Ok((file, metadata))
 }
 
-fn decrypt<R: Read>(input: R, identity: &Identity) -> io::Result<age::stream::StreamReader<R>> {
+pub(crate) fn decrypt<R: Read>(
+    input: R,
+    identities: &[Identity],
+) -> io::Result<age::stream::StreamReader<R>> {
     let decryptor = age::Decryptor::new(input).map_err(io::Error::other)?;
-    decryptor.decrypt(std::iter::once(identity as _)).map_err(io::Error::other)
+    decryptor.decrypt(identities.iter().map(|it| it as _)).map_err(io::Error::other)
 }
 
 /// Decrypts a whole file, which authenticates it. The outer error is a failed download, the inner one a bad file.
 pub(super) fn inspect(
     chunks: Chunks,
-    identity: &Identity,
+    identities: &[Identity],
 ) -> io::Result<io::Result<(BackupFile, Option<BackupRecord>)>> {
     let (mut digest, mut size, mut interrupted) = (Sha256::new(), 0, None);
     let chunks = chunks.inspect(|chunk| match chunk {
@@ -186,7 +189,7 @@ pub(super) fn inspect(
         Err(error) => interrupted = Some(io::Error::other(error.to_string())),
     });
     let mut content = Hashing(io::sink(), Sha256::new());
-    let read = decrypt(SyncIoBridge::new(StreamReader::new(chunks)), identity)
+    let read = decrypt(SyncIoBridge::new(StreamReader::new(chunks)), identities)
         .and_then(manifest::split)
         .and_then(|(manifest, mut stream)| io::copy(&mut stream, &mut content).map(|_| manifest));
     let content_digest = format!("sha256:{}", hex::encode(content.1.finalize()));
@@ -195,8 +198,8 @@ pub(super) fn inspect(
 }
 
 /// Decrypts and decompresses at most `limit` bytes of a file on the server's disk.
-pub(super) fn read_start(path: &Path, identity: &Identity, limit: u64) -> io::Result<Vec<u8>> {
-    let (_, stream) = manifest::split(decrypt(File::open(path)?, identity)?)?;
+pub(super) fn read_start(path: &Path, identities: &[Identity], limit: u64) -> io::Result<Vec<u8>> {
+    let (_, stream) = manifest::split(decrypt(File::open(path)?, identities)?)?;
     let mut start = Vec::new();
     zstd::Decoder::new(stream)?.take(limit).read_to_end(&mut start)?;
     Ok(start)
@@ -209,7 +212,7 @@ pub(super) async fn read_local(context: &Context, backup: &BackupRecord) -> io::
 }
 
 /// Reads a file to its end, and compares it with what the server wrote.
-pub(super) async fn verify(mut chunks: Chunks, expected: &BackupFile) -> Result<(), String> {
+pub(crate) async fn verify(mut chunks: Chunks, expected: &BackupFile) -> Result<(), String> {
     let (mut digest, mut size) = (Sha256::new(), 0);
     while size <= expected.size
         && let Some(chunk) = chunks.try_next().await.map_err(describe)?
@@ -249,11 +252,11 @@ async fn send(
                 None => return Err(unreadable(describe(error))),
             },
         };
-    let identity = super::identity(&context).await?;
+    let identities = super::identities(&context).await?;
     let (sender, mut plaintext) = tokio::sync::mpsc::channel(2);
     tokio::task::spawn_blocking(move || {
         let forward = || {
-            let mut reader = decrypt(input, &identity)?;
+            let mut reader = decrypt(input, &identities)?;
             manifest::skip_to(&mut reader, offset.min(size))?;
             loop {
                 let mut chunk = Vec::with_capacity(CHUNK_SIZE);

@@ -1,5 +1,6 @@
 # shellcheck shell=sh
 # What the engines' scripts share. Each of those defines `connect`, `dump`, `check` and, if it can, `load`.
+# The SQL engines define `import` and `admits` for the `load` here.
 
 fail() {
   printf '%s\n' "$*" >&2
@@ -27,7 +28,7 @@ initialising() {
   for process in /proc/[0-9]*/cmdline; do
     # The script that a shell runs is its first argument after the options.
     case $(tr '\000\n' '\n ' 2>/dev/null <"$process" | sed -n '1{/sh$/!q;d;}; /^-.*c$/q; /^-/d; p; q') in
-      *docker-entrypoint.sh | /opt/bitnami/*/entrypoint.sh) return 0 ;;
+      *docker-entrypoint.sh | /opt/bitnami/*/entrypoint.sh | */init-mariadb-*/run) return 0 ;;
     esac
   done
   return 1
@@ -63,6 +64,20 @@ whole_dump() {
 credentials() {
   printf -- '-- credentials: %.6s\n' "$(variable "$@" | sha256sum 2>/dev/null)"
 }
+
+stale='-- the configured password was already refused'
+
+# Loads a dump, reads every table, and logs in as a client would. A password that was changed with SQL cannot be tried,
+# which the dump says in its third line.
+load() {
+  { IFS= read -r first && IFS= read -r second && IFS= read -r third; } || fail 'the dump is truncated'
+  { printf '%s\n' "$first" "$second" "$third" && cat; } | import || exit
+  check >&2 || exit
+  [ "$third" = "$stale" ] || admits_restored ||
+    fail "the restored database refuses the service's password; set its variable to the one in the backup: $answer"
+}
+
+admits_restored() { admits; }
 
 # Sums up one row count per line.
 summary() {

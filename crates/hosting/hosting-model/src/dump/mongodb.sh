@@ -23,7 +23,7 @@ dump() { run mongodump --archive; }
 restore() { run mongorestore --archive --stopOnError "$@" >&2; }
 
 # Collections replace those of init scripts. Users are only added: replacing the one who is logged in ends its session.
-load() {
+import() {
   if [ -z "$password" ]; then
     restore --drop
     return
@@ -31,5 +31,8 @@ load() {
   { tee /dev/fd/3 | restore --nsInclude=admin.system.users --nsInclude=admin.system.roles --nsInclude=admin.system.version; } 3>&1 |
     restore --drop --nsExclude=admin.system.users --nsExclude=admin.system.roles
 }
+
+# Every command logs in over the network.
+load() { import && check >&2; }
 
 check() { run mongodump --archive >/dev/null && echo 'read every collection'; }

@@ -72,6 +72,7 @@ dump() {
     WHERE schema_name NOT IN ($system) AND schema_name NOT LIKE '#mysql50#%'") || exit
   echo '-- MySQL dump with accounts'
   own_credentials
+  admits || echo "${stale:?}"
   if $is_root; then
     # Roles come first, because accounts name them. In MySQL, a role is a locked account.
     sql -e "SELECT CONCAT('CREATE ROLE IF NOT EXISTS ', QUOTE(user), ';') FROM mysql.user WHERE $own AND $is_role" || exit
@@ -104,7 +105,16 @@ adapt() {
   if [ -n "$edits" ]; then LC_ALL=C sed -E "$edits"; else cat; fi
 }
 
-load() {
+# Fails if the service's account is refused over the network.
+admits() {
+  account=$(variable MARIADB_USER MYSQL_USER) secret=$(variable MARIADB_PASSWORD MYSQL_PASSWORD)
+  [ -n "$account" ] && [ -n "$secret" ] || account=$user secret=$MYSQL_PWD
+  answer=$(MYSQL_PWD=$secret "$client" --protocol=tcp --host=127.0.0.1 --port="$(sql -e 'SELECT @@port')" \
+    --user="$account" -e 'SELECT 1' 2>&1) && return
+  case $answer in *'Access denied'*) return 1 ;; esac
+}
+
+import() {
   # The client prints a failed statement, which has rows in it, before its error.
   { whole_dump strictly | adapt | sql --binary-mode >/dev/null; } 2>&1 | sed -n '/^ERROR/p; /^the dump is truncated$/p' >&2
 }

@@ -46,6 +46,7 @@ dump() {
     tool pg_dumpall >/dev/null
     echo '-- PostgreSQL database cluster dump with settings'
     own_credentials
+    admits "$(uname -n)" || echo "${stale:?}"
     settings || exit
     # A new server already has some of the roles, and cannot drop the one that loads the dump.
     # shellcheck disable=SC2016
@@ -121,7 +122,29 @@ admit_md5_roles() {
   others=$(sed '$d' "$file") && printf '%s\n' "$others" "$rules" "$default" >"$file"
 }
 
-load() {
+# Fails if the service's password is refused at the address $1.
+admits() {
+  [ -n "$password" ] || return 0
+  answer=$(PGHOST=$1 PGUSER=${user:-postgres} PGPASSWORD=$password psql -X -w -c 'SELECT 1' 2>&1) && return
+  case $answer in *'authentication failed'* | *'not permitted to log in'*) return 1 ;; esac
+}
+
+# The container has only its loopback address, which the official image trusts. That rule is left out for the attempt.
+admits_restored() {
+  file=${PGDATA:-}/pg_hba.conf
+  if [ "$is_superuser" != on ] || [ ! -w "$file" ]; then
+    admits 127.0.0.1
+    return
+  fi
+  rules=$(cat "$file") || exit
+  printf '%s\n' "$rules" | sed '/^host.*127\.0\.0\.1.*trust *$/d' >"$file"
+  sql -c 'SELECT pg_reload_conf(), pg_sleep(0.1)' >/dev/null && admits 127.0.0.1
+  admitted=$?
+  printf '%s\n' "$rules" >"$file" || exit
+  return "$admitted"
+}
+
+import() {
   # Without these options, an error would quote a row.
   whole_dump strictly | adapt_statements | adapt_globals | sql -v VERBOSITY=terse -v SHOW_CONTEXT=never >/dev/null || exit
   admit_md5_roles

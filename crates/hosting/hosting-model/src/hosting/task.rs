@@ -75,7 +75,8 @@ impl Task {
     /// Strips the quoted output of a job, build or backup command from an error message.
     pub fn without_output(error: &str) -> &str {
         // Each message prefix, and the separator before the quoted output.
-        const OUTPUT_PREFIXES: [(&str, &str); 4] = [
+        const OUTPUT_PREFIXES: [(&str, &str); 5] = [
+            ("the database exited with ", ": "),
             ("pre-deploy job ", "\n"),
             ("docker build failed", ": "),
             ("docker push failed", ": "),

@@ -23,14 +23,17 @@ pub struct BackupSpec {
     pub cron: String,
     /// The default is UTC.
     pub timezone: Option<String>,
-    /// The default is the server's disk.
+    /// The default is the off-site target, or else the server's disk.
     pub target: Option<String>,
-    /// The default is a dump if there is a command for one, else `stop`.
+    /// The default is a dump if there is a command for one, else a copy of the files.
     pub mode: Option<Mode>,
     pub dump_command: Option<String>,
     pub restore_command: Option<String>,
     pub retention: Retention,
     pub restore_test: RestoreTestSpec,
+    /// The mounts that need no backup, by mount point or source.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
 }
 
 /// How many of the latest, daily, weekly and monthly backups are kept.

@@ -9,6 +9,8 @@ use super::{Mount, MountSource};
 pub const DATA_VOLUME: &str = "project.data";
 /// The volume for read-only uploads. Every host that needs it has a copy.
 pub const UPLOAD_VOLUME: &str = "project.uploads";
+/// Where an isolated copy has its stand-ins for host paths, in its [`DATA_VOLUME`].
+pub const HOST_ROOT: &str = "host";
 
 /// An uploaded file or directory: a tar archive in the blob store.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,11 +33,28 @@ impl Mount {
         Self { subpath: Some(subpath(path)), ..Self::new(target, source, read_only) }
     }
 
+    /// The name by which backups know the source of a bind mount, such as `./data` or `/srv/data`.
+    pub fn directory(&self) -> Option<String> {
+        match &self.source {
+            MountSource::HostPath { path, .. } => Some(path.clone()),
+            MountSource::Volume { volume, .. } if volume == DATA_VOLUME => {
+                let subpath = self.subpath.as_deref()?;
+                Some(subpath.strip_prefix(HOST_ROOT).map_or_else(|| relative_path(subpath), str::to_owned))
+            }
+            _ => None,
+        }
+    }
+
     /// The [`subpath`] of a relative bind mount; `None` for other mounts.
     pub fn bind_subpath(&self) -> Option<&str> {
         let MountSource::Volume { volume, .. } = &self.source else { return None };
         self.subpath.as_deref().filter(|_| is_bind_volume(volume))
     }
+}
+
+/// Whether a name is that of a [`Mount::directory`], and not of a volume.
+pub fn is_directory(name: &str) -> bool {
+    !name.is_empty() && matches!(name.split('/').next(), Some("" | "." | ".."))
 }
 
 /// Whether a volume holds relative bind mounts.

@@ -107,6 +107,12 @@ pub struct VolumeSpec {
     /// Set only in a placement on a host: a restore has yet to load a dump, so containers on this volume get no network.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub isolated: bool,
+    /// Set only in a placement on a host: the job container that loads a dump into this volume, beside its service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loader: Option<host_proto::id::ReplicaId>,
+    /// Set only in a placement on a host: its data was lost with the machine, so its services wait for a restore.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
     /// Set only in a placement on a host: a move copies from or to this volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Moving>,

@@ -17,7 +17,7 @@ const DIRECTORY: &str = "agents";
 
 /// The agent binaries that this server distributes.
 #[derive(Debug)]
-pub(crate) struct AgentBinaries {
+pub struct AgentBinaries {
     directory: PathBuf,
     /// The address range from which hosts allocate container networks.
     networks: Subnet,
@@ -36,7 +36,7 @@ pub(crate) struct AgentBinary {
 
 impl AgentBinaries {
     /// Uses the binaries in `data_dir`, plus the running executable for its own architecture.
-    pub(crate) fn new(data_dir: &Path, networks: Subnet) -> Self {
+    pub fn new(data_dir: &Path, networks: Subnet) -> Self {
         Self { directory: data_dir.join(DIRECTORY), networks, binaries: OnceLock::new() }
     }
 
@@ -78,7 +78,7 @@ impl AgentBinaries {
 
     /// Returns the join command to run on a machine. Over HTTPS it skips certificate verification, because the machine
     /// does not trust the server's CA yet; the script's hash protects it instead.
-    pub(crate) fn command(&self, url: &str, ca_pem: Option<&str>, token: &str) -> String {
+    pub fn command(&self, url: &str, ca_pem: Option<&str>, token: &str) -> String {
         let hash = hex::encode(Sha256::digest(self.script(url, ca_pem).as_bytes()));
         let insecure = if url.starts_with("https://") { "k" } else { "" };
         format!(

@@ -6,6 +6,7 @@ use std::time::Duration;
 use host_proto::id::HostId;
 use host_proto::report::ReplicaState;
 use hosting_model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica, Task};
+use hosting_model::service::bind::is_directory;
 use hosting_model::states::ReplicaStatus;
 use model::UnixMillis;
 
@@ -27,6 +28,7 @@ pub struct HostPresence {
     /// The host is connected, but its container engine is unreachable.
     pub engine_down: bool,
     maintenance_since: Option<UnixMillis>,
+    is_held: bool,
 }
 
 /// The connection states of all hosts.
@@ -34,7 +36,13 @@ pub type Hosts = BTreeMap<HostId, HostPresence>;
 
 impl HostPresence {
     pub fn new(host: &Host, presence: Presence, engine_down: bool) -> Self {
-        Self { name: host.name.clone(), presence, engine_down, maintenance_since: host.maintenance_since }
+        Self {
+            name: host.name.clone(),
+            presence,
+            engine_down,
+            maintenance_since: host.maintenance_since,
+            is_held: host.adopting,
+        }
     }
 
     /// Explains why the state of the host's replicas is unknown; `None` if it is known.
@@ -47,15 +55,20 @@ impl HostPresence {
         self.presence == Presence::Online && !self.engine_down
     }
 
+    /// Whether changes that the database has lost may have replaced a replica, so that its absence is no outage.
+    fn may_have_replaced(&self, replica: &Replica) -> bool {
+        self.is_held && replica.phase == Phase::Serving && replica.state() == ReplicaState::Unknown
+    }
+
     /// Whether the host is in maintenance, and that still suppresses alerts.
     pub(super) fn is_in_maintenance(&self, now: UnixMillis) -> bool {
         self.maintenance_since.is_some_and(|since| is_within(since, MAINTENANCE_LIMIT, now))
     }
 }
 
-/// Whether less than `limit` has passed. A time in the future, left by a clock that was set back, extends no limit.
+/// Whether less than `limit` has passed.
 pub(super) fn is_within(since: UnixMillis, limit: Duration, now: UnixMillis) -> bool {
-    since <= now.horizon() && now.since(since) < limit
+    now.since(since) < limit
 }
 
 /// Whether a replica has completed and was meant to. A release that replaced a running one must keep running.
@@ -213,6 +226,9 @@ impl DownReplica<'_> {
         } else if !host.is_known() {
             let outage = Outage::fault("host_unavailable", format!("host {name} is unavailable"), show);
             Some(Outage { host: Some(name.clone()), ..outage })
+        } else if host.may_have_replaced(self.replica) {
+            let text = format!("host {name} is ahead of the database, and may run another release");
+            Some(Outage::expected("host_held", text, "muster holds".to_owned()))
         } else if is_stopped {
             let hours = MAINTENANCE_LIMIT.as_secs() / 3600;
             let text = format!("host {name} has been in maintenance for more than {hours} hours");
@@ -227,12 +243,18 @@ impl DownReplica<'_> {
     fn is_stopped_by_backup(&self) -> bool {
         let Self { snapshot, replica, .. } = *self;
         let stops_replica = |backup: &&Task| {
+            let stops_directory = backup
+                .details
+                .stops_volume
+                .as_ref()
+                .is_some_and(|it| is_directory(it) && uses(snapshot, replica, it));
             backup.host_id.as_ref() == Some(&replica.host_id)
-                && snapshot.volumes.iter().any(|volume| {
-                    volume.host_id == replica.host_id
-                        && uses(snapshot, replica, &volume.spec.name)
-                        && backup.details.stops_volume == Some(engine_volume_name(snapshot, volume))
-                })
+                && (stops_directory
+                    || snapshot.volumes.iter().any(|volume| {
+                        volume.host_id == replica.host_id
+                            && uses(snapshot, replica, &volume.spec.name)
+                            && backup.details.stops_volume == Some(engine_volume_name(snapshot, volume))
+                    }))
         };
         let is_covered = |at: UnixMillis| {
             self.backups.iter().filter(stops_replica).any(|backup| {

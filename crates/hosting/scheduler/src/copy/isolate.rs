@@ -3,7 +3,7 @@
 use host_proto::desired::{VolumeKind, host_capabilities, is_time_zone_mount};
 use hosting_model::service::{
     Attachment, ContainerSpec, DEFAULT_NETWORK, EngineOverrides, Mount, MountSource, NetworkSpec, Rehearse,
-    Scale, ServiceSpec, SharedResources, VolumeSpec,
+    Scale, ServiceSpec, SharedResources, VolumeSpec, bind,
 };
 
 use crate::storage::Database;
@@ -36,7 +36,10 @@ pub(super) fn isolate(project: &str, service: &str, original: &ServiceSpec) -> R
     let networks = original.shared.networks.iter();
     let networks =
         networks.map(|it| NetworkSpec { name: it.name.clone(), internal: true, ..NetworkSpec::default() });
-    let shared = SharedResources { networks: networks.collect(), volumes: volumes.collect() };
+    let mut shared = SharedResources { networks: networks.collect(), volumes: volumes.collect() };
+    if container.volume_names().contains(bind::DATA_VOLUME) && shared.volume(bind::DATA_VOLUME).is_none() {
+        shared.volumes.push(VolumeSpec { name: bind::DATA_VOLUME.to_owned(), ..VolumeSpec::default() });
+    }
     if container.engine.network_mode().is_none() {
         confine_networks(&mut container, &original.shared, project, service);
     }
@@ -71,7 +74,8 @@ pub(super) fn isolate(project: &str, service: &str, original: &ServiceSpec) -> R
     Ok(Isolated { spec, lacks })
 }
 
-/// Returns what was removed. A read-only bind mount goes too, because it can hold a socket.
+/// Returns what was removed. A read-only bind mount goes too, because it can hold a socket. A database
+/// gets a directory of the copy in place of its host path.
 fn remove_host_access(container: &mut ContainerSpec) -> Result<Vec<String>, String> {
     let database = Database::of(container);
     let targets = container.mounts.iter().map(|it| it.target.as_str());
@@ -80,7 +84,10 @@ fn remove_host_access(container: &mut ContainerSpec) -> Result<Vec<String>, Stri
     for mount in std::mem::take(&mut container.mounts) {
         match &mount.source {
             MountSource::HostPath { path, .. } if data.as_ref() == Some(&mount.target) => {
-                return Err(format!("its data is in the host directory {path}"));
+                let subpath = Some(format!("{}{path}", bind::HOST_ROOT));
+                container
+                    .mounts
+                    .push(Mount { subpath, ..Mount::relative(".", mount.target.clone(), mount.read_only) });
             }
             MountSource::HostPath { path, .. } if !is_time_zone_mount(path, mount.read_only) => {
                 lacks.push(format!("bind mount {path}"));

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use host_proto::id::ReleaseId;
 use hosting_model::hosting::{DataStage, DataSteps, LinkedBackup, ProjectSnapshot, Release, Reload, Service};
 use hosting_model::service::backup::{BackupPolicy, Mode};
-use hosting_model::service::{MountSource, Pull, Scale};
+use hosting_model::service::{Mount, MountSource, Pull, Scale, bind};
 
+use crate::storage::directories::with_directories;
 use crate::storage::major_version::{MajorChange, data_target, is_client, major_change_of, mount_at};
 use crate::storage::{
     Database, Declared, data_volumes, database_in, database_service, declared, primary_copy, writes_data,
@@ -39,6 +40,7 @@ pub struct DataPlan {
 
 /// Adds to `steps`, which has the reloads of an undo.
 pub fn plan(inputs: &DataInputs<'_>, steps: DataSteps) -> DataPlan {
+    let inputs = &DataInputs { snapshot: &with_directories(inputs.snapshot), ..*inputs };
     let mut plan = DataPlan { steps, ..DataPlan::default() };
     for (service, to) in inputs.targets {
         inputs.plan_version(&mut plan, service, to);
@@ -84,15 +86,19 @@ fn may_change_image(from: &Release, to: &Release) -> bool {
 pub fn reload_of(snapshot: &ProjectSnapshot, service: &Service, volume: &str, backup: String) -> Reload {
     let current = service.current.as_ref().and_then(|id| snapshot.releases.get(id));
     let from = current
-        .filter(|_| primary_copy(snapshot, volume).is_none())
+        .filter(|_| primary_copy(&with_directories(snapshot), volume).is_none())
         .and_then(|it| volume_at(service, it, &data_target(&it.spec, &Database::of(&it.spec.container)?)));
     let from = from.unwrap_or_else(|| volume.to_owned());
     Reload { service: service.name.clone(), from, into: volume.to_owned(), backup: Some(backup) }
 }
 
-/// The name of the volume at a mount point; `None` for a host directory.
+/// The name of the volume or directory at a mount point.
 fn volume_at(service: &Service, release: &Release, target: &str) -> Option<String> {
-    match mount_at(&release.spec, target).map(|it| &it.source) {
+    let mount = mount_at(&release.spec, target);
+    if let Some(directory) = mount.and_then(Mount::directory) {
+        return Some(directory);
+    }
+    match mount.map(|it| &it.source) {
         None => Some(format!("{}-1:{target}", service.name)),
         Some(MountSource::Volume { volume, .. }) => Some(volume.clone()),
         Some(_) => None,
@@ -122,7 +128,14 @@ impl<'a> DataInputs<'a> {
         }
         let is_asked = spec.update.backup == Some(true) || spec.backup_schedule().is_some();
         let mut is_covered = false;
-        for volume in data_volumes(self.snapshot, name) {
+        for mut volume in data_volumes(self.snapshot, name) {
+            // A schedule may cover all relative bind mounts at once.
+            let is_part = bind::is_directory(&volume)
+                && !volume.starts_with('/')
+                && self.scheduled.contains(bind::DATA_VOLUME);
+            if is_part && !is_asked && !self.scheduled.contains(&volume) {
+                bind::DATA_VOLUME.clone_into(&mut volume);
+            }
             let is_required = is_asked || self.scheduled.contains(&volume);
             let is_possible = is_required || database_in(self.snapshot, &volume).is_some();
             if !is_possible || primary_copy(self.snapshot, &volume).is_none() {

@@ -9,6 +9,7 @@ use hosting_model::service::MountSource;
 
 use crate::data_steps::is_isolated;
 use crate::hash::spec_hash;
+use crate::restore::{base_name, is_anonymous, loaded_by};
 
 /// Not `localhost`: the MariaDB image drops the account `root@HOSTNAME` when it initialises a database.
 const HOSTNAME: &str = "isolated";
@@ -26,6 +27,46 @@ pub(super) fn apply(project: &ProjectSnapshot, replica: &Replica, spec: &mut wir
         }
         return;
     }
+    cut_off(project, replica, spec);
+}
+
+/// Puts a job that loads a dump on its new volume. The service goes on running, so the job can write to nothing else.
+pub(super) fn apply_to_loader(project: &ProjectSnapshot, replica: &Replica, spec: &mut wire::ReplicaSpec) {
+    let Some((volume, release)) = loaded_by(project, replica).zip(project.release_of(replica)) else {
+        return;
+    };
+    cut_off(project, replica, spec);
+    spec.sole_writer.clear();
+    let name = base_name(&volume.spec.name);
+    if let Some((_, target)) = name.split_once(':').filter(|_| is_anonymous(name)) {
+        spec.inherited_volumes.insert(target.to_owned(), super::engine_volume_name(project, volume));
+    }
+    for (mount, sent) in release.spec.container.mounts.iter().zip(&mut spec.mounts) {
+        let is_missing = match &sent.source {
+            wire::MountSource::Volume { volume_id } => project.volumes.iter().all(|it| it.id != *volume_id),
+            wire::MountSource::HostPath { .. } => false,
+            wire::MountSource::File { .. } | wire::MountSource::Tmpfs { .. } => continue,
+        };
+        let is_scratch =
+            ["log", "logs", "run", "tmp"].iter().any(|it| mount.target.split('/').any(|part| part == *it));
+        let is_file =
+            Path::new(&mount.target).extension().is_some() || mount.target.starts_with("/run/secrets");
+        if mount.directory().as_deref() == Some(name)
+            || matches!(&mount.source, MountSource::Volume { volume, .. } if volume == name)
+        {
+            sent.source = wire::MountSource::Volume { volume_id: volume.id.clone() };
+            sent.options = wire::MountOptions::default();
+            continue;
+        }
+        sent.read_only |= !is_scratch || is_file;
+        if is_missing || !sent.read_only {
+            sent.source = wire::MountSource::Tmpfs { size_bytes: None };
+            sent.options = wire::MountOptions { mode: Some(0o1777), ..wire::MountOptions::default() };
+        }
+    }
+}
+
+fn cut_off(project: &ProjectSnapshot, replica: &Replica, spec: &mut wire::ReplicaSpec) {
     spec.networks.clear();
     spec.engine.host_config.insert("NetworkMode".to_owned(), "none".into());
     spec.spec_hash = spec_hash(&format!("{}\0isolated", spec.spec_hash), []);

@@ -133,6 +133,7 @@ pub(super) fn job(project: &ProjectSnapshot, job: &JobContainer, host: &Host) ->
     spec.labels.clear();
     spec.inherited_volumes.clear();
     spec.engine.host_config.remove("LogConfig");
+    super::isolation::apply_to_loader(project, &job.replica, spec);
     // A replaced namespace owner must not recreate the container.
     spec.spec_hash = spec_hash(job.task_id.as_str(), []);
     Some(built)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host_proto::desired::Section;
 use host_proto::id::{NetworkId, ReleaseId, ReplicaId, RouteId, ServiceId};
-use host_proto::report::{ItemResult, ItemState};
+use host_proto::report::{ItemResult, ItemState, ReplicaState};
 use hosting_model::hosting::{
     Deployment, DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica,
 };
@@ -15,10 +15,12 @@ use model::UnixMillis;
 
 use super::{Change, Failures, Step, min_ready};
 use crate::host_view::{HostView, Presence, age_ms, offline_host};
-use crate::readiness::{ERROR_GRACE_MS, takes_traffic};
+use crate::readiness::{ERROR_GRACE_MS, SETTLE_MS, takes_traffic};
 
 /// Maximum wait for a host to confirm its routes, once everything else is ready.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+/// Docker waits up to a minute between restarts.
+const CLIENT_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Services of the deployment whose ports cannot be opened.
 pub(super) fn failures(snapshot: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Failures {
@@ -200,8 +202,30 @@ fn advance_running(
         }
     }
     if all_done {
-        step.changes.push(Change::Deployment { state: DeploymentState::Done, reason: None });
+        finish(snapshot, deployment, now, step);
     }
+}
+
+/// Ends a deployment. If it has replaced a database, it first waits for the clients that exited meanwhile.
+fn finish(snapshot: &ProjectSnapshot, deployment: &Deployment, now: UnixMillis, step: &mut Step) {
+    let reloaded = deployment.items.iter().filter(|it| deployment.data.reloads(&it.service_name));
+    let back_at = reloaded.flat_map(|it| snapshot.replicas_of(&it.service_id)).map(|it| it.phase_since).max();
+    let is_recovering = |it: &&Replica| {
+        let has_restarted = it.last_restart().is_some_and(|at| at >= deployment.created_at);
+        let is_steady = snapshot.is_working(it) && age_ms(now, it.state_since()) >= SETTLE_MS;
+        it.phase == Phase::Serving
+            && (it.state() == ReplicaState::Restarting || (has_restarted && !is_steady))
+    };
+    let client = snapshot.replicas.iter().find(is_recovering).and_then(|it| snapshot.service_of(it));
+    let reason = match back_at.zip(client) {
+        Some((at, service)) if now.since(at) < CLIENT_TIMEOUT => {
+            step.wait(service, "its next start, now that the data is back");
+            return step.requeue_by(now.after(Duration::from_secs(1)));
+        }
+        found => found.map(|(_, it)| format!("{} keeps restarting; see muster logs", it.name)),
+    };
+    let state = if reason.is_some() { DeploymentState::RollingBack } else { DeploymentState::Done };
+    step.changes.push(Change::Deployment { state, reason });
 }
 
 /// Returns the deadline for a service's hosts to confirm that the deployment's new ports are open. `None` if they have,

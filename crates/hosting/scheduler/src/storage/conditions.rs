@@ -14,9 +14,9 @@ use model::UnixMillis;
 use model::alert::{Owner, Rule};
 use model::condition::{Condition, Subject};
 
-use super::declared::databases;
+use super::declared::{databases, left_out};
 use super::restore_tests::TestedBackups;
-use super::schedules::{Gap, MountPoints, database_service, gap, primary_copy};
+use super::schedules::{DataMount, Gap, MountPoints, database_service, gap, primary_copy};
 use super::writers::{self, Conflict};
 use crate::Presence;
 use crate::desired::engine_volume_name;
@@ -99,28 +99,29 @@ pub fn conditions(
     now: UnixMillis,
 ) -> Vec<(Option<VolumeId>, Subject)> {
     let (project, conflicts) = (&snapshot.project.name, writers::conflicts(snapshot, hosts));
+    let snapshot = &super::directories::with_directories(snapshot);
     let subject = |name: &str, conditions| {
         let path = format!("/volumes?project={project}");
         Subject::new(format!("{project}/{name}"), Owner::Project(project.clone()), path, conditions)
     };
-    let scheduled = schedules.iter().map(|it| it.volume.clone()).collect();
+    let scheduled: BTreeSet<String> = schedules.iter().map(|it| it.volume.clone()).collect();
     let mut backups: BTreeMap<_, _> =
         schedules.iter().map(|it| (it.volume.as_str(), backed_up(snapshot, it, &scheduled, now))).collect();
     let mut subjects = Vec::new();
-    for (service, volume) in databases(snapshot) {
-        let condition = || unprotected(snapshot, service, volume);
-        match volume {
-            Some(volume) => {
-                backups.entry(volume).or_insert_with(condition);
-            }
-            None => subjects.push((None, subject(service, vec![condition()]))),
-        }
+    let (databases, others) = (databases(snapshot), left_out(snapshot));
+    for mount in databases.iter().chain(&others).filter(|it| !scheduled.iter().any(|name| it.is_in(name))) {
+        backups.entry(mount.name()).or_insert_with(|| unprotected(snapshot, mount));
     }
     for volume in snapshot.volumes.iter().filter(|it| it.spec.name != bind::UPLOAD_VOLUME) {
         let Some(host) = hosts.iter().find(|it| it.host.id == volume.host_id) else { continue };
         let name = volume.spec.name.as_str();
-        let mut conditions = vec![present(snapshot, volume, host, now)];
-        conditions.extend(single_writer(snapshot, volume, host, &conflicts));
+        let mut conditions = Vec::new();
+        if !bind::is_directory(name) {
+            conditions.push(present(snapshot, volume, host, now));
+            conditions.extend(single_writer(snapshot, volume, host, &conflicts));
+        } else if !backups.contains_key(name) && tested(name).backups.is_empty() {
+            continue;
+        }
         // One copy has the name. The others go by their IDs, as they do in commands.
         let first = || snapshot.volumes.iter().find(|it| it.spec.name == name && !it.pending_deletion);
         let has_name = base_name(name) == name
@@ -151,22 +152,22 @@ pub fn conditions(
 }
 
 /// A notice, not a fault: the database may be a cache, or be backed up by other means.
-fn unprotected(snapshot: &ProjectSnapshot, service: &str, volume: Option<&str>) -> Condition {
-    let project = &snapshot.project.name;
-    let online =
-        if volume.is_some_and(|it| super::database_in(snapshot, it).is_some()) { " --mode dump" } else { "" };
-    let message = format!("The database {project}/{service} has no backup schedule.");
-    let condition = Condition::unmet(Rule::BackupOverdue, "no_backup", message).notice();
-    match volume {
-        Some(volume) => condition
-            .detail("Add `x-muster: {backup: daily}` to the service, or `backup: false` if it needs none.")
-            .next_step(format!("muster volumes backup {project}/{volume}{online}")),
-        None => condition
-            .detail(
-                "Its data is in a host directory. Move it to a volume, or set `x-muster: {backup: false}`.",
-            )
-            .next_step(format!("muster services show {project}/{service}")),
+fn unprotected(snapshot: &ProjectSnapshot, mount: &DataMount<'_>) -> Condition {
+    let (project, service, volume) = (&snapshot.project.name, mount.service, mount.name());
+    if mount.release.spec.backup_schedule().is_some() {
+        let message =
+            format!("The backups of {project}/{service} do not cover its mount at {}.", mount.target);
+        return Condition::unmet(Rule::BackupOverdue, "no_backup", message)
+            .notice()
+            .detail("If it needs none, list it under `x-muster.backup.exclude`.")
+            .next_step(format!("muster volumes schedule {project}/{volume} daily --mode live"));
     }
+    let online = if super::database_in(snapshot, volume).is_some() { " --mode dump" } else { "" };
+    let message = format!("The database {project}/{service} has no backup schedule.");
+    Condition::unmet(Rule::BackupOverdue, "no_backup", message)
+        .notice()
+        .detail("Add `x-muster: {backup: daily}` to the service, or `backup: false` if it needs none.")
+        .next_step(format!("muster volumes backup {project}/{volume}{online}"))
 }
 
 fn title(snapshot: &ProjectSnapshot, volume: &str) -> String {
@@ -185,6 +186,17 @@ fn present(
         return Condition::unmet(rule, "deleting", format!("Host {host_name} is deleting {data}."))
             .next_step(list)
             .expected();
+    }
+    if volume.spec.lost {
+        let message =
+            format!("The data of {data} was lost with the machine of {host_name}, and is not restored yet.");
+        return Condition::unmet(rule, "lost", message)
+            .detail(format!("To start without it: muster volumes rm {}", volume.id))
+            .next_step(format!(
+                "muster volumes restore {}/{}",
+                snapshot.project.name,
+                base_name(&volume.spec.name)
+            ));
     }
     if let Some(unknown) = host.unreachable(rule, &data) {
         return unknown;
@@ -284,13 +296,8 @@ fn uncovered(
         Some(Gap::Unused) if is_deploying && !services_of(snapshot, volume).is_empty() => None,
         Some(found @ Gap::Unused) => Some(unmet("volume_unused", &found.describe())),
         Some(ref found @ Gap::Moved(ref mount)) => {
-            let condition = unmet("data_moved", &found.describe());
-            Some(match mount.volume {
-                Some(new) => {
-                    condition.next_step(format!("muster volumes schedule {project}/{new} '{}'", backups.cron))
-                }
-                None => condition,
-            })
+            let next_step = format!("muster volumes schedule {project}/{} '{}'", mount.name(), backups.cron);
+            Some(unmet("data_moved", &found.describe()).next_step(next_step))
         }
         None => (copies > 1 && !is_deploying && primary_copy(snapshot, volume).is_none())
             .then(|| unmet("several_copies", "cannot cover its copies on several hosts")),
@@ -301,8 +308,8 @@ fn uncovered(
 fn recent_backup(name: &str, backups: &ScheduledBackups, now: UnixMillis) -> Condition {
     use BackupState::{Failed, Missing, Running, Succeeded, Uploading, Verifying};
     let rule = Rule::BackupOverdue;
-    // A backup that is dated in the future would hide every later failure.
-    let runs = || backups.runs.iter().filter(|it| it.created_at <= now.horizon());
+
+    let runs = || backups.runs.iter();
     let last_good = runs().filter(|it| it.state == Succeeded).map(|it| it.created_at).max();
     let later = || runs().filter(move |it| Some(it.created_at) > last_good);
     let due_after = |at: UnixMillis| backups.schedule.next(at).filter(|due| *due <= now);

@@ -16,7 +16,7 @@ const DIRECTORIES: &str = "/bitnami/mariadb /bitnami/mongodb /bitnami/mysql /bit
     /var/lib/cassandra /var/lib/clickhouse /var/lib/mongodb /var/lib/mysql /var/lib/pgsql /var/lib/postgresql \
     /var/lib/redis /var/opt/mssql";
 /// Words in the name of a tool for a database, or of a directory that holds no live database files.
-const OTHER_WORDS: &str = "backup backups certs client commander conf config dashboards dump dumps entrypoint etc \
+const OTHER_WORDS: &str = "backup backups certs client commander conf config configdb dashboards dump dumps entrypoint etc \
     export exporter express import insight log logs plugins run scripts";
 
 /// Whether a container of `image` keeps the files of a database at the mount point `target`.
@@ -66,7 +66,7 @@ pub struct Database {
     /// Where it may keep its files.
     directories: Vec<String>,
     /// The part of a volume that each mount point shows.
-    subpaths: BTreeMap<String, String>,
+    pub(super) subpaths: BTreeMap<String, String>,
     /// Shell assignments for the options in its command, which may include a password.
     variables: String,
     /// False if a new server on an empty volume cannot load its dump.
@@ -147,6 +147,11 @@ impl Database {
         let variables =
             format!("{}mount={}\nsubpath={}\n", self.variables, quote(mount_point), quote(subpath));
         script(self.engine, &variables, "await 60; dump")
+    }
+
+    /// A command that loads a dump from standard input, and checks the result.
+    pub fn load_command(&self) -> String {
+        script(self.engine, &self.variables, "await 300; load")
     }
 
     /// A command that reads every table, and prints a summary.

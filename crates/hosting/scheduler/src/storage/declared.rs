@@ -10,11 +10,11 @@ use hosting_model::service::backup::{BackupPolicy, BackupSpec, Mode};
 use super::database::{Database, holds_database, is_other};
 use super::major_version::is_client;
 use super::review::{Findings, Proposed, deployed};
-use super::schedules::{DataMount, current_releases, data_mounts};
+use super::schedules::{DataMount, all_mounts, current_releases, data_mounts, database_service};
 
 /// The mounts of a service that a backup should cover: the data of a database's image, or else all that it writes.
 fn covered_mounts<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Vec<DataMount<'a>> {
-    let mut mounts = data_mounts(snapshot);
+    let mut mounts = all_mounts(snapshot);
     mounts.retain(|it| it.service == service);
     let database = mounts.first().and_then(|it| Database::of(&it.release.spec.container));
     if let Some(database) = database
@@ -25,17 +25,21 @@ fn covered_mounts<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Vec<DataM
     mounts
 }
 
-/// The volumes that hold a service's data.
+/// The volumes and directories that hold a service's data.
 pub fn data_volumes(snapshot: &ProjectSnapshot, service: &str) -> BTreeSet<String> {
-    covered_mounts(snapshot, service).iter().filter_map(|it| it.volume).map(str::to_owned).collect()
+    covered_mounts(snapshot, service)
+        .iter()
+        .filter(|it| !it.is_excluded())
+        .map(|it| it.name().to_owned())
+        .collect()
 }
 
 /// The volume with the files of a service's recognised database.
-pub fn database_volume<'a>(snapshot: &'a ProjectSnapshot, service: &str) -> Option<&'a str> {
+pub fn database_volume(snapshot: &ProjectSnapshot, service: &str) -> Option<String> {
     let mounts = covered_mounts(snapshot, service);
     let target = Database::of(&mounts.first()?.release.spec.container)?
         .data_mount(mounts.iter().map(|it| it.target))?;
-    mounts.iter().find(|it| it.target == target)?.volume
+    mounts.iter().find(|it| it.target == target).map(|it| it.name().to_owned())
 }
 
 /// The database whose dump covers a whole volume, with its service and mount point.
@@ -44,9 +48,12 @@ pub fn database_in<'a>(
     volume: &str,
 ) -> Option<(&'a Service, Database, &'a str)> {
     let mut mounts = data_mounts(snapshot);
-    mounts.retain(|it| it.volume == Some(volume));
+    mounts.retain(|it| it.is_in(volume));
     mounts.iter().find_map(|mount| {
-        let database = Database::of(&mount.release.spec.container).filter(|it| it.can_reload)?;
+        let mut database = Database::of(&mount.release.spec.container).filter(|it| it.can_reload)?;
+        if mount.volume != Some(volume) {
+            database.subpaths.clear();
+        }
         let own = covered_mounts(snapshot, mount.service);
         let target = database.data_mount(own.iter().map(|it| it.target)).filter(|it| *it == mount.target)?;
         // Relative bind mounts share one volume, and a restored dump would leave the others empty.
@@ -66,12 +73,19 @@ pub struct Declared<'a> {
     pub is_database: bool,
     /// Whether it holds the other files of a service whose database is dumped. They are copied without a stop.
     is_beside_database: bool,
+    /// Whether it holds the files of a database server.
+    has_server_files: bool,
 }
 
 impl Declared<'_> {
+    /// Whether its host decides on a stop, because nobody has said that the files can be copied while they change.
+    pub fn stops_if_needed(&self) -> bool {
+        self.mode() == Mode::Live && self.spec.mode.is_none() && !self.is_beside_database
+    }
+
     pub fn mode(&self) -> Mode {
         let can_dump = self.is_database || self.spec.dump_command.is_some();
-        let copy = if self.is_beside_database { Mode::Live } else { Mode::Stop };
+        let copy = if self.is_beside_database || !self.has_server_files { Mode::Live } else { Mode::Stop };
         self.spec.mode.filter(|it| *it != Mode::Dump || !self.is_beside_database).unwrap_or(if can_dump {
             Mode::Dump
         } else {
@@ -87,7 +101,7 @@ pub fn declared(snapshot: &ProjectSnapshot) -> BTreeMap<String, Declared<'_>> {
         let Some(spec) = release.spec.backup_schedule() else { continue };
         let data = database_volume(snapshot, service);
         for volume in data_volumes(snapshot, service) {
-            let is_beside_database = data.is_some_and(|it| it != volume);
+            let is_beside_database = data.as_ref().is_some_and(|it| *it != volume);
             // A user's own commands are for the database.
             if is_beside_database && spec.dump_command.is_some() {
                 continue;
@@ -95,20 +109,42 @@ pub fn declared(snapshot: &ProjectSnapshot) -> BTreeMap<String, Declared<'_>> {
             let is_database = database_in(snapshot, &volume).is_some();
             let is_own = database_in(snapshot, &volume).is_some_and(|it| it.0.name == *service);
             if is_own || !all.contains_key(&volume) {
-                all.insert(volume, Declared { service, spec, is_database, is_beside_database });
+                let has_server_files = data.is_some() || database_service(snapshot, &volume).is_some();
+                all.insert(
+                    volume,
+                    Declared { service, spec, is_database, is_beside_database, has_server_files },
+                );
             }
         }
     }
     all
 }
 
-/// The databases that have not turned backups off, each with its volume. `None` stands for a host directory.
-pub(super) fn databases(snapshot: &ProjectSnapshot) -> BTreeSet<(&str, Option<&str>)> {
+/// The databases that have not turned backups off, each with its mount.
+pub(super) fn databases(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
     let wanted = current_releases(snapshot)
         .filter(|(_, it)| it.spec.backup != Some(BackupPolicy::Off) && !is_client(&it.spec));
     let mounts = wanted.flat_map(|(service, _)| covered_mounts(snapshot, &service.name));
     let holds = |it: &DataMount<'_>| holds_database(&it.release.spec.container.image.to_string(), it.target);
-    mounts.filter(holds).map(|it| (it.service, it.volume)).collect()
+    mounts.filter(|it| holds(it) && !it.is_excluded()).collect()
+}
+
+/// The mounts of services with `x-muster.backup` that it neither covers nor excludes. A database's configuration, logs
+/// and unused image volumes do not count.
+pub(super) fn left_out(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
+    let (mut mounts, declared) = (data_mounts(snapshot), declared(snapshot));
+    mounts.retain(|it| {
+        let spec = &it.release.spec;
+        let is_auxiliary = || {
+            Database::of(&spec.container).is_some_and(|it| it.is_stock_image)
+                && (is_other(it.target) || crate::restore::is_anonymous(it.name()))
+        };
+        spec.backup_schedule().is_some()
+            && !declared.contains_key(it.name())
+            && !it.is_excluded()
+            && !is_auxiliary()
+    });
+    mounts
 }
 
 /// Adds the plan's lines about declared schedules. `scheduled` are the volumes that have a schedule by command, and `targets`
@@ -126,8 +162,7 @@ pub fn review_declarations(
     for (volume, before) in old.iter().filter(|it| !scheduled.contains(it.0)) {
         // The data may also have moved to another volume of the same service.
         let is_left_out = |it: &DataMount<'_>| {
-            it.volume == Some(volume)
-                || (it.service == before.service && it.release.spec.backup_schedule().is_none())
+            it.is_in(volume) || (it.service == before.service && it.release.spec.backup_schedule().is_none())
         };
         let is_in_use = mounts.iter().any(is_left_out);
         match new.get(volume) {
@@ -161,7 +196,7 @@ pub fn review_declarations(
         } else if now.mode() == Mode::Stop && now.spec.mode.is_none() {
             findings.warnings.push(format!(
                 "{service}: each backup of `{volume}` stops the services that mount it, because Muster cannot dump \
-                 all that it holds; give a database a named volume of its own, or set x-muster.backup.mode"
+                 all that it holds; set dump_command and restore_command, or x-muster.backup.mode"
             ));
         } else if now.mode() == Mode::Dump && !now.is_database && now.spec.dump_command.is_none() {
             findings.refusals.push(format!(
@@ -170,25 +205,41 @@ pub fn review_declarations(
             ));
         }
     }
-    let declaring =
-        proposed.iter().filter(|it| it.release.is_some_and(|it| it.spec.backup_schedule().is_some()));
-    for service in declaring.map(|it| &it.service.name) {
-        let covered = covered_mounts(&after, service);
-        findings.warnings.extend(covered.iter().filter(|it| it.volume.is_none()).map(|it| {
-            format!(
-                "{service}: x-muster.backup does not cover the host directory at {}; use a volume",
-                it.target
-            )
-        }));
-        let left_out = covered
-            .iter()
-            .filter_map(|it| it.volume)
-            .filter(|it| !new.contains_key(*it) && !scheduled.contains(*it));
-        findings.warnings.extend(left_out.map(|volume| {
-            format!("{service}: its dump command does not cover `{volume}`; see muster volumes schedule")
-        }));
-        findings.warnings.extend(covered.is_empty().then(|| {
-            format!("{service}: x-muster.backup has no volume to back up, unless the image declares one")
-        }));
+    for proposal in proposed {
+        let (service, spec) =
+            (&proposal.service.name, proposal.release.and_then(|it| it.spec.backup_schedule()));
+        findings
+            .warnings
+            .extend(spec.into_iter().flat_map(|it| coverage_warnings(&after, service, it, scheduled)));
     }
+}
+
+fn coverage_warnings(
+    snapshot: &ProjectSnapshot,
+    service: &str,
+    spec: &BackupSpec,
+    scheduled: &BTreeSet<String>,
+) -> Vec<String> {
+    let (mut mounts, mut lines) = (all_mounts(snapshot), Vec::new());
+    mounts.retain(|it| it.service == service);
+    if mounts.is_empty() {
+        lines.push(format!(
+            "{service}: x-muster.backup has no volume to back up, unless the image declares one"
+        ));
+    }
+    for mount in left_out(snapshot).iter().filter(|it| it.service == service) {
+        if !scheduled.iter().any(|it| mount.is_in(it)) {
+            lines.push(format!(
+                "{service}: its dump command does not cover `{}`; see muster volumes schedule, or x-muster.backup.exclude",
+                mount.name()
+            ));
+        }
+    }
+    let unknown =
+        spec.exclude.iter().filter(|name| !mounts.iter().any(|it| it.target == *name || it.name() == *name));
+    lines.extend(
+        unknown
+            .map(|it| format!("{service}: x-muster.backup.exclude has `{it}`, which is no writable mount")),
+    );
+    lines
 }

@@ -96,7 +96,7 @@ pub fn major_change(from: &ServiceSpec, to: &ServiceSpec) -> Option<MajorChange>
 }
 
 /// Whether a service uses a database's image only for its tools, as a job or a backup sidecar does.
-pub(crate) fn is_client(spec: &ServiceSpec) -> bool {
+pub fn is_client(spec: &ServiceSpec) -> bool {
     const SERVERS: [&str; 7] =
         ["docker-entrypoint.sh", "mariadbd", "mongod", "mysqld", "postgres", "redis-server", "valkey-server"];
     let Some(database) = Database::of(&spec.container) else { return false };

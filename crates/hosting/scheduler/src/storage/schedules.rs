@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumePlacement};
 use hosting_model::hosting::{Risk, RiskKind};
-use hosting_model::service::MountSource;
+use hosting_model::service::{Mount, MountSource};
 
 use super::database::holds_database;
 use super::declared::declared;
@@ -26,8 +26,40 @@ pub(super) struct DataMount<'a> {
     pub(super) subpath: Option<&'a str>,
     /// The volume's name in the project; `None` for a host directory.
     pub(super) volume: Option<&'a str>,
+    /// Its name if it is a bind mount.
+    pub(super) directory: Option<String>,
     /// The source as a Compose file names it.
     source: String,
+}
+
+impl<'a> DataMount<'a> {
+    fn new(service: &'a str, release: &'a Release, mount: &'a Mount) -> Self {
+        Self {
+            service,
+            release,
+            target: &mount.target,
+            subpath: mount.subpath.as_deref(),
+            volume: if let MountSource::Volume { volume, .. } = &mount.source { Some(volume) } else { None },
+            directory: mount.directory(),
+            source: source(mount),
+        }
+    }
+
+    /// The directory or volume that a declared schedule backs up for it.
+    pub(super) fn name(&self) -> &str {
+        self.directory.as_deref().or(self.volume).unwrap_or_default()
+    }
+
+    /// Whether a backup of this directory or volume has its data.
+    pub(super) fn is_in(&self, name: &str) -> bool {
+        self.volume == Some(name) || self.name() == name
+    }
+
+    /// Whether its service says that it needs no backup.
+    pub(super) fn is_excluded(&self) -> bool {
+        let mut excluded = self.release.spec.backup_schedule().into_iter().flat_map(|it| &it.exclude);
+        excluded.any(|it| it == self.target || it == self.name())
+    }
 }
 
 /// Why a schedule does not cover the data in use.
@@ -56,18 +88,8 @@ pub(super) fn current_releases(snapshot: &ProjectSnapshot) -> impl Iterator<Item
 pub(super) fn data_mounts(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
     let mut mounts = Vec::new();
     for (Service { name: service, .. }, release) in current_releases(snapshot) {
-        mounts.extend(writable_mounts(snapshot, release, None).into_iter().map(|it| DataMount {
-            service,
-            release,
-            target: &it.mount.target,
-            subpath: it.mount.subpath.as_deref(),
-            volume: if let MountSource::Volume { volume, .. } = &it.mount.source {
-                Some(volume)
-            } else {
-                None
-            },
-            source: source(it.mount),
-        }));
+        let writable = writable_mounts(snapshot, release, None).into_iter();
+        mounts.extend(writable.map(|it| DataMount::new(service, release, it.mount)));
         // A job that uses a database's image for its tools leaves the image's volume empty.
         if is_client(&release.spec) {
             continue;
@@ -85,6 +107,7 @@ pub(super) fn data_mounts(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
                 target,
                 subpath: None,
                 volume: Some(name),
+                directory: None,
                 source: name.to_owned(),
             })
         }));
@@ -92,15 +115,31 @@ pub(super) fn data_mounts(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
     mounts
 }
 
+/// The [`data_mounts`], and the uploaded text files that a container can change.
+pub(super) fn all_mounts(snapshot: &ProjectSnapshot) -> Vec<DataMount<'_>> {
+    let mut mounts = data_mounts(snapshot);
+    for (service, release) in current_releases(snapshot) {
+        let container = &release.spec.container;
+        let is_text = |it: &&Mount| {
+            !it.read_only
+                && it.bind_subpath().and_then(|it| container.uploads.get(it)).is_some_and(|it| it.text_file)
+        };
+        mounts.extend(
+            container.mounts.iter().filter(is_text).map(|it| DataMount::new(&service.name, release, it)),
+        );
+    }
+    mounts
+}
+
 /// Where services write to a volume.
 pub fn mount_points(snapshot: &ProjectSnapshot, volume: &str) -> MountPoints {
-    let mounts = data_mounts(snapshot).into_iter().filter(|it| it.volume == Some(volume));
+    let mounts = data_mounts(snapshot).into_iter().filter(|it| it.is_in(volume));
     mounts.map(|it| (it.service.to_owned(), it.target.to_owned())).collect()
 }
 
 /// The service that keeps a database in a volume.
 pub fn database_service<'a>(snapshot: &'a ProjectSnapshot, volume: &str) -> Option<&'a str> {
-    let mut mounts = data_mounts(snapshot).into_iter().filter(|it| it.volume == Some(volume));
+    let mut mounts = data_mounts(snapshot).into_iter().filter(|it| it.is_in(volume));
     mounts
         .find(|it| holds_database(&it.release.spec.container.image.to_string(), it.target))
         .map(|it| it.service)
@@ -124,12 +163,12 @@ pub(super) fn gap<'a>(
     covered: &MountPoints,
     scheduled: &BTreeSet<String>,
 ) -> Option<Gap<'a>> {
-    let mounts = data_mounts(snapshot);
-    let is_used = mounts.iter().any(|it| it.volume == Some(volume))
+    let mounts = all_mounts(snapshot);
+    let is_used = mounts.iter().any(|it| it.is_in(volume))
         || current_releases(snapshot).any(|(_, it)| it.spec.shared.volume(volume).is_some());
     let moved = mounts.into_iter().find(|it| {
         covered.iter().any(|(service, target)| service == it.service && target == it.target)
-            && it.volume.is_none_or(|it| !scheduled.contains(it))
+            && !scheduled.iter().any(|name| it.is_in(name))
     });
     moved.map(Gap::Moved).or((!is_used).then_some(Gap::Unused))
 }

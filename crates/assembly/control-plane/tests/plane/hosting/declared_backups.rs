@@ -125,10 +125,11 @@ async fn a_declaration_follows_renames_yields_to_a_command_and_is_not_removed_si
     );
     for (file, list, expected) in [
         (stack("db", "data", "null"), "destructive", "`data` ends with its x-muster.backup"),
+        (stack("db", "data", "{exclude: [typo]}"), "warnings", "no writable mount"),
         (stack("db", "data", "{retention: 1}"), "destructive", "keeps fewer backups"),
         (stack("db", "data", "{target: offsite}"), "refusals", "target offsite not found"),
         (
-            stack("db", "data", "daily").replace("postgres:17", "app:1").replace("/postgresql", ""),
+            stack("db", "data", "daily").replace("postgres:17", "influxdb:2").replace("/postgresql", ""),
             "warnings",
             "stops",
         ),
@@ -188,10 +189,10 @@ async fn one_line_dumps_a_database_and_tests_the_dump_and_a_failed_test_alerts()
     };
     assert_eq!(jobs.lock().unwrap().iter().filter_map(action).collect::<Vec<_>>(), ["dump", "load", "check"]);
 
-    until_notices(&operator, &["key_not_exported"]).await;
+    until_notices(&operator, &["key_not_exported", "only_on_server"]).await;
     assert_eq!(operator.call_ok("GET", "/volumes", Value::Null).await["key_needs_export"], true);
     operator.call_ok("POST", "/backup-key/export", Value::Null).await;
-    until_notices(&operator, &[]).await;
+    until_notices(&operator, &["only_on_server"]).await;
 
     let test = async |check: &str| {
         let request = json!({ "project": "shop", "volume": "data", "check": check });

@@ -28,6 +28,9 @@ async fn a_plan_names_an_open_database_port_and_an_ambiguous_service_name() {
         assert_eq!(found.contains("even behind ufw"), is_named, "{image} {port}: {found}");
     }
 
+    let client = "services: {web: {image: 'postgres:17', command: [httpd, -f], ports: ['8080:80']}}";
+    assert!(!warnings(&api, "shop", client).await.contains("even behind ufw"));
+
     let shared = |name: &str| {
         format!("services: {{{name}: {{image: 'a:1', networks: [n]}}}}\nnetworks: {{n: {{name: proxy}}}}")
     };

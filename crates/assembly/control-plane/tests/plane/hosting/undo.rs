@@ -63,7 +63,7 @@ impl Truth {
             BackupLocation::Command { replica_id, .. } => {
                 volume_of(state.replicas.iter().find(|it| it.replica_id == *replica_id)?)
             }
-            BackupLocation::Volume(_) => None,
+            _ => None,
         };
         let (task, copies, upload): (_, Vec<_>, _) = match work {
             JobKind::Backup(it) if matches!(it.source, BackupLocation::Volume(_)) => {
@@ -216,7 +216,9 @@ async fn an_undo_returns_code_and_the_data_on_every_host_or_changes_neither() {
         let [service, id] = ["service", "id"].map(|it| linked[it].as_str().unwrap());
         let kept: BTreeSet<_> =
             truth.rows_of(service).iter().copied().filter(|it| *it <= last_write).collect();
-        assert!(kept == truth.rows[id] && kept.len() < truth.rows[&before[service]].len());
+        assert_ne!(truth.serving[service], before[service], "{service} is not reachable on its new volume");
+        assert_eq!(kept, truth.rows[id]);
+        assert!(kept.len() < truth.rows[&before[service]].len());
         let entry = trash["items"].as_array().unwrap().iter().find(|it| it["id"] == before[service]);
         assert!(entry.unwrap()["reason"].to_string().contains("undo of deployment 2"), "{trash:#}");
     }
@@ -288,7 +290,7 @@ async fn the_volume_that_an_undo_set_aside_can_be_mounted_again() {
 
 #[tokio::test]
 async fn an_empty_volume_stops_no_migration_and_the_plan_names_the_stop() {
-    let keys = "backup: daily, jobs: {migrate: {command: migrate, pre_deploy: true}}";
+    let keys = "backup: {mode: stop}, jobs: {migrate: {command: migrate, pre_deploy: true}}";
     let file = |image| project(1, &database("other", image, "/uploads", keys));
     with_project(&file("app:1"), async |api, _| {
         let plan = plan(api, &file("app:2")).await;

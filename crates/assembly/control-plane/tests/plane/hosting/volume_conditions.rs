@@ -204,7 +204,7 @@ async fn dumping_host(server: &TestServer, api: &Api<'_>) {
             let JobKind::Backup(backup) = &job.work else { continue };
             let output = match &backup.source {
                 BackupLocation::Command { command, .. } => shell(command.expose()).output().unwrap(),
-                BackupLocation::Volume(_) => shell("echo files").output().unwrap(),
+                _ => shell("echo files").output().unwrap(),
             };
             // A zstd frame with one raw block.
             let size = u8::try_from(output.stdout.len()).unwrap();

@@ -258,6 +258,7 @@ impl Engine {
     pub(super) fn volume_at(&self, location: &BackupLocation) -> Option<String> {
         match location {
             BackupLocation::Volume(name) => Some(name.clone()),
+            BackupLocation::Directory(_) | BackupLocation::Loader { .. } => None,
             BackupLocation::Command { replica_id, .. } => {
                 self.active().find(|it| it.spec.replica_id == *replica_id && it.is_working)?.volume.clone()
             }

@@ -104,7 +104,7 @@ impl Tasks {
                 }
                 JobKind::SyncSend(pass) => task.send(&pass, engine, cache).err().map(Outcome::failed),
                 JobKind::SyncReceive(pass) => task.receive(&pass, engine).err().map(Outcome::failed),
-                JobKind::Unknown => Some(Outcome::failed("unknown job")),
+                JobKind::Exchange { .. } | JobKind::Unknown => Some(Outcome::failed("unknown job")),
             };
             outcome.into_iter().for_each(|it| task.end(it, engine));
             next = Some(Instant::now() + POLL_INTERVAL);

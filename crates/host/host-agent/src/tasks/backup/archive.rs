@@ -6,37 +6,69 @@ use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use nix::fcntl::OFlag;
 use nix::unistd::{Whence, lseek};
 use tar::{Archive, Builder, EntryType, Header};
 
-use super::xattrs;
+use super::{databases, xattrs};
 
 const BLOCK: u64 = 512;
 /// Bounds the stack and the open descriptors.
 const MAX_DEPTH: usize = 256;
+/// The only entry in the archive of a single file.
+pub(super) const SINGLE_FILE: &str = ".muster-file";
+
+/// What to archive.
+#[derive(Debug, Clone)]
+pub(super) struct Source {
+    /// A directory or a file. The path has no links.
+    pub(super) root: PathBuf,
+    pub(super) except: Vec<PathBuf>,
+    /// A directory for the snapshots of SQLite databases, if they may be in use.
+    pub(super) spool: Option<PathBuf>,
+}
 
 struct Packer<W: Write> {
     tar: Builder<W>,
+    source: Source,
     /// The first path seen for each hard-linked file, by device and inode.
     links: HashMap<(u64, u64), PathBuf>,
     has_xattrs: bool,
 }
 
-/// Archives a directory and returns whether any entry has extended attributes. An empty directory is an error, because
-/// it usually indicates a misconfiguration.
-pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<bool> {
-    if root.read_dir()?.next().is_none() {
-        return Err(io::Error::other(host_proto::task::backup::EMPTY_VOLUME));
+impl Source {
+    /// Returns whether any entry has extended attributes. An empty directory is an error, because it usually indicates
+    /// a misconfiguration.
+    pub(super) fn pack(self, out: impl Write) -> io::Result<bool> {
+        let is_directory = self.root.is_dir();
+        if !self.root.is_file() && (!is_directory || self.root.read_dir()?.next().is_none()) {
+            return Err(io::Error::other(host_proto::task::backup::EMPTY_VOLUME));
+        }
+        let file = self.root.file_name().filter(|_| !is_directory).map(ToOwned::to_owned);
+        let path = self.root.parent().filter(|_| !is_directory).unwrap_or(&self.root);
+        let directory = databases::open(path)?;
+        let opened = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
+        if opened.read_link()? != path {
+            return Err(io::Error::other("it was moved meanwhile; try again"));
+        }
+        let mut packer =
+            Packer { tar: Builder::new(out), source: self, links: HashMap::new(), has_xattrs: false };
+        if let Some(file) = file {
+            packer.append_entry(&opened.join(file), Path::new(SINGLE_FILE))?;
+        } else {
+            packer.append_xattrs(&opened.join("."))?;
+            packer.append_directory(&directory, Path::new("."))?;
+        }
+        packer.tar.finish().map(|()| packer.has_xattrs)
     }
-    let mut packer = Packer { tar: Builder::new(out), links: HashMap::new(), has_xattrs: false };
-    packer.append_xattrs(&root.join("."))?;
-    packer.append_directory(&File::open(root)?, Path::new("."))?;
-    packer.tar.finish().map(|()| packer.has_xattrs)
+}
+
+/// Archives a whole directory that nothing writes to.
+pub(super) fn pack(root: &Path, out: impl Write) -> io::Result<bool> {
+    Source { root: root.canonicalize()?, except: Vec::new(), spool: None }.pack(out)
 }
 
 fn header(metadata: &Metadata) -> Header {
@@ -70,6 +102,10 @@ impl<W: Write> Packer<W> {
             let entry = entry?;
             // The tar crate drops `./` from short names only, and GNU tar then misses a long name's parent.
             let name = name.strip_prefix(".").unwrap_or(name).join(entry.file_name());
+            let is_in_snapshot = self.source.spool.is_some() && databases::is_sqlite_journal(&entry.path());
+            if is_in_snapshot || self.source.except.contains(&name) {
+                continue;
+            }
             match self.append_entry(&entry.path(), &name) {
                 // Deleted since it was listed.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -98,8 +134,7 @@ impl<W: Write> Packer<W> {
         } else if !listed.is_dir() && !listed.is_file() {
             return Ok(());
         }
-        let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
-        let mut file = File::options().read(true).custom_flags(flags.bits()).open(path)?;
+        let mut file = databases::open(path)?;
         let metadata = file.metadata()?;
         let (mut header, size) = (header(&metadata), metadata.len());
         if metadata.is_dir() {
@@ -117,6 +152,15 @@ impl<W: Write> Packer<W> {
             }
         }
         self.append_xattrs(path)?;
+        if let Some(spool) = self.source.spool.as_ref().filter(|_| databases::is_sqlite(&file)) {
+            let snapshot = databases::sqlite_snapshot(path, spool);
+            let named = |error: io::Error| io::Error::other(format!("{}: {error}", name.display()));
+            for (suffix, copy) in snapshot.map_err(named)? {
+                header.set_size(copy.metadata()?.len());
+                self.tar.append_data(&mut header.clone(), databases::with_suffix(name, suffix), copy)?;
+            }
+            return Ok(());
+        }
         let has_holes = lseek(&file, 0, Whence::SeekHole).is_ok_and(|hole| hole.cast_unsigned() < size);
         file.rewind()?;
         if !has_holes {

@@ -31,7 +31,7 @@ pub(super) async fn run_to_exit(
     task: &Task,
     replica: &ReplicaId,
     command: &Secret,
-    mut stdin: impl AsyncRead + Unpin,
+    stdin: impl AsyncRead + Unpin,
     mut stdout: impl AsyncWrite + Unpin,
 ) -> Result<Outcome, String> {
     let (engine, desired) = (task.engine().await, task.context.snapshot.borrow().desired.clone());
@@ -57,7 +57,8 @@ pub(super) async fn run_to_exit(
         engine.exec(&container, &open).await.map_err(|it| it.text)?;
     let feed = async {
         // If the command stops reading, its exit code determines the result.
-        let _ = tokio::io::copy(&mut stdin, &mut input).await;
+        let mut stdin = tokio::io::BufReader::with_capacity(super::PIPE_CAPACITY / 4, stdin);
+        let _ = tokio::io::copy_buf(&mut stdin, &mut input).await;
         let _ = input.shutdown().await;
         std::future::pending().await
     };

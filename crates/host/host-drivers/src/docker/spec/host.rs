@@ -230,7 +230,7 @@ pub(in crate::docker) fn volume_options(
 
 /// Resolves a path and checks that it is at or below an allowed one. Symbolic links are resolved first, because anyone
 /// who can write below an allowed path can link to anywhere.
-fn allowed_path(allowed: &[PathBuf], path: &str) -> Result<String, String> {
+pub(in crate::docker) fn allowed_path(allowed: &[PathBuf], path: &str) -> Result<String, String> {
     let refused = || format!("this host's agent does not allow mounting {path}; see its --allow-host-path");
     let is_normalized = |path: &Path| {
         path.is_absolute() && path.components().all(|part| !matches!(part, Component::ParentDir))

@@ -1,13 +1,16 @@
-//! `muster volumes targets`.
+//! `muster volumes targets`, and the keys of the backups there.
+
+use std::path::Path;
+use std::time::Duration;
 
 use cli_base::args::Global;
 use cli_base::confirmation::confirm_changes;
-use cli_base::failure::Failure;
-use cli_base::input::{pem_file, read_secret, secret_text};
+use cli_base::failure::{Failure, Kind};
+use cli_base::input::{pem_file, read_failure, read_secret, secret_text};
 use cli_base::output;
 use cli_base::output::sanitize;
 use hosting_api::Client;
-use hosting_api::volumes::{BackupTarget, SetBackupTarget};
+use hosting_api::volumes::{BackupList, BackupTarget, KeyFile, ServerBackup, SetBackupTarget};
 
 use crate::args::volumes::{TargetsSet, TargetsVerb};
 use crate::client;
@@ -23,10 +26,15 @@ pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failur
                     sanitize(&it.location),
                     or_dash(it.endpoint.as_deref()),
                     or_dash(it.access_key_id.as_deref()),
+                    or_dash(it.offsite.then_some("yes")),
                 ]
             };
-            let table =
-                || output::table(&["name", "location", "endpoint", "access key"], list.items.iter().map(row));
+            let table = || {
+                output::table(
+                    &["name", "location", "endpoint", "access key", "off-site"],
+                    list.items.iter().map(row),
+                )
+            };
             output::value(output.format, &list, table, || {
                 list.items.iter().map(|it| it.name.clone()).collect()
             })
@@ -59,16 +67,61 @@ pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failur
 }
 
 async fn set(client: &Client, args: TargetsSet) -> Result<(), Failure> {
-    let TargetsSet { name, location, access_key_id, endpoint, region, endpoint_ca, .. } = args;
+    let TargetsSet { name, location, access_key_id, endpoint, region, endpoint_ca, offsite, .. } = args;
     let ca_pem = endpoint_ca.as_deref().map(pem_file).transpose()?;
     let secret = read_secret("the secret access key", None)?;
     let secret_access_key = secret_text(secret.as_slice(), "the secret access key")?.trim().to_owned();
-    let set = SetBackupTarget { location, endpoint, region, access_key_id, secret_access_key, ca_pem };
+    let set =
+        SetBackupTarget { location, endpoint, region, access_key_id, secret_access_key, ca_pem, offsite };
     let target = client.set_backup_target(&name, &set).await?;
-    output::note("Backups are encrypted. Keep the key away from this server: muster volumes export-key");
+    if target.keeps_versions {
+        output::warning(
+            "this bucket keeps deleted objects as versions, so retention frees no space until a lifecycle rule expires them",
+        );
+    }
+    output::note(match target.offsite {
+        true => {
+            "Declared backups and the server's own now go here. Keep this file away from the server: \
+             muster volumes recovery-file > muster-recovery.txt"
+        }
+        false => "Backups are encrypted. Keep the key away from this server: muster volumes export-key",
+    });
     output::line(&format!(
         "backup-target/{} set: {} is writable",
         sanitize(&name),
         sanitize(&target.location)
     ))
+}
+
+/// Standard output gets only the file.
+pub(super) async fn recovery_file(client: &Client) -> Result<(), Failure> {
+    let file = client.recovery_file().await?;
+    output::line(&Vec::from_iter(file.text.lines().map(sanitize)).join("\n"))?;
+    output::note("Backing up the server...");
+    let ServerBackup { error, target, .. } = loop {
+        match client.server_backup().await? {
+            backup if backup.pending => tokio::time::sleep(Duration::from_millis(300)).await,
+            backup => break backup,
+        }
+    };
+    if let Some(error) = error {
+        let failure =
+            Failure::new(Kind::Partial, format!("the server's backup failed: {}", sanitize(&error)));
+        return Err(failure.hint("Keep the file. The server tries again; see muster status."));
+    }
+    output::note(&format!(
+        "It is verified at {}. To try the file: muster recover FILE --dry-run",
+        or_dash(target.as_deref())
+    ));
+    Ok(())
+}
+
+pub(super) async fn import_key(client: &Client, path: &Path) -> Result<(), Failure> {
+    let name = path.display().to_string();
+    let text = cli_base::input::text(
+        std::fs::File::open(path).map_err(|error| read_failure(&name, &error))?,
+        &name,
+    )?;
+    let BackupList { items } = client.import_backup_key(&KeyFile { text }).await?;
+    output::line(&format!("backup-key imported: {} to verify; see muster volumes backups", items.len()))
 }

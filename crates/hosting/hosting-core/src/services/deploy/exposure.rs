@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use hosting_model::hosting::{Project, Release};
-use scheduler::storage::is_database;
+use scheduler::storage::{is_client, is_database};
 use store::StoreError;
 
 use super::{Change, DeploymentPlan, Services};
@@ -59,7 +59,7 @@ fn dns_names(project: &Project, service: &str, release: &Release) -> BTreeSet<(S
 fn open_database_ports(service: &str, release: &Release) -> Option<String> {
     let open = release.spec.ports.iter().filter(|port| port.host_ip.is_none_or(|ip| ip.is_unspecified()));
     let ports: Vec<_> = open.map(|it| it.host.to_string()).collect();
-    (!ports.is_empty() && is_database(&release.spec.container)).then(|| {
+    (!ports.is_empty() && is_database(&release.spec.container) && !is_client(&release.spec)).then(|| {
         format!(
             "{service}: port {} opens this database to everyone who can reach its host, even behind ufw or firewalld; \
              services need no published port, so remove it or bind it to 127.0.0.1",

@@ -1,14 +1,17 @@
-//! The steps of a restore: copy into new volumes and verify, switch, load any dumps while no client can connect, and
-//! wait for the services. Each step is one transaction. Until the dumps are loaded, a failure changes no data.
+//! The steps of a restore: fill new volumes and check them, switch, swap the files of directories, and wait for the
+//! services. A dump that cannot be loaded beside its service is loaded after the switch, while no client can connect.
+//! Each step is one transaction.
 
 use std::time::Duration;
 
 use host_proto::Secret;
-use host_proto::id::HostId;
+use host_proto::id::{HostId, VolumeId};
 use host_proto::task::JobKind;
-use host_proto::task::backup::{BackupLocation, RestoreItem};
+use host_proto::task::backup::{BackupLocation, Exchange, LOADERS, RestoreItem};
+use hosting_core::services::allocate::{random, unsigned_millis};
 use hosting_core::services::tasks::new_id;
-use hosting_model::hosting::{DeploymentState, ProjectSnapshot, Task, TaskKind};
+use hosting_model::hosting::{DeploymentState, ProjectSnapshot, Task, TaskKind, VolumePlacement};
+use hosting_model::service::{VolumeSpec, bind};
 use hosting_store::ProjectWrite;
 use hosting_store::tasks::TaskWrite;
 use model::UnixMillis;
@@ -16,12 +19,13 @@ use scheduler::Presence;
 use scheduler::data_steps::{is_isolated, isolated_replica};
 use scheduler::desired::engine_volume_name;
 use scheduler::restore::{REPLACED, RESTORING, base_name, retired, services_of, staged};
+use scheduler::storage::directories::{is_for_directory, locate};
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, Expected, RESTORED_AT, StoreError};
 
-use super::{host_of, switch};
+use super::{host_of, loader, switch};
 use crate::Context;
 use crate::volumes::records::{RestoreRecord, RestoreState, RestoreVolume};
 use crate::volumes::{failure, launch, notify_changed, outcome};
@@ -33,7 +37,7 @@ const START_TIMEOUT: Duration = Duration::from_mins(15);
 pub(super) enum Next {
     Wait,
     /// Enter a state, with a job for a host.
-    Run(RestoreState, HostId, Vec<RestoreItem>),
+    Run(RestoreState, HostId, JobKind),
     Enter(RestoreState),
     Fail(String),
 }
@@ -79,11 +83,9 @@ pub(crate) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
     let mut step =
         Transition { context, snapshot: &snapshot, restore, is_outdated, writes: Vec::new(), entry: None };
     match step.next().await? {
-        // The clock has been set back, so the timeout counts from now.
-        Next::Wait if step.restore.since > clock::now().horizon().0 => {}
         Next::Wait => return Ok(()),
         Next::Enter(state) => (step.restore.state, step.restore.task) = (state, None),
-        Next::Run(state, host, items) => step.run(state, host, items).await?,
+        Next::Run(state, host, work) => step.run(state, host, work).await?,
         Next::Fail(reason) => {
             let reason = step.switch_back(reason);
             step.writes.extend(step.restore.task.clone().map(TaskWrite::Cancel).map(ProjectWrite::Task));
@@ -134,18 +136,21 @@ impl Transition<'_> {
         let (state, host) = (self.restore.state, self.restore.host_id.clone());
         let Some(task) = &self.restore.task else {
             return Ok(match state {
-                RestoreState::Copying => self.copy(None),
+                RestoreState::Copying => self.copy(None)?,
+                _ if self.restore.is_swapping => self.swap(None).await?,
                 _ if self.has_dumps() && !self.restore.is_loaded => self.load(None),
                 _ => self.await_services(),
             });
         };
         Ok(match (outcome(self.context, task).await?.map(failure), state) {
             (None, _) => Next::Wait,
-            (Some(None), RestoreState::Copying) => match self.copy(Some(&host)) {
+            (Some(None), RestoreState::Copying) => match self.copy(Some(&host))? {
                 Next::Wait => self.switch_over().await?,
                 next => next,
             },
-            (Some(None), _) if self.next_host(Some(&host), |it| it.load.is_some()).is_some() => {
+            (Some(None), _) if self.restore.is_swapping => self.swap(Some(&host)).await?,
+            (Some(Some(reason)), _) if self.restore.is_swapping => Next::Fail(reason),
+            (Some(None), _) if self.next_host(Some(&host), RestoreVolume::loads_in_service).is_some() => {
                 self.load(Some(&host))
             }
             (Some(None), _) => self.open(self.volumes()).await?,
@@ -157,6 +162,10 @@ impl Transition<'_> {
     /// Why the restore cannot go on.
     async fn obstacle(&self) -> Result<Option<String>, StoreError> {
         let (restore, volumes) = (&self.restore, self.volumes());
+        // Only the host knows which files are in place.
+        if restore.is_swapping && restore.task.is_some() && !self.is_outdated {
+            return Ok(None);
+        }
         let running = self.snapshot.deployment.as_ref().filter(|it| it.state == DeploymentState::Running);
         if restore.deployment.is_some() && restore.deployment != running.map(|it| it.id.0) {
             return Ok(Some("its deployment has ended".to_owned()));
@@ -172,11 +181,14 @@ impl Transition<'_> {
         }
         let has_begun = restore.task.is_some() || restore.state != RestoreState::Copying;
         Ok(match () {
-            () if volumes.iter().any(|it| it.spec.name.starts_with(REPLACED)) => {
+            () if volumes.iter().any(|it| it.spec.name.starts_with(REPLACED) && !is_for_directory(it)) => {
                 Some("a later restore replaced it".to_owned())
             }
             // The dump would overwrite them.
-            () if self.is_outdated && self.has_dumps() && !restore.is_loaded => {
+            () if self.is_outdated
+                && (self.has_directories() || restore.items.iter().any(|it| it.load.is_some()))
+                && !restore.is_loaded =>
+            {
                 Some("the server has lost its progress; its volumes are kept as replaced ones".to_owned())
             }
             () if has_begun && volumes.len() < restore.items.len() => {
@@ -187,13 +199,17 @@ impl Transition<'_> {
     }
 
     pub(super) fn has_dumps(&self) -> bool {
-        self.restore.items.iter().any(|it| it.load.is_some())
+        self.restore.items.iter().any(RestoreVolume::loads_in_service)
+    }
+
+    pub(super) fn has_directories(&self) -> bool {
+        self.restore.items.iter().any(|it| bind::is_directory(&it.volume))
     }
 
     fn host_of(&self, item: &RestoreVolume) -> HostId {
         let placed = self.snapshot.volumes.iter().find(|it| it.id == item.volume_id).map(|it| &it.host_id);
         let planned = || host_of(self.snapshot, &item.volume).filter(|_| self.restore.deployment.is_some());
-        placed.or_else(planned).unwrap_or(&self.restore.host_id).clone()
+        placed.cloned().or_else(planned).unwrap_or_else(|| self.restore.host_id.clone())
     }
 
     /// The volumes of an undo can be on several hosts, which take their turns in order.
@@ -202,45 +218,107 @@ impl Transition<'_> {
         hosts.filter(|it| Some(it) > after).min()
     }
 
-    async fn run(
-        &mut self,
-        state: RestoreState,
-        host: HostId,
-        items: Vec<RestoreItem>,
-    ) -> Result<(), ApiError> {
+    async fn run(&mut self, state: RestoreState, host: HostId, work: JobKind) -> Result<(), ApiError> {
         let restore = &mut self.restore;
         let names = [restore.project.as_str(), "", ""];
         let task = Task::new(new_id()?, TaskKind::Restore, names, &restore.created_by, clock::now());
         restore.state = state;
         restore.task = Some(task.id.clone());
         restore.host = self.context.store.host(host.as_str()).await?.map(|it| it.name).unwrap_or_default();
-        let writes = launch(self.context, task, &host, JobKind::Restore { items })?;
+        let writes = launch(self.context, task, &host, work)?;
         restore.host_id = host;
         self.writes.extend(writes.into_iter().map(ProjectWrite::Task));
         Ok(())
     }
 
-    /// Has the next host fill its new volumes and verify its dumps. Returns `Wait` after the last one.
-    fn copy(&mut self, after: Option<&HostId>) -> Next {
-        let Some(host) = self.next_host(after, |_| true) else { return Next::Wait };
-        let mut items = Vec::new();
-        for item in &self.restore.items {
-            let volume =
-                staged(self.snapshot, &item.volume, item.volume_id.clone(), self.host_of(item), clock::now());
-            if volume.host_id == host {
-                let into = BackupLocation::Volume(engine_volume_name(self.snapshot, &volume));
-                items.push(job_item(item, item.load.is_none().then_some(into)));
+    /// Has the next host fill its new volumes, or verify the dumps that it loads later. Returns `Wait` after the last one.
+    fn copy(&mut self, after: Option<&HostId>) -> Result<Next, StoreError> {
+        let Some(host) = self.next_host(after, |_| true) else { return Ok(Next::Wait) };
+        let (snapshot, mut all, mut items) = (self.snapshot, self.restore.items.clone(), Vec::new());
+        let has_loaders = self.context.services.live.supports(&host, LOADERS);
+        let mut writes = self.bind_volumes(&host)?;
+        for item in &mut all {
+            let mut volume =
+                staged(snapshot, &item.volume, item.volume_id.clone(), self.host_of(item), clock::now());
+            if volume.host_id != host {
+                writes.extend(after.is_none().then_some(ProjectWrite::PutVolume(volume)));
+                continue;
             }
-            self.writes.extend(after.is_none().then_some(ProjectWrite::PutVolume(volume)));
+            let mut into =
+                item.load.is_none().then(|| BackupLocation::Volume(engine_volume_name(snapshot, &volume)));
+            item.is_beside =
+                (has_loaders || is_for_directory(&volume)) && loader::is_possible(snapshot, item);
+            if item.is_beside {
+                let Some((job, location)) = loader::create(snapshot, item, &volume)? else {
+                    return Ok(Next::Fail(format!(
+                        "the dump's service no longer mounts volume {}",
+                        item.volume
+                    )));
+                };
+                (volume.spec.loader, into) = (Some(job.replica.id.clone()), Some(location));
+                writes.push(ProjectWrite::AddJob(Box::new(job)));
+            }
+            writes.push(ProjectWrite::PutVolume(volume));
+            items.push(job_item(item, into));
         }
-        Next::Run(RestoreState::Copying, host, items)
+        self.writes.extend(writes);
+        self.restore.items = all;
+        Ok(Next::Run(RestoreState::Copying, host, JobKind::Restore { items }))
+    }
+
+    /// Creates the volumes for the services' relative bind mounts on a host that lacks them.
+    fn bind_volumes(&self, host: &HostId) -> Result<Vec<ProjectWrite>, StoreError> {
+        let (snapshot, now, mut writes) = (self.snapshot, clock::now(), Vec::new());
+        for name in [bind::DATA_VOLUME, bind::UPLOAD_VOLUME] {
+            let is_needed =
+                services_of(snapshot, name).iter().any(|it| self.restore.services.contains(&it.0.name));
+            let exists = snapshot
+                .volumes
+                .iter()
+                .any(|it| it.spec.name == name && it.host_id == *host && !it.pending_deletion);
+            if is_needed && !exists && self.restore.items.iter().all(|it| it.volume != name) {
+                writes.push(ProjectWrite::PutVolume(VolumePlacement {
+                    id: VolumeId::generate(unsigned_millis(now), random()?),
+                    project_id: snapshot.project.id.clone(),
+                    host_id: host.clone(),
+                    spec: VolumeSpec { name: name.to_owned(), ..VolumeSpec::default() },
+                    pending_deletion: false,
+                    created_at: now,
+                }));
+            }
+        }
+        Ok(writes)
+    }
+
+    /// Has the next host swap the files of its directories. After the last one, their services may start.
+    async fn swap(&mut self, after: Option<&HostId>) -> Result<Next, StoreError> {
+        let (directories, others): (Vec<_>, Vec<_>) = self.volumes().into_iter().partition(is_for_directory);
+        let names: Vec<_> = directories.iter().map(|it| base_name(&it.spec.name)).collect();
+        if let Some(host) = self.next_host(after, |it| bind::is_directory(&it.volume)) {
+            let mut items = Vec::new();
+            for (volume, name) in directories.iter().zip(&names).filter(|it| it.0.host_id == host) {
+                let Some(directory) = locate(self.snapshot, name, &host, &names) else {
+                    return Ok(Next::Fail(format!("no service writes to {name}")));
+                };
+                items.push(Exchange { volume: engine_volume_name(self.snapshot, volume), directory });
+            }
+            return Ok(Next::Run(RestoreState::Loading, host, JobKind::Exchange { items }));
+        }
+        self.restore.is_swapping = false;
+        for volume in &self.snapshot.volumes {
+            if volume.spec.lost && !volume.pending_deletion && names.contains(&base_name(&volume.spec.name)) {
+                self.writes.push(ProjectWrite::AbandonVolume(volume.id.clone()));
+            }
+        }
+        self.writes.extend(directories.iter().map(|it| ProjectWrite::PutVolume(retired(self.snapshot, it))));
+        if self.has_dumps() { Ok(Next::Enter(RestoreState::Starting)) } else { self.open(others).await }
     }
 
     /// Has the next host load its dumps, once their services are ready.
     fn load(&self, after: Option<&HostId>) -> Next {
-        let Some(host) = self.next_host(after, |it| it.load.is_some()) else { return Next::Wait };
+        let Some(host) = self.next_host(after, RestoreVolume::loads_in_service) else { return Next::Wait };
         let mut items = Vec::new();
-        for item in self.restore.items.iter().filter(|it| self.host_of(it) == host) {
+        for item in self.restore.items.iter().filter(|it| it.loads_in_service() && self.host_of(it) == host) {
             let Some((service, command)) = &item.load else { continue };
             if self.has_left(service, &item.volume) {
                 return Next::Fail(format!("{service} no longer mounts volume {}", item.volume));
@@ -259,7 +337,7 @@ impl Transition<'_> {
                 Some(BackupLocation::Command { replica_id: replica.id.clone(), command }),
             ));
         }
-        Next::Run(RestoreState::Loading, host, items)
+        Next::Run(RestoreState::Loading, host, JobKind::Restore { items })
     }
 
     /// Whether a service does not mount a volume, and no deployment is under way that could change that.
@@ -303,8 +381,11 @@ impl Transition<'_> {
         }
         let mut reason = reason;
         if volumes.iter().any(|it| it.spec.isolated) {
-            self.put_back(&volumes);
-            if !self.restore.previous.is_empty() {
+            let (isolated, swapped): (Vec<_>, Vec<_>) = volumes.into_iter().partition(|it| it.spec.isolated);
+            self.put_back(&isolated);
+            if !swapped.is_empty() {
+                reason.insert_str(0, "only its directories are restored, because ");
+            } else if !self.restore.previous.is_empty() {
                 reason.insert_str(0, "the previous data is in use again, because ");
             }
         }

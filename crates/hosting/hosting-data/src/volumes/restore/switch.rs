@@ -6,18 +6,19 @@ use std::collections::BTreeSet;
 use hosting_model::hosting::{
     DataStage, Deployment, DeploymentState, Phase, ProjectSnapshot, Replica, VolumePlacement,
 };
+use hosting_model::service::bind;
 use hosting_store::ProjectWrite;
 use hosting_store::trash::Deletion;
-use model::UnixMillis;
 use scheduler::Presence;
 use scheduler::data_steps::{is_isolated, stopped_by_switch};
 use scheduler::restore::{RESTORING, VolumeSwitch, is_anonymous, retired, switch, users};
+use scheduler::storage::directories::is_for_directory;
 use serde_json::json;
 use server_base::clock;
 use store::{AuditEntry, StoreError};
 
 use super::steps::{Next, Transition};
-use crate::volumes::records::{BackupRecord, RestoreState};
+use crate::volumes::records::{BackupRecord, RestoreRecord, RestoreState};
 
 /// Has the scheduler replace replicas, which is how they enter and leave isolation.
 pub(crate) fn replace<'a>(
@@ -65,7 +66,10 @@ impl<'a> Transition<'a> {
         }
         let hosts = super::all_hosts(self.context, snapshot).await?;
         let is_busy = snapshot.deployment.is_some() && deployment.is_none();
-        if is_busy || hosts.iter().any(|it| it.presence == Presence::Awaited) {
+        let involved = snapshot.hosts();
+        if is_busy
+            || hosts.iter().any(|it| it.presence == Presence::Awaited && involved.contains(&it.host.id))
+        {
             return Ok(Next::Wait);
         }
         let mut plan = VolumeSwitch::default();
@@ -82,9 +86,13 @@ impl<'a> Transition<'a> {
         let left: BTreeSet<_> = moved.map(|it| &it.from).filter(|it| is_anonymous(it)).collect();
         let left = snapshot.volumes.iter().filter(|it| !it.pending_deletion && left.contains(&it.spec.name));
         old.extend(left.map(|it| retired(snapshot, it)));
+        old.extend(plan.claimed);
         let previous = snapshot.volumes.iter().filter(|it| old.iter().any(|retired| retired.id == it.id));
         self.restore.previous = previous.cloned().collect();
-        new.iter_mut().for_each(|it| it.spec.isolated = self.has_dumps());
+        self.restore.is_swapping = self.has_directories();
+        let is_incomplete = self.has_dumps() || self.restore.is_swapping;
+        new.iter_mut().for_each(|it| it.spec.isolated = is_incomplete);
+
         self.writes.extend(old.into_iter().chain(new).map(ProjectWrite::PutVolume));
         self.writes.extend(replace(snapshot.replicas.iter().filter(|it| plan.remove.contains(&it.id))));
         self.writes.extend(plan.forget.into_iter().map(ProjectWrite::DeleteReplica));
@@ -97,7 +105,7 @@ impl<'a> Transition<'a> {
             AuditEntry::system(clock::now(), "restore.switch", format!("project/{}", self.restore.project));
         self.entry =
             Some(entry.with(None, Some(json!({ "restore": self.restore.id, "services": plan.services }))));
-        match self.has_dumps() {
+        match is_incomplete {
             true => Ok(Next::Enter(RestoreState::Starting)),
             false => self.open(Vec::new()).await,
         }
@@ -112,6 +120,10 @@ impl<'a> Transition<'a> {
             volume.spec.isolated = false;
             self.writes.push(ProjectWrite::PutVolume(volume));
         }
+        for lost in self.restore.previous.iter().filter(|it| it.spec.lost) {
+            let deletion = Deletion::new(&self.restore.created_by, "lost with its machine");
+            self.writes.push(ProjectWrite::TrashVolume(lost.id.clone(), deletion));
+        }
         let Some(deployment) = self.deployment() else { return Ok(Next::Enter(RestoreState::Starting)) };
         let data = deployment.data.at(DataStage::Switched);
         let switched =
@@ -119,8 +131,15 @@ impl<'a> Transition<'a> {
         self.writes.extend(switched.map(|it| ProjectWrite::SetCurrent(it.service_id.clone(), it.to.clone())));
         self.writes.push(ProjectWrite::Data(deployment.id, Box::new(data)));
         let deletion = Deletion::new(&deployment.created_by, self.reason_to_set_aside(deployment).await?);
-        let previous =
-            snapshot.volumes.iter().filter(|it| self.restore.previous.iter().any(|own| own.id == it.id));
+        let is_set_aside = |it: &&VolumePlacement| {
+            let RestoreRecord { previous, items, .. } = &self.restore;
+            // The volume of relative bind mounts may only have had its claims changed.
+            let stays =
+                it.spec.name == bind::DATA_VOLUME && items.iter().all(|item| item.volume != it.spec.name);
+            (previous.iter().any(|own| own.id == it.id) && !stays)
+                || (is_for_directory(it) && items.iter().any(|item| item.volume_id == it.id))
+        };
+        let previous = snapshot.volumes.iter().filter(is_set_aside);
         self.writes.extend(previous.map(|it| ProjectWrite::TrashVolume(it.id.clone(), deletion.clone())));
         Ok(Next::Enter(RestoreState::Succeeded))
     }
@@ -132,7 +151,7 @@ impl<'a> Transition<'a> {
         let mut since = clock::now();
         for item in &self.restore.items {
             let backup = self.context.store.record::<BackupRecord>(&item.backup).await?;
-            since = backup.map_or(since, |it| since.min(UnixMillis(it.created_at)));
+            since = backup.map_or(since, |it| since.min(it.started_at()));
         }
         let [from, to] = [since, clock::now()].map(clock::rfc3339);
         Ok(format!("writes from {from:.19}Z to {to:.19}Z, set aside by the undo of deployment {}", undone.0))
@@ -146,7 +165,8 @@ impl<'a> Transition<'a> {
         for volume in isolated {
             self.writes.extend(replace(users(snapshot, volume)));
             self.writes.push(ProjectWrite::PutVolume(retired(snapshot, volume)));
-            if !self.is_outdated {
+            // After a swap with an unknown result, the volume may have the previous files.
+            if !self.is_outdated && !is_for_directory(volume) {
                 self.writes.push(ProjectWrite::TrashVolume(volume.id.clone(), deletion.clone()));
             }
         }

@@ -17,7 +17,7 @@ use server_base::http::request::{Body, PathParam};
 use super::find;
 use crate::Context;
 use crate::volumes::records::{BackupRecord, BackupState, ScheduleRecord};
-use crate::volumes::target::{TargetRecord, is_safe_name};
+use crate::volumes::target::{FILE_SAVED, OFFSITE, TargetRecord, is_safe_name, offsite_name};
 use crate::volumes::{self, backup, identity, invalid};
 
 /// Lists backup targets.
@@ -30,13 +30,15 @@ pub(super) async fn list(
     let location = backup::target_location(&context, SERVER_TARGET).await?;
     let server = BackupTarget { name: SERVER_TARGET.to_owned(), location, ..BackupTarget::default() };
     let others: Vec<TargetRecord> = context.store.records(Filter::Project(None)).await?;
+    let offsite = offsite_name(&context).await?;
+    let view = |it: &TargetRecord| BackupTarget { offsite: Some(&it.name) == offsite.as_ref(), ..it.view() };
     // A scoped caller only needs the names, to choose a target.
     let redact = |target: BackupTarget| match caller.scope() {
         Some(_) => BackupTarget { name: target.name, ..BackupTarget::default() },
         None => target,
     };
     Ok(Json(BackupTargetList {
-        items: [server].into_iter().chain(others.iter().rev().map(TargetRecord::view)).map(redact).collect(),
+        items: [server].into_iter().chain(others.iter().rev().map(view)).map(redact).collect(),
     }))
 }
 
@@ -57,7 +59,8 @@ pub(super) async fn set(
             "a target's name has letters, digits, - _ and ., and is not \"server\"",
         ));
     }
-    let target = TargetRecord::new(&context, name.clone(), request)?;
+    let wanted = request.offsite;
+    let mut target = TargetRecord::new(&context, name.clone(), request)?;
     target
         .probe(&context)
         .await
@@ -67,6 +70,7 @@ pub(super) async fn set(
     if before.as_ref().is_some_and(|it| it.location != target.location) {
         require_no_backups(&context, &name).await?;
     }
+    let is_unchanged = before.as_ref().is_some_and(|it| it.settings(&context) == target.settings(&context));
     let entry = caller.entry("backup-target.set", format!("backup-target/{name}"));
     let entry =
         entry.with(before.map(|it| serde_json::json!(it.view())), Some(serde_json::json!(target.view())));
@@ -78,8 +82,26 @@ pub(super) async fn set(
         context.store.change_record(&backup.id, None, retry).await?;
     }
     drop(changes);
+    let current = offsite_name(&context).await?;
+    let was_offsite = current.as_ref() == Some(&name);
+    let offsite = wanted.unwrap_or(was_offsite || current.is_none());
+    if offsite != was_offsite || (offsite && !is_unchanged) {
+        set_offsite(&context, if offsite { &name } else { "" }).await?;
+    }
     volumes::scan::scan_or_warn(&context, &name).await;
-    Ok(Json(target.view()))
+    Ok(Json(BackupTarget { offsite, ..target.view() }))
+}
+
+/// An empty name leaves the installation without an off-site target.
+async fn set_offsite(context: &Context, name: &str) -> Result<(), ApiError> {
+    context.store.put_setting(FILE_SAVED, "false").await?;
+    context.store.put_setting(OFFSITE, name).await?;
+    for project in context.store.projects().await? {
+        volumes::declared::mirror(context, &project.name).await?;
+        volumes::notify_changed(context, &project.name);
+    }
+    context.backups.offsite_changed.notify_one();
+    Ok(())
 }
 
 /// Compares a target's files with the list of backups, and verifies those that differ. Requires the operator role.
@@ -113,7 +135,7 @@ pub(super) async fn delete(
     if name == SERVER_TARGET {
         return Err(ApiError::conflict("the target \"server\" is built in"));
     }
-    let _changes = context.backups.changes.lock().await;
+    let changes = context.backups.changes.lock().await;
     find::<TargetRecord>(&context, "backup target", &name).await?;
     require_no_backups(&context, &name).await?;
     let schedules: Vec<ScheduleRecord> = context.store.records(Filter::Project(None)).await?;
@@ -125,6 +147,10 @@ pub(super) async fn delete(
     }
     let entry = caller.entry("backup-target.delete", format!("backup-target/{name}"));
     context.store.delete_record::<TargetRecord>(&name, Some(entry)).await?;
+    drop(changes);
+    if offsite_name(&context).await? == Some(name) {
+        set_offsite(&context, "").await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -1,0 +1,144 @@
+//! Databases among the files of a live backup. An SQLite database is copied under a reader's locks, which are part of
+//! its file format. Other kinds are only recognised.
+
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use host_proto::desired::Upload;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::libc;
+
+const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
+/// The start and length of a database's shared lock. It excludes a commit with a rollback journal.
+const SHARED_LOCK: (i64, i64) = (0x4000_0002, 510);
+/// The first two read locks in `-shm`. One excludes a checkpoint, and the other a restart of the write-ahead log.
+const READ_LOCKS: (i64, i64) = (123, 2);
+/// A lock that is held for longer is taken to be permanent, as with `locking_mode = EXCLUSIVE`.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
+const ATTEMPTS: usize = 5;
+/// Files of BadgerDB, Lucene and Prometheus.
+const MARKERS: [&str; 3] = ["KEYREGISTRY", "write.lock", "chunks_head"];
+/// Extensions of Bolt, H2, DuckDB, Firebird and LMDB.
+const EXTENSIONS: [&str; 6] = ["bolt", "boltdb", "db", "duckdb", "fdb", "mdb"];
+
+/// Opens a file without following a link or waiting for a FIFO.
+pub(super) fn open(path: &Path) -> io::Result<File> {
+    File::options().read(true).custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits()).open(path)
+}
+
+fn open_regular(path: &Path) -> Option<File> {
+    path.symlink_metadata().ok().filter(std::fs::Metadata::is_file).and_then(|_| open(path).ok())
+}
+
+pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+pub(super) fn is_sqlite(file: &File) -> bool {
+    let mut header = [0; 16];
+    file.read_exact_at(&mut header, 0).is_ok() && header == *SQLITE_HEADER
+}
+
+/// Whether a file belongs to the SQLite database beside it.
+pub(super) fn is_sqlite_journal(path: &Path) -> bool {
+    let name = path.as_os_str().as_bytes();
+    let database = ["-wal", "-shm", "-journal"].iter().find_map(|it| name.strip_suffix(it.as_bytes()));
+    database
+        .and_then(|it| open_regular(Path::new(std::ffi::OsStr::from_bytes(it))))
+        .is_some_and(|it| is_sqlite(&it))
+}
+
+/// Takes a read lock, which lasts until the file is closed.
+fn lock(file: &File, (l_start, l_len): (i64, i64)) -> io::Result<()> {
+    let l_type = libc::F_RDLCK.try_into().map_err(io::Error::other)?;
+    let (range, started) = (libc::flock { l_type, l_whence: 0, l_start, l_len, l_pid: 0 }, Instant::now());
+    while fcntl(file, FcntlArg::F_OFD_SETLK(&range)).is_err() {
+        if started.elapsed() > LOCK_TIMEOUT {
+            return Err(io::Error::other("this SQLite database stays locked; use the stop mode"));
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Ok(())
+}
+
+/// Copies a database and its journals into unnamed files, each with its suffix. SQLite applies the journals when it
+/// opens the copy. Writers without a write-ahead log wait only for this copy, not for the upload.
+pub(super) fn sqlite_snapshot(path: &Path, spool: &Path) -> io::Result<Vec<(&'static str, File)>> {
+    for _ in 0..ATTEMPTS {
+        let Some(database) = open_regular(path) else { return Ok(Vec::new()) };
+        lock(&database, SHARED_LOCK)?;
+        let index = open_regular(&with_suffix(path, "-shm"));
+        index.iter().try_for_each(|it| lock(it, READ_LOCKS))?;
+        let mut copies = Vec::new();
+        for suffix in ["", "-wal", "-journal"] {
+            let Some(file) = open_regular(&with_suffix(path, suffix)) else { continue };
+            let (mut copy, size) = (tempfile::tempfile_in(spool)?, file.metadata()?.len());
+            io::copy(&mut file.take(size), &mut copy)?;
+            copy.rewind()?;
+            copies.push((suffix, copy));
+        }
+        // A connection that has created the index meanwhile was not kept from a checkpoint.
+        if index.is_some() || !with_suffix(path, "-shm").exists() {
+            return Ok(copies);
+        }
+    }
+    Err(io::Error::other("this SQLite database changed during each copy; use the stop mode"))
+}
+
+/// Finds a database that cannot be copied while it runs.
+pub(super) fn needing_stop(root: &Path, except: &[PathBuf]) -> Option<PathBuf> {
+    let mut pending = vec![root.to_owned()];
+    while let Some(path) = pending.pop() {
+        if except.iter().any(|it| path == root.join(it)) {
+            continue;
+        }
+        if needs_stop(&path) {
+            return Some(path);
+        }
+        if path.symlink_metadata().is_ok_and(|it| it.is_dir()) {
+            pending.extend(path.read_dir().into_iter().flatten().flatten().map(|it| it.path()));
+        }
+    }
+    None
+}
+
+fn needs_stop(path: &Path) -> bool {
+    if Upload::DATABASE_MARKERS.iter().chain(&MARKERS).any(|it| path.ends_with(it)) {
+        return true;
+    }
+    let Some(file) = open_regular(path) else { return false };
+    if is_sqlite(&file) {
+        return lock(&file, SHARED_LOCK).is_err();
+    }
+    path.extension().is_some_and(|own| EXTENSIONS.iter().any(|it| own == *it))
+        && !path.ends_with("Thumbs.db")
+        && file.metadata().is_ok_and(|it| it.len() > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_other_databases_need_a_stop() {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path();
+        std::fs::create_dir(root.join("queue")).unwrap();
+        for (name, content) in
+            [("app.db", &SQLITE_HEADER[..]), ("app.db-wal", b"log"), ("Thumbs.db", b"x"), ("new.db", b"")]
+        {
+            std::fs::write(root.join(name), content).unwrap();
+        }
+        assert_eq!(needing_stop(root, &[]), None);
+        assert!(is_sqlite_journal(&root.join("app.db-wal")) && !is_sqlite_journal(&root.join("new.db-wal")));
+        std::fs::write(root.join("queue/CURRENT"), "MANIFEST-000001").unwrap();
+        assert_eq!(needing_stop(root, &[]), Some(root.join("queue/CURRENT")));
+        assert_eq!(needing_stop(root, &["queue".into()]), None);
+    }
+}

@@ -1,0 +1,94 @@
+//! Runs the container that loads a dump beside its service. The reconciler creates and removes it, like any job's.
+
+use std::time::Duration;
+
+use host_proto::desired::MountSource;
+use host_proto::id::ReplicaId;
+use host_proto::report::ReplicaState;
+use reconcile::Action;
+use tokio::time::{Instant, sleep};
+
+use crate::tasks::Task;
+use crate::tasks::container::{apply, delete_when_unused, find};
+
+/// Includes pulling the image.
+const CREATION_TIMEOUT: Duration = Duration::from_mins(15);
+/// How long the creation may keep failing.
+const ERROR_GRACE: Duration = Duration::from_secs(20);
+/// A database writes out its buffers when it stops.
+const STOP_GRACE_MS: u64 = 120_000;
+const OUTPUT_TAIL: usize = 400;
+
+/// Starts the container, runs `load`, and stops it.
+pub(super) async fn run(
+    task: &Task,
+    replica: &ReplicaId,
+    load: impl Future<Output = Result<(), String>>,
+) -> Result<(), String> {
+    let container =
+        created(task, replica).await.map_err(|it| format!("no container can load the dump: {it}"))?;
+    give_volume_to_user(task, replica).await?;
+    apply(task, Action::Start { container: container.clone() }).await.map_err(|it| it.text)?;
+    let mut loaded = load.await;
+    if loaded.is_err() {
+        // If the database has ended the command by exiting, the engine reports that a moment later.
+        sleep(Duration::from_secs(1)).await;
+    }
+    let state = find(task, replica).await.ok_or("the container that loads the dump was removed")?;
+    if let Some(code) = state.exit_code {
+        loaded = Err(format!("the database exited with {code}: {}", last_output(task, &container).await));
+    }
+    let grace_ms = Some(if loaded.is_ok() { STOP_GRACE_MS } else { 0 });
+    let stopped = apply(task, Action::Stop { container, grace_ms }).await;
+    for name in state.anonymous_volumes {
+        tokio::spawn(delete_when_unused(task.engine().await, name));
+    }
+    loaded.map_err(|it| format!("the dump did not load: {it}")).and(stopped.map_err(|it| it.text))
+}
+
+async fn created(task: &Task, replica: &ReplicaId) -> Result<String, String> {
+    let (started, mut failing_since) = (Instant::now(), None);
+    loop {
+        let reports = task.context.snapshot.borrow().replicas.clone().unwrap_or_default();
+        let report = reports.into_iter().find(|it| it.replica_id == *replica);
+        if let Some(id) = report.as_ref().and_then(|it| it.container_id.clone()) {
+            return Ok(id);
+        }
+        let has_failed = report.as_ref().is_some_and(|it| it.state == ReplicaState::Failed)
+            && failing_since.get_or_insert_with(Instant::now).elapsed() > ERROR_GRACE;
+        if has_failed || started.elapsed() > CREATION_TIMEOUT {
+            let cause = report.and_then(|it| it.last_error.or(it.held_reason));
+            return Err(cause.unwrap_or_else(|| "it was not created in time".to_owned()));
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// A service with `user:` cannot take over a new directory by itself.
+async fn give_volume_to_user(task: &Task, replica: &ReplicaId) -> Result<(), String> {
+    let Some(state) = task.context.snapshot.borrow().desired.clone() else { return Ok(()) };
+    let Some(spec) = state.replicas.iter().find(|it| it.replica_id == *replica) else { return Ok(()) };
+    let id = |index| spec.user.as_deref()?.split(':').nth(index)?.parse::<u32>().ok();
+    let (uid, gid) = (id(0), id(1));
+    for mount in &spec.mounts {
+        if let MountSource::Volume { volume_id } = &mount.source
+            && let Some(volume) = state.volume(volume_id)
+            && uid.is_some()
+            && !mount.read_only
+        {
+            let (root, _) = task.engine().await.volume_directory(&volume.name).await.map_err(|it| it.text)?;
+            std::os::unix::fs::chown(root, uid, gid).map_err(|error| format!("{}: {error}", volume.name))?;
+        }
+    }
+    Ok(())
+}
+
+async fn last_output(task: &Task, container: &str) -> String {
+    let mut tail = Vec::new();
+    let keep = |bytes: &[u8]| {
+        tail.extend_from_slice(bytes);
+        tail.drain(..tail.len().saturating_sub(OUTPUT_TAIL));
+    };
+    let _ = task.engine().await.follow_output(container, keep).await;
+    String::from_utf8_lossy(&tail).trim().replace('\n', "; ")
+}

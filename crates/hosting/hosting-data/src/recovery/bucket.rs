@@ -1,0 +1,151 @@
+//! The server's backups at the off-site target, under `muster.server/INSTALLATION/SERIES/`. A backup, `TIME.db.zst.age`, is
+//! the database after an [`Index`] in a skippable frame. Images and packages are stored once, as `blobs/SHA256.age`.
+//!
+//! A restored server begins a new series, and a server deletes only in its own.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::path::Path;
+
+use age::x25519::Identity;
+use host_proto::id::HostId;
+use hosting_api::volumes::SetBackupTarget;
+use model::WallTime;
+use serde::{Deserialize, Serialize};
+use server_base::blobs::s3::{Chunks, Object, describe};
+use sha2::{Digest, Sha256};
+use tokio_util::io::{StreamReader, SyncIoBridge};
+
+use crate::volumes::{target, transfer};
+
+/// No project has this name in a key.
+pub(super) const ROOT: &str = "muster.server";
+pub(super) const SUFFIX: &str = ".db.zst.age";
+const MAGIC: [u8; 4] = 0x184D_2A5C_u32.to_le_bytes();
+const MAX_INDEX_BYTES: u32 = 64 << 20;
+
+/// What can be known of a backup without its database. A new field needs a default.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Index {
+    pub(super) taken_at: WallTime,
+    pub(super) version: String,
+    /// The bytes of the master key's file, in hexadecimal.
+    pub(super) master_key: String,
+    pub(super) settings: BTreeMap<String, String>,
+    pub(super) ca_pem: Option<String>,
+    pub(super) database_bytes: u64,
+    /// Sizes by SHA-256.
+    pub(super) blobs: BTreeMap<String, u64>,
+    pub(super) hosts: Vec<IndexedHost>,
+    pub(super) volumes: Vec<IndexedVolume>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct IndexedHost {
+    pub(super) id: HostId,
+    pub(super) name: String,
+    pub(super) host_access: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct IndexedVolume {
+    pub(super) project: String,
+    pub(super) name: String,
+    pub(super) host: String,
+    /// The location of its latest backup in any bucket.
+    pub(super) latest: Option<String>,
+}
+
+impl Index {
+    pub(super) fn frame(&self) -> io::Result<Vec<u8>> {
+        let json = serde_json::to_vec(self)?;
+        let size = u32::try_from(json.len()).map_err(io::Error::other)?;
+        Ok([&MAGIC[..], &size.to_le_bytes(), &json].concat())
+    }
+
+    pub(super) fn read(backup: &mut dyn Read) -> io::Result<Self> {
+        let (mut magic, mut size, mut json) = ([0; 4], [0; 4], Vec::new());
+        backup.read_exact(&mut magic)?;
+        backup.read_exact(&mut size)?;
+        backup.take(u32::from_le_bytes(size).min(MAX_INDEX_BYTES).into()).read_to_end(&mut json)?;
+        let index = serde_json::from_slice(&json).ok().filter(|_| magic == MAGIC);
+        index.ok_or_else(|| io::Error::other("it has an unknown format; use a newer version of muster"))
+    }
+}
+
+/// The directory of all series that this key opens.
+pub(super) fn installation(identity: &Identity) -> String {
+    format!("{ROOT}/{:.16}", hex::encode(Sha256::digest(identity.to_public().to_string())))
+}
+
+pub(super) fn blob_name(sha256: &str) -> String {
+    format!("blobs/{sha256}.age")
+}
+
+/// A target, with the keys of its objects.
+pub(super) struct Bucket {
+    pub(super) target: SetBackupTarget,
+    /// The first one encrypts.
+    pub(super) identities: Vec<Identity>,
+}
+
+impl Bucket {
+    pub(super) fn object(&self, key: &str) -> Result<Object, String> {
+        target::object(&self.target, key)
+    }
+
+    /// Sizes by key, relative to `directory`.
+    pub(super) async fn list(&self, directory: &str) -> Result<BTreeMap<String, u64>, String> {
+        let listed = self.object(directory)?.list().await;
+        Ok(listed
+            .map_err(|error| format!("cannot list {}: {error}", self.target.location))?
+            .into_iter()
+            .collect())
+    }
+
+    /// Encrypts `prefix` and `content` through a file in `scratch`, uploads that and reads it back.
+    pub(super) async fn put(
+        &self,
+        key: &str,
+        prefix: Vec<u8>,
+        content: Chunks,
+        scratch: &Path,
+    ) -> Result<(), String> {
+        let (recipient, scratch) =
+            (self.identities.first().ok_or("there is no key")?.to_public(), scratch.to_owned());
+        let encrypted =
+            tokio::task::spawn_blocking(move || transfer::encrypt(&prefix, content, &recipient, &scratch));
+        let (file, expected) = encrypted.await.map_err(describe)?.map_err(describe)?;
+        let object = self.object(key)?;
+        object.write(file.path()).await.map_err(describe)?;
+        let verified =
+            async { transfer::verify(object.read(None).await.map_err(describe)?, &expected).await }.await;
+        if verified.is_err() {
+            let _ = object.delete().await;
+        }
+        verified
+    }
+
+    /// Passes an object's decrypted content to `consume`, on a blocking thread. What it reads is authenticated.
+    pub(super) async fn get<T: Send + 'static>(
+        &self,
+        key: &str,
+        consume: impl FnOnce(&mut dyn Read) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, String> {
+        let identities = self.identities.clone();
+        let object = self.object(key)?;
+        let read = async {
+            let chunks = object.read(None).await?;
+            tokio::task::spawn_blocking(move || {
+                consume(&mut transfer::decrypt(SyncIoBridge::new(StreamReader::new(chunks)), &identities)?)
+            })
+            .await?
+        };
+        let location = &self.target.location;
+        read.await.map_err(|error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => format!("{location}/{key} is missing"),
+            io::ErrorKind::StorageFull => format!("the disk has no room for {location}/{key}"),
+            _ => format!("{location}/{key} is damaged or cannot be read: {error}"),
+        })
+    }
+}

@@ -1,0 +1,101 @@
+//! Routes for the recovery file, the keys of other servers, and the server's own backup.
+
+use std::collections::BTreeSet;
+
+use age::secrecy::ExposeSecret;
+use axum::Json;
+use axum::extract::State;
+use hosting_api::volumes::{BackupList, KeyFile, ServerBackup};
+use hosting_store::backups::Filter;
+use model::Role;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::Body;
+use server_base::{clock, lock};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::{RecoveryFile, load, save, sender};
+use crate::Context;
+use crate::volumes::records::{BackupRecord, BackupState};
+use crate::volumes::target::{FILE_SAVED, offsite};
+use crate::volumes::{IMPORTED_SECRET, KEY_EXPORTED, identities, invalid, notify_changed};
+
+const MAX_IMPORTED_KEYS: usize = 100;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new().routes(routes!(show)).routes(routes!(recovery_file)).routes(routes!(import_key))
+}
+
+/// Shows the state of the server's own off-site backup. Requires the admin role.
+#[utoipa::path(get, path = "/server-backup", operation_id = "show_server_backup", tag = "services",
+    responses((status = OK, description = "Its state.", body = ServerBackup)))]
+async fn show(State(context): State<Context>, caller: Caller) -> Result<Json<ServerBackup>, ApiError> {
+    caller.require(Role::Admin)?;
+    let Some(target) = offsite(&context).await? else { return Ok(Json(ServerBackup::default())) };
+    let attempts = lock(&context.recovery.attempts).clone();
+    Ok(Json(ServerBackup {
+        taken_at: sender::series(&context, &target).await?.taken_at.map(clock::rfc3339),
+        target: Some(target.name),
+        pending: attempts.asked > attempts.answered,
+        error: attempts.error,
+        recovery_file_saved: load(&context, FILE_SAVED).await?,
+    }))
+}
+
+/// Returns the recovery file, and starts a backup of the server. Requires the admin role.
+#[utoipa::path(post, path = "/backup-key/recovery-file", operation_id = "export_recovery_file", tag = "services",
+    responses((status = OK, description = "The file, with the backup key and the bucket's secret key.", body = KeyFile)))]
+async fn recovery_file(State(context): State<Context>, caller: Caller) -> Result<Json<KeyFile>, ApiError> {
+    caller.require(Role::Admin)?;
+    let missing =
+        || ApiError::conflict("there is no off-site target; add one with muster volumes targets set");
+    let target =
+        offsite(&context).await?.ok_or_else(missing)?.settings(&context).map_err(ApiError::conflict)?;
+    let mut imported = identities(&context).await?;
+    let file = RecoveryFile { identity: imported.remove(0), imported, target: Some(target) };
+    context.store.record_action(caller.entry("backup-key.export", "backup-key/recovery-file")).await?;
+    save(&context, KEY_EXPORTED, &true).await?;
+    save(&context, FILE_SAVED, &true).await?;
+    lock(&context.recovery.attempts).asked += 1;
+    context.backups.offsite_changed.notify_one();
+    Ok(Json(KeyFile { text: file.text() }))
+}
+
+/// Adds another server's backup key, so that its volume backups can be restored. Requires the admin role.
+#[utoipa::path(post, path = "/backup-key/import", operation_id = "import_backup_key", tag = "services", request_body = KeyFile,
+    responses((status = OK, description = "The backups that are being verified again.", body = BackupList)))]
+async fn import_key(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(file): Body<KeyFile>,
+) -> Result<Json<BackupList>, ApiError> {
+    caller.require(Role::Admin)?;
+    let file = RecoveryFile::parse(&file.text).map_err(|it| invalid("text", it))?;
+    let _changes = context.backups.changes.lock().await;
+    let keys = identities(&context).await?.into_iter().skip(1).chain(file.identities());
+    let keys: BTreeSet<_> = keys.map(|it| format!("{}\n", it.to_string().expose_secret())).collect();
+    if keys.len() > MAX_IMPORTED_KEYS {
+        return Err(invalid("text", format!("a server can import at most {MAX_IMPORTED_KEYS} keys")));
+    }
+    let sealed = context.sealer.seal(IMPORTED_SECRET, String::from_iter(keys).as_bytes());
+    context
+        .store
+        .put_secret(IMPORTED_SECRET, sealed.map_err(|error| ApiError::internal(&error))?, clock::now())
+        .await?;
+    context.store.record_action(caller.entry("backup-key.import", "backup-key")).await?;
+    let mut items = Vec::new();
+    for mut backup in context.store.records::<BackupRecord>(Filter::Project(None)).await? {
+        if matches!(backup.state, BackupState::Failed | BackupState::Verifying)
+            && backup.file.is_none()
+            && backup.scanned_size.is_some()
+        {
+            // A verification that began without the key sees the new time, and does not store its result.
+            (backup.state, backup.error, backup.retry_at) = (BackupState::Verifying, None, clock::now().0);
+            context.store.put_record(backup.clone(), Vec::new(), None, clock::now()).await?;
+            notify_changed(&context, &backup.project);
+            items.push(backup.view());
+        }
+    }
+    Ok(Json(BackupList { items }))
+}

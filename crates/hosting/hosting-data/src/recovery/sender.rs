@@ -1,0 +1,300 @@
+//! Sends the server's backup to the off-site target: soon after each audited change, and hourly.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use host_proto::desired::VolumeKind;
+use hosting_model::service::bind;
+use hosting_store::backups::Filter;
+use model::{UnixMillis, WallTime};
+use scheduler::restore::services_of;
+use scheduler::storage::directories::with_directories;
+use serde::{Deserialize, Serialize};
+use server_base::blobs::files;
+use server_base::blobs::s3::describe;
+use server_base::{clock, lock};
+use store::{AuditOrder, AuditQuery, DatabaseCopy, StoreError};
+use tokio_util::io::ReaderStream;
+
+use super::bucket::{Bucket, Index, IndexedHost, IndexedVolume, SUFFIX, blob_name, installation};
+use super::{load, save};
+use crate::Context;
+use crate::volumes::records::{BackupRecord, BackupState, RestoreRecord};
+use crate::volumes::target::{TargetRecord, offsite};
+
+/// The setting that holds the [`Series`].
+const SERIES: &str = "server_backups";
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(30);
+const INTERVAL: Duration = Duration::from_hours(1);
+/// After copying the database, the server rests for this many times as long.
+const REST_FACTOR: u32 = 20;
+/// A backup waits for deployments and restores to end, if the last one is younger than this.
+const MAX_WAIT: Duration = Duration::from_mins(10);
+const KEPT_LAST: usize = 5;
+const KEPT_DAYS: usize = 14;
+
+/// The backups of one history of the database, at one location.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Series {
+    name: String,
+    location: String,
+    /// `History::lost_at` when it began.
+    lost_at: Option<UnixMillis>,
+    pub(super) taken_at: Option<WallTime>,
+    sent_at: UnixMillis,
+    rests_until: UnixMillis,
+    /// The last audit entry in the latest backup.
+    last_change: i64,
+    /// The blobs that are no longer in use, each with the first backup that does without it.
+    unused: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Default, Clone)]
+pub(super) struct Attempts {
+    /// How many backups people have asked for, and how many of those requests an attempt has answered.
+    pub(super) asked: u64,
+    pub(super) answered: u64,
+    pub(super) error: Option<String>,
+}
+
+pub(super) async fn run(context: &Context) {
+    loop {
+        let asked = lock(&context.recovery.attempts).clone();
+        let result = match offsite(context).await {
+            Ok(Some(target)) => {
+                send_if_due(context, &target, asked.asked > asked.answered).await.map(|()| true)
+            }
+            Ok(None) => Ok(false),
+            Err(error) => Err(describe(error)),
+        };
+        if let (Err(error), None) = (&result, asked.error) {
+            tracing::warn!("cannot send the server's backup off site; retrying: {error}");
+        }
+        let pause = if result == Ok(false) { INTERVAL } else { POLL_INTERVAL };
+        {
+            let mut attempts = lock(&context.recovery.attempts);
+            (attempts.answered, attempts.error) = (asked.asked, result.err());
+        }
+        let _ = tokio::time::timeout(pause, context.backups.offsite_changed.notified()).await;
+    }
+}
+
+/// The series that this server writes. It has no name until its first backup.
+pub(super) async fn series(context: &Context, target: &TargetRecord) -> Result<Series, StoreError> {
+    let (stored, lost_at) = (load::<Series>(context, SERIES).await?, context.history.lost_at());
+    let is_own = stored.lost_at == lost_at && stored.location == target.location;
+    Ok(if is_own {
+        stored
+    } else {
+        Series { location: target.location.clone(), lost_at, ..Series::default() }
+    })
+}
+
+async fn is_due(context: &Context, series: &Series, last_change: i64) -> Result<bool, StoreError> {
+    let (now, store) = (clock::now(), &context.store);
+    // A recovery that is only a drill must not take the place of the real server's latest backup.
+    let is_unconfirmed =
+        context.history.frozen_since().is_some() && context.services.live.connected().is_empty();
+    if series.taken_at.is_none() {
+        return Ok(!is_unconfirmed);
+    }
+    if now < series.rests_until || (last_change == series.last_change && now.since(series.sent_at) < INTERVAL)
+    {
+        return Ok(false);
+    }
+    let is_busy = store.project_snapshots().await?.iter().any(|it| it.deployment.is_some())
+        || !store.records::<RestoreRecord>(Filter::Active).await?.is_empty();
+    Ok(!is_busy || now.since(series.sent_at) >= MAX_WAIT)
+}
+
+async fn send_if_due(context: &Context, target: &TargetRecord, is_asked: bool) -> Result<(), String> {
+    let mut series = series(context, target).await.map_err(describe)?;
+    let newest = context.store.audit(AuditQuery::default(), AuditOrder::NewestBefore(i64::MAX), 1).await;
+    let last_change = newest.map_err(describe)?.first().map_or(0, |it| it.id);
+    if !is_asked && !is_due(context, &series, last_change).await.map_err(describe)? {
+        return Ok(());
+    }
+    if series.name.is_empty() {
+        series.name = hex::encode(server_base::random::bytes::<6>().map_err(describe)?);
+        save(context, SERIES, &series).await.map_err(describe)?;
+    }
+    let identity = crate::volumes::identity(context).await.map_err(|it| it.detail().to_owned())?;
+    let directory = format!("{}/{}", installation(&identity), series.name);
+    let bucket = Bucket { target: target.settings(context)?, identities: vec![identity] };
+    let scratch = context.recovery.server.data_dir.join(".offsite");
+    let _ = tokio::fs::remove_dir_all(&scratch).await;
+    let sent = send(context, &bucket, &directory, &mut series, &scratch).await;
+    let _ = tokio::fs::remove_dir_all(&scratch).await;
+    let expired = sent?;
+    (series.last_change, series.sent_at) = (last_change, clock::now());
+    save(context, SERIES, &series).await.map_err(describe)?;
+    for key in expired {
+        if let Err(error) = bucket.object(&format!("{directory}/{key}"))?.delete().await {
+            tracing::warn!("cannot delete an old backup of the server from {}: {error}", target.name);
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Uploads the blobs that the series lacks, and then the database. Returns the keys that have expired.
+async fn send(
+    context: &Context,
+    bucket: &Bucket,
+    directory: &str,
+    series: &mut Series,
+    scratch: &Path,
+) -> Result<Vec<String>, String> {
+    let (stored, started_at) = (bucket.list(directory).await?, clock::now());
+    // The latest backup has the last name, even if the clock has been set back.
+    let taken_at = clock::wall().max(series.taken_at.unwrap_or_default().after(Duration::from_millis(1)));
+    let (copy, packed) = (scratch.join("muster.db"), scratch.join("muster.db.zst"));
+    tokio::fs::create_dir_all(scratch).await.map_err(describe)?;
+    context.store.backup(&copy).await.map_err(describe)?;
+    let mut index = index(context, taken_at).await?;
+    let output = File::create(&packed).map_err(describe)?;
+    let compress = tokio::task::spawn_blocking(move || {
+        zstd::stream::copy_encode(File::open(&copy)?, output, 3)?;
+        let blobs = DatabaseCopy::open(&copy).and_then(|it| it.file_blobs()).map_err(io::Error::other)?;
+        io::Result::Ok((copy.metadata()?.len(), blobs))
+    });
+    let (database_bytes, blobs) = compress.await.map_err(describe)?.map_err(describe)?;
+    index.database_bytes = database_bytes;
+    series.rests_until = started_at.after(INTERVAL.min(clock::now().since(started_at) * REST_FACTOR));
+    for sha256 in &blobs {
+        let (backend, key, name) = (context.blobs.backend(), files::key(sha256), blob_name(sha256));
+        let unreadable = |error| format!("cannot read {key} in the blob store: {error}");
+        index.blobs.insert(sha256.clone(), backend.size(&key).await.map_err(unreadable)?);
+        if !stored.contains_key(&name) {
+            let content = backend.read(&key).await.map_err(unreadable)?;
+            bucket.put(&format!("{directory}/{name}"), Vec::new(), content, scratch).await?;
+        }
+    }
+    let name = format!("{}{SUFFIX}", clock::rfc3339(taken_at).replace(['-', ':'], ""));
+    let content =
+        ReaderStream::with_capacity(tokio::fs::File::open(packed).await.map_err(describe)?, 256 << 10);
+    bucket
+        .put(&format!("{directory}/{name}"), index.frame().map_err(describe)?, content.boxed(), scratch)
+        .await?;
+    series.taken_at = Some(taken_at);
+    let used = blobs.iter().map(|it| blob_name(it)).collect();
+    Ok(expired(&mut series.unused, stored.into_keys().collect(), &name, &used))
+}
+
+/// The backups that retention drops now that `newest` exists, and then the blobs that only dropped ones have needed.
+fn expired(
+    unused: &mut BTreeMap<String, String>,
+    stored: BTreeSet<String>,
+    newest: &str,
+    used: &BTreeSet<String>,
+) -> Vec<String> {
+    let (backups, blobs): (Vec<_>, Vec<_>) = stored.into_iter().partition(|it| it.ends_with(SUFFIX));
+    let (mut days, mut oldest, mut expired) = (BTreeSet::new(), newest, Vec::new());
+    for (index, name) in [newest].into_iter().chain(backups.iter().rev().map(String::as_str)).enumerate() {
+        let is_last_of_day = days.insert(name.get(..8)) && days.len() <= KEPT_DAYS;
+        if index < KEPT_LAST || is_last_of_day {
+            oldest = name;
+        } else {
+            expired.push(name.to_owned());
+        }
+    }
+    let mut earlier = std::mem::take(unused);
+    for blob in blobs.into_iter().filter(|it| it.starts_with("blobs/") && !used.contains(it)) {
+        let since = earlier.remove(&blob).unwrap_or_else(|| newest.to_owned());
+        expired.extend((since.as_str() <= oldest).then(|| blob.clone()));
+        unused.insert(blob, since);
+    }
+    expired
+}
+
+async fn index(context: &Context, taken_at: WallTime) -> Result<Index, String> {
+    let server = &context.recovery.server;
+    let master_key = tokio::fs::read(&server.key_file).await;
+    let master_key =
+        master_key.map_err(|error| format!("cannot read {}: {error}", server.key_file.display()))?;
+    let mut settings = server.settings.clone();
+    settings.insert("MUSTER_PUBLIC_URL".to_owned(), context.info.public_url.clone());
+    let hosts = context.store.hosts().await.map_err(describe)?.into_iter().map(|it| IndexedHost {
+        host_access: it.facts.docker.as_ref().is_some_and(|it| it.host_access == Some(true)),
+        id: it.id,
+        name: it.name,
+    });
+    let hosts: Vec<_> = hosts.collect();
+    Ok(Index {
+        taken_at,
+        version: context.info.version.clone(),
+        master_key: hex::encode(master_key),
+        settings,
+        ca_pem: context.info.ca_pem.clone(),
+        database_bytes: 0,
+        blobs: BTreeMap::new(),
+        volumes: volumes(context, &hosts).await.map_err(describe)?,
+        hosts,
+    })
+}
+
+/// The volumes and directories that services write to.
+async fn volumes(context: &Context, hosts: &[IndexedHost]) -> Result<Vec<IndexedVolume>, StoreError> {
+    let (mut backups, mut all) =
+        (context.store.records::<BackupRecord>(Filter::Project(None)).await?, Vec::new());
+    backups
+        .retain(|it| it.state == BackupState::Succeeded && !it.temporary && it.location.starts_with("s3://"));
+    for snapshot in context.store.project_snapshots().await?.iter().filter(|it| !it.project.is_copy()) {
+        let project = &snapshot.project.name;
+        for volume in with_directories(snapshot).volumes {
+            let is_local = !matches!(volume.spec.kind(), VolumeKind::Memory | VolumeKind::Remote);
+            let name = volume.spec.name;
+            if !is_local
+                || volume.pending_deletion
+                || bind::is_bind_volume(&name)
+                || services_of(snapshot, &name).is_empty()
+            {
+                continue;
+            }
+            all.push(IndexedVolume {
+                project: project.clone(),
+                host: hosts
+                    .iter()
+                    .find(|it| it.id == volume.host_id)
+                    .map(|it| it.name.clone())
+                    .unwrap_or_default(),
+                latest: backups
+                    .iter()
+                    .find(|it| it.project == *project && it.volume == name)
+                    .map(|it| it.location.clone()),
+                name,
+            });
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kept_backup_keeps_its_blobs() {
+        let (mut unused, mut stored, mut needs) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
+        for (day, hour) in (1..=30).flat_map(|day| (0..8).map(move |hour| (day, hour))) {
+            let name = format!("202601{day:02}T{hour:02}{SUFFIX}");
+            // An image is replaced every day, and the first one returns with a rollback.
+            let blob = blob_name(&if day == 20 { 1 } else { day }.to_string());
+            let gone = expired(&mut unused, stored.clone(), &name, &[blob.clone()].into());
+            stored.extend([name.clone(), blob.clone()]);
+            stored.retain(|it| !gone.contains(it));
+            needs.insert(name, blob);
+            assert!(
+                needs.iter().all(|(name, blob)| !stored.contains(name) || stored.contains(blob)),
+                "{stored:?}"
+            );
+        }
+        let backups = stored.iter().filter(|it| it.ends_with(SUFFIX)).count();
+        assert_eq!((backups, stored.len() - backups), (KEPT_LAST + KEPT_DAYS - 1, KEPT_DAYS));
+    }
+}
