@@ -18,7 +18,7 @@ export const ALL_CAPABILITIES = Object.keys(BITS).map((name) => name.split('_')[
 export const OUTPUT = 'io.muster.supervisor.output';
 export const EXTENSION = ['ReportsStatus', 'ReportsEffectiveConfig', 'ReportsHealth', 'ReportsAvailableComponents'];
 const SUPERVISOR = [...EXTENSION, 'AcceptsRemoteConfig', 'ReportsRemoteConfig', 'AcceptsRestartCommand', 'ReportsHeartbeat'];
-const COMPONENTS = { receivers: ['otlp', 'hostmetrics'], processors: ['batch', 'memory_limiter'], exporters: ['otlphttp', 'debug'], extensions: ['opamp', 'file_storage'] };
+const COMPONENTS = { receivers: ['otlp', 'hostmetrics'], processors: ['batch', 'memory_limiter', 'resource'], exporters: ['otlphttp', 'debug'], extensions: ['opamp', 'file_storage'] };
 
 export const uidOf = (n) => `0195f0a0-7d0c-7cc0-8000-${n.toString(16).padStart(12, '0')}`;
 const mapValues = (object, map) => Object.fromEntries(Object.entries(object).map(([key, value]) => [key, map(value, key)]));

@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 pub const PROJECT: &str = "demo-shop";
 pub const IMAGE: &str = "muster-demo-shop:1";
 const COMPOSE_FILE: &str = include_str!("shop.yaml");
-const BAD_EDIT: (&str, &str) = ("CURRENCY: EUR", "CURRENCY: EURO");
+const BAD_EDIT: (&str, &str) = (":-EUR}", ":-EURO}");
 
 /// Where the app runs.
 #[derive(Debug)]

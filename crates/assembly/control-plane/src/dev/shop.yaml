@@ -7,7 +7,7 @@ services:
     user: "65534"
     restart: always
     environment:
-      CURRENCY: EUR
+      CURRENCY: ${CURRENCY:-EUR}
     ports: ["127.0.0.1:8480:8080"]
     x-muster:
       project_variables: true

@@ -95,6 +95,6 @@ fn recorded(running: &Node, draft: &Node, inputs: &[Input]) -> Result<Response, 
     let mut draft = exported(Telemetry::from_json(RECORDED)?);
     draft
         .limits
-        .push("this result was recorded from a real Collector, because none is installed here".to_owned());
+        .push("a live replay; no Collector is installed, so this result is a recorded one".to_owned());
     Ok(Response { current: exported(logs), draft, ..Response::default() })
 }

@@ -30,7 +30,7 @@ pub fn secrets(args: SecretsArgs, global: &Global) -> Result<(), Failure> {
 async fn list(args: &SecretsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let Some(project) =
-        args.project.as_deref().or(args.project_flag.as_deref()).or_else(|| super::target::local_project())
+        args.project.as_deref().or(args.project_flag.as_deref()).or(super::target::local_project())
     else {
         return Err(missing_project(&client).await?);
     };

@@ -27,7 +27,10 @@ pub(super) fn local_project() -> Option<&'static str> {
 }
 
 pub(super) fn project_or_local(given: Option<&str>) -> Result<&str, Failure> {
-    given.or_else(|| local_project()).ok_or_else(|| {
+    if let Some(name) = given {
+        return Ok(name);
+    }
+    local_project().ok_or_else(|| {
         Failure::usage("no project is given, and there is no readable Compose file or Dockerfile here")
             .hint("Name the project; see muster projects list.")
     })
