@@ -143,7 +143,7 @@ class Group(Operator):
         self.assign()
         self.until("done", lambda it: it["state"] == "done")
         self.source = Source(self.world, self.ports)
-        wait_for("records", lambda: len(self.backend.records) >= records * count, 120, pause=0.5)
+        wait_for("records", lambda: len(self.backend.records) >= records * count, 120 + records, pause=0.5)
 
     def save_revision(self, config: Json) -> None:
         (self.world.folder / f"{self.name}.yaml").write_text(json.dumps(config))

@@ -82,7 +82,7 @@ impl Finding {
         match self.change {
             _ if self.signal != other.signal => false,
             change if change.is_growth() => other.change.is_growth() && seen <= own * 3,
-            Change::Dropped if other.change == Change::InputFell => true,
+            Change::Dropped | Change::DroppedErrors if other.change == Change::InputFell => true,
             Change::Dropped | Change::DroppedErrors | Change::InputFell => is_same && seen * 3 >= own * 2,
             _ => is_same,
         }

@@ -5,16 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use agent_config::bridge;
 use fleet_model::AssignmentState;
 use fleet_model::condition::monitor::{DeliveryState, Findings, Monitor, Reading};
 use model::UnixMillis;
-use opamp_proto::wire::{AgentCapabilities as Bit, EffectiveConfig, Message as _};
+use opamp_proto::wire::{AgentCapabilities as Bit, ComponentHealth, EffectiveConfig, Message as _};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use server_base::{clock, error_chain};
 use store::StoreError;
 
 use crate::configs::Configs;
+use crate::configs::config_tracker::sanitize_text;
+use crate::configs::offers::attributes;
 use crate::opamp::{Endpoint, LiveAgent};
 
 /// How often Collectors report their own metrics by default.
@@ -23,6 +26,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const RETENTION: Duration = Duration::from_mins(10);
 /// Maximum number of agents in one query.
 const CHUNK_SIZE: usize = 500;
+/// Maximum number of resources in one finding.
+const MAX_NAMED: usize = 10;
 
 /// The monitors that have any state, each with the time of its last reading.
 type Monitors = HashMap<InstanceUid, (Monitor, UnixMillis)>;
@@ -43,20 +48,28 @@ pub(crate) async fn run(server: Server<Endpoint>) {
     }
 }
 
+/// A Bridge's resources whose pods are not ready. A rollout replaces pods, and judges them itself.
+fn unready_resources(configs: &Configs, agent: &LiveAgent) -> Vec<String> {
+    if agent.data().unhealthy_components().unwrap_or(0) == 0 || !bridge::is_bridge(&attributes(agent)) {
+        return Vec::new();
+    }
+    let assignment = agent.data().config_tracker().as_ref().and_then(|it| it.placement().assignment);
+    if assignment.and_then(|id| Some(configs.plan().assignment(id)?.state)) == Some(AssignmentState::Rolling)
+    {
+        return Vec::new();
+    }
+    // A session keeps only the digest of a large report.
+    let health = agent.read(|session| ComponentHealth::decode(session.part(Part::Health)?.whole()?).ok());
+    let Some(health) = health else { return vec!["its resources".to_owned()] };
+    let unready = health.component_health_map.iter().filter(|(_, resource)| !resource.healthy);
+    unready.take(MAX_NAMED).map(|(name, _)| sanitize_text(name)).collect()
+}
+
 fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Reading)> {
     let (uid, data) = (agent.instance_uid(), agent.data());
     let (is_described, capabilities) =
         agent.read(|it| (it.part(Part::Description).is_some(), it.capabilities()));
     let is_unapplied = data.config_tracker().as_ref().is_some_and(|it| it.placement().is_unapplied());
-    let (unready, assignment) = data
-        .config_tracker()
-        .as_ref()
-        .map(|it| (it.unready_resources(), it.placement().assignment))
-        .unwrap_or_default();
-    // A rollout replaces pods, and judges them itself.
-    let is_rolling = || {
-        assignment.and_then(|id| Some(configs.plan().assignment(id)?.state)) == Some(AssignmentState::Rolling)
-    };
     let reading = Reading {
         connected_since: data.since(),
         connected_for: data.connected_for(),
@@ -67,7 +80,7 @@ fn read(configs: &Configs, agent: &Arc<LiveAgent>) -> Option<(InstanceUid, Readi
         runs_pipelines: !data.is_idle()
             && data.unhealthy_components().is_some()
             && configs.ledger.lock().outline(uid).is_some_and(|it| it.has_pipelines()),
-        unready: if unready.is_empty() || is_rolling() { Vec::new() } else { unready },
+        unready: unready_resources(configs, agent),
     };
     // A silent agent's findings stay as they were when it was last seen.
     (data.session() != 0 && is_described && !data.is_silent()).then_some((uid, reading))

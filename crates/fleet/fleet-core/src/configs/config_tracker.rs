@@ -233,11 +233,6 @@ impl ConfigTracker {
         })
     }
 
-    /// A Bridge's resources whose pods are not ready.
-    pub(crate) fn unready_resources(&self) -> Vec<String> {
-        self.pods.as_ref().map(|pods| pods.unready()).unwrap_or_default()
-    }
-
     fn unready_pods(&self) -> Option<String> {
         self.pods.as_ref()?.waiting().filter(|_| self.effective_desired().revision().is_some())
     }

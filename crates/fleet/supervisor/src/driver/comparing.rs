@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_config::comparison::Setup;
-use agent_config::notes;
 use agent_config::sampling::MAX_SECONDS;
-use fleet_model::assignment::delivery::{CompareRequest, Comparison, Notes};
+use agent_config::{notes, own_metrics};
+use fleet_model::assignment::delivery::{CompareRequest, Comparison, Notes, Role};
 use fleet_model::remote_config::{METRICS_CAPABILITY, NOTES_TYPE};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -23,6 +23,10 @@ use crate::uplink::Change;
 const REPEAT: Duration = Duration::from_mins(10);
 /// How long the listener outlives the tap, which would log an error for each refused export.
 const LINGER: Duration = Duration::from_secs(10);
+
+/// A tap cannot be closed early. Receivers with this many records a second fill a comparison within seconds.
+const BUSY_RATE: u64 = 500;
+const BUSY_SECONDS: u32 = 10;
 
 #[derive(Default)]
 pub(super) struct Comparing {
@@ -60,6 +64,17 @@ fn with_tap(plan: &Plan, job: &Job) -> Option<Plan> {
 }
 
 impl Driver {
+    fn is_busy(&self, setup: &Setup) -> bool {
+        let Some(report) = self.metrics.as_ref().and_then(|it| own_metrics::decode(&it.borrow())) else {
+            return false;
+        };
+        let seconds = Duration::from_nanos(report.time.saturating_sub(report.start)).as_secs().max(1);
+        setup.sources.iter().all(|source| {
+            let series = (Role::Receiver, source.ids[0].as_str().into(), source.streams[0].signal);
+            report.series.get(&series).is_some_and(|counts| counts.accepted / seconds >= BUSY_RATE)
+        })
+    }
+
     /// The comparison with a candidate, or else what goes without one.
     fn plan_comparison(&self, candidate: &Plan, seconds: u32) -> Result<Job, Vec<String>> {
         let new = candidate.root().ok_or_else(Vec::new)?;
@@ -72,12 +87,8 @@ impl Driver {
         }
         let program = self.program(("receivers", "otlp")).map_err(|it| failure(&it))?;
         let listener = Listener::bind(program.exporter_type).map_err(|it| failure(&it))?;
-        Ok(Job {
-            setup,
-            program,
-            listener,
-            duration: Duration::from_secs(seconds.clamp(2, MAX_SECONDS).into()),
-        })
+        let longest = if self.is_busy(&setup) { BUSY_SECONDS } else { MAX_SECONDS };
+        Ok(Job { setup, program, listener, duration: Duration::from_secs(seconds.clamp(2, longest).into()) })
     }
 
     /// Has a valid candidate validated again with its tap. Returns whether the trial has to wait for that.

@@ -14,7 +14,6 @@ use super::{AWAITING_REPORT, GuardResult, Withheld};
 use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::LiveAgent;
 
-const MAX_NAMED: usize = 10;
 const CANNOT_CLEAR: &str =
     "a standalone Bridge cannot empty a ConfigMap, so the workload keeps its configuration";
 
@@ -42,10 +41,6 @@ impl Pods {
         if let Some(before) = self.before.as_mut().filter(|_| !is_sent) {
             before.clone_from(&self.unready);
         }
-    }
-
-    pub(in crate::configs) fn unready(&self) -> Vec<String> {
-        self.unready.iter().take(MAX_NAMED).map(|name| sanitize_text(name)).collect()
     }
 
     /// Returns a reason to wait if pods that were ready before the offer are not ready now.

@@ -210,6 +210,11 @@ impl Baseline {
         Duration::from_secs(self.interval_seconds.into())
     }
 
+    /// Whether it has enough reports after the first to tell steady traffic from one burst.
+    pub(super) fn knows_variation(&self) -> bool {
+        u16::from(self.history_seconds) >= (self.interval_seconds.min(100) * 5 / 2).max(45)
+    }
+
     pub(super) fn volume(&self, signal: Signal) -> Volume {
         self.signals.map_or(self.total, |all| all[signal as usize])
     }

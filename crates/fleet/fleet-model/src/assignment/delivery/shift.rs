@@ -159,7 +159,9 @@ impl Check<'_> {
 
     /// A burst is no shift, so the new rate must hold in every report.
     fn input(&self, known: &KnownStream, stream: &Stream) -> Option<Shift> {
-        if stream.history.trailing_ones() < self.reports.max(1) {
+        if stream.history.trailing_ones() < self.reports.max(1)
+            || (known.signal != Signal::Metrics && !self.baseline.knows_variation())
+        {
             return None;
         }
         let (usual, variation, rate) = (known.rate(), known.variation(), self.settled.rate(known.key));

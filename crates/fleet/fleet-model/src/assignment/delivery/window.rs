@@ -180,6 +180,8 @@ pub struct Window {
     /// The start and time of the last report, on the agent's clock.
     start: u64,
     time: u64,
+    /// When the first report of this run arrived.
+    first_report: UnixMillis,
     reading: Option<Reading>,
     /// Oldest first.
     samples: Vec<(Span, [Flow; 4])>,
@@ -224,13 +226,16 @@ impl Window {
         if is_restart {
             reading.started = span.from;
             reading.reports = 0;
+            self.first_report = now;
             streams.iter_mut().for_each(Stream::restart);
         }
         merge(streams, series, is_delta);
         reading.reports = reading.reports.saturating_add(1);
         for stream in streams.iter_mut() {
             let items = stream.handled(&stream.increase);
-            stream.rate.record(items, span.length(), now.since(reading.started));
+            // In the first report, senders reconnect and files are caught up on. A scrape in it is like any other.
+            let since = if stream.signal == Signal::Metrics { reading.started } else { self.first_report };
+            stream.rate.record(items, span.length(), now.since(since));
             if reading.is_lifetime {
                 stream.classify_lifetime(now);
             } else {

@@ -124,7 +124,7 @@ impl Trial {
             .map(|it| format!("{} had no {} after the update", it.id, noun(it.signal.as_str())))
             .collect();
         if baseline.is_compared
-            && baseline.history_seconds == 0
+            && !baseline.knows_variation()
             && !self.update.expectations.edit.keeps_receivers
         {
             gaps.push("the rates of receivers, because a Collector had only just started".to_owned());
