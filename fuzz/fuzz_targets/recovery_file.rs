@@ -1,6 +1,7 @@
 //! `muster recover`: any text parses to a recovery file or an error, and a file round-trips through its text form.
 
 #![no_main]
+#![allow(deprecated, reason = "backup keys are X25519")]
 
 use libfuzzer_sys::fuzz_target;
 

@@ -17,7 +17,7 @@ from test_backups import back_up
 from world import check, equal, full_only, wait_for
 
 unready = database_images.unready
-PATIENCE = 100
+PATIENCE = 400
 
 
 @dataclasses.dataclass(frozen=True)

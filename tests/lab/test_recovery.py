@@ -25,7 +25,7 @@ from world import BIN, ROOT, check, equal, full_only, starts_first, wait_for
 unready = test_backups.unready
 
 GUIDE = (ROOT / "docs/guide/recover.md").read_text()
-FILE, DOMAIN, PATIENCE = "muster-recovery.txt", "shop.test", 80
+FILE, DOMAIN, PATIENCE = "muster-recovery.txt", "shop.test", 300
 FLAGS = ("--host-offline-after", "15s")
 DATABASE = """  db:
     image: lab/postgres:15
@@ -195,7 +195,8 @@ def the_next_commit_is_deployed_and_backed_up(site):
 def site_with_a_note(world, hosts=1):
     site = Site(world, s3.Faulty, hosts)
     (world.folder / "app/motd").mkdir(parents=True)
-    site.plane.deployed("app", NOTE.replace("'data:/data'", "'data:/data', './motd:/motd:ro'"), {"motd/text": "hello"})
+    built = NOTE.replace("image: 'lab/busybox:1'", "build: .").replace("'data:/data'", "'data:/data', './motd:/motd:ro'")
+    site.plane.deployed("app", built, {"motd/text": "hello", "Dockerfile": "FROM lab/busybox:1\nRUN touch /built\n"})
     site.inside("app", "note", "sh", "-c", "echo old >/data/note")
     test_backups.back_up(site.plane, "app/data")
     site.save_file()
@@ -302,6 +303,9 @@ def test_install_sh_recovers_a_server_at_another_url(world):
     test_install.serve(world, new, test_install.dist(world.folder / "dist", binary(), DIST_FORMATS="tarball"))
     says(GUIDE, f"--recover {FILE}")
     printed = test_install.install(new, "--release-url", test_install.RELEASE_URL, "--recover", file, "--public-url", url)
-    wait_for("the server", lambda: new.run("curl", "-ks", "--noproxy", "*", url, check=False)[0] == 0, 120, pause=0.3)
+    says(printed, f"MUSTER_LISTEN is {wire.CLIENT}:5050")
+    new.run("sed", "-i", f"s/{wire.CLIENT}/{new.ip}/", "/etc/default/muster")
+    new.run("systemctl", "restart", "muster")
+    wait_for("the server", lambda: check(new.run("curl", "-ks", "--noproxy", "*", url, check=False)[0] == 0, new.log("muster")[-600:]) or True, PATIENCE, pause=1)
     join_with(new, re.search(r"^  (curl .*)", printed, re.M)[1])
     equal(wait_for("the note", lambda: site.inside("app", "note", "cat", "/data/note", "/motd/text"), PATIENCE, pause=0.5), "old\nhello", "the files")

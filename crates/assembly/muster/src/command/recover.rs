@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
+use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -104,12 +105,28 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), Failure> {
             "the lost server had a certificate of yours, which is in no backup; set --tls-cert and --tls-key again",
         );
     }
+    warn_of_foreign_addresses(&settings);
     if is_installed {
         start_unit(&settings, &installed, &data_dir)?;
     } else {
         output::line(&format!("Start it:\n\n  {}\n", server_command(&settings, &data_dir)))?;
     }
     output::line(&next_steps(&found, &settings, &data_dir))
+}
+
+/// Listening on every address instead could expose a server that was private.
+fn warn_of_foreign_addresses(settings: &BTreeMap<String, String>) {
+    for (name, value) in settings.iter().filter(|(name, _)| name.ends_with("_LISTEN")) {
+        if let Ok(address) = value.parse::<SocketAddr>()
+            && UdpSocket::bind((address.ip(), 0)).is_err()
+        {
+            output::warning(&format!(
+                "{} is {address}, which this machine does not have; the server cannot start until you change that in \
+                 its command or in {SETTINGS}",
+                sanitize(name)
+            ));
+        }
+    }
 }
 
 fn target(args: &RecoverArgs, file: &RecoveryFile) -> Result<SetBackupTarget, Failure> {

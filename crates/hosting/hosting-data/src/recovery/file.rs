@@ -66,6 +66,7 @@ impl RecoveryFile {
 mod tests {
     use super::*;
 
+    #[expect(deprecated, reason = "backup keys are X25519")]
     fn text() -> String {
         let target = SetBackupTarget {
             location: "s3://acme".into(),

@@ -211,12 +211,14 @@ async fn an_undo_returns_code_and_the_data_on_every_host_or_changes_neither() {
     let (_, trash) = api.call("GET", "/trash", None).await;
     let (_, source) = api.call("GET", "/projects/shop/source", None).await;
     assert!(source.to_string().contains("web:1"), "{source}");
+    // A mock host reports a prepared container as running, so the undo can end before the host is told to start it.
+    let has_switched = || truth.lock().unwrap().serving.iter().all(|(name, volume)| before[name] != *volume);
+    until("the new volumes to be in use", has_switched).await;
     let truth = truth.lock().unwrap();
     for linked in migrated["backups"].as_array().unwrap() {
         let [service, id] = ["service", "id"].map(|it| linked[it].as_str().unwrap());
         let kept: BTreeSet<_> =
             truth.rows_of(service).iter().copied().filter(|it| *it <= last_write).collect();
-        assert_ne!(truth.serving[service], before[service], "{service} is not reachable on its new volume");
         assert_eq!(kept, truth.rows[id]);
         assert!(kept.len() < truth.rows[&before[service]].len());
         let entry = trash["items"].as_array().unwrap().iter().find(|it| it["id"] == before[service]);
