@@ -49,7 +49,7 @@ def containers(shop):
 
 def lists(shop):
     columns = {
-        "projects": ("name", "created_at"), "services": ("project", "name", "release", "state"),
+        "projects": ("name",), "services": ("project", "name", "release", "state"),
         "volumes": ("project", "name", "host", "state"), "trash": ("id",),
     }
     return {noun: sorted([it[key] for key in keys] for it in shop.plane.table(noun, "list")) for noun, keys in columns.items()}

@@ -61,6 +61,9 @@ pub struct DesiredState {
     /// Replicas that may not start, even from the cache (R85).
     #[serde(default)]
     pub fenced_replica_ids: Vec<ReplicaId>,
+    /// Unlisted replicas that are removed despite `adopt`, because a change since the restore has replaced them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retired_replica_ids: Vec<ReplicaId>,
     /// The host's scheduling mode.
     #[serde(default)]
     pub mode: Mode,
@@ -119,6 +122,7 @@ impl DesiredState {
             removals: Removals::default(),
             section_hashes: SectionHashes::default(),
             fenced_replica_ids: Vec::new(),
+            retired_replica_ids: Vec::new(),
             mode: Mode::Normal,
             networks: Vec::new(),
             firewall: Vec::new(),

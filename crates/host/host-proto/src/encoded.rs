@@ -59,7 +59,7 @@ impl EncodedState {
         let DesiredState {
             epoch, generation, base_generation, adopt, removals, section_hashes: _, fenced_replica_ids, mode,
             networks, firewall, peers, mesh, dns, volumes, files, replicas, takeovers, routes, ingress,
-            certificates, registry, gc,
+            certificates, registry, gc, retired_replica_ids,
         } = state;
         let mut out = Writer::default();
         out.array("networks", cache.networks.encode(networks)).end(Section::Networks);
@@ -73,6 +73,9 @@ impl EncodedState {
         out.field("files", files).end(Section::Files);
         out.array("replicas", cache.replicas.encode(replicas))
             .field("fenced_replica_ids", fenced_replica_ids);
+        if !retired_replica_ids.is_empty() {
+            out.field("retired_replica_ids", retired_replica_ids);
+        }
         if !takeovers.is_empty() {
             out.field("takeovers", takeovers);
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{MAX_ITEMS, MAX_SHORT_TEXT_CHARS, MAX_TEXT_CHARS};
 use crate::trim::{Trim, sanitize_line};
 
-/// The feature of an agent that answers `records_request`.
+/// The feature of an agent that answers `records_request`, and removes a state's `retired_replica_ids`.
 pub const FEATURE: &str = "records";
 /// The largest content of a record, in bytes.
 pub const MAX_RECORD: usize = 4 << 20;

@@ -83,7 +83,8 @@ checks! {
         volumes files replicas routes ingress certificates registry gc
     ]
         firewall "a firewall rule that rejects" if firewall.iter().any(|it| it.action != Action::Accept),
-        mesh "a subnet that several hosts use" if mesh.iter().any(|it| !it.aliases.is_empty()), takeovers "an adoption";
+        mesh "a subnet that several hosts use" if mesh.iter().any(|it| !it.aliases.is_empty()), takeovers "an adoption",
+        retired_replica_ids "a removal during adoption";
     pub(crate) network(Network) [id name bridge project_id project subnet gateway mtu egress internal_dns]
         trusted_interface "a trusted interface";
     pub(crate) peer(Peer) [host_id public_key allowed_ips endpoints keepalive_s] via_host_id "a relay",

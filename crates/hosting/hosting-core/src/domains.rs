@@ -21,7 +21,7 @@ use host_proto::message::{CertFailed, CertIssued, IngressStatus};
 use hosting_model::hosting::{Phase, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::{IngressRows, IngressWrite};
-use model::UnixMillis;
+use model::{UnixMillis, WallTime};
 use scheduler::Step;
 use server_base::events::Hub;
 use server_base::secrets::Sealer;
@@ -35,7 +35,7 @@ use crate::guard::Guard;
 use crate::live::LiveHosts;
 
 /// Interval for checking deadlines and host reachability.
-const TICK_INTERVAL: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(2);
 /// Debounce interval: changes within it trigger a single rebuild.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -61,7 +61,7 @@ pub struct Ingress {
     /// The latest status of each ingress host.
     reports: Mutex<BTreeMap<HostId, IngressStatus>>,
     /// The CA's suggested renewal time for each certificate.
-    suggested_renewals: Mutex<BTreeMap<CertificateId, UnixMillis>>,
+    suggested_renewals: Mutex<BTreeMap<CertificateId, WallTime>>,
 }
 
 impl Ingress {
@@ -91,7 +91,11 @@ impl Ingress {
 
     /// Background task that keeps the snapshot up to date.
     pub async fn run(self: Arc<Self>) {
+        let mut calendar = clock::subscribe();
         loop {
+            if calendar.borrow_and_update().has_changed() {
+                self.invalidate();
+            }
             match self.snapshot().await {
                 Ok(snapshot) if snapshot.is_outdated(&self.live, clock::now()) => self.invalidate(),
                 Ok(_) => {}
@@ -99,8 +103,10 @@ impl Ingress {
                     tracing::error!("cannot update ingress routes: {error}", error = error_chain(&error))
                 }
             }
-            let _ = tokio::time::timeout(TICK_INTERVAL, self.wake.notified()).await;
-            tokio::time::sleep(DEBOUNCE_INTERVAL).await;
+            tokio::select! {
+                () = self.wake.notified() => tokio::time::sleep(DEBOUNCE_INTERVAL).await,
+                () = server_base::tasks::tick(TICK_INTERVAL) => {}
+            }
         }
     }
 

@@ -44,7 +44,8 @@ const ALERT_RETENTION: Duration = Duration::from_hours(1);
 pub struct LiveHosts {
     hosts: Mutex<BTreeMap<HostId, Entry>>,
     started: Instant,
-    ticks: Mutex<outages::Ticks>,
+    /// [`clock::resumed_at`] at the last tick of the monitor.
+    resumed_at: Mutex<Option<UnixMillis>>,
     pub timers: Timers,
     monitor: Mutex<Monitor>,
     pub usage: Mutex<usage::Rates>,
@@ -52,7 +53,6 @@ pub struct LiveHosts {
     pub chart: Chart<usage::Values>,
     /// Notified when a connection closes.
     connection_closed: Notify,
-    pub upgrade_started: Notify,
     pub stream_slots: Arc<Semaphore>,
 }
 
@@ -172,9 +172,8 @@ impl Default for LiveHosts {
         Self {
             hosts: Mutex::default(),
             started: Instant::now(),
-            ticks: Mutex::default(),
+            resumed_at: Mutex::default(),
             connection_closed: Notify::new(),
-            upgrade_started: Notify::new(),
             stream_slots: Arc::new(Semaphore::new(MAX_STREAMS)),
             timers: Timers::default(),
             monitor: Mutex::default(),

@@ -23,6 +23,7 @@ use scheduler::copy::Blueprint;
 use serde_json::json;
 use server_base::clock;
 use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{Wake, Workflow};
 use store::{AuditEntry, StoreError};
 use tokio::time::Instant;
 
@@ -106,21 +107,24 @@ async fn create(
 
 /// Advances and removes copies until the server stops.
 pub(crate) async fn run(context: Context) {
-    let mut changed = context.services.tasks.changed.subscribe();
-    let mut sweep_at = Instant::now();
-    loop {
-        let is_busy = advance_all(&context).await.unwrap_or_else(|error| {
-            tracing::warn!("cannot advance rehearsals and restore tests: {}", error.detail());
-            false
-        });
-        if Instant::now() >= sweep_at {
-            sweep_at = Instant::now() + SWEEP_INTERVAL;
-            if let Err(error) = removal::sweep(&context).await {
-                tracing::warn!("cannot remove abandoned copies: {}", error.detail());
-            }
+    context.run_workflow(Copies { context: &context, sweep_at: Instant::now() }).await;
+}
+
+struct Copies<'a> {
+    context: &'a Context,
+    sweep_at: Instant,
+}
+
+impl Workflow for Copies<'_> {
+    const NAME: &'static str = "rehearsals";
+
+    async fn step(&mut self) -> Result<Wake, ApiError> {
+        let is_busy = advance_all(self.context).await?;
+        if Instant::now() >= self.sweep_at {
+            self.sweep_at = Instant::now() + SWEEP_INTERVAL / 2;
+            removal::sweep(self.context).await?;
         }
-        let wake_at = if is_busy { Instant::now() + BUSY_POLL_INTERVAL } else { sweep_at };
-        let _ = tokio::time::timeout_at(wake_at, changed.changed()).await;
+        Ok(Wake::After(if is_busy { BUSY_POLL_INTERVAL } else { SWEEP_INTERVAL }))
     }
 }
 

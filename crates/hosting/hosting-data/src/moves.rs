@@ -20,6 +20,7 @@ use records::{MoveRecord, MoveState};
 pub(crate) use relay::endpoint;
 pub(crate) use routes::router;
 use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{Wake, Workflow};
 use tokio::sync::Mutex;
 
 use crate::Context;
@@ -27,7 +28,7 @@ use crate::Context;
 /// Short, because the services are down meanwhile.
 const FINISHING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(500);
-const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+const HELD_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state of moves in one server process.
 #[derive(Debug, Default)]
@@ -37,25 +38,28 @@ pub(crate) struct Moves {
     relays: relay::Relays,
 }
 
-/// Advances the moves. Every change of a move, and every result of a task, wakes it.
 pub(crate) async fn run(context: Context) {
-    let mut changed = context.services.tasks.changed.subscribe();
-    loop {
-        let interval = advance(&context).await.unwrap_or_else(|error| {
-            tracing::warn!("cannot advance moves: {}", error.detail());
-            IDLE_POLL_INTERVAL
-        });
-        let _ = tokio::time::timeout(interval, changed.changed()).await;
+    context.run_workflow(Mover(&context)).await;
+}
+
+struct Mover<'a>(&'a Context);
+
+impl Workflow for Mover<'_> {
+    const NAME: &'static str = "moves";
+
+    async fn step(&mut self) -> Result<Wake, ApiError> {
+        advance(self.0).await
     }
 }
 
 /// Returns when to advance again.
-async fn advance(context: &Context) -> Result<Duration, ApiError> {
+async fn advance(context: &Context) -> Result<Wake, ApiError> {
     let _changes = context.moves.changes.lock().await;
     let moves: Vec<MoveRecord> = context.store.records(Filter::Active).await?;
     context.moves.relays.retain(|stream| moves.iter().any(|it| it.stream_id() == Some(stream)));
     let interval = match () {
-        () if moves.is_empty() || context.history.state().held_loss().is_some() => IDLE_POLL_INTERVAL,
+        () if moves.is_empty() => return Ok(Wake::OnWrite),
+        () if context.history.state().held_loss().is_some() => HELD_POLL_INTERVAL,
         () if moves.iter().any(|it| it.state == MoveState::Finishing) => FINISHING_POLL_INTERVAL,
         () => BUSY_POLL_INTERVAL,
     };
@@ -65,5 +69,5 @@ async fn advance(context: &Context) -> Result<Duration, ApiError> {
             tracing::warn!("cannot advance move {id}: {}", error.detail());
         }
     }
-    Ok(interval)
+    Ok(Wake::After(interval))
 }

@@ -120,9 +120,9 @@ async fn start(
         ))
     })?;
     // Testing the same backup again would only queue behind the first test.
-    let is_same = |it: &&TestRecord| it.is_active() && it.volume == backup.volume;
+    let is_same = |it: &&TestRecord| it.is_active() && it.backup == backup.id;
     if let Some(running) = protection.tests.iter().find(is_same) {
-        return match running.backup == backup.id && request.check.is_none() {
+        return match request.check.is_none() {
             true => Ok(running.clone()),
             false => Err(ApiError::conflict(format!(
                 "volume {name} is busy with {}; wait for it to end",

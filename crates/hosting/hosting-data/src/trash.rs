@@ -1,6 +1,6 @@
 //! The trash: its routes, and the task that purges what has expired. [`restore`] brings entries back.
 //!
-//! An entry ages by the server's monotonic clock, so neither a step of the wall clock nor downtime shortens its stay.
+//! An entry ages by running time, so neither a step of the wall clock nor downtime shortens its stay.
 
 mod restore;
 mod routes;
@@ -14,7 +14,6 @@ use scheduler::Presence;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::{AuditEntry, StoreError};
-use tokio::time::Instant;
 
 use crate::Context;
 use crate::volumes::backup;
@@ -34,13 +33,13 @@ pub async fn on_server(context: &Context) -> Result<Option<String>, StoreError> 
 pub(crate) async fn run(context: Context) {
     let tick =
         context.trash_retention.0.map_or(MAX_TICK, |it| (it / 20).clamp(Duration::from_secs(1), MAX_TICK));
-    let (mut seen, mut seen_at) = (Vec::new(), Instant::now());
+    let (mut seen, mut seen_at) = (Vec::new(), clock::now());
     loop {
-        match sweep(&context, std::mem::take(&mut seen), seen_at.elapsed()).await {
+        match sweep(&context, std::mem::take(&mut seen), clock::now().since(seen_at)).await {
             Ok(ids) => seen = ids,
             Err(error) => tracing::warn!("cannot empty the trash: {}", error.detail()),
         }
-        seen_at = Instant::now();
+        seen_at = clock::now();
         tokio::time::sleep(tick).await;
     }
 }

@@ -9,30 +9,34 @@ use std::time::Duration;
 
 pub(crate) use routes::router;
 use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{Wake, Workflow};
 use tokio::time::Instant;
 
 use crate::Context;
 
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(250);
-const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 const RETENTION_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Advances the data steps of deployments, and expires their backups.
 pub(crate) async fn run(context: Context) {
-    let (mut changed, mut expire_at) = (context.services.tasks.changed.subscribe(), Instant::now());
-    loop {
-        let is_busy = advance(&context).await.unwrap_or_else(|error| {
-            tracing::warn!("cannot list the data steps of deployments: {}", error.detail());
-            true
-        });
-        if Instant::now() >= expire_at {
-            expire_at = Instant::now() + RETENTION_INTERVAL;
-            if let Err(error) = retention::expire(&context).await {
-                tracing::warn!("cannot expire the backups of deployments: {}", error.detail());
-            }
+    context.run_workflow(DataSteps { context: &context, expire_at: Instant::now() }).await;
+}
+
+struct DataSteps<'a> {
+    context: &'a Context,
+    expire_at: Instant,
+}
+
+impl Workflow for DataSteps<'_> {
+    const NAME: &'static str = "the data steps of deployments";
+
+    async fn step(&mut self) -> Result<Wake, ApiError> {
+        let is_busy = advance(self.context).await?;
+        if Instant::now() >= self.expire_at {
+            self.expire_at = Instant::now() + RETENTION_INTERVAL;
+            retention::expire(self.context).await?;
         }
-        let interval = if is_busy { BUSY_POLL_INTERVAL } else { IDLE_POLL_INTERVAL };
-        let _ = tokio::time::timeout(interval, changed.changed()).await;
+        Ok(Wake::after_if(is_busy, BUSY_POLL_INTERVAL))
     }
 }
 

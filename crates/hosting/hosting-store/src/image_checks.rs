@@ -32,9 +32,9 @@ impl Store {
             let sql = "INSERT INTO image_check (project_id, image, digest, error, checked_at) VALUES (?1, ?2, ?3, ?4, ?5)
                        ON CONFLICT (project_id, image) DO UPDATE
                        SET digest = excluded.digest, error = excluded.error, checked_at = excluded.checked_at
-                       WHERE excluded.checked_at >= image_check.checked_at OR image_check.checked_at > ?6";
+                       WHERE excluded.checked_at >= image_check.checked_at";
             let (digest, error) = (check.result.clone().ok(), check.result.clone().err());
-            db.conn.execute(sql, (project.as_str(), &check.image, digest, error, check.at.0, check.at.horizon().0))?;
+            db.conn.execute(sql, (project.as_str(), &check.image, digest, error, check.at.0))?;
             Ok(())
         })
         .await

@@ -14,6 +14,7 @@ use store::error::StoreError;
 use store::secrets::SealedSecret;
 use store::sql::{Connection, Row};
 use store::value::millis;
+use store::value::wall_time;
 use store::writer::Durability;
 
 use super::cache::{Query, View};
@@ -260,9 +261,9 @@ fn certificate(row: &Row<'_>) -> Result<(Certificate, SealedSecret), StoreError>
         chain_pem: row.get(2)?,
         issuer: row.get(3)?,
         acme_directory: row.get(4)?,
-        not_before: millis(row, 5)?,
-        not_after: millis(row, 6)?,
-        created_at: millis(row, 7)?,
+        not_before: wall_time(row, 5)?,
+        not_after: wall_time(row, 6)?,
+        created_at: wall_time(row, 7)?,
         suggested_renewal: None,
     };
     Ok((certificate, SealedSecret { key_id: row.get(8)?, ciphertext: row.get(9)? }))

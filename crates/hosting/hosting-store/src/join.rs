@@ -8,7 +8,7 @@ use host_proto::join::JoinError;
 use host_proto::message::Facts;
 use host_proto::server::join::{JoinCandidate, JoinDecision, Machine, TokenRecord, decide};
 use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Subnet};
-use model::{Labels, TokenHash, UnixMillis};
+use model::{Labels, TokenHash, UnixMillis, WallTime};
 use serde_json::json;
 use store::audit;
 use store::audit::AuditEntry;
@@ -33,7 +33,7 @@ pub struct NewJoinToken {
     pub for_host: Option<HostId>,
     pub created_by: String,
     pub created_at: UnixMillis,
-    pub expires_at: UnixMillis,
+    pub expires_at: WallTime,
 }
 
 /// A machine's request to join.
@@ -143,7 +143,7 @@ fn try_join(db: &mut Db<'_>, attempt: &JoinAttempt, entry: &AuditEntry) -> Resul
     let record = TokenRecord {
         // The token of a removed host cannot be reused.
         revoked: token.revoked_at.is_some() || token.used.is_some() && used_by.is_none(),
-        expired: attempt.now >= token.expires_at,
+        expired: store::clock::calendar(db.conn)?.to_wall(attempt.now) >= token.expires_at,
         for_host: token.for_host.clone(),
         used_by,
     };
@@ -292,7 +292,7 @@ fn token(row: &Row<'_>) -> Result<JoinToken, StoreError> {
         for_host: json::parsed_optional(row, 3, "host id")?,
         created_by: row.get(4)?,
         created_at: millis(row, 5)?,
-        expires_at: millis(row, 6)?,
+        expires_at: store::value::wall_time(row, 6)?,
         revoked_at: optional_millis(row, 7)?,
         used: optional_millis(row, 8)?.zip(used_by),
     })

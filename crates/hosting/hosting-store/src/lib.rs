@@ -33,7 +33,6 @@ pub mod sealed;
 pub mod sent;
 pub mod steps;
 pub mod tasks;
-mod timers;
 mod transitions;
 pub mod trash;
 pub mod upgrades;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use host_proto::id::{HostId, ProjectId, ReplicaId};
 use hosting_model::hosting::ProjectSnapshot;
 use hosting_model::lineage::Lineage;
-use model::UnixMillis;
+use model::{UnixMillis, WallTime};
 use serde::{Deserialize, Serialize};
 use store::audit::{self, AuditEntry};
 use store::error::StoreError;
@@ -32,6 +32,9 @@ pub struct Content {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ProjectRecord {
     pub lineage: Lineage,
+    /// Both clocks when it was written.
+    #[serde(default)]
+    pub written_at: (UnixMillis, WallTime),
     pub content: Content,
 }
 

@@ -7,8 +7,8 @@ use host_proto::desired::Domain;
 use host_proto::id::{HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use host_proto::report::ReplicaReport;
 use hosting_model::hosting::{
-    DeploymentId, DeploymentState, Effect, ItemOutcome, NetworkPlacement, Phase, ProjectSnapshot, Replica,
-    ReplicaHistory, VolumePlacement, Watch,
+    DeploymentId, DeploymentState, Effect, ItemOutcome, NetworkPlacement, Phase, Replica, ReplicaHistory,
+    VolumePlacement, Watch,
 };
 use model::UnixMillis;
 use store::audit::{AuditEntry, record};
@@ -73,8 +73,6 @@ pub enum ProjectWrite {
     Adoption(Option<hosting_model::hosting::Adoption>),
     /// Confirms an effect of this change, which the guard would otherwise hold.
     Confirm(Effect),
-    /// Moves the future times of the project's replicas, and the start of this deployment, to the present.
-    RestartTimers(Option<DeploymentId>),
 }
 
 impl ProjectWrite {
@@ -96,29 +94,6 @@ impl ProjectWrite {
         };
         let effects: Vec<Effect> = writes.iter().filter_map(effect).collect();
         writes.extend(effects.into_iter().map(Self::Confirm));
-        writes
-    }
-
-    /// The writes that restart the timers which were started by a clock that was ahead. Otherwise a drain, a soak or a
-    /// deadline would last until the corrected clock reaches them.
-    pub fn timer_corrections(snapshot: &ProjectSnapshot, now: UnixMillis) -> Vec<Self> {
-        let deployment = snapshot.deployment.as_ref().filter(|it| !it.state.is_finished());
-        let mut writes = Vec::new();
-        if deployment.is_some_and(|it| it.created_at > now.horizon())
-            || snapshot.containers().any(|it| it.has_future_times(now))
-        {
-            writes.push(Self::RestartTimers(deployment.map(|it| it.id)));
-        }
-        let Some(deployment) = deployment else { return writes };
-        for item in &deployment.items {
-            if item.canary.iter().any(|it| it.started_at > Some(now.horizon())) {
-                let mut stages = item.canary.clone();
-                for stage in &mut stages {
-                    stage.started_at = stage.started_at.map(|at| at.min(now));
-                }
-                writes.push(Self::Canary(deployment.id, item.service_id.clone(), stages));
-            }
-        }
         writes
     }
 }
@@ -347,7 +322,6 @@ pub(super) fn apply(
             trash::trash_project(db.conn, project, it, deletion, now)?
         }
         ProjectWrite::RestoreProject(domains) => trash::restore_project(db.conn, project, domains)?,
-        ProjectWrite::RestartTimers(deployment) => super::timers::restart(db, project, *deployment, now)?,
     }
     Ok(())
 }

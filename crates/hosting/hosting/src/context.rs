@@ -15,6 +15,7 @@ use server_base::blobs::files::FileBlobs;
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{self, Workflow};
 
 use crate::hosts::install::AgentBinaries;
 
@@ -55,6 +56,13 @@ pub fn hide_task_output(caller: &Caller, error: &mut Option<String>) {
 pub async fn find_host(context: &Context, name: &str) -> Result<Host, ApiError> {
     let host = context.store.host(name).await?;
     host.ok_or_else(|| ApiError::not_found(format!("there is no host {name}")))
+}
+
+impl Context {
+    /// Runs a workflow, which every change of a task or a data operation wakes.
+    pub async fn run_workflow(&self, workflow: impl Workflow) {
+        workflow::run(workflow, &self.base.store, self.services.tasks.changed.subscribe()).await;
+    }
 }
 
 /// Returns the host whose token a request carries.

@@ -109,7 +109,7 @@ pub(super) async fn add_domain(
             return Err(invalid(format!("a service can have at most {MAX_DOMAINS} domains")));
         }
         if let Some(reason) =
-            lacks_wildcard(&new, &rows.certificates, rows.settings.dns.as_ref(), clock::now())
+            lacks_wildcard(&new, &rows.certificates, rows.settings.dns.as_ref(), clock::wall())
         {
             return Err(invalid(reason));
         }

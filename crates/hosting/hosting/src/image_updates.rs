@@ -17,6 +17,7 @@ use hosting_core::services::image_updates::{tracked, wants_updates};
 use hosting_model::hosting::{ProjectSnapshot, Service};
 use hosting_model::service::image_update::{Check, TrackedImage};
 use scheduler::Presence;
+use server_base::tasks::{Writes, tick};
 use server_base::{clock, error_chain, lock};
 use store::{AuditEntry, StoreError};
 use tokio::sync::mpsc;
@@ -34,10 +35,15 @@ pub(crate) fn start(context: &Context) {
     let (services, skipped) = (context.services.clone(), Arc::<SkippedProjects>::default());
     let state = (services, skipped, context.history.clone());
     context.supervise("image updates", &state, |(services, skipped, history)| async move {
+        let mut writes = Writes::of(&services.store);
         loop {
-            tokio::time::sleep(TICK_INTERVAL).await;
+            tick(TICK_INTERVAL).await;
             history.thawed().await;
-            for snapshot in projects_with_updates(&services, &skipped).await.unwrap_or_default() {
+            let projects = projects_with_updates(&services, &skipped).await.unwrap_or_default();
+            if projects.is_empty() {
+                writes.next().await;
+            }
+            for snapshot in projects {
                 if let Err(error) = update_images(&services, &snapshot.project.id).await {
                     tracing::warn!(
                         "cannot update the images of {}: {error}",

@@ -59,7 +59,10 @@ async fn list(
                     timezone: spec.timezone.as_deref().unwrap_or("UTC").to_owned(),
                     overlap: spec.overlap.as_str().to_owned(),
                     catch_up: if spec.catch_up { CatchUp::Latest } else { CatchUp::None }.into(),
-                    next_run_at: spec.cron().and_then(|it| it.next(clock::now())).map(clock::rfc3339),
+                    next_run_at: spec
+                        .cron()
+                        .and_then(|it| it.on(clock::calendar()).next(clock::now()))
+                        .map(clock::rfc3339),
                     ..Job::default()
                 };
                 let status = crate::conditions::of_job(&context, &snapshot, service, name).await?;

@@ -13,6 +13,7 @@ use hosting_model::hosting::{Phase, ProjectSnapshot, VolumePlacement};
 use hosting_model::lineage::Lineage;
 use hosting_store::project_records::{Content, ProjectRecord};
 use scheduler::restore::RESTORING;
+use server_base::clock;
 use server_base::http::problem::ApiError;
 use sha2::{Digest, Sha256};
 use shelf::{NEWEST_HOST, Shelf};
@@ -155,7 +156,8 @@ impl Keeper {
                 services.store.put_lineage(id.clone(), lineage.clone()).await?;
                 self.lineages.insert(id.clone(), lineage.clone());
             }
-            let record = ProjectRecord { lineage, content };
+            let now = clock::now();
+            let record = ProjectRecord { lineage, content, written_at: (now, clock::to_wall(now)) };
             let version = record.lineage.newest();
             let outdated: Vec<_> = self
                 .shelves

@@ -13,9 +13,12 @@ use hosting_core::live::LinkCommand;
 use hosting_store::upgrades::{HostProgress, Upgrade};
 pub(crate) use routes::{download, router};
 use serde_json::json;
-use server_base::{clock, error_chain};
+use server_base::clock;
+use server_base::http::problem::ApiError;
+use server_base::tasks::workflow::{Wake, Workflow};
 use store::{AuditEntry, StoreError};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use crate::Context;
 
@@ -34,28 +37,29 @@ pub(crate) fn outdated_agent_message(host: &str, feature: &str) -> String {
 }
 
 pub(crate) async fn run(context: Context) {
-    loop {
-        match advance(&context).await {
-            Ok(true) => tokio::time::sleep(POLL_INTERVAL).await,
-            Ok(false) => {
-                let started = context.services.live.upgrade_started.notified();
-                let idle = tokio::time::timeout(Duration::from_hours(1), started).await.is_err();
-                if idle
-                    && context.history.allows_deletion()
-                    && context
-                        .store
-                        .expire_agent_binaries(clock::now().before(BINARY_RETENTION))
-                        .await
-                        .is_ok_and(|it| it > 0)
-                {
-                    context.blobs.collect_garbage(&context.store).await;
-                }
-            }
-            Err(error) => {
-                tracing::error!(error = %error_chain(&error), "cannot advance the host upgrade");
-                tokio::time::sleep(Duration::from_secs(5)).await;
+    context.run_workflow(Upgrades { context: &context, idle_since: Instant::now() }).await;
+}
+
+struct Upgrades<'a> {
+    context: &'a Context,
+    idle_since: Instant,
+}
+
+impl Workflow for Upgrades<'_> {
+    const NAME: &'static str = "host upgrades";
+
+    async fn step(&mut self) -> Result<Wake, ApiError> {
+        let Self { context, idle_since } = self;
+        let is_busy = advance(context).await?;
+        if is_busy {
+            *idle_since = Instant::now();
+        } else if idle_since.elapsed() >= Duration::from_hours(1) && context.history.allows_deletion() {
+            *idle_since = Instant::now();
+            if context.store.expire_agent_binaries(clock::now().before(BINARY_RETENTION)).await? > 0 {
+                context.blobs.collect_garbage(&context.store).await;
             }
         }
+        Ok(Wake::after_if(is_busy, POLL_INTERVAL))
     }
 }
 

@@ -7,7 +7,7 @@ use host_proto::desired::Domain;
 use host_proto::id::{CertificateId, HostId};
 use host_proto::message::CertFailure;
 use hosting_model::hosting::ingress::{Certificate, DnsProvider, LETS_ENCRYPT, Order};
-use model::UnixMillis;
+use model::{Calendar, UnixMillis, WallTime};
 
 /// Maximum number of concurrent attempts.
 const MAX_CONCURRENT_ATTEMPTS: usize = 8;
@@ -39,6 +39,7 @@ pub struct CertificateInputs<'a> {
     pub dns: Option<&'a DnsProvider>,
     /// Reachable ingress hosts, in order of preference.
     pub hosts: &'a [HostId],
+    pub calendar: &'a Calendar,
 }
 
 /// A change to store. After storing any, decide again.
@@ -55,7 +56,7 @@ pub enum Decision {
 }
 
 /// The certificate to serve: valid before expired, then uploaded before ACME, then the newest.
-pub fn best<'a>(certificates: &'a [Certificate], name: &str, now: UnixMillis) -> Option<&'a Certificate> {
+pub fn best<'a>(certificates: &'a [Certificate], name: &str, now: WallTime) -> Option<&'a Certificate> {
     certificates
         .iter()
         .filter(|it| it.covers(name))
@@ -63,7 +64,7 @@ pub fn best<'a>(certificates: &'a [Certificate], name: &str, now: UnixMillis) ->
 }
 
 /// When a replacement is ordered: when the CA suggests, or with a third of the lifetime left, up to 2% earlier to spread renewals.
-pub fn renew_at(certificate: &Certificate, directory: &str) -> UnixMillis {
+pub fn renew_at(certificate: &Certificate, directory: &str) -> WallTime {
     let Certificate { not_before, not_after, created_at, .. } = *certificate;
     match &certificate.acme_directory {
         None => not_after,
@@ -104,7 +105,7 @@ pub fn lacks_wildcard(
     domain: &Domain,
     certificates: &[Certificate],
     dns: Option<&DnsProvider>,
-    now: UnixMillis,
+    now: WallTime,
 ) -> Option<&'static str> {
     let covered = || best(certificates, &domain.name, now).is_some_and(|it| now < it.not_after);
     (domain.https && is_foreign_wildcard(&domain.name, dns) && !covered()).then_some(WILDCARD_ERROR)
@@ -146,10 +147,9 @@ impl CertificateInputs<'_> {
     pub fn decide(&self, now: UnixMillis) -> Vec<Decision> {
         let mut decisions: Vec<_> = self.orders.iter().filter_map(|order| self.review(order, now)).collect();
         let served = |it: &Certificate| self.names.iter().any(|name| it.covers(name));
-        let expired = self
-            .certificates
-            .iter()
-            .filter(|it| it.acme_directory.is_some() && it.not_after <= now && !served(it));
+        let expired = self.certificates.iter().filter(|it| {
+            it.acme_directory.is_some() && it.not_after <= self.calendar.to_wall(now) && !served(it)
+        });
         decisions.extend(expired.map(|it| Decision::Discard(it.id.clone())));
         let Some(primary) = primary(self.hosts, self.orders) else { return decisions };
         let order_of = |name: &&str| {
@@ -171,10 +171,12 @@ impl CertificateInputs<'_> {
     /// The next moment at which time alone changes a decision.
     pub fn next_deadline(&self, now: UnixMillis) -> Option<UnixMillis> {
         let renewals = self.certificates.iter().flat_map(|it| [renew_at(it, self.directory), it.not_after]);
+        let renewals = renewals.map(|at| now.after(at.since(self.calendar.to_wall(now))));
         renewals.chain(self.orders.iter().map(|it| it.due_at)).filter(|at| *at > now).min()
     }
 
     fn needs_order(&self, name: &str, now: UnixMillis) -> bool {
+        let now = self.calendar.to_wall(now);
         self.names.contains(name)
             && unobtainable(name, self.directory, self.dns).is_none()
             && best(self.certificates, name, now).is_none_or(|it| renew_at(it, self.directory) <= now)
@@ -184,10 +186,6 @@ impl CertificateInputs<'_> {
         match &order.attempt {
             Some((_, host)) if !self.hosts.contains(host) => {
                 Some(Decision::Update(Order { attempt: None, due_at: now, ..order.clone() }))
-            }
-            // No backoff is this long, so the clock was ahead when it began.
-            _ if order.due_at > now.horizon().after(MAX_RETRY_AFTER) => {
-                Some(Decision::Update(Order { due_at: now, limited_until: now, ..order.clone() }))
             }
             // The backoff outlives the domain, so removing and adding it does not get around the CA's limits.
             _ if now < order.due_at => None,

@@ -51,6 +51,8 @@ pub type IsolatedNetworks = BTreeSet<NetworkId>;
 pub struct HostView {
     pub host: Host,
     pub presence: Presence,
+    /// Although it is held, it removes the known replicas that a deployment replaces.
+    pub retires: bool,
     /// It has been offline long enough that its stateless replicas run elsewhere (OFF-2).
     pub failed_over: bool,
     /// It has peers and reaches none of them through the mesh.

@@ -60,9 +60,6 @@ pub enum Finding<'a> {
 impl<'a> WatchInputs<'a> {
     /// Judges the deployment.
     pub fn judge(&self) -> Finding<'a> {
-        if self.deployment.is_watch_ahead(self.now) {
-            return Finding::Changed(vec![Change::Watch(Watch::default())]);
-        }
         let until = match (self.deployment.state, self.deployment.watch.until) {
             (DeploymentState::Running, _) => UnixMillis(i64::MAX),
             (DeploymentState::Done, Some(until)) if self.now < until.after(OVERTIME) => until,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use host_proto::id::HostId;
 use host_proto::message::CertFailure;
 use hosting_model::hosting::ingress::{Certificate, LETS_ENCRYPT, Order};
-use model::UnixMillis;
+use model::{Calendar, UnixMillis, WallTime};
 use scheduler::certificates::{CertificateInputs, Decision, best, failed, renew_at, unobtainable};
 
 const NAME: &str = "shop.test";
@@ -18,14 +18,26 @@ fn minute(count: i64) -> UnixMillis {
     UnixMillis(count * 60_000)
 }
 
+fn date(minutes: i64) -> WallTime {
+    WallTime(minute(minutes).0)
+}
+
 fn host(number: u8) -> HostId {
     HostId::generate(1, [number; 10])
 }
 
 fn decide(certificates: &[Certificate], orders: &[Order], hosts: &[HostId], at: i64) -> Option<Decision> {
-    CertificateInputs { names: &[NAME].into(), certificates, orders, directory: CA, dns: None, hosts }
-        .decide(minute(at))
-        .pop()
+    CertificateInputs {
+        calendar: &Calendar::default(),
+        names: &[NAME].into(),
+        certificates,
+        orders,
+        directory: CA,
+        dns: None,
+        hosts,
+    }
+    .decide(minute(at))
+    .pop()
 }
 
 fn certificate(name: &str, directory: Option<&str>, days: i64) -> Certificate {
@@ -35,9 +47,9 @@ fn certificate(name: &str, directory: Option<&str>, days: i64) -> Certificate {
         chain_pem: String::new(),
         issuer: String::new(),
         acme_directory: directory.map(str::to_owned),
-        not_before: minute(0),
-        not_after: minute(days * DAY),
-        created_at: minute(0),
+        not_before: date(0),
+        not_after: date(days * DAY),
+        created_at: date(0),
         suggested_renewal: None,
     }
 }
@@ -77,27 +89,26 @@ fn renewal_is_due_with_a_third_left_or_from_another_ca_or_when_an_upload_expires
     assert!(matches!(due(certificate(NAME, Some(CA), 90)), Some(58..=60)));
     assert_eq!(due(certificate(NAME, Some("https://staging.invalid"), 90)), Some(0));
     assert_eq!(due(certificate("*.test", None, 90)), Some(90));
-    let backdated = Certificate { not_before: minute(-90 * DAY), ..certificate(NAME, Some(CA), 10) };
+    let backdated = Certificate { not_before: date(-90 * DAY), ..certificate(NAME, Some(CA), 10) };
     assert_eq!(due(backdated), Some(5));
-    assert!(renew_at(&certificate(NAME, Some(CA), 90), "https://staging.invalid") > minute(58 * DAY));
+    assert!(renew_at(&certificate(NAME, Some(CA), 90), "https://staging.invalid") > date(58 * DAY));
 }
 
 #[test]
 fn ca_suggested_renewal_is_clamped() {
     for (suggested, expected) in [(5 * DAY, 5 * DAY), (70 * DAY, 70 * DAY), (-DAY, 120), (99 * DAY, 81 * DAY)]
     {
-        let it =
-            Certificate { suggested_renewal: Some(minute(suggested)), ..certificate(NAME, Some(CA), 90) };
-        assert_eq!(renew_at(&it, CA), minute(expected));
+        let it = Certificate { suggested_renewal: Some(date(suggested)), ..certificate(NAME, Some(CA), 90) };
+        assert_eq!(renew_at(&it, CA), date(expected));
     }
 }
 
 #[test]
 fn an_uploaded_certificate_is_preferred_while_it_is_valid() {
     let all = [certificate("*.test", None, 10), certificate(NAME, Some(CA), 90)];
-    assert_eq!(best(&all, NAME, minute(DAY)), Some(&all[0]));
-    assert_eq!(best(&all, NAME, minute(10 * DAY)), Some(&all[1]));
-    assert_eq!(best(&all, "a.shop.test", minute(0)), None);
+    assert_eq!(best(&all, NAME, date(DAY)), Some(&all[0]));
+    assert_eq!(best(&all, NAME, date(10 * DAY)), Some(&all[1]));
+    assert_eq!(best(&all, "a.shop.test", date(0)), None);
 }
 
 #[test]

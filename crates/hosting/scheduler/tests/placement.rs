@@ -48,6 +48,7 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         host,
         presence: Presence::Online,
         engine_down: false,
+        retires: false,
         failed_over: false,
         mesh_failed: false,
         replicas: 0,

@@ -28,6 +28,9 @@ pub(super) fn plan(
     for (id, container) in &grouped.primary {
         let item = Item::Replica((*id).clone());
         match specs.get(id) {
+            None if planner.allowed.fresh && planner.desired.retired_replica_ids.contains(*id) => {
+                remove(planner, item, container.title.clone(), container, None, None);
+            }
             None => {
                 let reason = lock.clone().or(over_budget.then_some(HoldReason::Budget));
                 remove(planner, item, container.title.clone(), container, None, reason);

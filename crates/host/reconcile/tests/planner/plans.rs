@@ -78,6 +78,18 @@ fn r28_missing_or_exited_replicas_recover_without_a_fresh_state() {
 }
 
 #[test]
+fn an_adopting_host_removes_only_the_retired_replicas_of_a_fresh_state() {
+    let mut sim = Simulation::settled(state(2));
+    sim.desired.adopt = true;
+    sim.desired.retired_replica_ids = vec![std::mem::take(&mut sim.desired.replicas).remove(0).replica_id];
+    let kept = |sim: &Simulation| sim.plan().to_string().matches("not removed").count();
+    assert_eq!(kept(&sim), 1);
+    assert!(sim.plan().to_string().contains("- shop/web-1"), "{}", sim.plan());
+    sim.fresh = false;
+    assert_eq!(kept(&sim), 2);
+}
+
+#[test]
 fn state_7_adoption_creates_but_never_removes() {
     let mut sim = Simulation::settled(state(2));
     sim.desired.removals.replicas = 9;

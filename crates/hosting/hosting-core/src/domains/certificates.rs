@@ -8,7 +8,7 @@ use host_proto::message::{CertFailed, CertFailure, CertIssued};
 use hosting_model::hosting::ingress::{Certificate, Order};
 use hosting_store::Store;
 use hosting_store::ingress::{IngressRows, IngressWrite};
-use model::UnixMillis;
+use model::WallTime;
 use model::alert::Owner;
 use model::alert::event::Event;
 use scheduler::certificates::{Decision, failed};
@@ -63,7 +63,7 @@ pub(super) fn open(sealer: &Sealer, name: &str, sealed: &SealedSecret) -> Option
 }
 
 pub fn new_id() -> CertificateId {
-    CertificateId::generate(clock::now().0.unsigned_abs(), server_base::random::bytes().unwrap_or_default())
+    CertificateId::generate(clock::wall().0.unsigned_abs(), server_base::random::bytes().unwrap_or_default())
 }
 
 pub(super) fn to_write(decision: Decision) -> IngressWrite {
@@ -106,7 +106,7 @@ pub fn seal(
     chain_pem: &str,
     key_pem: &str,
 ) -> Result<(Certificate, SealedSecret), String> {
-    let now = clock::now();
+    let now = clock::wall();
     let key_pem = model::text::pem(key_pem);
     let valid = ingress::certificate::validate(&model::text::pem(chain_pem), &key_pem, now.0 / 1000)?;
     let certificate = Certificate {
@@ -115,8 +115,8 @@ pub fn seal(
         chain_pem: valid.chain_pem,
         issuer: valid.issuer,
         acme_directory: None,
-        not_before: UnixMillis(valid.not_before * 1000),
-        not_after: UnixMillis(valid.not_after * 1000),
+        not_before: WallTime(valid.not_before * 1000),
+        not_after: WallTime(valid.not_after * 1000),
         created_at: now,
         suggested_renewal: None,
     };
@@ -184,8 +184,7 @@ fn accept(rows: &IngressRows, sealer: &Sealer, name: &str, issued: CertIssued) -
     certificate.names = vec![name.to_owned()];
     certificate.acme_directory = Some(rows.settings.acme_directory.clone());
     tracing::info!(domain = name, "obtained a certificate for {name}");
-    let entry =
-        AuditEntry::system(certificate.created_at, "ingress-certificate.issue", certificate.sealed_as());
+    let entry = AuditEntry::system(clock::now(), "ingress-certificate.issue", certificate.sealed_as());
     let (mut writes, entry) = replace(rows, certificate, key, &entry);
     writes.push(IngressWrite::RemoveOrder(name.to_owned()));
     Ok((writes, entry))

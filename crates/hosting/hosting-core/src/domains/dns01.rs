@@ -41,7 +41,7 @@ impl Ingress {
     pub async fn solve_dns_challenges(self: Arc<Self>) {
         let mut removal_at = UnixMillis::default();
         loop {
-            tokio::time::sleep(TICK_INTERVAL).await;
+            server_base::tasks::tick(TICK_INTERVAL).await;
             if let Err(error) = Box::pin(self.dns_round(&mut removal_at)).await {
                 tracing::error!("cannot carry out DNS-01 orders: {error}", error = error_chain(&error));
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hosting_model::hosting::ingress::{Certificate, Settings};
 use ingress::acme::renewal::{Window, identifier, window};
-use model::UnixMillis;
+use model::WallTime;
 use server_base::{clock, error_chain, lock};
 
 use super::{Ingress, TICK_INTERVAL};
@@ -20,7 +20,7 @@ impl Ingress {
     pub async fn poll_renewal_windows(self: Arc<Self>) {
         let mut next = BTreeMap::<_, model::UnixMillis>::new();
         loop {
-            tokio::time::sleep(TICK_INTERVAL).await;
+            server_base::tasks::tick(TICK_INTERVAL).await;
             let Ok(snapshot) = self.snapshot().await else { continue };
             let stored = |id: &_| snapshot.rows.certificates.iter().any(|it| it.id == *id);
             if next.len() > snapshot.rows.certificates.len() {
@@ -29,7 +29,7 @@ impl Ingress {
             }
             let now = clock::now();
             let is_due = |it: &&Certificate| {
-                now < it.not_after && next.get(&it.id).is_none_or(|at| at.is_due(now, 4 * POLL_INTERVAL))
+                clock::wall() < it.not_after && next.get(&it.id).is_none_or(|at| *at <= now)
             };
             let Some(certificate) = snapshot.renewable().find(is_due) else { continue };
             let window = fetch(&snapshot.rows.settings, certificate).await;
@@ -41,7 +41,7 @@ impl Ingress {
             if let Some(Window { start, end, .. }) = window {
                 // Spread renewals over the window, deterministically for each certificate.
                 let offset_percent = certificate.id.as_str().bytes().map(i64::from).sum::<i64>() % 100;
-                let at = UnixMillis((start + (end - start) * offset_percent / 100) * 1000);
+                let at = WallTime((start + (end - start) * offset_percent / 100) * 1000);
                 if lock(&self.suggested_renewals).insert(certificate.id.clone(), at) != Some(at) {
                     self.invalidate();
                 }

@@ -13,7 +13,7 @@ use hosting_model::hosting::ingress::{Domains, Order};
 use hosting_model::hosting::{Host, ProjectSnapshot, Replica};
 use hosting_store::Store;
 use hosting_store::ingress::IngressRows;
-use model::UnixMillis;
+use model::{UnixMillis, WallTime};
 use scheduler::certificates::{CertificateInputs, best, primary};
 use server_base::clock;
 use server_base::secrets::Sealer;
@@ -61,7 +61,7 @@ impl Snapshot {
         sealer: &Sealer,
         live: &LiveHosts,
         guard: &Guard,
-        suggested: &BTreeMap<CertificateId, UnixMillis>,
+        suggested: &BTreeMap<CertificateId, WallTime>,
     ) -> Result<Self, StoreError> {
         loop {
             let (mut rows, now) = (store.ingress().await?, clock::now());
@@ -90,6 +90,7 @@ impl Snapshot {
                 directory: &rows.settings.acme_directory,
                 dns: rows.settings.dns.as_ref(),
                 hosts: &candidates,
+                calendar: &clock::calendar(),
             };
             let writes: Vec<_> = inputs.decide(now).into_iter().map(certificates::to_write).collect();
             if !writes.is_empty() {
@@ -99,7 +100,7 @@ impl Snapshot {
             }
             let mut served: BTreeMap<_, Vec<_>> = BTreeMap::new();
             for name in &names {
-                if let Some(certificate) = best(&rows.certificates, name, now) {
+                if let Some(certificate) = best(&rows.certificates, name, clock::to_wall(now)) {
                     served.entry(certificate.id.clone()).or_default().push((*name).to_owned());
                 }
             }

@@ -14,36 +14,10 @@ use tokio::time::Instant;
 
 use super::{Entry, LiveHosts};
 
-/// A longer pause between two ticks means that the server was stopped or suspended, which counts as a restart.
-const MAX_PAUSE: Duration = Duration::from_secs(30);
-
-#[derive(Debug, Default)]
-pub(super) struct Ticks {
-    last: Option<Instant>,
-    resumed_at: Option<Instant>,
-}
-
-impl Ticks {
-    fn is_paused(&self) -> bool {
-        self.last.is_some_and(|at| at.elapsed() > MAX_PAUSE)
-    }
-
-    /// Returns whether a pause has ended.
-    fn tick(&mut self) -> bool {
-        let was_paused = self.is_paused();
-        self.last = Some(Instant::now());
-        if was_paused {
-            self.resumed_at = self.last;
-        }
-        was_paused
-    }
-}
-
 impl LiveHosts {
     /// For how long hosts have been able to reach this server.
     pub fn running_for(&self) -> Duration {
-        let ticks = lock(&self.ticks);
-        if ticks.is_paused() { Duration::ZERO } else { ticks.resumed_at.unwrap_or(self.started).elapsed() }
+        self.started.elapsed().min(clock::now().since(clock::resumed_at()))
     }
 
     /// Starts the failover timer of every stored host (OFF-4). A failed-over host stays failed over until it connects.
@@ -90,13 +64,13 @@ impl LiveHosts {
 
     /// Advances the monitor and returns its new state.
     pub fn tick(&self) -> Monitor {
-        let (now, wall) = (self.now(), clock::now());
+        let (now, running) = (self.now(), clock::now());
         let (mut silent, mut responsive) = (BTreeMap::new(), 0);
         let hosts = lock(&self.hosts);
         for (id, entry) in hosts.iter() {
             let silence = match (&entry.link, entry.disconnected_at.or(entry.awaited_since)) {
-                // A link that is still open has not timed out, even if the wall clock jumped.
-                (Some(link), _) => wall.since(link.last_seen.at()).min(self.timers.offline_after * 9 / 10),
+                // A link that is still open has not timed out.
+                (Some(link), _) => running.since(link.last_seen.at()).min(self.timers.offline_after * 9 / 10),
                 (None, Some(since)) => since.elapsed(),
                 // The host has never connected, or was removed.
                 (None, None) => continue,
@@ -111,7 +85,8 @@ impl LiveHosts {
         }
         drop(hosts);
         let mut monitor = self.monitor();
-        if lock(&self.ticks).tick() {
+        let resumed_at = clock::resumed_at();
+        if lock(&self.resumed_at).replace(resumed_at).is_some_and(|before| before != resumed_at) {
             monitor.restart_timers(now);
         }
         monitor.tick(now, &silent, responsive);

@@ -385,6 +385,7 @@ pub fn random<const N: usize>() -> Result<[u8; N], StoreError> {
     })
 }
 
+/// The time of a new ID. It is wall time, so that IDs keep their order across a restore.
 pub fn unsigned_millis(now: UnixMillis) -> u64 {
-    u64::try_from(now.0).unwrap_or(0)
+    u64::try_from(server_base::clock::to_wall(now).0).unwrap_or(0)
 }

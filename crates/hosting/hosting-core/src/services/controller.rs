@@ -11,7 +11,7 @@ use hosting_store::ProjectWrite;
 use model::UnixMillis;
 use scheduler::Change;
 use serde_json::json;
-use server_base::clock::{self, Reading};
+use server_base::clock;
 use server_base::error_chain;
 use server_base::tasks::stopped;
 use store::{AuditEntry, Expected, StoreError};
@@ -31,8 +31,6 @@ const DEPLOYMENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay between topology rebuilds, per pair of connected hosts, and its limit.
 const REBUILD_PAUSE: Duration = Duration::from_micros(5);
 const MAX_REBUILD_PAUSE: Duration = Duration::from_secs(5);
-/// How often the wall clock is compared with the monotonic clock, and by how much it may deviate unnoticed.
-const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the server stops.
 pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
@@ -52,7 +50,7 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
     }
     let mut deadlines: BTreeMap<ProjectId, Instant> = BTreeMap::new();
     let mut rebuild_at = Instant::now();
-    let mut clocks = Reading::now();
+    let mut calendar = clock::subscribe();
     loop {
         let next = deadlines.values().min().copied();
         let timer = async {
@@ -72,7 +70,8 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
                 None => return,
             },
             () = timer => {}
-            () = clock_step(clocks) => {}
+            // The deadlines of cron jobs stand for dates.
+            _ = calendar.changed() => due.extend(deadlines.keys().cloned()),
             () = invalidated => {
                 if let Err(error) = services.refresh_topology(None).await {
                     tracing::error!("cannot update the mesh: {error}", error = error_chain(&error));
@@ -87,16 +86,6 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
         while let Ok(project) = dirty.try_recv() {
             due.insert(project);
         }
-        let reading = Reading::now();
-        if let Some(old) = reading.without_step(clocks, CLOCK_CHECK_INTERVAL) {
-            tokio::select! {
-                () = postpone_timers(&services, old, reading.wall) => {}
-                () = stopped(&mut stopping) => return,
-            }
-            clocks = reading;
-            // The deadlines were computed from the earlier wall clock.
-            due.extend(deadlines.keys().cloned());
-        }
         let now = Instant::now();
         due.extend(deadlines.iter().filter(|(_, at)| **at <= now).map(|(project, _)| project.clone()));
         for project in due {
@@ -107,25 +96,6 @@ pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
                 deadlines.insert(project, Instant::now() + wait);
             }
         }
-    }
-}
-
-/// Outlasts an outage of the database, because no project should be judged by the new clock before its timers have moved.
-async fn postpone_timers(services: &Services, old: UnixMillis, now: UnixMillis) {
-    while now > old
-        && let Err(error) = services.store.postpone_timers(old, now).await
-    {
-        tracing::error!(error = %error_chain(&error), "cannot adjust timers to the clock");
-        if !error.is_retryable() {
-            return;
-        }
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
-}
-
-async fn clock_step(since: Reading) {
-    while Reading::now().without_step(since, CLOCK_CHECK_INTERVAL).is_none() {
-        tokio::time::sleep(CLOCK_CHECK_INTERVAL).await;
     }
 }
 
@@ -169,10 +139,6 @@ impl Services {
             return Ok(StepResult::Wait(Some(DEPLOYMENT_POLL_INTERVAL)));
         }
         let Some(snapshot) = snapshot else { return Ok(StepResult::Wait(None)) };
-        let corrections = ProjectWrite::timer_corrections(&snapshot, clock::now());
-        if !corrections.is_empty() {
-            return self.commit(&snapshot, &[], corrections, clock::now()).await;
-        }
         if self.release_volumes(&snapshot).await? {
             return Ok(StepResult::Continue);
         }
@@ -278,10 +244,7 @@ enum StepResult {
 
 fn until(now: UnixMillis, at: UnixMillis) -> Duration {
     // Round up, so that the deadline has passed at the next reconcile.
-    let wait =
-        Duration::from_millis(u64::try_from(at.0.saturating_sub(now.0)).unwrap_or(0).saturating_add(1));
-    // The wall clock may be corrected meanwhile.
-    wait.min(Duration::from_mins(10))
+    at.since(now) + Duration::from_millis(1)
 }
 
 /// Returns the hosts that the changes affect.

@@ -8,6 +8,7 @@ use host_proto::report::ReplicaState;
 use hosting_model::hosting::{Effect, Phase, ProjectSnapshot};
 use hosting_store::host_holds::HostHold;
 use hosting_store::project_records::Import;
+use model::UnixMillis;
 use server_base::clock;
 use store::StoreError;
 
@@ -63,6 +64,34 @@ impl Services {
         self.enqueue_reconcile(id.clone());
         self.hub.projects_changed([running.project.name.clone()]);
         Ok(())
+    }
+
+    /// From when on a held host carries out removals of replicas that the database knows; `None` if it cannot, or if a
+    /// person has told it to keep everything.
+    pub(super) fn retires_since(&self, hold: &HostHold) -> Option<UnixMillis> {
+        hold.since
+            .filter(|_| !hold.discarded && self.live.supports(&hold.host_id, host_proto::records::FEATURE))
+    }
+
+    /// Whether a host is known to run what the database has, after the loss at `lost_at`.
+    pub fn follows_database(&self, host: &hosting_model::hosting::Host, lost_at: Option<UnixMillis>) -> bool {
+        !host.adopting && (host.last_seen > lost_at || self.live.is_compared(&host.id))
+    }
+
+    /// Whether one of these hosts may be ahead of a database whose loss nobody has acknowledged.
+    pub async fn may_be_ahead(&self, hosts: Vec<host_proto::id::HostId>) -> Result<bool, StoreError> {
+        let Some(lost_at) = self.store.history_state().await?.frozen_since() else { return Ok(false) };
+        for id in hosts {
+            if self
+                .store
+                .host(id.as_str())
+                .await?
+                .is_some_and(|it| !self.follows_database(&it, Some(lost_at)))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the replicas that an adopting host is not sent. They are from before the database fell behind, and

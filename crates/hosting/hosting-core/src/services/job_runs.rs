@@ -59,9 +59,10 @@ impl Services {
             hosts = self.host_views(&HostViewQuery::project_hosts(snapshot, false).all_hosts()).await?;
             self.limit_to_job_hosts(&mut hosts);
         }
-        let is_frozen = self.store.history_state().await?.held_loss().is_some();
+        let is_frozen = self.may_be_ahead(snapshot.hosts().into_iter().cloned().collect()).await?;
         let now = clock::now();
         let jobs = JobInputs {
+            calendar: &clock::calendar(),
             snapshot,
             runs: &runs,
             cursors: &cursors,

@@ -324,5 +324,5 @@ impl Services {
 /// How far a host's clock is ahead, in milliseconds.
 fn skew(text: &str) -> Option<i64> {
     let host_time = clock::parse(text)?;
-    Some(host_time.0.saturating_sub(clock::now().0))
+    Some(host_time.0.saturating_sub(clock::wall().0))
 }

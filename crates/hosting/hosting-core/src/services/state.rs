@@ -136,9 +136,8 @@ impl Services {
                 Phase::Preparing | Phase::Starting | Phase::Serving => {}
             }
         }
-        if host.adopting {
-            self.withhold_replicas(id, &mut projects).await?;
-        }
+        let retired =
+            if host.adopting { self.withhold_replicas(id, &mut projects).await? } else { Vec::new() };
         let ingress = self.ingress.snapshot().await?;
         let topology = self.topology.get();
         let mut state = topology.base_state(&HostInputs {
@@ -150,6 +149,7 @@ impl Services {
             registries: &registries,
             unknown: self.live.unknown_replica_count(id),
         });
+        state.retired_replica_ids = retired;
         scheduler::trash::add_to_state(&mut state, trash.iter().filter_map(super::trash::volume));
         let mut shared = Shared::default();
         ingress.add_to_desired_state(id, &self.sealer, &topology, &mut state, &mut shared);
@@ -158,19 +158,26 @@ impl Services {
     }
 
     /// A replica that is being removed is left out of the state but keeps its networks, and an adopting host removes
-    /// nothing.
+    /// only those that this returns.
     async fn withhold_replicas(
         &self,
         id: &HostId,
         projects: &mut [Arc<ProjectSnapshot>],
-    ) -> Result<(), StoreError> {
-        let Some(hold) = self.store.host_holds(Some(id.clone())).await?.pop() else { return Ok(()) };
+    ) -> Result<Vec<host_proto::id::ReplicaId>, StoreError> {
+        let Some(hold) = self.store.host_holds(Some(id.clone())).await?.pop() else { return Ok(Vec::new()) };
+        let since = self.retires_since(&hold);
+        let containers = projects.iter().flat_map(|it| it.containers());
+        let removed = containers.filter(|it| it.host_id == *id && it.phase == Phase::Removing);
+        let retired = removed
+            .filter(|it| since.is_some_and(|at| it.phase_since > at))
+            .map(|it| it.id.clone())
+            .collect();
         let withheld = self.withheld_replicas(&hold, &*projects);
         for ProjectSnapshot { replicas, jobs, .. } in projects.iter_mut().map(Arc::make_mut) {
             let containers = replicas.iter_mut().chain(jobs.iter_mut().map(|it| &mut it.replica));
             containers.filter(|it| withheld.contains(&it.id)).for_each(|it| it.phase = Phase::Removing);
         }
-        Ok(())
+        Ok(retired)
     }
 
     /// Decrypts the files that the replicas on a host mount.

@@ -47,6 +47,8 @@ impl Services {
         let loads = self.store.host_loads(host_ids, query.ports).await?;
         let leftover = self.orphaned_volumes(loads.iter().map(|load| &load.host.id)).await?;
         let fleet = self.topology.get().subnets();
+        let is_any_held = loads.iter().any(|it| it.host.adopting);
+        let holds = if is_any_held { self.store.host_holds(None).await? } else { Vec::new() };
         let views = loads.into_iter().map(|mut load| {
             load.scoped_labels.hide_from(&query.project.name, &mut load.host.labels);
             let mut ports = BTreeMap::new();
@@ -58,6 +60,9 @@ impl Services {
             let live = self.live.scheduler_inputs(&load.host.id);
             HostView {
                 presence: live.presence,
+                retires: holds
+                    .iter()
+                    .any(|it| it.host_id == load.host.id && self.retires_since(it).is_some()),
                 failed_over: self.live.monitor().is_failed_over(&load.host.id),
                 mesh_failed: self.live.is_mesh_failed(&load.host.id),
                 engine_down: live.engine_down,

@@ -26,8 +26,6 @@ use super::records::{Leg, MoveRecord, MoveState, Pass, Slot};
 use crate::Context;
 use crate::volumes::{launch, notify_changed};
 
-/// The reason for a move that a person ended.
-pub(super) const CANCELLED: &str = "it was cancelled";
 /// The page size of most databases.
 const MIN_BLOCK_BYTES: u64 = 8 << 10;
 /// Blocks grow with the data beyond this number, which bounds the memory for checksums on the hosts.
@@ -343,7 +341,7 @@ impl<'a> Change<'a> {
         self.writes.extend(replaced.into_iter().map(|id| ProjectWrite::TrashVolume(id, deletion.clone())));
         self.record.state = match &failure {
             None => MoveState::Succeeded,
-            Some([cause, _]) if cause == CANCELLED => MoveState::Cancelled,
+            Some(_) if self.record.is_cancelled => MoveState::Cancelled,
             Some(_) => MoveState::Failed,
         };
         self.record.error = failure.map(|[cause, consequence]| match cause.split_once('\n') {

@@ -72,6 +72,7 @@ pub(super) async fn start(
         size_bytes,
         cancellation: None,
         waiting_for: None,
+        is_cancelled: false,
         may_have_switched: false,
         downtime_ms: None,
         error: None,

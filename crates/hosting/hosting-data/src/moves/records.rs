@@ -30,6 +30,9 @@ pub(super) struct MoveRecord {
     pub(super) size_bytes: u64,
     pub(super) cancellation: Option<Cancellation>,
     pub(super) waiting_for: Option<String>,
+    /// Whether its cancellation is what ends it.
+    #[serde(default)]
+    pub(super) is_cancelled: bool,
     /// Whether it waits because it may have switched in a history that the database has lost.
     #[serde(default)]
     pub(super) may_have_switched: bool,

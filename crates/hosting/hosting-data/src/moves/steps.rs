@@ -14,7 +14,7 @@ use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::StoreError;
 
-use super::change::{CANCELLED, Change, Disposal};
+use super::change::{Change, Disposal};
 use super::records::{Cancellation, MoveRecord, MoveState, Pass};
 use crate::volumes::{failure, outcome};
 use crate::{Context, space};
@@ -107,10 +107,16 @@ impl Change<'_> {
             .await
     }
 
-    fn obstacle(&self) -> Option<String> {
+    /// Returns the reason for ending the move.
+    fn cancel(&mut self) -> String {
+        self.record.is_cancelled = true;
+        "it was cancelled".to_owned()
+    }
+
+    fn obstacle(&mut self) -> Option<String> {
         let (record, leg) = (&self.record, &self.record.leg);
         if record.cancellation.is_some() {
-            Some(CANCELLED.to_owned())
+            Some(self.cancel())
         } else if let Some(side) = [&leg.from, &leg.to].into_iter().find(|it| self.is_gone(&it.id)) {
             Some(format!("host {} went offline", side.name))
         } else if record.state == MoveState::Finishing && !self.is_connected(&leg.to.id) {
@@ -270,14 +276,15 @@ impl Change<'_> {
             return self.abort(&format!("its data on {to} was given up"), Disposal::Keep).await;
         } else if !self.is_connected(&leg.to.id) || self.host(&leg.to.id).is_none_or(|it| it.engine_down) {
             if cancellation == Some(Cancellation::Forced) && self.volumes()[0].len() == leg.volumes.len() {
-                return self.abort(CANCELLED, Disposal::Keep).await;
+                let reason = self.cancel();
+                return self.abort(&reason, Disposal::Keep).await;
             }
             self.wait_for(format!("host {to}, which may have newer data than {}", leg.from.name));
             return Ok(());
         }
         let service = self.record.service.clone();
         let readiness = match cancellation {
-            Some(_) if self.record.return_reason.is_none() => Err(CANCELLED.to_owned()),
+            Some(_) if self.record.return_reason.is_none() => Err(self.cancel()),
             _ => self.readiness(),
         };
         let failure = match (readiness, self.record.return_reason.clone()) {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use hosting_model::hosting::{DeploymentId, DeploymentState};
 use hosting_store::backups::Filter;
-use model::UnixMillis;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::AuditEntry;
@@ -27,7 +26,7 @@ pub(super) async fn expire(context: &Context) -> Result<(), ApiError> {
     for backup in context.store.records::<BackupRecord>(Filter::Project(None)).await? {
         let Some(number) = backup.deployment.filter(|_| backup.finished_at.is_some()) else { continue };
         let deployment = context.store.deployment(DeploymentId(number)).await?;
-        let is_old = clock::now().since(UnixMillis(backup.created_at)) > KEPT_FOR;
+        let is_old = clock::now().since(backup.started_at()) > KEPT_FOR;
         let is_expired = match deployment {
             Some(it) if !it.state.is_finished() => false,
             Some(it) if it.state == DeploymentState::Done => {

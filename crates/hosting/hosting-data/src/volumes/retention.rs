@@ -1,7 +1,7 @@
 //! Decides which scheduled backups of a volume have expired (R76). Pure.
 
 use hosting_api::volumes::BackupRetention;
-use model::UnixMillis;
+use model::WallTime;
 use server_base::clock;
 
 use super::records::{BackupRecord, BackupState};
@@ -23,7 +23,7 @@ pub(super) fn expired<'a>(backups: &[&'a BackupRecord], keep: BackupRetention) -
             |it| (it.created_at / DAY_MS).to_string(),
             // 1970 began on a Thursday.
             |it| ((it.created_at / DAY_MS + 3) / 7).to_string(),
-            |it| format!("{:.7}", clock::rfc3339(UnixMillis(it.created_at))),
+            |it| format!("{:.7}", clock::rfc3339(WallTime(it.created_at))),
         ];
         let mut rules =
             [keep.last, keep.daily, keep.weekly, keep.monthly].map(|remaining| (remaining, String::new()));

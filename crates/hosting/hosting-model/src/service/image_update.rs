@@ -102,7 +102,7 @@ impl<'a> TrackedImage<'a> {
         let wait = |check: &Check| {
             Duration::from_millis(if check.result.is_ok() { interval } else { interval.min(RETRY_MS) })
         };
-        action != Action::Off && self.check.is_none_or(|it| it.at.after(wait(it)).is_due(now, wait(it)))
+        action != Action::Off && self.check.is_none_or(|it| it.at.after(wait(it)) <= now)
     }
 }
 

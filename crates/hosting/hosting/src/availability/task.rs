@@ -8,21 +8,24 @@ use hosting_core::services::Services;
 use model::alert::event::Event;
 use scheduler::failover::{Monitor, Stage};
 use server_base::tasks::every;
+use server_base::tasks::tick;
 use server_base::{charts, clock, error_chain, lock};
 use store::{AuditEntry, StoreError};
 
 use crate::Context;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
+/// While every host answers.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Advances the failover timers and applies the resulting changes.
 pub(crate) async fn watch(Context { services, base, .. }: Context) {
     let mut applied = services.live.monitor().clone();
-    let mut ticks = every(TICK_INTERVAL);
     loop {
-        ticks.tick().await;
+        tick(if applied.outages().is_empty() { IDLE_INTERVAL } else { TICK_INTERVAL }).await;
         // A database that has lost changes may not know where the replicas of an offline host run now.
-        let is_paused = base.history.state().held_loss().is_some();
+        let is_paused =
+            base.history.state().held_loss().is_some() && is_uncertain(&services).await.unwrap_or(true);
         services.live.monitor().set_paused(is_paused);
         let current = services.live.tick();
         match apply(&services, &applied, &current).await {
@@ -32,6 +35,11 @@ pub(crate) async fn watch(Context { services, base, .. }: Context) {
             }
         }
     }
+}
+
+async fn is_uncertain(services: &Services) -> Result<bool, StoreError> {
+    let hosts = services.store.host_summaries().await?;
+    services.may_be_ahead(hosts.iter().filter(|it| it.has_connected).map(|it| it.id.clone()).collect()).await
 }
 
 async fn apply(services: &Services, before: &Monitor, after: &Monitor) -> Result<(), StoreError> {

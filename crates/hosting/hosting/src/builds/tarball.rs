@@ -34,7 +34,7 @@ pub(crate) async fn download(
     let Source::Archive(blobs) = recipe.context else {
         return Err(ApiError::not_found("that build has no uploaded context"));
     };
-    let mtime = u64::try_from(clock::now().0 / 1000).unwrap_or(0);
+    let mtime = u64::try_from(clock::wall().0 / 1000).unwrap_or(0);
     let mut packer = Packer::new(&recipe.dockerfile, mtime).map_err(|error| ApiError::internal(&error))?;
     let blobs = stream::iter(blobs).then(move |sha256| blob(context.clone(), sha256, host.clone()));
     let body = blobs.map(Some).chain(stream::iter([None])).map(move |blob| match blob {

@@ -101,7 +101,8 @@ fn domain(
     let condition = scheduler::conditions::domain::condition(&DomainFacts {
         name: &spec.name,
         https: spec.https,
-        certificate: best(&snapshot.rows.certificates, &spec.name, now),
+        certificate: best(&snapshot.rows.certificates, &spec.name, clock::wall()),
+        calendar: &clock::calendar(),
         order_error: domain.error.as_deref(),
         acme_directory: &settings.acme_directory,
         ingress_hosts: &snapshot.hosts,
@@ -119,7 +120,7 @@ fn domain(
 }
 
 fn add_certificate(snapshot: &Snapshot, domain: &mut Domain) {
-    let (rows, now) = (&snapshot.rows, clock::now());
+    let (rows, now) = (&snapshot.rows, clock::wall());
     let (served, directory) = (best(&rows.certificates, &domain.name, now), &rows.settings.acme_directory);
     let due = served.is_none_or(|it| renew_at(it, directory) <= now);
     if due {

@@ -96,9 +96,9 @@ impl Keeper {
             return Err(StoreError::Changed("project"));
         }
         let lost_at = self.context.history.lost_at();
-        let follows =
-            |it: &&Host| !it.adopting && (it.last_seen > lost_at || services.live.is_compared(&it.id));
+        let follows = |it: &&Host| services.follows_database(it, lost_at);
         let following = hosts.iter().filter(follows).map(|it| it.id.clone()).collect();
+        clock::recall(&services.store, record.written_at).await?;
         let imported = services
             .import_project(Import { project: id.clone(), record, expected, following, at: clock::now() })
             .await;

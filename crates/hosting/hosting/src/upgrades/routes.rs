@@ -128,7 +128,7 @@ async fn start(
         return Ok((StatusCode::OK, Json(upgrade_json(upgrade))));
     }
     upgrade.id = context.store.begin_upgrade(upgrade.plan.clone(), entry).await?.ok_or_else(busy)?;
-    context.services.live.upgrade_started.notify_one();
+    context.services.tasks.changed.send_replace(());
     Ok((StatusCode::CREATED, Json(upgrade_json(upgrade))))
 }
 

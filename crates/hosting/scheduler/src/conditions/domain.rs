@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use hosting_model::hosting::Host;
 use hosting_model::hosting::ingress::Certificate;
-use model::UnixMillis;
 use model::alert::Rule;
 use model::condition::Condition;
+use model::{Calendar, UnixMillis, WallTime};
 
 use crate::certificates::renew_at;
 
@@ -26,12 +26,14 @@ pub struct DomainFacts<'a> {
     pub has_online_ingress: bool,
     /// It has access rules, and an ingress host is too old to enforce them.
     pub has_outdated_ingress: bool,
+    pub calendar: &'a Calendar,
     pub now: UnixMillis,
 }
 
 /// Computes a domain's condition.
 pub fn condition(facts: &DomainFacts<'_>) -> Condition {
-    let DomainFacts { name, certificate, now, .. } = *facts;
+    let DomainFacts { name, certificate, calendar, .. } = *facts;
+    let now = calendar.to_wall(facts.now);
     let rule = Rule::CertificateExpiring;
     let unserved = |reason, cause: &str| {
         Condition::unmet(rule, reason, format!("Domain {name} is not served: {cause}."))
@@ -53,7 +55,8 @@ pub fn condition(facts: &DomainFacts<'_>) -> Condition {
             let hours = it.not_after.since(now).as_secs() / 3600;
             let left =
                 if hours < 48 { format!("{} h", hours + 1) } else { format!("{} days", hours / 24 + 1) };
-            unmet("expiring", &format!("expires within {left}")).since(warn_at(it, facts.acme_directory))
+            unmet("expiring", &format!("expires within {left}"))
+                .since(calendar.to_running(warn_at(it, facts.acme_directory), facts.now))
         }
         (Some(_), Some(_)) => unmet("order_failed", "could not be renewed"),
         (Some(_), None) => return Condition::met(rule),
@@ -71,7 +74,7 @@ pub fn condition(facts: &DomainFacts<'_>) -> Condition {
     condition.detail(facts.order_error.unwrap_or_default()).next_step(next_step)
 }
 
-fn warn_at(certificate: &Certificate, directory: &str) -> UnixMillis {
+fn warn_at(certificate: &Certificate, directory: &str) -> WallTime {
     let near_expiry = certificate
         .not_after
         .before(WARNING_PERIOD.min(certificate.not_after.since(certificate.not_before) / 4));
@@ -96,10 +99,10 @@ mod tests {
             chain_pem: String::new(),
             issuer: String::new(),
             acme_directory: directory.map(str::to_owned),
-            not_before: UnixMillis(0),
-            not_after: UnixMillis(days * DAY),
-            created_at: UnixMillis(0),
-            suggested_renewal: suggested.map(|it| UnixMillis(it * DAY)),
+            not_before: WallTime(0),
+            not_after: WallTime(days * DAY),
+            created_at: WallTime(0),
+            suggested_renewal: suggested.map(|it| WallTime(it * DAY)),
         }
     }
 
@@ -124,6 +127,7 @@ mod tests {
         let reason = |day, order_error| {
             let facts = DomainFacts {
                 name: "shop.test",
+                calendar: &Calendar::default(),
                 https: true,
                 certificate: Some(&served),
                 order_error,

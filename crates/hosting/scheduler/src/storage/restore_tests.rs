@@ -33,9 +33,8 @@ pub struct TestedBackups {
 }
 
 impl TestedBackups {
-    /// A test that is dated in the future would hide every later one.
-    fn latest(&self, now: UnixMillis, counts: impl Fn(CopyState) -> bool) -> Option<&TestRun> {
-        let runs = self.runs.iter().filter(|it| it.created_at <= now.horizon() && counts(it.state));
+    fn latest(&self, counts: impl Fn(CopyState) -> bool) -> Option<&TestRun> {
+        let runs = self.runs.iter().filter(|it| counts(it.state));
         runs.max_by_key(|it| it.created_at)
     }
 
@@ -52,13 +51,13 @@ impl TestedBackups {
     /// Whether a scheduled test should start.
     pub fn is_due(&self, now: UnixMillis) -> bool {
         self.runs.iter().all(|it| it.state != CopyState::Running)
-            && self.next(self.latest(now, |_| true)).is_some_and(|at| at <= now)
+            && self.next(self.latest(|_| true)).is_some_and(|at| at <= now)
     }
 
     /// `None` until a test has a result or is overdue. `name` is `PROJECT/VOLUME`.
     pub(super) fn condition(&self, name: &str, now: UnixMillis) -> Option<Condition> {
         let rule = Rule::RestoreTestFailed;
-        let last = self.latest(now, |it| matches!(it, CopyState::Passed | CopyState::Failed));
+        let last = self.latest(|it| matches!(it, CopyState::Passed | CopyState::Failed));
         // Without a schedule, nothing would ever replace the result for a deleted backup.
         let last = last.filter(|it| it.has_backup || self.schedule.is_some());
         if last.is_some_and(|it| it.state == CopyState::Failed) {

@@ -19,7 +19,7 @@ pub struct RollbackInputs<'a> {
     pub deployed: &'a BTreeSet<ReleaseId>,
     /// Whether the project has no later deployment.
     pub is_latest: bool,
-    /// Whether the database has lost changes or the clock has jumped.
+    /// Whether the database has lost changes.
     pub is_frozen: bool,
 }
 

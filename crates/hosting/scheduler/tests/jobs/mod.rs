@@ -99,6 +99,7 @@ impl Jobs {
         loop {
             let Self { fleet, runs, cursors, deployed } = &*self;
             let step = scheduler::jobs::step(&JobInputs {
+                calendar: &model::Calendar::default(),
                 snapshot: &fleet.snapshot,
                 runs,
                 cursors,

@@ -102,6 +102,7 @@ impl Sim {
             adoption: None,
         };
         let host = HostView {
+            retires: false,
             host,
             presence: Presence::Online,
             engine_down: false,

@@ -72,7 +72,12 @@ pub(super) fn blocked_by_adopting(
         it.phase == Phase::Serving && it.has_container() && snapshot.release_of(it).is_some_and(is_replaced)
     });
     let host = &old
-        .find_map(|it| hosts.iter().find(|view| view.host.id == it.host_id && view.host.adopting))?
+        .find_map(|it| {
+            let is_there = it.state() != host_proto::report::ReplicaState::Unknown;
+            hosts
+                .iter()
+                .find(|view| view.host.id == it.host_id && view.host.adopting && !(view.retires && is_there))
+        })?
         .host
         .name;
     Some(format!(

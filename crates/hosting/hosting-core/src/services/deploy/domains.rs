@@ -28,7 +28,7 @@ pub(super) async fn check(
 ) -> Result<DeploymentPlan, StoreError> {
     let snapshot = services.ingress.snapshot().await?;
     let rows = &snapshot.rows;
-    let (claims, now) = (rows.domains.claims(), clock::now());
+    let (claims, now) = (rows.domains.claims(), clock::wall());
     let replanned = |id| plan.planned.iter().any(|it| it.service.id == id);
     let retained = claims.iter().filter(|it| it.manual || !replanned(it.service.id.clone()));
     let mut owners: Vec<_> = retained.map(|it| (it.domain.key(), it.owner())).collect();

@@ -5,7 +5,7 @@ use host_proto::desired::RegistryAuth;
 use host_proto::mesh::MESH_INGRESS;
 use hosting_model::hosting::{Host, TaskKind};
 use hosting_store::tasks::TaskFilter;
-use model::UnixMillis;
+use model::WallTime;
 use published_wire::Codecs;
 use published_wire::server::Settings;
 use server_base::clock;
@@ -32,11 +32,11 @@ pub(crate) fn settings(context: &Context, host: &Host, token: &str) -> Settings 
         ranges: [services.networks.to_string(), services.mesh.to_string()],
         acme_primary: None,
         codecs: Codecs {
-            format_time: |millis| clock::rfc3339(UnixMillis(i64::try_from(millis).unwrap_or(i64::MAX))),
+            format_time: |millis| clock::rfc3339(WallTime(i64::try_from(millis).unwrap_or(i64::MAX))),
             parse_time: |text| u64::try_from(clock::parse(text)?.0).ok(),
             expiry: |chain, key| {
                 let certificate =
-                    ingress::certificate::validate(chain, key.expose(), clock::now().0 / 1000).ok()?;
+                    ingress::certificate::validate(chain, key.expose(), clock::wall().0 / 1000).ok()?;
                 u64::try_from(certificate.not_after).ok()?.checked_mul(1000)
             },
         },

@@ -262,7 +262,7 @@ pub(super) async fn create_token(
         for_host,
         created_by: caller.name(),
         created_at,
-        expires_at: created_at.after(ttl),
+        expires_at: clock::to_wall(created_at).after(ttl),
     };
     let token = context.store.create_join_token(new, caller.entry("join-token.create", "join-token")).await?;
     let (agents, info) = (context.agents.clone(), context.info.clone());
@@ -296,7 +296,7 @@ pub(super) async fn revoke_token(
 }
 
 async fn token_json(context: &Context, token: JoinToken, now: UnixMillis) -> Result<TokenJson, ApiError> {
-    let state = token.state(now).as_str().to_owned();
+    let state = token.state(clock::to_wall(now)).as_str().to_owned();
     let name = async |id: &host_proto::id::HostId| -> Result<String, ApiError> {
         let host = context.store.host(id.as_str()).await?;
         Ok(host.map_or_else(|| id.to_string(), |host| host.name))
