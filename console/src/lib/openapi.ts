@@ -5,12 +5,26 @@ export type paths = Record<string, never>;
 export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
+        /** @description Body of `POST /sign-in/invite`. */
+        AcceptInvite: {
+            /** @description The `invite` of the link. */
+            code: string;
+            /** @description The new password, of at least 12 characters. */
+            password: string;
+            /** @description The `user` of the invite link. */
+            username: string;
+        };
         /** @description A user account. */
         Account: {
             /** @description Creation time (RFC 3339). */
             created_at: string;
             /** @description Whether the account and its API tokens are disabled. */
             disabled: boolean;
+            /**
+             * @description Returned with a generated password: a link at which the user chooses another one. It works for seven days, until
+             *     the password changes.
+             */
+            invite_url?: string | null;
             /** @description The name to sign in with. */
             name: string;
             /** @description The generated password; returned only once. */
@@ -925,10 +939,14 @@ export interface components {
             access_key_id: string | null;
             /** @description The S3 endpoint, unless it is AWS. */
             endpoint: string | null;
+            /** @description Whether its bucket keeps deleted objects as versions, so that only a lifecycle rule frees their space. */
+            keeps_versions?: boolean;
             /** @description `s3://BUCKET/PREFIX`, or a directory on the server. */
             location: string;
             /** @description Target name. */
             name: string;
+            /** @description Whether it gets the server's own backups, and declared backups that name no target. */
+            offsite?: boolean;
             /** @description The S3 region. */
             region: string | null;
         };
@@ -1613,7 +1631,9 @@ export interface components {
         DataEffect: {
             /** @description Such as `drops 38 % of error logs for otlp`. It quotes no values. */
             detail: string;
-            /** @description `dropped records`, `removed attribute` or `more series`. */
+            /** @description Identifies the effect, whatever its size and wording. Opaque. */
+            id?: string;
+            /** @description Such as `dropped records`, `removed attribute` or `more series`. */
             kind: string;
         };
         /** @description Body of `POST /agents/{uid}/preview`. */
@@ -2108,7 +2128,7 @@ export interface components {
             path: string;
         };
         /** @enum {string} */
-        EffectKind: "invalid merge" | "undefined component" | "lost pipeline" | "lost exporter" | "lost receiver" | "lost layer" | "lost queue" | "waits for queue" | "dropped records" | "removed attribute" | "more series" | "unknown configuration";
+        EffectKind: "invalid merge" | "undefined component" | "lost pipeline" | "lost exporter" | "lost receiver" | "lost layer" | "lost queue" | "waits for queue" | "dropped records" | "removed attribute" | "more series" | "unknown configuration" | "more records" | "changed values" | "lost masking" | "lost state";
         /** @description An agent's effective configuration. */
         EffectiveConfig: {
             /** @description Its files. */
@@ -2628,8 +2648,7 @@ export interface components {
              */
             conflicts: components["schemas"]["LayerConflict"][];
             /**
-             * @description Which samples the effects on the data were measured on, and what they cannot show. Empty without samples, and
-             *     for viewers.
+             * @description What the effects on the data were measured on, what was not compared, and what any restart loses.
              * @default []
              */
             data_notes: string[];
@@ -2848,6 +2867,11 @@ export interface components {
         };
         /** @enum {string} */
         JoinTokenState: "waiting" | "used" | "expired" | "revoked";
+        /** @description Body of `POST /backup-key/import`, and response of `POST /backup-key/recovery-file`. */
+        KeyFile: {
+            /** @description A recovery file, or an exported backup key. */
+            text: string;
+        };
         /** @description Body of `POST /labels`: changes the labels of agents given by selector or by list. */
         LabelChange: {
             /** @description Agents by instance_uid. Conflicts with `selector`. */
@@ -2897,6 +2921,8 @@ export interface components {
             agents: number;
             /** @description The setting's path, and the overriding and overridden configurations. */
             detail: string;
+            /** @description Identifies the conflict in every plan that has it. Opaque. */
+            id?: string;
         };
         /** @description A backup that a deployment takes before a migration or a new database image. */
         LinkedBackup: {
@@ -3434,6 +3460,8 @@ export interface components {
         /** @enum {string} */
         OnFailure: "pause" | "rollback";
         /** @enum {string} */
+        OnFindings: "report" | "stop";
+        /** @enum {string} */
         OutageStage: "silent" | "held" | "offline" | "failed_over";
         /** @enum {string} */
         OutputStream: "out" | "err";
@@ -3502,6 +3530,8 @@ export interface components {
              * @description Number of assignments.
              */
             assignments: number;
+            /** @description After an upload without a signature: BLAKE2b-512 of that file, in hexadecimal, which minisign signs. */
+            blake2b?: string | null;
             /** @description The name that agents see. */
             name: string;
             /** @description `top-level` or `addon`. */
@@ -3523,10 +3553,22 @@ export interface components {
              */
             size: number;
         };
+        /** @description The key that the console's install command makes a supervisor trust. The server never has its secret half. */
+        PackageKey: {
+            /** @description A minisign public key, or null if none is set. */
+            public_key: string | null;
+        };
         /** @description Response of `GET /packages`. */
         PackageList: {
             /** @description All packages, by name. */
             items: components["schemas"]["Package"][];
+        };
+        /** @description Body of `PUT /packages/{name}/versions/{version}/signature`. */
+        PackageSignature: {
+            /** @description The platform of the file, as the package lists it. */
+            platform: string;
+            /** @description The text of the detached signature, up to 32 KiB. */
+            signature: string;
         };
         /** @enum {string} */
         PackageType: "top-level" | "addon";
@@ -4386,6 +4428,11 @@ export interface components {
                 [key: string]: number;
             };
             /**
+             * @description Accepts the findings and the drop in volume that stopped the rollout, for this revision.
+             * @default false
+             */
+            accept_findings?: boolean;
+            /**
              * Format: int32
              * @description 1 to 100. Default: the batch size or stages of the last rollout.
              * @default null
@@ -4475,6 +4522,17 @@ export interface components {
              */
             to?: number | null;
         };
+        /** @description A change in the data that a plan or a stage has shown. */
+        RolloutFinding: {
+            /** @description Whether a person has accepted it, or it needs nobody to. */
+            accepted: boolean;
+            /** @description Such as `error logs fell from 40 a second to 0 for otlp`. */
+            detail: string;
+            /** @description Such as `dropped records`. */
+            kind: components["schemas"]["EffectKind"];
+            /** @description `traces`, `metrics`, `logs` or `profiles`. */
+            signal: string;
+        };
         /** @description A sample of a rollout's progress. */
         RolloutPoint: {
             /** @description RFC 3339 timestamp. */
@@ -4517,12 +4575,19 @@ export interface components {
              */
             updated_sent_per_second: number | null;
         };
+        /** @description Body and response of `/rollout-policy`. */
+        RolloutPolicy: {
+            /** @description Whether a rollout will `stop` for a finding that nobody has accepted, or only `report` it. */
+            on_findings: components["schemas"]["OnFindings"];
+        };
         /** @description Progress of the current or last rollout. */
         RolloutStage: {
             /** @description The drop in volume that a retry accepted, as a percentage by signal. */
             accepted_drop?: {
                 [key: string]: number;
             };
+            /** @description What was compared, and what was not. */
+            data_notes?: string[];
             /**
              * Format: int64
              * @description Agents that failed a gate and count against the failure budget.
@@ -4533,6 +4598,8 @@ export interface components {
              * @description How many the budget allows for the agents released so far.
              */
             failures_allowed: number;
+            /** @description What the revision does to the data, most serious first. */
+            findings?: components["schemas"]["RolloutFinding"][];
             /**
              * Format: int64
              * @description Agents that cannot be rolled back, because the server does not have their previous configuration.
@@ -4795,6 +4862,19 @@ export interface components {
             /** @description Sorted by name. */
             items: components["schemas"]["Secret"][];
         };
+        /** @description Response of `GET /server-backup`. */
+        ServerBackup: {
+            /** @description Why the last attempt failed. */
+            error: string | null;
+            /** @description Whether a backup has been asked for, and has not ended. */
+            pending: boolean;
+            /** @description Whether someone has fetched the recovery file since the target was last set. */
+            recovery_file_saved: boolean;
+            /** @description When the latest backup there was taken, RFC 3339. */
+            taken_at: string | null;
+            /** @description The off-site target's name. */
+            target: string | null;
+        };
         /** @description A service. */
         Service: {
             /** @description Whether it works, the worst first. */
@@ -4979,6 +5059,8 @@ export interface components {
             endpoint?: string | null;
             /** @description `s3://BUCKET` or `s3://BUCKET/PREFIX`. */
             location: string;
+            /** @description Whether it is the off-site target. Default: it becomes that if there is none. */
+            offsite?: boolean | null;
             /** @description Default: `us-east-1`. */
             region?: string | null;
             /** @description The secret key. It is never returned. */
